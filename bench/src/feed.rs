@@ -64,7 +64,12 @@ impl Feed {
         self.send_to(to, "/in/github").await
     }
 
-    /// The same to the path of another gateway.
+    /// Sends the events from this process. Returns the microseconds until each was acknowledged, by its number.
+    pub(crate) async fn timed(self, to: SocketAddr) -> Result<Vec<u32>, Failed> {
+        run(&Options { to, path: "/in/github".to_owned(), feed: self }).await
+    }
+
+    /// Like [`Self::send`], to the path of another gateway.
     pub(crate) async fn send_to(self, to: SocketAddr, path: &str) -> Result<(), Failed> {
         let mut command = Command::new(std::env::current_exe()?);
         command.args(["feed", "--to", &to.to_string(), "--path", path, "--events", &self.events.to_string()]);
@@ -84,8 +89,8 @@ impl Feed {
     }
 }
 
-/// Runs in the `feed` process.
-pub(crate) async fn run(options: &Options) -> Result<(), Failed> {
+/// Sends the events. Returns the microseconds until each was acknowledged.
+pub(crate) async fn run(options: &Options) -> Result<Vec<u32>, Failed> {
     let signed = Arc::new(Signed::of(documents::all())?);
     let feed = options.feed;
     let mut connections = Vec::with_capacity(feed.connections);
@@ -97,10 +102,13 @@ pub(crate) async fn run(options: &Options) -> Result<(), Failed> {
     for (number, connection) in connections.into_iter().enumerate() {
         senders.spawn(sender(number, connection, feed, Arc::clone(&signed), options.path.parse()?, started));
     }
+    let mut times = vec![0; feed.events];
     while let Some(sent) = senders.join_next().await {
-        sent??;
+        for (event, took) in sent?? {
+            times[event] = took;
+        }
     }
-    Ok(())
+    Ok(times)
 }
 
 async fn sender(
@@ -110,7 +118,8 @@ async fn sender(
     signed: Arc<Signed>,
     path: Uri,
     started: Instant,
-) -> Result<(), Failed> {
+) -> Result<Vec<(usize, u32)>, Failed> {
+    let mut times = Vec::new();
     for event in (0..feed.events).filter(|event| feed.connection(*event) == number) {
         let mut request = signed.request(event)?;
         *request.uri_mut() = path.clone();
@@ -126,7 +135,8 @@ async fn sender(
         connection.ready().await?;
         let headers = request.headers_mut();
         headers.insert(EVENT, (feed.first + event).into());
-        headers.insert(SENT, (micros() - late.as_micros() as u64).into());
+        let sent = micros() - late.as_micros() as u64;
+        headers.insert(SENT, sent.into());
         if feed.blocked {
             headers.insert(KEY, HeaderValue::from_static(BLOCKED));
         } else if feed.keys > 0 {
@@ -138,8 +148,9 @@ async fn sender(
         if !status.is_success() {
             return Err(format!("event {event} was answered {status}").into());
         }
+        times.push((event, micros().saturating_sub(sent) as u32));
     }
-    Ok(())
+    Ok(times)
 }
 
 #[cfg(test)]

@@ -75,7 +75,7 @@ async fn main() -> ExitCode {
         Scenario::Gateway(options) => gateway::run(&options).await,
         Scenario::Load(options) => load::run(&options).await,
         Scenario::Compare(options) => compare::run(&options).await,
-        Scenario::Feed(options) => feed::run(&options).await,
+        Scenario::Feed(options) => feed::run(&options).await.map(drop),
         Scenario::Serve(options) => serve::run(&options).await,
         Scenario::Sink(expected) => sink::run(&expected).await,
     };

@@ -46,14 +46,16 @@ pub(crate) async fn run(stage: &Stage<'_>) -> Result<Outcome, Failed> {
     let (receiver, receiving) = gateway.start_gateway(stage, "replay", r#"["ingest"]"#, Some(&to)).await?;
     let (worker, working) = gateway.start_gateway(stage, "replay", WORK, Some(&to)).await?;
     let feed = Feed { first: stored, rate: LIVE as f64, connections: LIVE, ..Feed::of(live) };
-    let (began, sending) = (Instant::now(), tokio::spawn(feed.send(receiving.ingest.ok_or("no ingest listener")?)));
+    let (began, sending) = (Instant::now(), tokio::spawn(feed.timed(receiving.ingest.ok_or("no ingest listener")?)));
     sleep_until(began + Duration::from_secs(calm as u64)).await;
 
     let operator = Operator(working.operator.ok_or("no operator listener")?);
     let asked = json!({"filter": {"source": "github"}, "only": "unhandled", "rate": rate, "count": stored});
     let started = operator.call(Method::POST, "replays", &asked).await?;
     let path = format!("replays/{}", started["id"]);
-    operator.until(&path, stage, |replay| replay["replayed"].as_u64() >= Some(stored as u64 / 2)).await?;
+    let replaying = Instant::now();
+    let half = operator.until(&path, stage, |replay| replay["replayed"].as_u64() >= Some(stored as u64 / 2)).await?;
+    let reached = half["replayed"].as_f64().unwrap_or_default() / replaying.elapsed().as_secs_f64();
     let undisturbed = (began.elapsed().as_secs_f64() * LIVE as f64) as usize;
 
     operator.call(Method::POST, &format!("{path}/pause"), &json!({})).await?;
@@ -65,7 +67,7 @@ pub(crate) async fn run(stage: &Stage<'_>) -> Result<Outcome, Failed> {
     let (worker, working) = gateway.start_gateway(stage, "replay", WORK, Some(&to)).await?;
     let operator = Operator(working.operator.ok_or("no operator listener")?);
     let done = operator.until(&path, stage, |replay| replay["state"] == "done").await?;
-    sending.await??;
+    let acknowledged = sending.await??;
 
     let progress = destination.progress(stage.patience).await?;
     let drained = gateway.drained(stage, &pool, progress).await?;
@@ -76,7 +78,7 @@ pub(crate) async fn run(stage: &Stage<'_>) -> Result<Outcome, Failed> {
     stage.remove("replay").await?;
 
     let mut outcome = Outcome { name: "replay", ..Outcome::default() };
-    outcome.ours = Side::rates("jobs/s", vec![drained.rate()]);
+    outcome.ours = Side::rates("deliveries/s", vec![reached]);
     outcome.check("every delivery was replayed", done["replayed"] == stored, done.to_string());
     outcome.check("a paused replay does not go on", paused["replayed"] == still["replayed"], still.to_string());
     outcome.check(
@@ -90,13 +92,13 @@ pub(crate) async fn run(stage: &Stage<'_>) -> Result<Outcome, Failed> {
         books.missing == 0 && books.repeated <= PLACES,
         found,
     );
-    let live = &books.waited[stored..];
-    for (name, part) in
-        [("before", &live[..LIVE * calm]), ("during", &live[LIVE * calm..undisturbed.clamp(LIVE * calm, live.len())])]
-    {
-        let mut waited = part.to_vec();
-        waited.sort_unstable();
-        times(&mut outcome.ours, &format!("{name}_"), &waited);
+    let (before, during) = (0..LIVE * calm, LIVE * calm..undisturbed.clamp(LIVE * calm, live));
+    for (what, all) in [("", &books.waited[stored..]), ("acknowledged_", &acknowledged[..])] {
+        for (when, events) in [("before", &before), ("during", &during)] {
+            let mut part = all[events.clone()].to_vec();
+            part.sort_unstable();
+            times(&mut outcome.ours, &format!("{when}_{what}"), &part);
+        }
     }
     Ok(outcome)
 }
