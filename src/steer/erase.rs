@@ -19,9 +19,9 @@ use crate::database::{answered, begin, single};
 use crate::receive::arrival::{NO_KEY, receipt_key};
 use crate::sealing::DataKeys;
 use crate::store::audit::audit;
+use crate::store::deliveries::Locked;
 use crate::store::erase::{self as content, Covered};
 use crate::store::erasures::{self as store, Due, Erasure, NewErasure, Progress};
-use crate::store::redrive::{self, Facts};
 use crate::store::scope::Scope;
 use crate::store::search::Stamp;
 use crate::store::search::replayable::{self, Range};
@@ -177,14 +177,15 @@ async fn step(pool: &PgPool, keys: &DataKeys, due: &Due, to: Uuid, ids: &[Uuid])
     let undoing = undoing(&mut tx, ids).await?;
     let all: Vec<Uuid> = ids.iter().chain(undoing.iter().map(|(_, undoing)| undoing)).copied().collect();
     // Now no replay can queue jobs for them, and no sender can revive their dead jobs.
-    let locked = redrive::lock(&mut tx, &all).await?;
-    let standing = content::standing(&mut tx, &locked.iter().map(|facts| facts.id).collect::<Vec<_>>()).await?;
+    let mut locked = deliveries::lock(&mut tx, &all).await?;
+    locked.retain(|delivery| delivery.erased_at.is_none());
+    let standing = content::standing(&mut tx, &locked.iter().map(|delivery| delivery.id).collect::<Vec<_>>()).await?;
     let stays = |id: Uuid| standing.iter().any(|one| one.id == id && (one.held || one.busy));
     // A delivery and its compensations are erased together: nobody could find these later by the delivery's key.
     let is_free =
         |id: Uuid| !stays(id) && !undoing.iter().any(|&(of, by)| (of == id && stays(by)) || (by == id && stays(of)));
     let free: Vec<Uuid> = standing.iter().map(|one| one.id).filter(|id| is_free(*id)).collect();
-    let lanes = lanes(&mut tx, keys, locked.iter().filter(|facts| free.contains(&facts.id))).await?;
+    let lanes = lanes(&mut tx, keys, locked.iter().filter(|delivery| free.contains(&delivery.id))).await?;
     content::erase(&mut tx, &free, &lanes).await?;
     let held = standing.iter().filter(|one| one.held).count();
     let done = Progress { erased: free.len(), held, unfinished: standing.len() - held - free.len() };
@@ -207,20 +208,20 @@ async fn undoing(conn: &mut PgConnection, ids: &[Uuid]) -> sqlx::Result<Vec<(Uui
 async fn lanes(
     conn: &mut PgConnection,
     keys: &DataKeys,
-    erased: impl Iterator<Item = &Facts>,
+    erased: impl Iterator<Item = &Locked>,
 ) -> sqlx::Result<Vec<LaneKey>> {
     let ordered = registry::subscriptions(&mut *conn, true).await?.into_iter().filter(|s| s.ordering != "none");
     let (ordered, mut lanes): (Vec<_>, _) = (ordered.collect(), Vec::new());
-    for Facts { id, delivery } in erased {
+    for delivery in erased {
         let on_source: Vec<_> = ordered.iter().filter(|s| s.source == delivery.source).collect();
         // A handler with places of its own for ordering keys finds them only in the stored request.
         let looked_into = on_source.iter().any(|subscription| subscription.routing.placement().is_some());
-        let stored = if looked_into { deliveries::load(&mut *conn, keys, *id, None).await? } else { None };
+        let stored = if looked_into { deliveries::load(&mut *conn, keys, delivery.id, None).await? } else { None };
         for event in 0..delivery.events {
             if !looked_into && facts(delivery, event).1.is_none() {
                 continue;
             }
-            let jobs = on_source.iter().map(|subscription| job(stored.as_ref(), (*id, delivery), event, subscription));
+            let jobs = on_source.iter().map(|subscription| job(stored.as_ref(), delivery, event, subscription));
             lanes.extend(jobs.filter_map(|job| job.lane).filter(|(_, name)| name != NO_KEY).map(|(lane, _)| lane));
         }
     }

@@ -15,10 +15,10 @@ use crate::database::{begin, single};
 use crate::sealing::DataKeys;
 use crate::store::audit::audit;
 use crate::store::cancel::{self, Epitaph, FIRST};
-use crate::store::deliveries::{self, Stored};
+use crate::store::deliveries::{self, Locked, Stored};
 use crate::store::derived_keys::of_job;
 use crate::store::record::NewJob;
-use crate::store::redrive::{self as store, Facts, Movable};
+use crate::store::redrive::{self as store, Movable};
 use crate::store::registry::{self, Place, SubscriptionRow};
 use crate::store::replays;
 use crate::store::{JobKey, durable_steps, lanes, session};
@@ -133,7 +133,7 @@ struct Batch<'a> {
 /// A job to hand over, with its events.
 struct Move<'a> {
     job: &'a Movable,
-    delivery: &'a Facts,
+    delivery: &'a Locked,
     /// Loaded only if the new handler finds ordering keys or versions in places of its own.
     stored: Option<&'a Stored>,
     subscription: &'a SubscriptionRow,
@@ -145,8 +145,9 @@ impl Batch<'_> {
     /// dead → lanes → jobs. The lanes of both handlers are locked at once.
     async fn move_all(&self, tx: &mut PgConnection, picked: &[Movable]) -> sqlx::Result<(i64, i64)> {
         let ids: Vec<Uuid> = picked.iter().map(|job| job.delivery).collect();
-        let deliveries: HashMap<Uuid, Facts> =
-            store::lock(&mut *tx, &ids).await?.into_iter().map(|facts| (facts.id, facts)).collect();
+        let locked = deliveries::lock(&mut *tx, &ids).await?;
+        let deliveries: HashMap<Uuid, Locked> =
+            locked.into_iter().filter(|locked| locked.erased_at.is_none()).map(|locked| (locked.id, locked)).collect();
         let bodies = self.bodies(&mut *tx, deliveries.values()).await?;
         let moves: Vec<Move<'_>> = picked.iter().filter_map(|job| self.plan(job, &deliveries, &bodies)).collect();
         if moves.is_empty() {
@@ -162,9 +163,7 @@ impl Batch<'_> {
         let standing = store::standing(&mut *tx, &ids, &subscriptions).await?.into_iter().collect();
         let mut made = 0;
         for job in merged(moves.iter().filter(|m| ended.contains(&m.job.key())), &standing) {
-            if replays::queue(&mut *tx, &job, 0, None).await? {
-                made += 1;
-            }
+            made += replays::queue(&mut *tx, &[replays::Queued::first(&job)]).await? as i64;
             let key = JobKey { delivery: job.delivery, event: job.event, subscription: job.subscription, run: 0 };
             store::take_back(&mut *tx, key).await?;
         }
@@ -193,15 +192,15 @@ impl Batch<'_> {
     async fn bodies(
         &self,
         tx: &mut PgConnection,
-        deliveries: impl Iterator<Item = &Facts>,
+        deliveries: impl Iterator<Item = &Locked>,
     ) -> sqlx::Result<HashMap<Uuid, Stored>> {
         let mut bodies = HashMap::new();
-        for facts in deliveries {
-            let subscription = self.new.get(&facts.delivery.source);
+        for locked in deliveries {
+            let subscription = self.new.get(&locked.source);
             if subscription.is_some_and(|subscription| subscription.routing.placement().is_some())
-                && let Some(stored) = deliveries::load(&mut *tx, self.keys, facts.id, None).await?
+                && let Some(stored) = deliveries::load(&mut *tx, self.keys, locked.id, None).await?
             {
-                bodies.insert(facts.id, stored);
+                bodies.insert(locked.id, stored);
             }
         }
         Ok(bodies)
@@ -210,7 +209,7 @@ impl Batch<'_> {
     fn plan<'a>(
         &'a self,
         job: &'a Movable,
-        deliveries: &'a HashMap<Uuid, Facts>,
+        deliveries: &'a HashMap<Uuid, Locked>,
         bodies: &'a HashMap<Uuid, Stored>,
     ) -> Option<Move<'a>> {
         if job.stays {
@@ -218,7 +217,7 @@ impl Batch<'_> {
         }
         let place = self.old.iter().find(|place| place.subscription == job.subscription)?;
         let (subscription, delivery) = (self.new.get(&place.source)?, deliveries.get(&job.delivery)?);
-        let taken = |event: &i32| wants(subscription, facts(&delivery.delivery, *event).0.as_deref());
+        let taken = |event: &i32| wants(subscription, facts(delivery, *event).0.as_deref());
         let events = job.events();
         // All or nothing: the remaining events of a job for several would belong to no handler.
         events.iter().all(taken).then_some(Move {
@@ -251,8 +250,7 @@ impl Batch<'_> {
 impl Move<'_> {
     /// The new handler's job for each event.
     fn jobs(&self) -> impl Iterator<Item = NewJob> {
-        let delivery = (self.job.delivery, &self.delivery.delivery);
-        self.events.iter().map(move |&event| job(self.stored, delivery, event, self.subscription))
+        self.events.iter().map(move |&event| job(self.stored, self.delivery, event, self.subscription))
     }
 }
 

@@ -4,6 +4,7 @@
 //! job. A handler that never got the event gets its first job. A finished job is left alone; with `force` it gets a new
 //! run, which is recorded as a replay. A command that one handler has had goes to another only if the request names that handler.
 
+mod apply;
 pub(crate) mod bulk;
 pub(crate) mod plan;
 
@@ -16,19 +17,17 @@ use serde_json::json;
 use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
 
-use super::held;
 use crate::config::Pattern;
 use crate::database::begin;
 use crate::receive::arrival::{Taker, storable_key};
 use crate::registry::Received;
 use crate::sealing::DataKeys;
 use crate::store::audit::audit;
-use crate::store::dead::Asking;
 use crate::store::deliveries::{self, Locked, Stored};
 use crate::store::record::NewJob;
 use crate::store::registry::{self, SubscriptionRow};
 use crate::store::replays::{self, Standing};
-use crate::store::{commands, dead, jobs, lanes};
+use crate::store::{commands, session};
 use crate::telemetry;
 
 /// An operator's request.
@@ -106,7 +105,7 @@ pub(crate) async fn one(
     actor: &str,
 ) -> Result<Replayed, ReplayError> {
     let mut tx = begin(pool).await?;
-    let done = within(&mut tx, keys, delivery, request, None, actor).await?;
+    let done = within(&mut tx, keys, &[delivery], request, None, actor).await?;
     let detail = json!({ "force": request.force, "result": &done });
     audit(&mut tx, actor, "delivery.replay", &delivery.to_string(), &detail).await?;
     tx.commit().await?;
@@ -114,44 +113,56 @@ pub(crate) async fn one(
     Ok(done)
 }
 
-/// Replays a delivery within the caller's transaction. `bulk` is set if this is one delivery of a bulk replay: dead jobs
-/// then run in the class of replays, and handlers that don't subscribe to the delivery's source are left out instead of
-/// refused.
+/// Replays deliveries within the caller's transaction, oldest first. `bulk` is set for a bulk replay. Dead jobs then run
+/// in the class of replays, and missing deliveries and handlers are left out instead of refused.
 async fn within(
     tx: &mut PgConnection,
     keys: &DataKeys,
-    delivery: Uuid,
+    ids: &[Uuid],
     request: &Request,
     bulk: Option<Only>,
     actor: &str,
 ) -> Result<Replayed, ReplayError> {
     // A retirement of a handler waits for this transaction, so it also cancels the jobs queued here.
     registry::hold(&mut *tx).await?;
+    session::plan_by_index(&mut *tx).await?;
     // Two simultaneous replays run one after the other: the second finds the jobs of the first.
-    let locked = deliveries::lock(&mut *tx, delivery).await?.ok_or(ReplayError::NotFound)?;
-    if let Some(at) = locked.erased_at {
+    let locked = deliveries::lock(&mut *tx, ids).await?;
+    if bulk.is_none()
+        && let Some(at) = locked.first().ok_or(ReplayError::NotFound)?.erased_at
+    {
         return Err(ReplayError::Erased(at));
     }
     let snapshot = registry::snapshot(&mut *tx).await?;
-    let on_source: Vec<_> = snapshot.subscriptions.iter().filter(|s| s.active && s.source == locked.source).collect();
-    let chosen = choose(&on_source, request, bulk.is_some())?;
-    let standings = replays::standings(&mut *tx, delivery).await?;
+    let standings = replays::standings(&mut *tx, ids).await?;
 
-    // If a handler has its own places for ordering key and version, their values are only in the stored request.
-    let looked_into = chosen.iter().any(|subscription| subscription.routing.placement().is_some());
-    let stored = if looked_into { deliveries::load(&mut *tx, keys, delivery, None).await? } else { None };
+    let (mut done, mut all) = (Replayed::default(), Vec::new());
+    for locked in locked.iter().filter(|locked| locked.erased_at.is_none()) {
+        let on_source: Vec<_> =
+            snapshot.subscriptions.iter().filter(|s| s.active && s.source == locked.source).collect();
+        let chosen = choose(&on_source, request, bulk.is_some())?;
+        let standings: Vec<_> = standings.iter().filter(|standing| standing.delivery == locked.id).collect();
 
-    let mut done = Replayed::default();
-    let mut parts = plan(delivery, &locked, stored.as_ref(), &chosen, &standings, request, &mut done);
-    if request.handlers.is_none()
-        && !standings.is_empty()
-        && parts.iter().any(|part| part.standing.is_none())
-        && commands::come_from(&mut *tx, locked.source).await?
-    {
-        let new = parts.extract_if(.., |part| part.standing.is_none());
-        done.skipped.extend(new.map(|part| (part.subscription.handler.clone(), TAKEN)));
+        // If a handler has its own places for ordering key and version, their values are only in the stored request.
+        let looked_into = chosen.iter().any(|subscription| subscription.routing.placement().is_some());
+        let stored = if looked_into {
+            deliveries::load(&mut *tx, keys, locked.id, Some(&locked.retention)).await?
+        } else {
+            None
+        };
+
+        let mut parts = plan(locked, stored.as_ref(), &chosen, &standings, request, &mut done);
+        if request.handlers.is_none()
+            && !standings.is_empty()
+            && parts.iter().any(|part| part.standing.is_none())
+            && commands::come_from(&mut *tx, locked.source).await?
+        {
+            let new = parts.extract_if(.., |part| part.standing.is_none());
+            done.skipped.extend(new.map(|part| (part.subscription.handler.clone(), TAKEN)));
+        }
+        all.extend(parts);
     }
-    carry_out(tx, delivery, parts, request, bulk, actor, &mut done).await?;
+    apply::apply(tx, &all, request, bulk, actor, &mut done).await?;
     Ok(done)
 }
 
@@ -167,16 +178,15 @@ impl Replayed {
 /// Plans each handler's work on each event that belongs to this delivery. A handler that takes whole requests has one
 /// part for each existing job, and one for the events it never got.
 fn plan<'a>(
-    delivery: Uuid,
     locked: &Locked,
     stored: Option<&Stored>,
     chosen: &[&'a SubscriptionRow],
-    standings: &'a [Standing],
+    standings: &[&'a Standing],
     request: &Request,
     done: &mut Replayed,
 ) -> Vec<Part<'a>> {
     let asks_for_filtered = request.force || request.handlers.is_some();
-    let by_place: HashMap<_, _> = standings.iter().map(|s| ((s.event, s.subscription), s)).collect();
+    let by_place: HashMap<_, _> = standings.iter().map(|s| ((s.event, s.subscription), *s)).collect();
     let mut parts: Vec<Part<'a>> = Vec::new();
     for event in 0..locked.events {
         let is_own = locked.own.as_ref().is_none_or(|own| own.contains(&event));
@@ -205,7 +215,7 @@ fn plan<'a>(
                 part.job.elements.get_or_insert_default().push(event);
                 continue;
             }
-            let job = job(stored, (delivery, locked), event, subscription);
+            let job = job(stored, locked, event, subscription);
             parts.push(Part { subscription, standing, job: NewJob { event: named.unwrap_or(event), ..job } });
         }
     }
@@ -237,12 +247,7 @@ pub(super) fn facts(locked: &Locked, event: i32) -> (Option<String>, Option<Stri
 
 /// A subscription's job for an event of a stored delivery. Its ordering key and version are found in the same way as when
 /// the event was recorded.
-pub(super) fn job(
-    stored: Option<&Stored>,
-    (delivery, locked): (Uuid, &Locked),
-    event: i32,
-    subscription: &SubscriptionRow,
-) -> NewJob {
+pub(super) fn job(stored: Option<&Stored>, locked: &Locked, event: i32, subscription: &SubscriptionRow) -> NewJob {
     let (_, key, version) = facts(locked, event);
     let placed = stored.zip(subscription.routing.placement()).map(|(stored, placement)| {
         let element = locked.batch.as_ref().and_then(|batch| batch.get(event as usize)?.get("pointer")?.as_str());
@@ -252,7 +257,7 @@ pub(super) fn job(
     let placed = placed.unwrap_or_default();
     let key = placed.ordering_key.map(|key| storable_key(&key)).or(key);
     let place = (key.as_deref(), placed.version.or(version));
-    Taker::from(subscription).job((delivery, event), locked.events > 1, &locked.retention, place)
+    Taker::from(subscription).job((locked.id, event), locked.events > 1, &locked.retention, place)
 }
 
 /// Whether a condition filtered the event out for this subscription when it arrived.
@@ -270,118 +275,4 @@ pub(super) fn wants(subscription: &SubscriptionRow, event_type: Option<&str>) ->
         .iter()
         .filter_map(|pattern| pattern.parse::<Pattern>().ok())
         .any(|pattern| pattern.matches(event_type.unwrap_or_default()))
-}
-
-/// The action for a part, depending on its state.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Act {
-    Redrive,
-    Hasten,
-    /// It is finished, and the replay is not forced.
-    Leave,
-    /// It never ran, so it gets its first job, as a live one.
-    Begin,
-    /// It is finished, and runs again as a replay at its place in its lane.
-    Repeat {
-        seq: Option<i64>,
-    },
-}
-
-impl Only {
-    fn allows(self, act: Act) -> bool {
-        match self {
-            Self::Failed => act == Act::Redrive,
-            Self::Unfinished => matches!(act, Act::Redrive | Act::Hasten),
-            Self::Unhandled => act == Act::Begin,
-            Self::All => true,
-        }
-    }
-}
-
-impl Part<'_> {
-    fn act(&self, force: bool) -> Act {
-        let Some(standing) = self.standing else {
-            return Act::Begin;
-        };
-        match standing.standing.as_str() {
-            "dead" => Act::Redrive,
-            "job" => Act::Hasten,
-            _ if force => Act::Repeat { seq: standing.seq },
-            _ => Act::Leave,
-        }
-    }
-}
-
-/// Locks every lane before it touches the first job, because other sessions hold these lanes while they wait for a job.
-async fn carry_out(
-    tx: &mut PgConnection,
-    delivery: Uuid,
-    parts: Vec<Part<'_>>,
-    request: &Request,
-    bulk: Option<Only>,
-    actor: &str,
-    done: &mut Replayed,
-) -> sqlx::Result<()> {
-    let parts = parts.into_iter().map(|part| (part.act(request.force), part));
-    let parts: Vec<_> = parts.filter(|(act, _)| bulk.is_none_or(|only| only.allows(*act))).collect();
-    let events: Vec<_> = parts.iter().map(|(_, part)| (delivery, part.job.event)).collect();
-    let queued = parts.iter().filter(|(act, _)| matches!(act, Act::Begin | Act::Repeat { .. }));
-    lanes::lock(&mut *tx, &events, &queued.map(|(_, part)| &part.job).collect::<Vec<_>>()).await?;
-
-    let dead: Vec<_> =
-        parts.iter().filter(|(act, _)| *act == Act::Redrive).map(|(_, part)| part.subscription).collect();
-    if !dead.is_empty() {
-        let subscriptions: Vec<i32> = dead.iter().map(|subscription| subscription.id).collect();
-        let asking = if bulk.is_some() { Asking::Bulk } else { Asking::Operator };
-        dead::redrive(&mut *tx, delivery, None, Some(&subscriptions), asking).await?;
-        done.redriven.extend(dead.iter().map(|subscription| subscription.handler.clone()));
-    }
-    for (act, part) in parts {
-        let handler = part.subscription.handler.clone();
-        match act {
-            Act::Redrive => {}
-            Act::Leave => done.skipped.push((handler, "done")),
-            Act::Hasten => {
-                lanes::hasten(&mut *tx, delivery, part.job.event, Some(part.subscription.id)).await?;
-                let (event, subscription) = (part.job.event, part.subscription.id);
-                let hastened = jobs::hasten(&mut *tx, delivery, event, Some(subscription), Asking::Operator).await? > 0;
-                // Replaying a single delivery also approves a job that is held because a try may have had its effect. A
-                // bulk replay approves nothing.
-                let approved =
-                    bulk.is_none() && held::approve_tried(&mut *tx, (delivery, event, subscription), actor).await?;
-                if hastened || approved {
-                    done.hastened.push(handler);
-                } else {
-                    done.skipped.push((handler, "queued already"));
-                }
-            }
-            Act::Begin => {
-                replays::queue(&mut *tx, &part.job, 0, None).await?;
-                done.queued.push(handler);
-            }
-            Act::Repeat { seq } => {
-                let run = number(&mut *tx, delivery, request, actor, done).await?;
-                replays::queue(&mut *tx, &part.job, run, seq).await?;
-                done.queued.push(handler);
-            }
-        }
-    }
-    Ok(())
-}
-
-/// The replay's number. The first call creates it.
-async fn number(
-    tx: &mut PgConnection,
-    delivery: Uuid,
-    request: &Request,
-    actor: &str,
-    done: &mut Replayed,
-) -> sqlx::Result<i32> {
-    if let Some(run) = done.run {
-        return Ok(run);
-    }
-    let handlers = request.handlers.clone().unwrap_or_default();
-    let run = replays::insert(tx, actor, delivery, &handlers, request.force).await?;
-    done.run = Some(run);
-    Ok(run)
 }

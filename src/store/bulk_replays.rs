@@ -134,18 +134,25 @@ pub(crate) async fn running(conn: &mut PgConnection) -> sqlx::Result<Vec<Due>> {
     .await
 }
 
-/// Moves the cursor from `from` to `to`, where a delivery is replayed in the same transaction. Returns `false` if the
+/// Moves the cursor from `from` to `to`, past `count` deliveries that the same transaction replays. Returns `false` if the
 /// replay does not run any more, or another gateway moved the cursor.
-pub(crate) async fn advance(conn: &mut PgConnection, id: i64, from: Uuid, to: Uuid) -> sqlx::Result<bool> {
+pub(crate) async fn advance(
+    conn: &mut PgConnection,
+    id: i64,
+    from: Uuid,
+    to: Uuid,
+    count: usize,
+) -> sqlx::Result<bool> {
     let done = sqlx::query(
         "update hookgate.bulk_replays
-            set cursor = $3, replayed = replayed + 1,
-                paced_at = greatest(paced_at, clock_timestamp() - interval '1 second') + interval '1 second' / rate
+            set cursor = $3, replayed = replayed + $4,
+                paced_at = greatest(paced_at, clock_timestamp() - interval '1 second') + interval '1 second' * $4 / rate
           where id = $1 and cursor = $2 and state = 'running'",
     )
     .bind(id)
     .bind(from)
     .bind(to)
+    .bind(count as i64)
     .execute(conn)
     .await?;
     Ok(done.rows_affected() == 1)
@@ -167,7 +174,7 @@ pub(crate) async fn pass(conn: &mut PgConnection, id: i64, from: Uuid, to: Optio
     Ok(())
 }
 
-/// Adds the jobs of one delivery to the progress.
+/// Adds queued, redriven and hastened jobs to the progress.
 pub(crate) async fn tally(conn: &mut PgConnection, id: i64, jobs: [usize; 3]) -> sqlx::Result<()> {
     let [queued, redriven, hastened] = jobs.map(|jobs| jobs as i64);
     sqlx::query(

@@ -32,7 +32,7 @@ pub(crate) enum Asking {
     Bulk,
 }
 
-/// Queues the dead jobs of a delivery again, each exactly once: the transaction that deletes the dead row inserts the
+/// Queues the dead jobs of deliveries again, each exactly once: the transaction that deletes the dead row inserts the
 /// job. Zero rows mean that someone else did. The retry budget starts afresh, and the attempt number goes on. A job of
 /// a lane returns to its original place, so it runs next.
 ///
@@ -40,7 +40,7 @@ pub(crate) enum Asking {
 /// order: dead → lanes (sorted) → jobs.
 pub(crate) async fn redrive(
     conn: &mut PgConnection,
-    delivery: Uuid,
+    deliveries: &[Uuid],
     events: Option<&[i32]>,
     subscriptions: Option<&[i32]>,
     asking: Asking,
@@ -48,7 +48,7 @@ pub(crate) async fn redrive(
     sqlx::query_as(
         "with ticket as (
              delete from hookgate.dead
-              where delivery = $1
+              where delivery = any($1)
                 -- `in (..) is true` looks up events in a hash table, because a batch may have thousands.
                 and ($2::int[] is null or (event in (select * from unnest($2))) is true or elements && $2)
                 and ($3::int[] is null or subscription = any($3))
@@ -83,7 +83,7 @@ pub(crate) async fn redrive(
           where (select count(*) from lane) >= 0
          returning subscription, out_of_order, event, elements",
     )
-    .bind(delivery)
+    .bind(deliveries)
     .bind(events)
     .bind(subscriptions)
     .bind(asking != Asking::Sender)

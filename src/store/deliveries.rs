@@ -175,20 +175,21 @@ pub(crate) async fn erased_at(conn: &mut PgConnection, id: Uuid) -> sqlx::Result
     Ok(found.flatten())
 }
 
-/// Locks the row, so that two replays can't run at once. Returns `None` once it was purged.
-pub(crate) async fn lock(conn: &mut PgConnection, id: Uuid) -> sqlx::Result<Option<Locked>> {
+/// Locks the rows, oldest first, so that two replays of a delivery can't run at once. Purged ones are left out.
+pub(crate) async fn lock(conn: &mut PgConnection, ids: &[Uuid]) -> sqlx::Result<Vec<Locked>> {
     sqlx::query_as(
-        "select source, retention, event_type, ordering_key, version, events, batch, own, filtered, erased_at
-           from hookgate.deliveries where id = $1 for no key update",
+        "select id, source, retention, event_type, ordering_key, version, events, batch, own, filtered, erased_at
+           from hookgate.deliveries where id = any($1) order by id for no key update",
     )
-    .bind(id)
-    .fetch_optional(conn)
+    .bind(ids)
+    .fetch_all(conn)
     .await
 }
 
 /// The parts of a delivery that a replay needs for planning.
 #[derive(Debug, Clone, FromRow)]
 pub(crate) struct Locked {
+    pub(crate) id: Uuid,
     pub(crate) source: i32,
     pub(crate) retention: String,
     pub(crate) event_type: Option<String>,

@@ -6,7 +6,6 @@ use uuid::Uuid;
 
 use super::JobKey;
 use super::attempts::{UNANSWERED, UNCLEAR};
-use super::deliveries::Locked;
 
 /// A job that may be handed over: queued, or dead for any reason.
 #[derive(Debug, Clone, PartialEq, Eq, FromRow)]
@@ -112,26 +111,6 @@ pub(crate) async fn count(conn: &mut PgConnection, subscriptions: &[i32]) -> sql
     )
     .bind(subscriptions)
     .fetch_one(conn)
-    .await
-}
-
-/// A delivery whose row is locked.
-#[derive(Debug, Clone, FromRow)]
-pub(crate) struct Facts {
-    pub(crate) id: Uuid,
-    #[sqlx(flatten)]
-    pub(crate) delivery: Locked,
-}
-
-/// Locks deliveries, as a replay does, so that only one session at a time queues jobs for them. Leaves out those whose content is
-/// erased.
-pub(crate) async fn lock(conn: &mut PgConnection, deliveries: &[Uuid]) -> sqlx::Result<Vec<Facts>> {
-    sqlx::query_as(
-        "select id, source, retention, event_type, ordering_key, version, events, batch, own, filtered, erased_at
-           from hookgate.deliveries where id = any($1) and erased_at is null order by id for no key update",
-    )
-    .bind(deliveries)
-    .fetch_all(conn)
     .await
 }
 

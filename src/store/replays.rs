@@ -1,5 +1,6 @@
-//! Replays of one delivery: finds what each subscription did with it, and queues new jobs.
+//! Replays: finds what each subscription did with a delivery, and queues new jobs.
 
+use serde_json::{Value, json};
 use sqlx::{FromRow, PgConnection};
 use uuid::Uuid;
 
@@ -9,6 +10,7 @@ use super::search::Stamp;
 /// The state of one subscription's work on one event, which may be part of a job for several events.
 #[derive(Debug, Clone, PartialEq, Eq, FromRow)]
 pub(crate) struct Standing {
+    pub(crate) delivery: Uuid,
     pub(crate) event: i32,
     pub(crate) subscription: i32,
     /// The event in the job's key.
@@ -19,26 +21,26 @@ pub(crate) struct Standing {
     pub(crate) seq: Option<i64>,
 }
 
-/// The state of every subscription that ever worked on the delivery. One statement means one snapshot: a job that ends
+/// The state of every subscription that ever worked on the deliveries. One statement means one snapshot: a job that ends
 /// meanwhile is seen either as unfinished or as ended.
-pub(crate) async fn standings(conn: &mut PgConnection, delivery: Uuid) -> sqlx::Result<Vec<Standing>> {
+pub(crate) async fn standings(conn: &mut PgConnection, deliveries: &[Uuid]) -> sqlx::Result<Vec<Standing>> {
     sqlx::query_as(
-        "select e.event, subscription, (array_agg(w.event order by rank, w.event))[1] as job,
+        "select delivery, e.event, subscription, (array_agg(w.event order by rank, w.event))[1] as job,
                 (array_agg(standing order by rank))[1] as standing, max(seq) as seq
-           from (select event, subscription, 'job' as standing, 0 as rank, seq, elements
-                   from hookgate.jobs where delivery = $1
+           from (select delivery, event, subscription, 'job' as standing, 0 as rank, seq, elements
+                   from hookgate.jobs where delivery = any($1)
                  union all
                  -- A job that was handed over to another handler has ended for this one.
-                 select event, subscription, case when redriven_to is null then 'dead' else 'ended' end,
+                 select delivery, event, subscription, case when redriven_to is null then 'dead' else 'ended' end,
                         case when redriven_to is null then 1 else 2 end, seq, elements
-                   from hookgate.dead where delivery = $1
+                   from hookgate.dead where delivery = any($1)
                  union all
-                 select event, subscription, 'ended', 2, seq, elements
-                   from hookgate.attempts where delivery = $1) w
+                 select delivery, event, subscription, 'ended', 2, seq, elements
+                   from hookgate.attempts where delivery = any($1)) w
           cross join lateral unnest(coalesce(w.elements, array[w.event])) as e(event)
-          group by e.event, subscription",
+          group by delivery, e.event, subscription",
     )
-    .bind(delivery)
+    .bind(deliveries)
     .fetch_all(conn)
     .await
 }
@@ -84,44 +86,68 @@ pub(crate) async fn of(conn: &mut PgConnection, delivery: Uuid, limit: i64) -> s
     .await
 }
 
-/// Queues one job in its lane at `seq`, or at the end if it never had a place there. Returns `false` if the job is
-/// queued already.
-pub(crate) async fn queue(conn: &mut PgConnection, job: &NewJob, run: i32, seq: Option<i64>) -> sqlx::Result<bool> {
-    let (lane, label) = job.lane.clone().map(|(lane, label)| (lane.to_vec(), label)).unzip();
-    let done = sqlx::query(
-        "with wanted as (
-             select where not exists (select from hookgate.jobs
-                                       where delivery = $1 and event = $2 and subscription = $3 and run = $4)
-         ), lane as (
-             insert into hookgate.lanes as l (lane, subscription, label, state, class, pending, next_seq, due)
-             select $7, $3, $8, 'ready', 2, 1, (extract(epoch from clock_timestamp()) * 1000000)::bigint + 1, now()
-               from wanted where $7::bytea is not null
-                 on conflict (lane) do update
-                set pending = l.pending + 1, next_seq = l.next_seq + 1,
-                    -- An idle lane still has the class of its last job.
-                    class = case when l.pending = 0 then excluded.class else least(l.class, excluded.class) end,
-                    state = case l.state when 'idle' then 'ready' else l.state end,
-                    due = least(l.due, excluded.due)
-             returning lane, next_seq - 1 as last, done_seq
-         )
-         insert into hookgate.jobs
-                (delivery, event, subscription, run, retention, class, lane, seq, version, elements, out_of_order)
-         select $1, $2, $3, $4, $5, 2, $7, coalesce($9, (select last from lane)), $6, $10,
-                coalesce((select done_seq from lane) > $9, false)
-           from wanted
-             on conflict do nothing",
-    )
-    .bind(job.delivery)
-    .bind(job.event)
-    .bind(job.subscription)
-    .bind(run)
-    .bind(&job.retention)
-    .bind(job.version)
-    .bind(lane)
-    .bind(label)
-    .bind(seq)
-    .bind(&job.elements)
-    .execute(conn)
-    .await?;
-    Ok(done.rows_affected() == 1)
+/// A job to queue in the class of replays.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Queued<'a> {
+    pub(crate) job: &'a NewJob,
+    pub(crate) run: i32,
+    /// Its earlier position in its lane. Without one it goes to the end.
+    pub(crate) seq: Option<i64>,
 }
+
+impl<'a> Queued<'a> {
+    /// A job that never ran.
+    pub(crate) fn first(job: &'a NewJob) -> Self {
+        Self { job, run: 0, seq: None }
+    }
+}
+
+/// Jobs in one statement. Its join of jobs and lanes may be planned as a nested loop.
+const AT_ONCE: usize = 250;
+
+/// Queues distinct jobs in the given order, except those that are queued already. Returns how many it queued. The caller
+/// has locked their lanes.
+pub(crate) async fn queue(conn: &mut PgConnection, jobs: &[Queued<'_>]) -> sqlx::Result<u64> {
+    let mut queued = 0;
+    for jobs in jobs.chunks(AT_ONCE) {
+        let rows = jobs.iter().enumerate().map(|(n, Queued { job, run, seq })| {
+            let (lane, label) =
+                job.lane.as_ref().map(|(lane, label)| (format!("\\x{}", hex::encode(lane)), label)).unzip();
+            json!({
+                "n": n, "delivery": job.delivery, "event": job.event, "subscription": job.subscription, "run": run,
+                "retention": job.retention, "version": job.version, "lane": lane, "label": label, "seq": seq,
+                "elements": job.elements,
+            })
+        });
+        queued += sqlx::query(QUEUE).bind(rows.collect::<Value>()).execute(&mut *conn).await?.rows_affected();
+    }
+    Ok(queued)
+}
+
+const QUEUE: &str = "
+    with wanted as (
+        select w.*, row_number() over (partition by w.lane order by w.n desc) as from_end
+          from jsonb_to_recordset($1) as w(n int, delivery uuid, event int, subscription int, run int, retention text,
+                                           version bigint, lane bytea, label text, seq bigint, elements int[])
+         where not exists (select from hookgate.jobs j
+                            where (j.delivery, j.event, j.subscription, j.run) = (w.delivery, w.event, w.subscription, w.run))
+    ), lane as (
+        insert into hookgate.lanes as l (lane, subscription, label, state, class, pending, next_seq, due)
+        select lane, min(subscription), min(label), 'ready', 2, count(*),
+               (extract(epoch from clock_timestamp()) * 1000000)::bigint + count(*), now()
+          from wanted where lane is not null group by lane order by lane
+            on conflict (lane) do update
+           set pending = l.pending + excluded.pending, next_seq = l.next_seq + excluded.pending,
+               -- An idle lane still has the class of its last job.
+               class = case when l.pending = 0 then excluded.class else least(l.class, excluded.class) end,
+               state = case l.state when 'idle' then 'ready' else l.state end,
+               due = least(l.due, excluded.due)
+        returning lane, next_seq, done_seq
+    )
+    insert into hookgate.jobs
+           (delivery, event, subscription, run, retention, class, lane, seq, version, elements, out_of_order)
+    select w.delivery, w.event, w.subscription, w.run, w.retention, 2, w.lane, coalesce(w.seq, l.next_seq - w.from_end),
+           w.version, w.elements, coalesce(l.done_seq > w.seq, false)
+      from wanted w left join lane l on l.lane = w.lane
+     order by w.n
+        on conflict do nothing";

@@ -206,6 +206,40 @@ async fn a_new_handler_is_back_filled_and_the_others_are_left_alone() {
 }
 
 #[tokio::test]
+async fn batches_share_a_transaction_and_keep_the_order_of_each_key() {
+    let (database, pool) = database_with_effects().await;
+    let before = start(&database, "", vec![]).await;
+    let mut by_key = [const { Vec::new() }; 3];
+    for n in 0..120 {
+        by_key[n % 3].push(deliver(&before, &format!("evt_{n}"), &format!("in_{}", n % 3)).await);
+    }
+    before.shutdown().await;
+
+    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("new").order(Order::Lane));
+    let gateway = start(&database, "", vec![handler]).await;
+    for force in [false, true] {
+        let asked = json!({"filter": {"source": "stripe"}, "rate": 1000, "force": force, "count": 120});
+        let id = started(&gateway, asked).await;
+        assert_eq!(ended(&gateway, id, "done").await["queued"], 120);
+        assert_eq!(number(&pool, "select sum(pending)::bigint from hookgate.lanes").await, 120);
+        assert!(number(&pool, "select count(distinct xmin::text) from hookgate.jobs").await < 30);
+        let mut ran = Vec::new();
+        for _ in 0..120 {
+            let call = calls.next().await;
+            assert_eq!(call.replay, force);
+            ran.push(call.delivery.to_string());
+            call.succeed();
+        }
+        for sent in &by_key {
+            assert!(ran.iter().filter(|id| sent.contains(id)).eq(sent), "force: {force}");
+        }
+        eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
+    }
+    assert_eq!(number(&pool, "select count(distinct delivery) from hookgate.replays").await, 120);
+    gateway.shutdown().await;
+}
+
+#[tokio::test]
 async fn conflicts_are_released_only_when_they_are_asked_for() {
     let (database, pool) = database_with_effects().await;
     let (handler, mut calls) = puppet(on("stripe", &["*"]).name("billing"));

@@ -119,7 +119,7 @@ async fn copy(tx: &mut PgConnection, receipt: &Receipt, parts: &Parts<'_>) -> sq
         copies::insert(tx, delivery, event, Act::Noted, parts.writer.gateway).await?;
         return Ok((Found::Copy((delivery, event)), Work(false)));
     }
-    let redriven = dead::redrive(&mut *tx, delivery, Some(&[event]), None, Asking::Sender).await?;
+    let redriven = dead::redrive(&mut *tx, &[delivery], Some(&[event]), None, Asking::Sender).await?;
     lanes::hasten(&mut *tx, delivery, event, None).await?;
     let hastened = jobs::hasten(&mut *tx, delivery, event, None, Asking::Sender).await?;
     let act = match (redriven.is_empty(), hastened) {
@@ -157,7 +157,7 @@ async fn conflict(
             deliveries::insert_conflict(&mut *tx, &parts.arrival.row(parts.source), event.event, receipt.delivery)
                 .await?;
             for job in released(parts, event) {
-                replays::queue(&mut *tx, &job, 0, None).await?;
+                replays::queue(&mut *tx, &[replays::Queued::first(&job)]).await?;
             }
             Ok(Found::Conflict((event.delivery, event.event)))
         }

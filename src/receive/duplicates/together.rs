@@ -158,7 +158,7 @@ async fn revive(conn: &mut PgConnection, came: Vec<&mut Copy>) -> sqlx::Result<(
         dead.entry(delivery).or_default().push(event);
     }
     for (delivery, events) in dead {
-        let redriven = dead::redrive(&mut *conn, delivery, Some(&events), None, Asking::Sender).await?;
+        let redriven = dead::redrive(&mut *conn, &[delivery], Some(&events), None, Asking::Sender).await?;
         // A job may stand for several events of a batch: the first of them is recorded as having revived it.
         let events: HashSet<i32> = events.into_iter().collect();
         requeued.extend(redriven.iter().filter_map(|job| job.first_of(&events)).map(|event| (delivery, event)));

@@ -1,4 +1,4 @@
-//! Replay of many deliveries, one after the other.
+//! Replay of many deliveries, in small batches.
 //!
 //! Promise: each delivery is replayed once, oldest first, even if gateways crash or several of them try. The cursor
 //! moves in the transaction that queues the delivery's jobs.
@@ -13,14 +13,14 @@ use serde_json::{Value, json};
 use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
 
-use super::{Only, ReplayError, Replayed, Request, within};
+use super::{Only, ReplayError, Request, within};
 use crate::database::{answered, begin, single};
 use crate::sealing::DataKeys;
 use crate::store::audit::audit;
 use crate::store::bulk_replays::{self as store, BulkReplay, Due, NewBulkReplay};
-use crate::store::registry;
 use crate::store::search::like;
 use crate::store::search::replayable::{self, Chosen, Range};
+use crate::store::{registry, session};
 use crate::telemetry::outage;
 use crate::wake::Wake;
 
@@ -30,7 +30,9 @@ const IDLE: Duration = Duration::from_secs(1);
 /// The time limit of a turn.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// Deliveries that a replay may run in one turn, so that other replays get theirs.
-const A_TURN: i64 = 100;
+const A_TURN: i64 = 1_000;
+/// Events in one transaction. Their lanes are locked until it commits, and live events of the same keys wait so long.
+const A_BATCH: i32 = 50;
 /// Deliveries that a search examines.
 const EXAMINED: i64 = 5_000;
 
@@ -264,12 +266,13 @@ async fn carry_on(pool: &PgPool, keys: &DataKeys, wake: &Wake, due: &Due) -> sql
     let (ids, end) = search(pool, &wanted, range, limit).await?;
     let request = Request { handlers: wanted.handlers(), force: wanted.force };
     let mut cursor = due.cursor;
-    for id in &ids {
-        if !one(pool, keys, due, (cursor, *id), (&request, wanted.only)).await? {
+    for batch in batches(&ids) {
+        let Some(&last) = batch.last() else { continue };
+        if !replay(pool, keys, due, (cursor, last), &batch, (&request, wanted.only)).await? {
             return Ok(false);
         }
         wake.poke();
-        cursor = *id;
+        cursor = last;
     }
     if (ids.len() as i64) < limit {
         let mut conn = single(pool).await?;
@@ -279,38 +282,79 @@ async fn carry_on(pool: &PgPool, keys: &DataKeys, wake: &Wake, due: &Due) -> sql
     Ok(true)
 }
 
+/// Splits deliveries into batches of at most [`A_BATCH`] events. A delivery with more is a batch of its own.
+fn batches(deliveries: &[(Uuid, i32)]) -> Vec<Vec<Uuid>> {
+    let (mut batches, mut room) = (Vec::<Vec<Uuid>>::new(), 0);
+    for &(id, events) in deliveries {
+        match batches.last_mut() {
+            Some(batch) if events <= room => batch.push(id),
+            _ => {
+                batches.push(vec![id]);
+                room = A_BATCH;
+            }
+        }
+        room -= events;
+    }
+    batches
+}
+
 /// The next deliveries, and the last one that was examined. `None`: the range was examined to its end. Transaction:
 /// reads only.
-async fn search(pool: &PgPool, wanted: &Wanted, range: Range, limit: i64) -> sqlx::Result<(Vec<Uuid>, Option<Uuid>)> {
+async fn search(
+    pool: &PgPool,
+    wanted: &Wanted,
+    range: Range,
+    limit: i64,
+) -> sqlx::Result<(Vec<(Uuid, i32)>, Option<Uuid>)> {
     let mut tx = begin(pool).await?;
     let chosen = wanted.chosen(&mut tx).await?;
+    session::plan_by_index(&mut tx).await?;
+    // Often all of the next deliveries match, and no others need to be examined.
+    let nearest = replayable::next(&mut tx, range, limit, &chosen, limit).await?;
+    if nearest.len() as i64 == limit {
+        let end = nearest.last().map(|(id, _)| *id);
+        return Ok((nearest, end));
+    }
     let end = replayable::nth(&mut tx, range, EXAMINED).await?;
     Ok((replayable::next(&mut tx, range, EXAMINED, &chosen, limit).await?, end))
 }
 
-/// Replays one delivery. Returns `false` if the cursor is not at `from` any more, or the replay was stopped.
-/// Transaction: the cursor, the jobs and the progress commit together. Each delivery has its own, so that its lanes are
-/// locked only briefly and live events of the same keys do not wait.
-async fn one(
+/// Replays one batch. Returns `false` if the cursor is not at `from` any more, or the replay was stopped.
+/// Transaction: the cursor, the jobs and the progress commit together.
+async fn replay(
     pool: &PgPool,
     keys: &DataKeys,
     due: &Due,
-    (from, delivery): (Uuid, Uuid),
+    (from, to): (Uuid, Uuid),
+    batch: &[Uuid],
     (request, only): (&Request, Only),
 ) -> sqlx::Result<bool> {
     let mut tx = begin(pool).await?;
-    if !store::advance(&mut tx, due.id, from, delivery).await? {
+    if !store::advance(&mut tx, due.id, from, to, batch.len()).await? {
         return Ok(false);
     }
-    let done = match within(&mut tx, keys, delivery, request, Some(only), &due.asked_by).await {
+    let done = match within(&mut tx, keys, batch, request, Some(only), &due.asked_by).await {
         Ok(done) => done,
         Err(ReplayError::Database(error)) => return Err(error),
-        // Its retention ended meanwhile, or an operator erased it.
-        Err(ReplayError::NotFound | ReplayError::Erased(_) | ReplayError::UnknownHandler(_)) => Replayed::default(),
+        Err(refused) => return Err(sqlx::Error::Protocol(refused.to_string())),
     };
     let jobs = [&done.queued, &done.redriven, &done.hastened].map(Vec::len);
     store::tally(&mut tx, due.id, jobs).await?;
     tx.commit().await?;
     done.count();
     Ok(true)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn batches_keep_the_order_and_a_large_delivery_is_alone() {
+        let events = [1, A_BATCH - 1, 1, 25_000, 1, 1];
+        let deliveries: Vec<_> = (0..).map(Uuid::from_u128).zip(events).collect();
+        let batches = batches(&deliveries);
+        let numbers: Vec<Vec<u128>> = batches.iter().map(|batch| batch.iter().map(Uuid::as_u128).collect()).collect();
+        assert_eq!(numbers, [vec![0, 1], vec![2], vec![3], vec![4, 5]]);
+    }
 }

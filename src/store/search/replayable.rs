@@ -148,24 +148,24 @@ pub(crate) async fn nth(conn: &mut PgConnection, range: Range, examined: i64) ->
     sqlx::query_scalar(AssertSqlSafe(sql)).bind(range.after).bind(range.last).bind(examined).fetch_optional(conn).await
 }
 
-/// The oldest `limit` deliveries to replay among the next `examined`.
+/// The oldest `limit` deliveries to replay among the next `examined`, each with its number of events.
 pub(crate) async fn next(
     conn: &mut PgConnection,
     range: Range,
     examined: i64,
     chosen: &Chosen,
     limit: i64,
-) -> sqlx::Result<Vec<Uuid>> {
+) -> sqlx::Result<Vec<(Uuid, i32)>> {
     let sql = format!(
-        "select distinct d.id {} and w.state = any($13::text[]) order by d.id limit $14",
+        "select distinct on (d.id) d.id, d.events {} and w.state = any($13::text[]) order by d.id limit $14",
         self::chosen(&oldest_first(COLUMNS))
     );
-    bound!(sqlx::query_scalar(AssertSqlSafe(sql)), range, examined, chosen).bind(limit).fetch_all(conn).await
+    bound!(sqlx::query_as(AssertSqlSafe(sql)), range, examined, chosen).bind(limit).fetch_all(conn).await
 }
 
 /// Without headers and bodies.
 const COLUMNS: &str =
-    "id, retention, source, received_at, event_type, ordering_key, batch, filtered, conflict_with, erased_at";
+    "id, retention, source, received_at, event_type, ordering_key, events, batch, filtered, conflict_with, erased_at";
 
 /// Counts among the next deliveries.
 #[derive(Debug, Clone, PartialEq, FromRow)]

@@ -1,0 +1,120 @@
+//! Writes a replay's changes: queues, redrives and hastens the jobs of locked deliveries.
+
+use std::collections::BTreeMap;
+
+use sqlx::PgConnection;
+use uuid::Uuid;
+
+use super::{Only, Part, Replayed, Request};
+use crate::steer::held;
+use crate::store::dead::{self, Asking};
+use crate::store::replays::{self, Queued};
+use crate::store::{jobs, lanes};
+
+/// The action for a part, depending on its state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Act {
+    Redrive,
+    Hasten,
+    /// It is finished, and the replay is not forced.
+    Leave,
+    /// It never ran, so it gets its first job, as a live one.
+    Begin,
+    /// It is finished, and runs again as a replay at its place in its lane.
+    Repeat {
+        seq: Option<i64>,
+    },
+}
+
+impl Only {
+    fn allows(self, act: Act) -> bool {
+        match self {
+            Self::Failed => act == Act::Redrive,
+            Self::Unfinished => matches!(act, Act::Redrive | Act::Hasten),
+            Self::Unhandled => act == Act::Begin,
+            Self::All => true,
+        }
+    }
+}
+
+impl Part<'_> {
+    fn act(&self, force: bool) -> Act {
+        let Some(standing) = self.standing else {
+            return Act::Begin;
+        };
+        match standing.standing.as_str() {
+            "dead" => Act::Redrive,
+            "job" => Act::Hasten,
+            _ if force => Act::Repeat { seq: standing.seq },
+            _ => Act::Leave,
+        }
+    }
+}
+
+/// Applies the parts in their order. Locks every lane before it touches the first job, because other sessions hold these
+/// lanes while they wait for a job.
+pub(super) async fn apply(
+    tx: &mut PgConnection,
+    parts: &[Part<'_>],
+    request: &Request,
+    bulk: Option<Only>,
+    actor: &str,
+    done: &mut Replayed,
+) -> sqlx::Result<()> {
+    let (mut events, mut queued, mut waiting, mut numbered) = (Vec::new(), Vec::new(), Vec::new(), None);
+    let mut dead: BTreeMap<i32, Vec<Uuid>> = BTreeMap::new();
+    for part in parts {
+        let (act, job, handler) = (part.act(request.force), &part.job, part.subscription.handler.clone());
+        if bulk.is_some_and(|only| !only.allows(act)) {
+            continue;
+        }
+        events.push((job.delivery, job.event));
+        match act {
+            Act::Leave => done.skipped.push((handler, "done")),
+            Act::Hasten => waiting.push((job, handler)),
+            Act::Redrive => {
+                dead.entry(job.subscription).or_default().push(job.delivery);
+                done.redriven.push(handler);
+            }
+            Act::Begin => {
+                queued.push(Queued::first(job));
+                done.queued.push(handler);
+            }
+            Act::Repeat { seq } => {
+                // The forced jobs of one delivery share a run number.
+                let run = match numbered {
+                    Some((delivery, run)) if delivery == job.delivery => run,
+                    _ => {
+                        let handlers = request.handlers.as_deref().unwrap_or_default();
+                        replays::insert(&mut *tx, actor, job.delivery, handlers, request.force).await?
+                    }
+                };
+                (numbered, done.run) = (Some((job.delivery, run)), Some(run));
+                queued.push(Queued { job, run, seq });
+                done.queued.push(handler);
+            }
+        }
+    }
+
+    lanes::lock(&mut *tx, &events, &queued.iter().map(|queued| queued.job).collect::<Vec<_>>()).await?;
+    let asking = if bulk.is_some() { Asking::Bulk } else { Asking::Operator };
+    for (subscription, mut deliveries) in dead {
+        deliveries.dedup();
+        dead::redrive(&mut *tx, &deliveries, None, Some(&[subscription]), asking).await?;
+    }
+    for (job, handler) in waiting {
+        let (delivery, event, subscription) = (job.delivery, job.event, job.subscription);
+        lanes::hasten(&mut *tx, delivery, event, Some(subscription)).await?;
+        let hastened = jobs::hasten(&mut *tx, delivery, event, Some(subscription), Asking::Operator).await? > 0;
+        // Replaying a single delivery also approves a job that is held because a try may have had its effect. A bulk
+        // replay approves nothing.
+        let approved = bulk.is_none() && held::approve_tried(&mut *tx, (delivery, event, subscription), actor).await?;
+        if hastened || approved {
+            done.hastened.push(handler);
+        } else {
+            done.skipped.push((handler, "queued already"));
+        }
+    }
+    replays::queue(tx, &queued).await?;
+    Ok(())
+}
