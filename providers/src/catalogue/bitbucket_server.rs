@@ -6,8 +6,9 @@
 //!   <https://confluence.atlassian.com/bitbucketserver0816/event-payload-1333334207.html>
 //! - Events of a pull request name their repository inside the pull request only. Comments and approvals leave its `updatedDate`
 //!   unchanged, so the event's own `date` tells which is newer.
-//! - The test of a connection (`diagnostics:ping`) is answered and carries nothing. That it may come unsigned is second-hand, and so
-//!   is the pause after failures.
+//! - The test of a connection (`diagnostics:ping`) is answered and carries nothing. That it may come unsigned is second-hand,
+//!   so both forms are answered.
+//! - The page names no retries. By default, Bitbucket also skips events while 250 requests are in flight.
 
 use crate::handshake::{Answer, Handshake, Proof, When};
 use crate::locate::Locate::{Header, Join, Json};

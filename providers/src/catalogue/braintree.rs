@@ -4,6 +4,7 @@
 //! - A form may hold signatures of several keys; only the one under our public key counts.
 //! - The payload is XML in base64 and is not looked into, so no type is found. It names what happened, to what and when, so its hash is
 //!   the id. No page says whether a retry has the same payload. If it does not, it is handled again.
+//! - Any 2xx within 30 seconds counts as success. Retries end after 24 hours, in the sandbox after 3.
 //! - The URL is checked with a challenge whose answer is signed with the same key, so only short hex is answered.
 //! - Only the field `bt_payload` is signed, which holds the whole notification; other fields of the form are not
 //!   signed.

@@ -3,8 +3,9 @@
 //!
 //! - Events have no id: envelope, event and `generatedDateTime` make one. No page of DocuSign says whether a retry keeps that time. If it
 //!   does not, a retry is handled as an event of its own.
-//! - Only 200 counts as success, and only if the configuration requires acknowledgement. No page says for how long DocuSign tries again.
-//!   Its logs, from which people resend, go back 15 days:
+//! - Only 200 counts as success, and only if the configuration requires acknowledgement.
+//! - DocuSign's SDK names up to ten retries, at least a day apart, but no total time (`requiresAcknowledgement` in
+//!   <https://www.npmjs.com/package/docusign-esign>). Its logs, from which people resend, go back 15 days:
 //!   <https://developers.docusign.com/docs/esign-rest-api/reference/connect/connectevents>
 //! - This is the layout of single messages (JSON SIM), DocuSign's default. Aggregated messages and XML have no event name.
 

@@ -4,9 +4,9 @@
 //! - When a webhook is saved, a GET to the same URL must get 200.
 //! - Events have no id: audience, member, kind and time make one.
 //! - Mailchimp Transactional signs and is the provider `mandrill`.
-//! - Mailchimp shows a signing secret once, when the webhook is created. It retries for 75 minutes:
-//!   <https://github.com/mailchimp/marketplace/blob/aa6e66ca1d8675c5d8f174fd63809bbc53371a8e/plugins/mailchimp-marketing-api/skills/subscribe-to-webhooks/SKILL.md>
-//! - The signature's layout is second-hand: several independent receivers agree on it.
+//! - Mailchimp shows a signing secret once, when the webhook is created. It waits 10 seconds and retries for 75 minutes.
+//!   The source of its page, with the signature's layout:
+//!   <https://github.com/mailchimp/fern-marketing-api-docs/blob/049af8b70f427c631313071890cabb20bea698f1/fern/docs/pages/api-concepts/webhooks.mdx>
 //! - If the URL has a token, only the token is checked, because the source may not have the signing secret. The body then counts
 //!   as not signed.
 //! - A GET without a token is answered unchecked: the source has no signing secret until the webhook is saved.

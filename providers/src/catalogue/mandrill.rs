@@ -2,7 +2,8 @@
 //! <https://mailchimp.com/developer/transactional/guides/track-respond-activity-webhooks/>
 //!
 //! - The key is shown only after the URL has answered a HEAD request, so that is answered without one. So is an empty batch, which
-//!   Mandrill may send for the same purpose, signed with the key `test-webhook` (second-hand).
+//!   Mandrill may send for the same purpose, signed with the key `test-webhook`.
+//! - Only 200 counts as success. A failed batch is retried up to 20 times, 15 to 25 minutes apart, and later batches wait.
 //! - `_id` is the message. The test button sends the same made-up ones each time.
 
 use crate::handshake::{Answer, Handshake, Proof, When};

@@ -2,7 +2,10 @@
 //! <https://docs.netlify.com/site-deploys/notifications/>
 //!
 //! - The token carries no time, so old requests cannot be told from new ones.
-//! - The members of the body, the header `X-Netlify-Event`, and that nothing is sent again, are second-hand.
+//! - The body is the object that the event is about. The members of a deploy are defined in
+//!   <https://www.npmjs.com/package/@netlify/open-api>
+//! - The header `X-Netlify-Event` is second-hand. Without the header, the deploy's state is the type.
+//! - The page names no event id and no retries. So no request counts as a copy, and no retry is relied on.
 
 use crate::locate::Locate::{Header, Join, Json};
 use crate::scheme::jwt::{Issuer, TokenPlace};

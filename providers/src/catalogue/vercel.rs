@@ -3,7 +3,7 @@
 //!
 //! - Webhooks of an integration are signed with the integration's client secret.
 //! - The id is that of the delivery, `createdAt` the time at which the event was made.
-//! - The timeout of 30 seconds and the retries for 24 hours are second-hand.
+//! - Any 2xx within 30 seconds counts as success. After 24 hours of retries, Vercel drops the event.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ pub(super) const PROVIDER: Provider = Provider {
     ack_deadline: Duration::from_secs(30),
     retry_horizon: Duration::from_secs(24 * 3_600),
     covers: Coverage { body: true, id: true, event_type: true, time: false },
-    quirks: "An integration's webhooks have another secret than an account's. Old requests can only be told from new ones by their id. Retries for up to 24 hours (second-hand).",
+    quirks: "An integration's webhooks have another secret than an account's. Old requests can only be told from new ones by their id. Retries for up to 24 hours.",
     samples: &[
         Sample {
             event: "deployment.succeeded",
