@@ -40,6 +40,7 @@ const DEVIATIONS: &[(&str, &str)] = &[
         "plaid/-/valid",
         "iat is when this try was sent, not when the item changed: as a version, a late retry would pass for the newest",
     ),
+    ("grafana/-/valid", "the first alert's start can go backwards within a group: no version"),
     ("grafana/timestamp/sdk-test-input-clock-zero", "headers under other names are the provider `hmac`"),
 ];
 

@@ -2,6 +2,7 @@
 //! <https://grafana.com/docs/grafana/latest/alerting/configure-notifications/manage-contact-points/integrations/webhook-notifier/>
 //!
 //! - Keep the default signature header and name the timestamp header `X-Grafana-Timestamp`.
+//! - A notification has no version. The alerts of a group change, so the first alert's `startsAt` can go backwards.
 
 use crate::locate::Locate::{Header, Json};
 use crate::scheme::{Part, Scheme, Signed, Timestamp};
@@ -19,7 +20,6 @@ pub(super) const PROVIDER: Provider = Provider {
     scheme: Scheme::FirstCarried(&[Scheme::Signed(TIMED), Scheme::Signed(Signed::hex(Header(SIGNATURE)))]),
     event_type: &[Json("/status")],
     ordering_key: &[Json("/groupKey")],
-    version: &[Json("/alerts/0/startsAt")],
     covers: Coverage { body: true, id: false, event_type: true, time: true },
     quirks: "A notification carries a group of alerts; its key says which group.",
     samples: &[Sample {

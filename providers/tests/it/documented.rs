@@ -208,3 +208,12 @@ fn receipts_must_outlive_the_last_retry_that_a_page_names() {
         assert!(find(name).unwrap().retry_horizon.as_secs() >= hours * 3_600, "{name}");
     }
 }
+
+/// If the later notification had a lower version, `order = "latest"` would drop it as stale.
+#[test]
+fn a_grafana_group_does_not_get_older_when_its_first_alert_leaves() {
+    let (old, new) = (r#"{"startsAt":"2026-03-01T08:00:00Z"}"#, r#"{"startsAt":"2026-03-01T09:00:00Z"}"#);
+    let firing = json("grafana", &format!(r#"{{"status":"firing","groupKey":"g","alerts":[{new},{old}]}}"#));
+    let resolved = json("grafana", &format!(r#"{{"status":"resolved","groupKey":"g","alerts":[{old}]}}"#));
+    assert_eq!((firing.version, resolved.version), (None, None));
+}
