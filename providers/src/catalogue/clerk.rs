@@ -2,6 +2,7 @@
 //! <https://clerk.com/docs/webhooks/overview>
 //!
 //! - Only headers with the same prefix as the signature's are read: names are never mixed.
+//! - Deleted objects have no `updated_at`, so the event's `timestamp` is their version. Both are in milliseconds.
 
 use std::time::Duration;
 
@@ -21,7 +22,7 @@ pub(super) const PROVIDER: Provider = Provider {
     ),
     event_type: &[Json("/type")],
     ordering_key: &[Json("/data/id")],
-    version: &[Json("/data/updated_at")],
+    version: &[Json("/data/updated_at"), Json("/timestamp")],
     ack_deadline: Duration::from_secs(15),
     retry_horizon: Duration::from_secs(2 * 86_400),
     covers: Coverage { body: true, id: true, event_type: true, time: true },

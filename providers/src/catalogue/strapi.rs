@@ -1,5 +1,7 @@
 //! Strapi. No signature: set the header `Authorization`; its whole value is the secret.
 //! <https://docs.strapi.io/cms/backend-customization/webhooks>
+//!
+//! - Deleting or unpublishing an entry can leave `updatedAt` unchanged, so the event's own `createdAt` is the version.
 
 use crate::locate::Locate::{Header, Join, Json};
 use crate::scheme::{Scheme, Token};
@@ -14,8 +16,9 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[
         Join("/", &[Json("/model"), Json("/entry/documentId")]),
         Join("/", &[Json("/model"), Json("/entry/id")]),
+        Json("/media/id"),
     ],
-    version: &[Json("/entry/updatedAt")],
+    version: &[Json("/createdAt"), Json("/entry/updatedAt")],
     resends_automatically: false,
     covers: Coverage { body: false, id: false, event_type: false, time: false },
     quirks: "Nothing is signed and nothing is sent again.",

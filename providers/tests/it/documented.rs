@@ -217,3 +217,29 @@ fn a_grafana_group_does_not_get_older_when_its_first_alert_leaves() {
     let resolved = json("grafana", &format!(r#"{{"status":"resolved","groupKey":"g","alerts":[{old}]}}"#));
     assert_eq!((firing.version, resolved.version), (None, None));
 }
+
+/// <https://clerk.com/docs/guides/development/webhooks/overview>
+#[test]
+fn a_deletion_in_clerk_is_newer_than_the_last_update() {
+    let secret = "whsec_YS1zZWNyZXQtb2YtMjQtYnl0ZXMtLS0t";
+    let version = |body| event("clerk", secret, &[], body).version.unwrap();
+    let updated = r#"{"type":"user.updated","timestamp":1764500000200,"data":{"id":"u","updated_at":1764500000100}}"#;
+    let deleted = r#"{"type":"user.deleted","timestamp":1764500000300,"data":{"id":"u","deleted":true}}"#;
+    assert!(version(updated) < version(deleted));
+}
+
+/// <https://docs.strapi.io/cms/backend-customization/webhooks>
+#[test]
+fn a_deletion_in_strapi_is_newer_than_the_last_update_and_in_its_lane() {
+    for (kind, model) in [("entry", r#""model":"post","#), ("media", "")] {
+        let sent = |action: &str, time: &str| {
+            let object = r#"{"id":7,"updatedAt":"2026-03-01T08:00:00.000Z"}"#;
+            let body = format!(r#"{{"event":"{kind}.{action}","createdAt":"{time}",{model}"{kind}":{object}}}"#);
+            json("strapi", &body)
+        };
+        let updated = sent("update", "2026-03-01T08:00:00.300Z");
+        let deleted = sent("delete", "2026-03-01T08:00:01.000Z");
+        assert!(updated.ordering_key.is_some() && updated.ordering_key == deleted.ordering_key, "{kind}");
+        assert!(updated.version < deleted.version, "{kind}");
+    }
+}
