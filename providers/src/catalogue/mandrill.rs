@@ -5,6 +5,7 @@
 //!   Mandrill may send for the same purpose, signed with the key `test-webhook`.
 //! - Only 200 counts as success. A failed batch is retried up to 20 times, 15 to 25 minutes apart, and later batches wait.
 //! - `_id` is the message. The test button sends the same made-up ones each time.
+//! - Inbound mail has no `_id`, so its `Message-Id` is used. The test ids are second-hand.
 
 use crate::handshake::{Answer, Handshake, Proof, When};
 use crate::locate::Locate::{Form, Header, Join, Json};
@@ -22,8 +23,9 @@ pub(super) const PROVIDER: Provider = Provider {
     delivery_id: &[
         Join("/", &[Json("/_id"), Json("/event"), Json("/ts")]),
         Join("/", &[Json("/type"), Json("/action"), Json("/ts")]),
+        Join("/", &[Json("/msg/headers/Message-Id"), Json("/event"), Json("/ts")]),
     ],
-    test_ids: &["exampleaaaaaaaaaaaa"],
+    test_ids: &["exampleaaaaaaaaaaaa", "<999.20130510192820.aaaa"],
     event_type: &[Json("/event"), Json("/type")],
     ordering_key: &[Json("/_id")],
     version: &[Json("/ts")],

@@ -243,3 +243,16 @@ fn a_deletion_in_strapi_is_newer_than_the_last_update_and_in_its_lane() {
         assert!(updated.version < deleted.version, "{kind}");
     }
 }
+
+/// <https://mailchimp.com/developer/transactional/docs/webhooks/>
+#[test]
+fn a_retry_of_mandrill_s_inbound_mail_is_a_copy_unless_it_is_the_test_mail() {
+    let key = |id: &str| {
+        let mail = format!(r#"{{"event":"inbound","ts":1764500000,"msg":{{"headers":{{"Message-Id":"<{id}>"}}}}}}"#);
+        let form = [("content-type", "application/x-www-form-urlencoded")];
+        event("mandrill", "secret", &form, &format!("mandrill_events=[{mail}]")).dedup_key
+    };
+    let (first, again, other) = (key("1@example.com"), key("1@example.com"), key("2@example.com"));
+    assert!(first.is_some() && first == again && first != other);
+    assert_eq!(key("999.20130510192820.aaaaaaaaaaaaaa.aaaaaaaa@mail115.us4.mandrillapp.com"), None);
+}
