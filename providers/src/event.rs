@@ -11,7 +11,7 @@ use crate::{Events, Locate, Provider, Reject, Repeated, Request, fingerprint, js
 /// The most events of one request. Each costs rows, and all of them are recorded before the request is answered.
 pub const MAX_EVENTS: usize = 25_000;
 
-/// One event of a verified request, with the values that its provider sends for it.
+/// An event of a verified request, with the values that its provider sends for it.
 ///
 /// Texts are exactly as the sender wrote them and may hold any character, including NUL. A value that could not be found is
 /// `None`; that is never a reason to refuse an authentic request.
@@ -109,7 +109,7 @@ pub(crate) fn events(provider: &Provider, view: &View<'_>) -> Result<Vec<Event>,
     }
 }
 
-/// One element of a batch.
+/// An element of a batch.
 #[derive(Clone, Copy)]
 struct Element<'v> {
     index: usize,

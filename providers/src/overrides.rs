@@ -5,13 +5,13 @@ use serde::Deserialize;
 use crate::locate::{LocateError, Reason, refuse_as_dedup_key};
 use crate::{Coverage, IdNames, Locate, Provider, intern};
 
-/// One location, or several of which the first with a value counts.
+/// A location, or a list in which the first location with a value counts.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(untagged)]
 pub enum OneOrMore {
-    /// One.
+    /// A single location.
     One(String),
-    /// Several.
+    /// A list of locations.
     More(Vec<String>),
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::scheme::Scheme;
 use crate::{Handshake, Locate, Sample, Secret, SecretError, SignedForm};
 
-/// One kind of sender, as a value. Everything that hookgate does differently for it is a field here.
+/// A kind of sender, as a value. Everything that hookgate does differently for it is a field here.
 ///
 /// In a list of [`Locate`], the first location with a value counts.
 #[derive(Debug, Clone, Copy)]
@@ -102,7 +102,7 @@ impl TypeSign {
 /// The kind of thing that a delivery id identifies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum IdNames {
-    /// One event, according to this page of the provider (`""`: according to the source's own settings). Another body under a
+    /// A single event, according to this page of the provider (`""`: according to the source's own settings). Another body under a
     /// known id is a conflict.
     Event(&'static str),
     /// Something other than one event, such as a message, a ticket or a batch, or the provider promises nothing. Another body

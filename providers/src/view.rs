@@ -6,7 +6,7 @@ use sha2::{Digest, Sha256};
 
 use crate::{Headers, Locate, Provider, Repeated, Request, form, json};
 
-/// One request, with its provider's rules for headers and body applied.
+/// A request, with its provider's rules for headers and body applied.
 pub(crate) struct View<'a> {
     pub(crate) request: &'a Request<'a>,
     pub(crate) family: &'static str,

@@ -58,7 +58,7 @@ impl Warning {
     pub const fn consequence(self) -> &'static str {
         match self {
             Self::SecretInRequest => {
-                "Where a shared token or HTTP Basic is used, whoever has seen one request knows the secret and can send any event until it is changed."
+                "Where a shared token or HTTP Basic is used, anyone who has seen one request knows the secret and can send any event until it is changed."
             }
             Self::SecretInUrl => {
                 "Whoever reads the URL, in a log or in the provider's settings, knows the secret and can send any event until it is changed."

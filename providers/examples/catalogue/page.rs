@@ -12,8 +12,8 @@ const HEAD: &str = "\
 <!-- Generated: change providers/src/catalogue, then run
      cargo run -p hookgate-providers --example catalogue > docs/PROVIDERS.md -->
 
-What hookgate knows of each kind of sender. `hookgate providers show NAME` prints the same; a sender that is not here and
-signs with an HMAC is described in configuration (`hookgate init hmac`). What is second-hand or unverified is marked so.
+This page describes each kind of sender. `hookgate providers show NAME` prints the same; a sender that is not here and
+signs with an HMAC is described in configuration (`hookgate init hmac`). Second-hand and unverified facts are marked.
 
 ## How to read it
 

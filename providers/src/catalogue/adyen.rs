@@ -3,7 +3,7 @@
 //!
 //! - In a standard webhook only reference, original reference, account, merchant reference, amount, event code and
 //!   success are protected: fetch anything else that matters.
-//! - The rest of a standard webhook is not signed: whoever sees one request can change it and keep the signatures.
+//! - The rest of a standard webhook is not signed: anyone who sees one request can change it and keep the signatures.
 //! - In a platform webhook, `data.id` is the transfer, and all its updates share it. `data.sequenceNumber` counts them:
 //!   <https://github.com/Adyen/adyen-openapi> (BalancePlatformTransferNotification). Other platform webhooks have no number, and
 //!   are told apart by the time at which Adyen queued them.

@@ -3,7 +3,7 @@
 //!
 //! - The path behind the source's name is the event type. Without one, `type` in the body is.
 //! - A key counts only within its caller and its operation. The gateway reads it, because it knows both.
-//! - **Nothing is signed**: whoever has the token can send anything.
+//! - **Nothing is signed**: anyone who has the token can send anything.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/type")],
     ack_deadline: Duration::from_secs(30),
     covers: Coverage { body: false, id: false, event_type: false, time: false },
-    quirks: "Nothing is signed: whoever has a token can send anything. Callers get reasons, and can ask what became of a request.",
+    quirks: "Nothing is signed: anyone who has a token can send anything. Callers get reasons, and can ask what became of a request.",
     samples: &[Sample {
         event: "charge",
         headers: &[("content-type", "application/json"), ("idempotency-key", "{{id}}")],

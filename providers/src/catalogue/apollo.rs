@@ -14,7 +14,7 @@ pub(super) const PROVIDER: Provider = Provider {
     scheme: Scheme::Token(Token::at(Query("token"))),
     ordering_key: &[Json("/people/0/id"), Json("/person/id")],
     covers: Coverage { body: false, id: false, event_type: false, time: false },
-    quirks: "Nothing is signed: whoever knows the URL can send anything. The fields of the body are unverified.",
+    quirks: "Nothing is signed: anyone who knows the URL can send anything. The fields of the body are unverified.",
     samples: &[Sample {
         event: "phone_numbers",
         headers: &[("content-type", "application/json")],

@@ -17,7 +17,7 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/transcript_id")],
     ack_deadline: Duration::from_secs(10),
     covers: Coverage { body: false, id: false, event_type: false, time: false },
-    quirks: "Nothing is signed: whoever sees one request can send any. The body is thin: fetch the transcript. Its type is the status.",
+    quirks: "Nothing is signed: anyone who sees one request can send any event. The body is thin: fetch the transcript. Its type is the status.",
     samples: &[
         Sample {
             event: "completed",

@@ -25,7 +25,7 @@ pub(super) const PROVIDER: Provider = Provider {
     reply: Acknowledgement { status: 200, body: None },
     retry_horizon: Duration::from_secs(49 * 3_600),
     covers: Coverage { body: true, id: true, event_type: true, time: true },
-    quirks: "One event raised twice has one `hash`. Deactivated after about 48 hours of failures, or 90 days without events.",
+    quirks: "An event that is raised twice keeps its `hash`. Deactivated after about 48 hours of failures, or 90 days without events.",
     samples: &[Sample {
         event: "store/order/updated",
         headers: &[("content-type", "application/json")],

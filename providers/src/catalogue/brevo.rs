@@ -20,7 +20,7 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/ts_epoch")],
     retry_horizon: Duration::from_secs(12 * 3_600),
     covers: Coverage { body: false, id: false, event_type: false, time: false },
-    quirks: "Nothing is signed: whoever sees one request can send any. Any 4xx but 429, and any 5xx, discards the event at once; else retries after 10 minutes, 1, 2 and 8 hours.",
+    quirks: "Nothing is signed: anyone who sees one request can send any event. Any 4xx but 429, and any 5xx, discards the event at once; else retries after 10 minutes, 1, 2 and 8 hours.",
     samples: &[
         Sample {
             event: "delivered",

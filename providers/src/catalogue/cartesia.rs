@@ -14,7 +14,7 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/call_id"), Json("/call/id")],
     version: &[Json("/timestamp")],
     covers: Coverage { body: false, id: false, event_type: false, time: false },
-    quirks: "Nothing is signed: whoever sees one request can send any. Each turn of a call is an event, and events have no id.",
+    quirks: "Nothing is signed: anyone who sees one request can send any event. Each turn of a call is an event, and events have no id.",
     samples: &[Sample {
         event: "call_completed",
         headers: &[("content-type", "application/json")],

@@ -4,7 +4,7 @@
 //!
 //! - The handshake (`OPTIONS`) is answered for the origins that are secrets of the source: `verify:ORIGIN`, with the
 //!   number of requests a minute it may make behind it, or `verify:*`.
-//! - **Nothing is signed**: whoever has the token can send anything.
+//! - **Nothing is signed**: anyone who has the token can send anything.
 //! - The token in both places is refused, as the specification wants.
 
 use crate::handshake::{Answer, Handshake, Proof, When};
@@ -33,7 +33,7 @@ pub(super) const PROVIDER: Provider = Provider {
     }],
     reply: Acknowledgement { status: 202, body: None },
     covers: Coverage { body: false, id: false, event_type: false, time: false },
-    quirks: "Nothing is signed: whoever has the token can send anything. An id is one of its source's only, so both make the delivery id.",
+    quirks: "Nothing is signed: anyone who has the token can send anything. An id is one of its source's only, so both make the delivery id.",
     samples: &[
         Sample {
             event: "com.example.order.paid",

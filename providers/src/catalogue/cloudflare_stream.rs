@@ -18,7 +18,7 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/uid")],
     version: &[Json("/modified")],
     covers: Coverage { body: true, id: false, event_type: true, time: true },
-    quirks: "One webhook an account. Events have no id: the video and its state tell them apart.",
+    quirks: "Each account has one webhook. Events have no id: the video and its state tell them apart.",
     samples: &[Sample {
         event: "ready",
         headers: &[("content-type", "application/json")],

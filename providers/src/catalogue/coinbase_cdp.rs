@@ -35,7 +35,7 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/data/transactionHash"), Json("/transactionId")],
     version: &[Json("/createdAt")],
     covers: Coverage { body: true, id: true, event_type: true, time: true },
-    quirks: "The secret is in the metadata of the subscription. One event has one id, however often it is sent.",
+    quirks: "The secret is in the metadata of the subscription. An event keeps its id, however often it is sent.",
     samples: &[Sample {
         event: "onchain.activity.detected",
         headers: &[("content-type", "application/json")],

@@ -18,7 +18,7 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/data/id")],
     version: &[Json("/data/updated")],
     covers: Coverage { body: true, id: false, event_type: true, time: true },
-    quirks: "One event, `message:updated`, for every status of a message.",
+    quirks: "Every status of a message comes as `message:updated`.",
     samples: &[Sample {
         event: "message:updated",
         headers: &[("content-type", "application/json")],

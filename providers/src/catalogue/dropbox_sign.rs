@@ -2,7 +2,7 @@
 //! a multipart form. The key is the API key of the account, or of the app's owner.
 //! <https://developers.hellosign.com/docs/events/walkthrough/>
 //!
-//! - **The rest of the event is not signed**: whoever sees one can send another document's under its hash. Read the
+//! - **The rest of the event is not signed**: anyone who sees one can send another document's under its hash. Read the
 //!   signature request again by its id.
 //! - Anything but the demanded answer counts as a failure. The test request is answered the same way, signed or not.
 

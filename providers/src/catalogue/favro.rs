@@ -1,7 +1,7 @@
 //! Favro. HMAC-SHA1 of `payloadId` and the URL as registered, in base64; the rest of the body is not signed.
 //! <https://favro.com/developer/#webhook-signatures>
 //!
-//! - Whoever sees one request can send any event under its `payloadId`: fetch the card before acting on it. The
+//! - Anyone who sees one request can send any event under its `payloadId`: fetch the card before acting on it. The
 //!   `payloadId` is the delivery id, so each works once only.
 
 use crate::handshake::{Answer, Handshake, Proof, When};

@@ -2,7 +2,7 @@
 //! the subscription pushes as; Google's keys are fetched.
 //! <https://docs.cloud.google.com/pubsub/docs/authenticate-push-subscriptions>
 //!
-//! - **The body is not signed**: within the hour that a token lives, whoever sees one can push anything.
+//! - **The body is not signed**: within the hour that a token lives, anyone who sees one can push anything.
 //! - Google signs for everybody's accounts: the secret is the account's address, and the audience if it is not the
 //!   source's URL: `EMAIL AUDIENCE`.
 //! - The payload is base64 in `/message/data`.

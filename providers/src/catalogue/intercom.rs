@@ -4,7 +4,7 @@
 //! - `id` names the notification, and `delivery_attempts` counts its tries. Without an answer within 5 seconds, or after an error, it comes
 //!   once more after a minute: <https://developers.intercom.com/docs/references/webhooks/webhook-models>
 //! - After a 429, notifications are delayed by up to two hours and then dropped. A 410 ends the subscription.
-//! - One page wants any 2xx, another 200.
+//! - Intercom's pages disagree on whether any 2xx or only 200 counts as success.
 //! - A tag's events are about its contact, and `data.item` has no id of its own there.
 
 use std::time::Duration;

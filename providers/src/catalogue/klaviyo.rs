@@ -4,7 +4,7 @@
 //! - The time is a date as in HTTP, `Thu, 04 Jan 2024 18:05:25 GMT`. Unix seconds, which other implementations expect, are taken
 //!   too.
 //! - Each element of `data` has the id of its event, `external_id`, and in `payload` what Klaviyo's Get Event returns.
-//! - The time is that of sending, not of the events, so the usual tolerance applies. One user reports local time labelled GMT,
+//! - The time is that of sending, not of the events, so the usual tolerance applies. A user reports local time labelled GMT,
 //!   five hours off; this is unverified. A larger `tolerance` of the source accepts such requests.
 
 use crate::locate::Locate::{Header, Json};

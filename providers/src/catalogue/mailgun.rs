@@ -1,7 +1,7 @@
 //! Mailgun. HMAC-SHA256 of time and token, all three in the body.
 //! <https://documentation.mailgun.com/docs/mailgun/user-manual/webhooks/securing-webhooks>
 //!
-//! - The event itself is not signed: whoever sees one request can send another event with its token while the time is
+//! - The event itself is not signed: anyone who sees one request can send another event with its token while the time is
 //!   fresh. The token is the delivery id, so it works once only.
 //! - Mailgun sends again for up to eight hours, and no page of Mailgun says whether a retry is signed anew. Others found time and token
 //!   unchanged: <https://github.com/hookdeck/webhook-skills/blob/main/skills/mailgun-webhooks/references/verification.md>. So times are

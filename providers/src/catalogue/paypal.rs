@@ -2,7 +2,7 @@
 //! that a header names, fetched from PayPal's own hosts.
 //! <https://developer.paypal.com/api/rest/webhooks/rest/>
 //!
-//! - **The body is not signed**, only its CRC is. Whoever has one delivery can write another body with the same CRC. Read the
+//! - **The body is not signed**, only its CRC is. Anyone who has one delivery can write another body with the same CRC. Read the
 //!   event again from PayPal by its id before money moves.
 //! - The secret is the webhook's id.
 

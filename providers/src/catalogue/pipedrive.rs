@@ -19,7 +19,7 @@ pub(super) const PROVIDER: Provider = Provider {
     volatile: &["/meta/attempt", "/retry"],
     retry_horizon: Duration::from_secs(60 * 60),
     covers: Coverage { body: false, id: false, event_type: false, time: false },
-    quirks: "Nothing is signed: whoever sees one request can send any. Retries after 3, 30 and 150 seconds; ten first attempts that fail bring a pause of 30 minutes, three days without success the end of the webhook.",
+    quirks: "Nothing is signed: anyone who sees one request can send any event. Retries after 3, 30 and 150 seconds; ten first attempts that fail bring a pause of 30 minutes, three days without success the end of the webhook.",
     samples: &[
         Sample {
             event: "change.deal",

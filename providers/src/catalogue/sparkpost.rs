@@ -43,7 +43,7 @@ pub(super) const PROVIDER: Provider = Provider {
     ack_deadline: Duration::from_secs(10),
     retry_horizon: Duration::from_secs(8 * 3_600),
     covers: Coverage { body: false, id: false, event_type: false, time: false },
-    quirks: "Nothing is signed: whoever sees one request can send any. Many events a request, sent again whole under one `X-MessageSystems-Batch-ID`. Only 200 within 10 seconds counts as success. Relay webhooks carry no event id.",
+    quirks: "Nothing is signed: anyone who sees one request can send any event. Many events a request, sent again whole under one `X-MessageSystems-Batch-ID`. Only 200 within 10 seconds counts as success. Relay webhooks carry no event id.",
     samples: &[
         Sample {
             event: "delivery",

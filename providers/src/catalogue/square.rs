@@ -5,7 +5,7 @@
 //! - The events of one order name different types of object (`order_created`, `order_updated`), so the order's id is read from the
 //!   object:
 //!   <https://github.com/square/square-php-sdk/blob/master/src/Types/OrderUpdatedEventData.php>
-//! - One page has retries end after 24 hours, another after 72: <https://developer.squareup.com/docs/webhooks-api/delivery-sla>
+//! - Retries end after 24 or 72 hours, depending on the page: <https://developer.squareup.com/docs/webhooks-api/delivery-sla>
 
 use std::time::Duration;
 

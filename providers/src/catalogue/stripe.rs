@@ -1,4 +1,4 @@
-//! Stripe. One header carries a timestamp and a `v1` signature for each active secret, so secrets can roll.
+//! Stripe. The header carries a timestamp and a `v1` signature for each active secret, so secrets can roll.
 //! <https://docs.stripe.com/webhooks#verify-manually>
 //!
 //! - The key is the whole secret as text, `whsec_` included.

@@ -2,7 +2,7 @@
 //! <https://docs.svix.com/receiving/verifying-payloads/how>
 //!
 //! - Only headers with the same prefix as the signature's are read: names are never mixed.
-//! - What the body holds is up to each product. The sample and the locations follow the layout that Standard Webhooks suggests.
+//! - Each product defines its own body. The sample and the locations follow the layout that Standard Webhooks suggests.
 
 use std::time::Duration;
 

@@ -60,7 +60,7 @@ pub(super) const PROVIDER: Provider = Provider {
         Json("/chat_member/date"),
     ],
     covers: Coverage { body: false, id: false, event_type: false, time: false },
-    quirks: "Nothing is signed: whoever sees one request can send any. The type is the name of the one member beside `update_id`, which is the same on a retry.",
+    quirks: "Nothing is signed: anyone who sees one request can send any event. The type is the name of the one member beside `update_id`, which is the same on a retry.",
     samples: &[
         Sample {
             event: "message",

@@ -28,7 +28,7 @@ pub enum Algorithm {
     PublicKey(PublicKey),
 }
 
-/// One signature, decoded, with the key and the hash function it names.
+/// A decoded signature, with the key and the hash function it names.
 pub(super) struct Candidate {
     pub(super) key_name: Option<String>,
     pub(super) hash: Option<Hash>,

@@ -19,7 +19,7 @@ pub enum Listing {
     Separated(&'static str),
     /// Signatures separated by the first text. Each follows the name of its key and the second text.
     Named(&'static str, &'static str),
-    /// One signature, after the first text, the name of its key and the second text.
+    /// A single signature, after the first text, the name of its key and the second text.
     NamedBehind(&'static str, &'static str),
     /// `key=value` pairs separated by this text. A key may be repeated.
     Pairs(&'static str),
@@ -29,9 +29,9 @@ pub enum Listing {
     Groups,
     /// The timestamp, then signatures, separated by commas.
     AfterTimestamp,
-    /// One signature in each header line. The header is repeated for each signature.
+    /// Each header line holds one signature. The header is repeated for each signature.
     Repeated,
-    /// One signature in each header. The headers are numbered: the name is followed by 1, 2, …
+    /// Each header holds one signature. The headers are numbered: the name is followed by 1, 2, …
     Numbered,
     /// The signature's header and this one, each with its own signature.
     AlsoIn(&'static str),

@@ -39,7 +39,7 @@ pub enum SharedSecret {
     Text,
     /// Base64 after `whsec_`. Without that prefix, the text itself.
     Base64IfPrefixed,
-    /// One or more keys separated by `|`, each written as `v1,whsec_` and base64.
+    /// A list of keys separated by `|`, each written as `v1,whsec_` and base64.
     VersionedList,
 }
 

@@ -46,7 +46,7 @@ fn an_unsigned_ssl_check_is_answered_with_nothing_and_carries_nothing() {
     assert_eq!(judge(provider("slack"), &[], &Headers::new(), body), Err(Reject::NoSecret));
 }
 
-/// One handshake as the provider sends it, and the answer it wants.
+/// A handshake as the provider sends it, and the answer it wants.
 struct Asked {
     provider: &'static str,
     method: &'static str,

@@ -1,4 +1,4 @@
-//! One binary, so that it is linked once.
+//! All tests share one binary, so that it is linked once.
 
 #![allow(clippy::unwrap_used, reason = "a test may fail here")]
 

@@ -252,9 +252,9 @@ fn another_key_is_no_use_whatever_it_is_called() {
     let mut renamed = rsa_jwk(0);
     renamed["kid"] = "elsewhere".into();
     assert_eq!(answer(json!([renamed])), Err(Reject::KeyUnknown));
-    // One id for two keys: either may have signed.
+    // Two keys share an id: either may have signed.
     assert!(is_delivery(&answer(json!([rsa_jwk(1), rsa_jwk(0)]))));
-    // One id for keys of two kinds: only the key for the token's algorithm counts.
+    // Keys of two kinds share an id: only the key for the token's algorithm counts.
     assert!(is_delivery(&answer(json!([p256_jwk(0), rsa_jwk(0)]))));
     assert_eq!(answer(json!([p256_jwk(0)])), Err(Reject::KeyUnusable));
     for (member, value) in

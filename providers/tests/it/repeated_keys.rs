@@ -1,4 +1,4 @@
-//! One rule for JSON keys that are repeated: the last occurrence counts, as it does for `JSON.parse`. Where a value
+//! If a JSON key is repeated, the last occurrence counts, as it does for `JSON.parse`. Where a value
 //! authenticates the request, a repeated key is refused, since parsers disagree.
 
 use base64::Engine;
