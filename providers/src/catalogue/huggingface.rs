@@ -15,6 +15,7 @@ pub(super) const PROVIDER: Provider = Provider {
     scheme: Scheme::Token(Token::at(Header("x-webhook-secret"))),
     event_type: &[Join(".", &[Json("/event/scope"), Json("/event/action")])],
     ordering_key: &[Json("/repo/id")],
+    resends_automatically: false,
     covers: Coverage { body: false, id: false, event_type: false, time: false },
     quirks: "Nothing is signed. Events have no id, so a replay is handled again.",
     samples: &[Sample {
