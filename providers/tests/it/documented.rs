@@ -208,3 +208,59 @@ fn receipts_must_outlive_the_last_retry_that_a_page_names() {
         assert!(find(name).unwrap().retry_horizon.as_secs() >= hours * 3_600, "{name}");
     }
 }
+
+/// If the later notification had a lower version, `order = "latest"` would drop it as stale.
+#[test]
+fn a_grafana_group_does_not_get_older_when_its_first_alert_leaves() {
+    let (old, new) = (r#"{"startsAt":"2026-03-01T08:00:00Z"}"#, r#"{"startsAt":"2026-03-01T09:00:00Z"}"#);
+    let firing = json("grafana", &format!(r#"{{"status":"firing","groupKey":"g","alerts":[{new},{old}]}}"#));
+    let resolved = json("grafana", &format!(r#"{{"status":"resolved","groupKey":"g","alerts":[{old}]}}"#));
+    assert_eq!((firing.version, resolved.version), (None, None));
+}
+
+/// <https://clerk.com/docs/guides/development/webhooks/overview>
+#[test]
+fn a_deletion_in_clerk_is_newer_than_the_last_update() {
+    let secret = "whsec_YS1zZWNyZXQtb2YtMjQtYnl0ZXMtLS0t";
+    let version = |body| event("clerk", secret, &[], body).version.unwrap();
+    let updated = r#"{"type":"user.updated","timestamp":1764500000200,"data":{"id":"u","updated_at":1764500000100}}"#;
+    let deleted = r#"{"type":"user.deleted","timestamp":1764500000300,"data":{"id":"u","deleted":true}}"#;
+    assert!(version(updated) < version(deleted));
+}
+
+/// <https://docs.strapi.io/cms/backend-customization/webhooks>
+#[test]
+fn a_deletion_in_strapi_is_newer_than_the_last_update_and_in_its_lane() {
+    for (kind, model) in [("entry", r#""model":"post","#), ("media", "")] {
+        let sent = |action: &str, time: &str| {
+            let object = r#"{"id":7,"updatedAt":"2026-03-01T08:00:00.000Z"}"#;
+            let body = format!(r#"{{"event":"{kind}.{action}","createdAt":"{time}",{model}"{kind}":{object}}}"#);
+            json("strapi", &body)
+        };
+        let updated = sent("update", "2026-03-01T08:00:00.300Z");
+        let deleted = sent("delete", "2026-03-01T08:00:01.000Z");
+        assert!(updated.ordering_key.is_some() && updated.ordering_key == deleted.ordering_key, "{kind}");
+        assert!(updated.version < deleted.version, "{kind}");
+    }
+}
+
+/// <https://mailchimp.com/developer/transactional/docs/webhooks/>
+#[test]
+fn a_retry_of_mandrill_s_inbound_mail_is_a_copy_unless_it_is_the_test_mail() {
+    let key = |id: &str| {
+        let mail = format!(r#"{{"event":"inbound","ts":1764500000,"msg":{{"headers":{{"Message-Id":"<{id}>"}}}}}}"#);
+        let form = [("content-type", "application/x-www-form-urlencoded")];
+        event("mandrill", "secret", &form, &format!("mandrill_events=[{mail}]")).dedup_key
+    };
+    let (first, again, other) = (key("1@example.com"), key("1@example.com"), key("2@example.com"));
+    assert!(first.is_some() && first == again && first != other);
+    assert_eq!(key("999.20130510192820.aaaaaaaaaaaaaa.aaaaaaaa@mail115.us4.mandrillapp.com"), None);
+}
+
+/// `check` warns about these providers, because an event that is sent during an outage may never come again.
+#[test]
+fn providers_whose_pages_name_no_retries_are_not_expected_to_retry() {
+    for name in ["bitbucket-server", "buildkite", "docker-hub", "huggingface", "netlify"] {
+        assert!(!find(name).unwrap().resends_automatically, "{name}");
+    }
+}
