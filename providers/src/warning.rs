@@ -61,22 +61,22 @@ impl Warning {
                 "Where a shared token or HTTP Basic is used, anyone who has seen one request knows the secret and can send any event until it is changed."
             }
             Self::SecretInUrl => {
-                "Whoever reads the URL, in a log or in the provider's settings, knows the secret and can send any event until it is changed."
+                "Anyone who reads the URL, in a log or in the provider's settings, knows the secret and can send any event until it is changed."
             }
             Self::BodyNotSigned => {
-                "Whoever has seen one request can send it with another body, or with another value for what the signature does not cover."
+                "Anyone who has seen one request can send it with another body, or with another value for what the signature does not cover."
             }
             Self::IdNotSigned => {
-                "Whoever has seen one request can send it again under another delivery id, and it counts as a new event."
+                "Anyone who has seen one request can send it again under another delivery id, and it counts as a new event."
             }
             Self::NoDeliveryId => {
-                "Whoever has seen one request can send it again, and it counts as a new event, as a retry does."
+                "Anyone who has seen one request can send it again, and it counts as a new event, as a retry does."
             }
             Self::EventTypeNotSigned => {
-                "Whoever has seen one request can send it under another event type, and the handlers of that type get it."
+                "Anyone who has seen one request can send it under another event type, and the handlers of that type get it."
             }
             Self::TimeNotSigned => {
-                "Whoever has seen one request can send it again at any later time: only a delivery id, where there is one and its receipt is kept, shows that it is old."
+                "Anyone who has seen one request can send it again at any later time: only a delivery id, where there is one and its receipt is kept, shows that it is old."
             }
         }
     }
@@ -177,7 +177,7 @@ mod tests {
         assert!(labels.is_sorted_by(|one, other| one < other));
         for warning in Warning::ALL {
             let text = warning.to_string();
-            assert!(text.starts_with("Who") || text.starts_with("Where"), "{text}");
+            assert!(text.starts_with("Anyone who") || text.starts_with("Where"), "{text}");
             assert_eq!(text.matches(['.', '!']).count(), 1, "{text}");
         }
     }

@@ -1,4 +1,4 @@
-//! Measures how much a large backlog slows other jobs. `docs/RELIABILITY.md` has the figures. To run it:
+//! Measures how much a large backlog slows other jobs. `docs/RELIABILITY.md` has the limits. To run it:
 //! `cargo test --release --lib deliver::crowd -- --ignored --nocapture`.
 
 use std::sync::Arc;

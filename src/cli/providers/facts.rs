@@ -221,7 +221,7 @@ mod tests {
     fn what_a_forger_could_do_is_told() {
         let shown = facts(find("mailgun").expect("built in"));
         let warned =
-            shown.iter().any(|(label, text)| *label == "warning" && text.starts_with("body_not_signed: Whoever"));
+            shown.iter().any(|(label, text)| *label == "warning" && text.starts_with("body_not_signed: Anyone"));
         assert!(warned, "{shown:?}");
         assert_eq!(value(find("hubspot").expect("built in"))["events"], "");
     }
