@@ -220,6 +220,7 @@ impl Arrival {
         self.events.iter().map(move |event| NewReceipt {
             source,
             key: event.key,
+            former_key: event.former_key,
             delivery: id,
             event: event.index,
             fingerprint: event.fingerprint,

@@ -26,6 +26,8 @@ pub(crate) struct Batch<'a> {
     item: ItemColumns,
     delivery: DeliveryColumns<'a>,
     job: JobColumns,
+    /// The receipts that have a former key.
+    rekeyed: Vec<NewReceipt>,
     /// The total size of headers and bodies, the longest columns.
     bytes: usize,
 }
@@ -113,6 +115,8 @@ pub(crate) struct NewDelivery<'a> {
 pub(crate) struct NewReceipt {
     pub(crate) source: i32,
     pub(crate) key: [u8; 16],
+    /// See [`super::receipts::carry_over`].
+    pub(crate) former_key: Option<[u8; 16]>,
     pub(crate) delivery: Uuid,
     pub(crate) event: i32,
     pub(crate) fingerprint: [u8; 16],
@@ -166,6 +170,7 @@ impl<'a> Batch<'a> {
     }
 
     pub(crate) fn push_receipt(&mut self, r: &NewReceipt) {
+        self.rekeyed.extend(r.former_key.map(|_| *r));
         self.item.source.push(r.source);
         self.item.key.push(r.key);
         self.item.delivery.push(r.delivery);
@@ -326,6 +331,7 @@ fn array(numbers: &[i32]) -> String {
 
 /// Records a batch if the registry is still at `generation`. Otherwise writes nothing.
 pub(crate) async fn record(conn: &mut PgConnection, generation: i64, batch: &Batch<'_>) -> sqlx::Result<Written> {
+    super::receipts::carry_over(&mut *conn, &batch.rekeyed).await?;
     let (item, delivery, job) = (&batch.item, &batch.delivery, &batch.job);
     // Reserves the whole size at once, because the buffer would be copied each time it grows.
     let mut arguments = PgArguments::default();

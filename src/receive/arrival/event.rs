@@ -12,6 +12,9 @@ use crate::store::storable;
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct ArrivedEvent {
     pub(super) key: [u8; 16],
+    /// The key that the event's receipt had before schema 0012, if that was another one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) former_key: Option<[u8; 16]>,
     pub(super) fingerprint: [u8; 16],
     pub(super) index: i32,
     pub(super) pointer: Option<String>,
@@ -43,6 +46,7 @@ impl ArrivedEvent {
                 (Some(key), IdNames::Object) => object_key(key, &event.fingerprint),
                 (None, _) => short_hash(&[b"none", delivery.as_bytes(), &index.to_be_bytes()]),
             },
+            former_key: event.dedup_key.as_deref().filter(|_| matches!(id_names, IdNames::Object)).map(receipt_key),
             fingerprint: first_16(&event.fingerprint),
             index,
             pointer: event.pointer.clone(),

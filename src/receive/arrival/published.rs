@@ -27,6 +27,7 @@ impl Arrival {
         stored.push(hops::MESSAGES, message.depth.to_string());
         let event = ArrivedEvent {
             key: receipt_key(&name),
+            former_key: None,
             fingerprint: first_16(&Sha256::digest(&message.payload).into()),
             index: 0,
             pointer: None,

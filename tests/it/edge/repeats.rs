@@ -47,6 +47,31 @@ async fn another_body_under_the_id_of_an_object_is_another_event_and_runs() {
 }
 
 #[tokio::test]
+async fn a_receipt_from_before_schema_0012_still_recognises_its_event() {
+    let database = database().await;
+    let pool = database.pool().await;
+    let zendesk = format!("[source.zendesk]\nprovider = \"zendesk\"\nsecrets = [{{ literal = {GITHUB_SECRET:?} }}]\n");
+    let gateway = start(&database, &zendesk, vec![]).await;
+    let to = gateway.ingest_addr().unwrap();
+    let send = async |status: &str| {
+        let body = format!(r#"{{"id":4118,"type":"ticket","status":"{status}"}}"#);
+        Signed::new("zendesk", "zendesk", GITHUB_SECRET, Headers::new(), "", body.as_str().into()).send(to).await
+    };
+    let first = send("new").await;
+    let former =
+        "update hookgate.receipts set key = substr(sha256(int8send(2) || 'id' || int8send(4) || '4118'), 1, 16)";
+    assert_eq!(sqlx::query(former).execute(&pool).await.unwrap().rows_affected(), 1);
+
+    assert_eq!(send("open").await.outcome(), "accepted");
+    let again = futures_util::future::join_all([send("new"), send("new"), send("new")]).await;
+    for again in again {
+        assert_eq!((again.outcome(), again.id()), ("duplicate", first.id()));
+    }
+    assert_eq!(deliveries(&pool).await, 2);
+    gateway.shutdown().await;
+}
+
+#[tokio::test]
 async fn each_press_of_a_test_button_reaches_the_handler() {
     let database = database().await;
     let (handler, mut ran) = witness(on("stripe", &["*"]).name("billing"));
