@@ -3,13 +3,14 @@
 //! The cluster is the gateway's own embedded one, without fsync, in a temporary folder. A watchdog shell stops it when
 //! this process ends, whatever the reason. The shell waits until a pipe closes whose other end only this process holds.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::OnceLock;
+use std::sync::{Mutex, OnceLock};
 
 use hookgate::Gateway;
 use hookgate::config::{Config, Mode};
@@ -19,7 +20,7 @@ use sqlx::{AssertSqlSafe, ConnectOptions, Executor, PgPool};
 
 const TEMPLATE: &str = "hookgate_template";
 
-/// A migrated database for one test. It is deleted with the cluster.
+/// A migrated database for one test. It is dropped after the test's thread has ended.
 #[derive(Debug, Clone)]
 pub(crate) struct TestDatabase {
     name: String,
@@ -62,11 +63,37 @@ impl TestDatabase {
     }
 }
 
+/// The databases of finished tests. Without dropping them, a run would write several gigabytes to the disk.
+static FINISHED: Mutex<Vec<String>> = Mutex::new(Vec::new());
+
+/// The databases that a thread made. Each test has a thread of its own.
+struct Made(Vec<String>);
+
+impl Drop for Made {
+    fn drop(&mut self) {
+        FINISHED.lock().expect("no thread panicked").append(&mut self.0);
+    }
+}
+
+thread_local! {
+    static MADE: RefCell<Made> = const { RefCell::new(Made(Vec::new())) };
+}
+
 /// Makes a database from the migrated template.
 pub(crate) async fn database() -> TestDatabase {
     let cluster = cluster();
     let name = format!("test_{}", uuid::Uuid::now_v7().simple());
-    execute(&cluster.options, &format!("create database {name} template {TEMPLATE}")).await;
+    let mut connection = cluster.options.connect().await.expect("connect to the test cluster");
+    let finished = std::mem::take(&mut *FINISHED.lock().expect("no thread panicked"));
+    for name in finished {
+        // A database that can't be dropped now is deleted with the cluster.
+        let _ = connection.execute(AssertSqlSafe(format!("drop database {name} with (force)"))).await;
+    }
+    // The default strategy also writes each page to the log: https://www.postgresql.org/docs/15/sql-createdatabase.html
+    let strategy = if connection.server_version_num() >= Some(150_000) { "strategy file_copy" } else { "" };
+    let create = format!("create database {name} template {TEMPLATE} {strategy}");
+    connection.execute(AssertSqlSafe(create)).await.expect("create the test's database");
+    MADE.with_borrow_mut(|made| made.0.push(name.clone()));
     TestDatabase { options: cluster.options.clone().database(&name), name }
 }
 
@@ -108,7 +135,7 @@ async fn start() -> Cluster {
     let watchdog = Watchdog::over(&folder);
     let server = Embedded::start(&Options::new(&folder).without_durability()).await.expect("start Postgres");
     let options = server.connect_options();
-    // Autovacuum would keep visiting the hundreds of databases of finished tests.
+    // Autovacuum would only cost time: no database lives for long.
     execute(&options, "alter system set autovacuum = off").await;
     execute(&options, "select pg_reload_conf()").await;
     execute(&options, &format!("create database {TEMPLATE}")).await;
