@@ -23,7 +23,7 @@ use crate::job::Outcome;
 use crate::store::Token;
 use crate::store::breakers::Probe;
 pub(crate) use crate::store::breakers::{Breaker, State};
-pub(crate) use shared::{Breakers, Standing};
+pub(crate) use shared::{Availability, Breakers};
 
 /// When a breaker opens, and for how long.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

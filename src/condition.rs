@@ -17,7 +17,7 @@ pub(crate) use filter::{Filter, Subject};
 pub use pattern::Pattern;
 pub use scalar::Scalar;
 
-/// One condition on an event, for `Named::when`. The same as a table of `when` in the configuration.
+/// A condition on an event, for `Named::when`. The same as a table of `when` in the configuration.
 ///
 /// ```
 /// use hookgate::Condition;
@@ -138,7 +138,7 @@ impl About {
     }
 }
 
-/// One event pattern, or several of which one must match.
+/// An event pattern, or several of which one must match.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(untagged)]
 enum Patterns {

@@ -35,7 +35,7 @@ const SILENT_AT_REST: Duration = Duration::from_secs(1);
 /// The engine's connections: one claims, one settles, and one reads payloads and waits for locked lanes.
 pub(crate) const ENGINE: u32 = 3;
 
-/// One pool for each purpose.
+/// A separate pool for each purpose.
 #[derive(Debug, Clone)]
 pub(crate) struct Pools {
     pub(crate) ingest: PgPool,

@@ -31,7 +31,7 @@ pub(crate) enum Answer {
     Refused(&'static str, Vec<Reason>),
 }
 
-/// One reason, and what to change.
+/// A reason, and what to change.
 #[derive(Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub(crate) struct Reason {
     /// The kind of reason, for scripts.

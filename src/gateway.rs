@@ -18,6 +18,7 @@ use crate::maintenance::data_keys::{self, Rewrapped};
 use crate::outbound::{Names, Resolver};
 use crate::receive::keys::Seam;
 
+mod common;
 mod ingest;
 mod intake;
 mod operator;
@@ -25,7 +26,6 @@ mod parts;
 mod provided;
 mod reload;
 mod running;
-mod shared;
 mod worker;
 
 use provided::Provided;

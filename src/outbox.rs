@@ -4,7 +4,7 @@
 //! Promise: a message is recorded if and only if its handler's transaction committed, and then once. Messages with the same key are
 //! recorded in the order in which they were published.
 //!
-//! Every gateway does this, one at a time. The oldest message is the lock: whoever holds it records the next messages and deletes
+//! Every gateway does this, one at a time. The oldest message is the lock: its holder records the next messages and deletes
 //! their rows in the same transaction. A message that its handler published again after that finds its receipt.
 
 use std::sync::Arc;

@@ -34,7 +34,7 @@ pub(crate) struct PlannedSource {
     pub(crate) parks_conflicts: bool,
 }
 
-/// One handler on one source.
+/// A handler on one source.
 #[derive(Debug, Clone)]
 pub(crate) struct Subscription {
     pub(crate) id: i32,

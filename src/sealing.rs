@@ -6,7 +6,7 @@
 //! the right one of several keys, and useless for guessing 32 random bytes.
 
 mod data_keys;
-mod payload;
+mod sealed_payload;
 
 use std::fmt;
 
@@ -20,7 +20,7 @@ use sha2::{Digest, Sha256};
 
 pub(crate) use data_keys::DataKey;
 pub use data_keys::DataKeys;
-pub(crate) use payload::{SealedRequest, StoredAnswer, TooLarge, missing_key, sealed_text};
+pub(crate) use sealed_payload::{SealedRequest, StoredAnswer, TooLarge, missing_key, sealed_text};
 
 const NONCE: usize = 24;
 /// The bytes that sealing adds: nonce and tag.

@@ -25,7 +25,7 @@ use crate::Error;
 pub enum Format {
     /// Text for people.
     Text,
-    /// One JSON object per line.
+    /// Each line is a JSON object.
     Json,
 }
 

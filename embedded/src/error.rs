@@ -90,7 +90,7 @@ pub enum EmbeddedError {
         path: PathBuf,
     },
 
-    /// One of the server's programs failed.
+    /// A program of the server failed.
     #[error("{program} failed: {output}")]
     Program {
         /// The program.

@@ -12,7 +12,7 @@ use secrecy::{ExposeSecret, SecretString};
 use subtle::{Choice, ConstantTimeEq};
 
 use super::error::ApiError;
-use super::{Operator, session};
+use super::{Operator, login};
 use crate::config::TokenHash;
 
 /// The role of a token's holder. Each role includes the ones before it.
@@ -136,7 +136,7 @@ pub(super) async fn identify(
         let token = bearer(request.headers()).and_then(|given| holder(&settings.tokens, given));
         token.map(Caller::of).ok_or(ApiError::Unauthorized)?
     } else {
-        session::caller(&settings, request.method(), request.headers())?
+        login::caller(&settings, request.method(), request.headers())?
     };
     request.extensions_mut().insert(caller);
     Ok(next.run(request).await)

@@ -10,9 +10,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::auth::MayOperate;
-use super::body::{Asking, Body};
 use super::cursor::Page;
 use super::error::ApiError;
+use super::json_body::{Asking, Body};
 use super::{Operator, Settings};
 use crate::breaker::names::{self, Meant};
 use crate::config::parse_duration;

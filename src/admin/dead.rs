@@ -9,7 +9,7 @@ use super::Operator;
 use super::cursor::{self, Page};
 use super::error::ApiError;
 use super::parameters::Parameters;
-use crate::store::search::work::{self, DeadRow};
+use crate::store::search::delivery_jobs::{self, DeadRow};
 
 pub(super) async fn list(
     State(operator): State<Arc<Operator>>,
@@ -18,7 +18,8 @@ pub(super) async fn list(
     let limit = parameters.limit()?;
     let below = parameters.get("cursor").map(cursor::job).transpose()?;
     let mut reading = operator.read().await?;
-    let mut items = work::dead(&mut reading, &operator.data_keys, below, parameters.get("handler"), limit + 1).await?;
+    let mut items =
+        delivery_jobs::dead(&mut reading, &operator.data_keys, below, parameters.get("handler"), limit + 1).await?;
     let more = items.len() as i64 > limit;
     items.truncate(limit as usize);
     let next = items.last().filter(|_| more).map(|last| cursor::of_job(last.key()));

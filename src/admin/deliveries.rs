@@ -31,9 +31,9 @@ use crate::steer::replay::bulk::STATES;
 use crate::store::deliveries;
 use crate::store::replays;
 use crate::store::search::deliveries::{self as search, CopyRow, Detail, Filter, Range, Summary};
+use crate::store::search::delivery_jobs::{self, AnswerRow, AttemptRow, JobRow};
 use crate::store::search::holds;
 use crate::store::search::like;
-use crate::store::search::work::{self, AnswerRow, AttemptRow, JobRow};
 
 /// How many deliveries a filtered search examines for one page.
 pub(super) const EXAMINED: i64 = 5_000;
@@ -212,9 +212,9 @@ pub(super) async fn show(
         None => Vec::new(),
     };
     let headers = headers::decode(&stored.headers);
-    let jobs = work::jobs(&mut reading, &operator.data_keys, id, ROWS).await?;
-    let attempts = work::attempts(&mut reading, &operator.data_keys, id, ROWS).await?;
-    let answers = work::answers(&mut reading, id, ROWS).await?;
+    let jobs = delivery_jobs::jobs(&mut reading, &operator.data_keys, id, ROWS).await?;
+    let attempts = delivery_jobs::attempts(&mut reading, &operator.data_keys, id, ROWS).await?;
+    let answers = delivery_jobs::answers(&mut reading, id, ROWS).await?;
     let copies = search::copies(&mut reading, id, ROWS).await?;
     let replays = replays::of(&mut reading, id, ROWS).await?;
     let parts = Parts {

@@ -15,9 +15,9 @@ use uuid::Uuid;
 
 use super::Operator;
 use super::auth::MayAdmin;
-use super::body::{Asking, Body};
 use super::cursor::Page;
 use super::error::ApiError;
+use super::json_body::{Asking, Body};
 use super::openapi::{Accepted, Answers, Description};
 use super::parameters::Parameters;
 use super::path::Path;

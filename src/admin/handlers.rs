@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use super::Operator;
 use super::auth::MayOperate;
-use super::body::{Asking, Body};
 use super::error::ApiError;
+use super::json_body::{Asking, Body};
 use super::path::Path;
 use crate::steer::{self, Redriven, Retired};
 

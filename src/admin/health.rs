@@ -64,7 +64,7 @@ impl Answers for Metrics {
     }
 }
 
-/// One of the checks that readiness depends on.
+/// A check that readiness depends on.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
 struct Check {
     name: &'static str,

@@ -10,9 +10,9 @@ use serde_json::{Value, json};
 
 use super::Operator;
 use super::auth::MayOperate;
-use super::body::{Asking, Body};
 use super::cursor::{self, Page};
 use super::error::ApiError;
+use super::json_body::{Asking, Body};
 use super::parameters::{CURSOR, HANDLER, LIMIT, Parameter, Parameters};
 use super::path::{Acted, Segment};
 use super::pauses::reason;

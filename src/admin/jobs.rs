@@ -10,13 +10,13 @@ use sqlx::PgConnection;
 
 use super::Operator;
 use super::auth::MayOperate;
-use super::body::{Asking, Body};
 use super::cursor::{self, Page};
 use super::deliveries::delivery_id;
+use super::delivery_jobs::must_exist;
 use super::error::ApiError;
+use super::json_body::{Asking, Body};
 use super::parameters::{CURSOR, HANDLER, LIMIT, Parameter, Parameters, SOURCE};
 use super::pauses::reason;
-use super::work::must_exist;
 use crate::receive::arrival::lane;
 use crate::steer::{self, Cancelled, Chosen};
 use crate::store::search::jobs::{self as search, Filter, QueuedRow};

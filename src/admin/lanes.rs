@@ -13,9 +13,9 @@ use uuid::Uuid;
 
 use super::Operator;
 use super::auth::MayOperate;
-use super::body::{Body, Nothing};
 use super::cursor::{self, Page};
 use super::error::ApiError;
+use super::json_body::{Body, Nothing};
 use super::parameters::{CURSOR, HANDLER, LIMIT, Parameter, Parameters, SOURCE};
 use super::path::{Acted, Path, Segment};
 use crate::steer::lanes::{self, Act, LaneError};

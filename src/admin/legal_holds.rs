@@ -11,10 +11,10 @@ use uuid::Uuid;
 
 use super::Operator;
 use super::auth::{MayAdmin, MayOperate};
-use super::body::{Asking, Body};
 use super::cursor::Page;
 use super::erasures::scope;
 use super::error::ApiError;
+use super::json_body::{Asking, Body};
 use super::openapi::Created;
 use super::parameters::Parameters;
 use super::path::Path;

@@ -7,7 +7,6 @@
 
 mod audit;
 mod auth;
-mod body;
 mod breakers;
 mod contents;
 mod cursor;
@@ -15,6 +14,7 @@ mod dashboard;
 mod dead;
 mod declared;
 mod deliveries;
+mod delivery_jobs;
 mod erasures;
 mod error;
 mod facts;
@@ -23,8 +23,10 @@ mod health;
 mod held;
 mod intake;
 mod jobs;
+mod json_body;
 mod lanes;
 mod legal_holds;
+mod login;
 mod masking;
 mod openapi;
 mod parameters;
@@ -38,16 +40,14 @@ mod reload;
 mod replay;
 mod replays;
 mod request_keys;
+mod route_table;
 mod routes;
 mod runs;
 mod sampler;
-mod session;
 mod settings;
 mod sources;
-mod table;
 mod timeline;
 mod traffic;
-mod work;
 
 use std::future::ready;
 use std::sync::Arc;
@@ -134,18 +134,18 @@ impl std::fmt::Debug for Operator {
     }
 }
 
-/// The operator listener. `table.rs` has its routes; only the pages for browsers are added here.
+/// The operator listener. `route_table.rs` has its routes; only the pages for browsers are added here.
 pub fn router(operator: Arc<Operator>) -> Router {
-    let index = health::index(&routes::index(&table::all()));
-    let api = table::api().router.fallback(unknown_path).method_not_allowed_fallback(wrong_method);
+    let index = health::index(&routes::index(&route_table::all()));
+    let api = route_table::api().router.fallback(unknown_path).method_not_allowed_fallback(wrong_method);
     let tokens_only = Router::new()
         .nest(routes::API, api)
         .layer(axum::Extension(operator.clone()))
-        .merge(table::metrics().router)
+        .merge(route_table::metrics().router)
         .layer(from_fn_with_state(operator.clone(), auth::identify));
     Router::new()
         .merge(tokens_only)
-        .merge(table::open().router)
+        .merge(route_table::open().router)
         .route("/", get(move |headers: HeaderMap| ready(dashboard::page(&headers).unwrap_or_else(|| listed(&index)))))
         .route("/dashboard/{*path}", get(dashboard::file))
         .fallback(unknown_path)

@@ -15,13 +15,13 @@ use serde_json::{Map, Value, json};
 
 use super::error::ProblemShown;
 use super::routes::Route;
-use super::{request_keys, session, table};
+use super::{login, request_keys, route_table};
 
 pub(super) use typed::{Accepted, Answers, Created, Reads, Typed};
 
 /// The description of this release's operator API.
 pub fn openapi() -> &'static Value {
-    static DOCUMENT: LazyLock<Value> = LazyLock::new(|| document(&table::all()));
+    static DOCUMENT: LazyLock<Value> = LazyLock::new(|| document(&route_table::all()));
     &DOCUMENT
 }
 
@@ -166,9 +166,9 @@ fn document(routes: &[Route]) -> Value {
             }},
             "securitySchemes": {
                 "token": { "type": "http", "scheme": "bearer", "description": "The secret of an [[operator.token]]" },
-                "session": { "type": "apiKey", "in": "cookie", "name": session::COOKIE, "description": "From POST /login" },
+                "session": { "type": "apiKey", "in": "cookie", "name": login::COOKIE, "description": "From POST /login" },
                 "csrf": {
-                    "type": "apiKey", "in": "header", "name": session::CSRF,
+                    "type": "apiKey", "in": "header", "name": login::CSRF,
                     "description": "With a session, each change repeats the `csrf` of GET /api/v1/session",
                 },
             },

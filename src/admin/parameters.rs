@@ -46,7 +46,7 @@ impl Parameter {
         Self { name, says, form: Form::Text }
     }
 
-    /// One of these words.
+    /// A word from this list.
     pub(super) const fn word(name: &'static str, words: &'static [&'static str], says: &'static str) -> Self {
         Self { name, says, form: Form::Words(words) }
     }

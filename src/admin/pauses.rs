@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 
 use super::Operator;
 use super::auth::MayOperate;
-use super::body::{Asking, Body};
 use super::cursor::Page;
 use super::error::ApiError;
+use super::json_body::{Asking, Body};
 use crate::steer::{self, Paused};
 use crate::store::pauses::{self, PauseRow, Scope};
 

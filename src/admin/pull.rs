@@ -17,8 +17,8 @@ use uuid::Uuid;
 
 use super::Operator;
 use super::auth::MayWork;
-use super::body::{Asking, Body};
 use super::error::ApiError;
+use super::json_body::{Asking, Body};
 use super::path::Path;
 use super::pauses::reason;
 use crate::config::parse_duration;

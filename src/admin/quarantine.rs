@@ -11,10 +11,10 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::auth::MayOperate;
-use super::body::{Asking, Body};
 use super::cursor::Page;
 use super::deliveries::{BodyShown, body_shown};
 use super::error::ApiError;
+use super::json_body::{Asking, Body};
 use super::masking::{self, HeaderLine};
 use super::parameters::{AFTER, BEFORE, CURSOR, LIMIT, Parameter, Parameters, SOURCE, bound};
 use super::path::{Path, Segment};

@@ -10,8 +10,8 @@ use serde::Serialize;
 
 use super::Operator;
 use super::auth::MayOperate;
-use super::body::{Body, Nothing};
 use super::error::ApiError;
+use super::json_body::{Body, Nothing};
 use crate::Error;
 
 /// Reloads the configuration for the named caller. Returns a line for each change.

@@ -8,9 +8,9 @@ use serde::{Deserialize, Serialize};
 
 use super::Operator;
 use super::auth::MayOperate;
-use super::body::{Asking, Body};
 use super::deliveries::{DeliveryId, NO_DELIVERY};
 use super::error::ApiError;
+use super::json_body::{Asking, Body};
 use super::openapi::Accepted;
 use super::path::Path;
 use crate::steer::replay::{self, ReplayError, Replayed};

@@ -16,9 +16,9 @@ use uuid::Uuid;
 
 use super::Operator;
 use super::auth::MayOperate;
-use super::body::{Asking, Body};
 use super::cursor::Page;
 use super::error::ApiError;
+use super::json_body::{Asking, Body};
 use super::openapi::{Accepted, Answers, Description, Reads};
 use super::parameters::{Parameters, bound};
 use super::path::{Acted, Path, Segment};

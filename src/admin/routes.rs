@@ -1,4 +1,4 @@
-//! Builds the operator listener's routes from `table.rs`, and enforces what the table says: the caller's role and the
+//! Builds the operator listener's routes from `route_table.rs`, and enforces what the table says: the caller's role and the
 //! query parameters.
 
 use std::fmt::Write;

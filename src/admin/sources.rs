@@ -15,10 +15,10 @@ use serde::{Deserialize, Serialize};
 
 use super::Operator;
 use super::auth::MayOperate;
-use super::body::{Asking, Body};
 use super::cursor::Page;
 use super::error::ApiError;
 use super::facts::Facts;
+use super::json_body::{Asking, Body};
 use super::path::Path;
 use crate::breaker::names;
 use crate::config::{self, Config, parse_duration};

@@ -6,8 +6,8 @@ use serde::Serialize;
 use crate::store::replays::ReplayRow;
 use crate::store::search::Stamp;
 use crate::store::search::deliveries::{CopyRow, Summary};
+use crate::store::search::delivery_jobs::{AnswerRow, AttemptRow, JobRow};
 use crate::store::search::holds::DecisionRow;
-use crate::store::search::work::{AnswerRow, AttemptRow, JobRow};
 
 /// An event in the history of a delivery.
 #[derive(Debug, PartialEq, Serialize, JsonSchema)]

@@ -1,4 +1,4 @@
-//! One process's view of the breakers: their rows as last read, and the functions that update the rows.
+//! A process's view of the breakers: their rows as last read, and the functions that update the rows.
 //!
 //! A closed breaker costs one read of its row a second. Its row is written when a call fails, and at the first success
 //! after that. If the database can't be reached, no job waits for it: the last known state applies.
@@ -28,7 +28,7 @@ const PATIENCE: Duration = Duration::from_secs(2);
 
 /// Whether a destination or dependency may be called.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum Availability {
     /// Yes.
     Closed,
     /// Not before this time is over.
@@ -142,26 +142,26 @@ impl Breakers {
         self.seen().pauses.get(name).copied()
     }
 
-    pub(crate) fn standing(&self, name: &str) -> Standing {
+    pub(crate) fn standing(&self, name: &str) -> Availability {
         let paused = self.pause(name).map(|until| until.saturating_duration_since(Instant::now()));
         match (self.standing_by_row(name), paused.filter(|paused| !paused.is_zero())) {
             (standing, None) => standing,
-            (Standing::Open(left), Some(paused)) => Standing::Open(left.max(paused)),
-            (Standing::Closed | Standing::Due, Some(paused)) => Standing::Open(paused),
+            (Availability::Open(left), Some(paused)) => Availability::Open(left.max(paused)),
+            (Availability::Closed | Availability::Due, Some(paused)) => Availability::Open(paused),
         }
     }
 
-    fn standing_by_row(&self, name: &str) -> Standing {
+    fn standing_by_row(&self, name: &str) -> Availability {
         let Some(known) = self.known(name).filter(|known| known.breaker.state != State::Closed) else {
-            return Standing::Closed;
+            return Availability::Closed;
         };
         let now = known.now();
         let left = |until: Option<DateTime<Utc>>| until.and_then(|until| (until - now).to_std().ok());
         match (left(known.breaker.open_until), left(known.breaker.probe.map(|probe| probe.until))) {
-            (Some(left), _) if !left.is_zero() => Standing::Open(left),
+            (Some(left), _) if !left.is_zero() => Availability::Open(left),
             // The probe may end long before its deadline, so look again soon.
-            (_, Some(left)) if !left.is_zero() => Standing::Open(left.min(STALE)),
-            _ => Standing::Due,
+            (_, Some(left)) if !left.is_zero() => Availability::Open(left.min(STALE)),
+            _ => Availability::Due,
         }
     }
 
@@ -185,9 +185,9 @@ impl Breakers {
         self.watch(name);
         self.refresh().await;
         match self.standing(name) {
-            Standing::Closed => Ok(false),
-            Standing::Open(left) => Err(left),
-            Standing::Due => match bounded(self.try_it(name, by, lasting)).await {
+            Availability::Closed => Ok(false),
+            Availability::Open(left) => Err(left),
+            Availability::Due => match bounded(self.try_it(name, by, lasting)).await {
                 Ok(Some(is_probe)) => Ok(is_probe),
                 Ok(None) => Err(STALE),
                 Err(error) => {
@@ -232,7 +232,7 @@ impl Breakers {
             return;
         }
         let written = bounded(async {
-            // One connection at a time: a burst of failures must leave connections for this worker's heartbeat.
+            // Use one connection at a time: a burst of failures must leave connections for this worker's heartbeat.
             let _turn = self.turn.acquire().await.map_err(|_| sqlx::Error::PoolClosed)?;
             if self.is_news(name, report, is_probe) { self.write(name, by, report).await } else { Ok(()) }
         });

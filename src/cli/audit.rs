@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::Invocation;
-use super::client::{Api, Client};
+use super::api_client::{Api, Client};
 use super::deliveries::{ago, at_least_one, text, time};
 use super::exit::{Exit, Failure};
 use super::table::Table;

@@ -7,7 +7,7 @@ use chrono::{DateTime, DurationRound, SecondsFormat, TimeDelta, Utc};
 use serde_json::{Value, json};
 
 use super::Invocation;
-use super::client::Client;
+use super::api_client::Client;
 use super::exit::{Exit, Failure};
 use super::table::Table;
 use crate::config::parse_duration;

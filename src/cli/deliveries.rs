@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use super::Invocation;
-use super::client::{Api, Client, segment};
+use super::api_client::{Api, Client, segment};
 use super::exit::{Exit, Failure};
 use super::export::{self, Export};
 use super::id::Id;

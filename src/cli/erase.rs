@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::Invocation;
+use super::api_client::{Api, Client};
 use super::bulk::whole_minute;
-use super::client::{Api, Client};
 use super::deliveries::{text, time};
 use super::exit::{Exit, Failure};
 use super::table::Table;
@@ -44,7 +44,7 @@ pub(super) struct Which {
     ids: Vec<Uuid>,
 }
 
-/// One of these options is needed.
+/// At least one of these options is required.
 pub(super) const FILTERS: [&str; 7] = ["source", "event", "since", "after", "before", "key", "ids"];
 
 impl Which {

@@ -8,7 +8,7 @@ use futures_util::stream::{self, StreamExt as _};
 use serde_json::{Value, json};
 
 use super::Invocation;
-use super::client::{Api, Client};
+use super::api_client::{Api, Client};
 use super::deliveries::{Filters, text};
 use super::exit::{Exit, Failure};
 use super::serve::say;

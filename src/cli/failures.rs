@@ -7,7 +7,7 @@ use futures_util::stream::{self, StreamExt, TryStreamExt};
 use serde_json::{Value, json};
 
 use super::Invocation;
-use super::client::{Api, Client};
+use super::api_client::{Api, Client};
 use super::deliveries::{ago, refuse_unknown_source, text, time};
 use super::exit::{Exit, Failure};
 use super::lanes;

@@ -7,7 +7,7 @@ use chrono::{DateTime, SecondsFormat, TimeDelta, Utc};
 use serde_json::Value;
 use uuid::Uuid;
 
-use super::client::Client;
+use super::api_client::Client;
 use super::deliveries::text;
 use super::exit::Failure;
 

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::Invocation;
-use super::client::{Api, Client};
+use super::api_client::{Api, Client};
 use super::deliveries::text;
 use super::exit::{Exit, Failure};
 use super::table::Table;

@@ -3,7 +3,7 @@
 use serde_json::Value;
 use uuid::Uuid;
 
-use super::client::Client;
+use super::api_client::Client;
 use super::exit::{Exit, Failure};
 use super::table::tame;
 

@@ -11,7 +11,7 @@ use reqwest::Url;
 use serde_json::{Value, json};
 
 use super::Invocation;
-use super::client::{self, Api, Client};
+use super::api_client::{self, Api, Client};
 use super::deliveries::text;
 use super::exit::{Exit, Failure, with_causes};
 use super::feed::{Feed, LOOK, Start};
@@ -53,7 +53,7 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
     let api = Client::connect(invocation, &args.api)?;
     let source = api.get(&format!("sources/{}", args.source), &[]).await?;
     let listener =
-        Listener { api, http: client::http()?, to: args.to.clone(), signer: signer(invocation, args, &source)? };
+        Listener { api, http: api_client::http()?, to: args.to.clone(), signer: signer(invocation, args, &source)? };
     let since = args.since.and_then(|ago| Utc::now().checked_sub_signed(TimeDelta::from_std(ago).ok()?));
     let start = args.after.unwrap_or(Start::At(since.unwrap_or_else(Utc::now)));
     let mut filters = vec![("source", args.source.to_string())];

@@ -6,7 +6,7 @@ mod kept;
 use serde_json::Value;
 
 use super::Invocation;
-use super::client::{Api, Client};
+use super::api_client::{Api, Client};
 use super::deliveries::{text, time};
 use super::exit::{Exit, Failure};
 use super::table::Table;

@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::Invocation;
+use super::api_client::{Api, Client};
 use super::bulk::{self, FILTERS, Many};
-use super::client::{Api, Client};
 use super::deliveries::text;
 use super::exit::{Exit, Failure};
 use super::id::Id;

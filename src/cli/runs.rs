@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::Invocation;
-use super::client::{Api, Client, segment};
+use super::api_client::{Api, Client, segment};
 use super::deliveries::{text, time};
 use super::exit::{Exit, Failure};
 use super::table::Table;

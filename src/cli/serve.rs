@@ -7,7 +7,7 @@ use std::io::{IsTerminal as _, stderr, stdin};
 use serde_json::json;
 use tokio::signal::unix::SignalKind;
 
-use super::client::Client;
+use super::api_client::Client;
 use super::exit::{Exit, Failure, with_causes};
 use super::{Invocation, Variables, local_url, watch};
 use crate::config::{Config, ConfigError, LogFormat, ProcessRole, TokenHash};

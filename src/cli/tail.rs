@@ -3,7 +3,7 @@
 use chrono::Utc;
 
 use super::Invocation;
-use super::client::{Api, Client};
+use super::api_client::{Api, Client};
 use super::exit::{Exit, Failure};
 use super::feed::{Feed, LOOK, Start};
 use super::watch;

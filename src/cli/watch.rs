@@ -9,7 +9,7 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 use serde_json::Value;
 
-use super::client::Client;
+use super::api_client::Client;
 use super::deliveries::text;
 use super::exit::Failure;
 use super::screen::Screen;

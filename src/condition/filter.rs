@@ -51,7 +51,7 @@ enum Value {
     Bool(bool),
 }
 
-/// One event, as conditions see it.
+/// An event, as conditions see it.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Subject<'a> {
     pub(crate) event_type: Option<&'a str>,

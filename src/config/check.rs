@@ -7,9 +7,9 @@ mod destinations;
 mod events;
 mod order;
 mod providers;
-mod routes;
 mod sealing;
 mod times;
+mod wiring;
 
 use std::fmt;
 
@@ -23,7 +23,7 @@ use super::{Config, ConfigError, HandlerPolicy, Name, Pattern};
 pub struct Problem {
     /// How severe the problem is. An error prevents the start.
     pub severity: Severity,
-    /// One sentence that names every setting involved.
+    /// A sentence that names every setting involved.
     pub sentence: String,
 }
 
@@ -55,7 +55,7 @@ impl Config {
         let mut found = Findings(Vec::new());
         times::check(self, &mut found);
         capacity::check(self, &mut found);
-        routes::check(self, &mut found);
+        wiring::check(self, &mut found);
         destinations::check(self, &mut found);
         events::check(self, &mut found);
         order::check(self, &mut found);

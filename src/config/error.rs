@@ -12,7 +12,7 @@ pub struct ConfigError {
     source: Option<std::io::Error>,
 }
 
-/// One reason for refusing.
+/// A reason why the configuration is refused.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Complaint {
     pub(super) at: Option<Location>,

@@ -4,7 +4,7 @@
 //! only the first part, which is the provider's own name for the event. Such a pattern matches all types with that
 //! first part.
 
-mod known;
+mod catalog;
 
 use hookgate_providers::{Locate, Provider};
 
@@ -17,7 +17,7 @@ pub(crate) fn widened(patterns: &[String], providers: &[&Provider]) -> Vec<Strin
     let mut all = patterns.to_vec();
     let added = patterns.iter().flat_map(|pattern| providers.iter().filter_map(|of| whole_event(of, pattern)));
     let named =
-        patterns.iter().flat_map(|pattern| providers.iter().flat_map(move |of| known::under_header(of, pattern)));
+        patterns.iter().flat_map(|pattern| providers.iter().flat_map(move |of| catalog::under_header(of, pattern)));
     for pattern in added.chain(named) {
         if !all.contains(&pattern) {
             all.push(pattern);
@@ -68,7 +68,7 @@ pub(crate) fn doubt(source: &Source, pattern: &str) -> Option<Doubt> {
         let advice = "its events have no type, so write \"*\" or set the source's `event_type`";
         return pattern.contains(|c| c != '*').then_some(Doubt::Impossible(advice));
     }
-    let (names, is_complete) = known::events(provider);
+    let (names, is_complete) = catalog::events(provider);
     let is_own = source.hmac.is_some() || provider.takes_commands();
     if source.event_type.is_some() || is_own || names.is_empty() {
         return None;
@@ -95,7 +95,7 @@ pub(crate) fn doubt(source: &Source, pattern: &str) -> Option<Doubt> {
     // The known topics of Shopify are not all, but enough to recognise two wrong letters.
     let meant = misspelt(&names, pattern, is_complete || provider.name == "shopify", &matches);
     if meant.is_none()
-        && let Some(advice) = known::advice(provider, pattern)
+        && let Some(advice) = catalog::advice(provider, pattern)
     {
         return Some(Doubt::Impossible(advice));
     }
@@ -236,7 +236,7 @@ mod tests {
     #[test]
     fn every_sample_of_every_provider_is_an_event_that_is_known() {
         for provider in hookgate_providers::ALL {
-            let (names, _) = known::events(provider);
+            let (names, _) = catalog::events(provider);
             for sample in provider.samples {
                 assert!(names.iter().any(|name| name == sample.event), "{} {}", provider.name, sample.event);
             }

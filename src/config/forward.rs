@@ -1,13 +1,13 @@
 //! `[[forward]]`: a built-in handler that posts received events to a URL, or publishes them to a NATS server.
 
-mod auth;
-mod connection;
+mod auth_header;
 mod nats;
 mod permanent;
-mod repeats;
 mod reserved;
+mod retry_safety;
 mod shown;
 mod signing;
+mod transport;
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -22,17 +22,17 @@ use super::error::Complaints;
 use super::secret::{Keyring, Place, Reference, SecretSetting};
 use super::{HandlerPolicy, Mode, Name, OnFailure, Order, Pattern, Rate, Source, duration, places, policy};
 use crate::condition::{Condition, Filter, When};
-pub(super) use auth::Auth;
-use auth::Basic;
-use connection::TlsSettings;
-pub use connection::{Connection, ForwardTls, Http2};
+pub(super) use auth_header::Auth;
+use auth_header::Basic;
 pub(crate) use nats::NATS_PORT;
 pub use permanent::Permanent;
-pub(crate) use repeats::with_key;
-pub use repeats::{Method, Repeats};
 pub(crate) use reserved::{is_of_a_hop, is_ours};
+pub(crate) use retry_safety::with_key;
+pub use retry_safety::{Method, Repeats};
 use signing::Sign;
 pub use signing::Signing;
+use transport::TlsSettings;
+pub use transport::{Connection, ForwardTls, Http2};
 
 /// A built-in handler that posts received events to a URL.
 #[derive(Clone, Serialize)]
@@ -216,7 +216,7 @@ impl ForwardSettings {
         let to = if is_nats { nats::server(&prefix, &to) } else { destination(&prefix, "to", &to) };
         let (to, is_signed) = (complaints.take(to), self.secret.is_some());
         let repeats = to.as_ref().and_then(|to| {
-            let wanted = repeats::Wanted {
+            let wanted = retry_safety::Wanted {
                 prefix: &prefix,
                 to,
                 method: self.method,
@@ -257,7 +257,7 @@ impl ForwardSettings {
                 "`{prefix}.auth` and `{prefix}.headers.authorization` both set the credentials: remove one of the two"
             ));
         }
-        let wanted = connection::Wanted {
+        let wanted = transport::Wanted {
             prefix: &prefix,
             secure: to.as_ref().map(|to| matches!(to.scheme(), "https" | "tls")),
             connect_timeout: self.connect_timeout,

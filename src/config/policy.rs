@@ -101,9 +101,9 @@ pub(super) fn written(
 pub enum Order {
     /// They do not wait.
     None,
-    /// One at a time, in received order.
+    /// Jobs run one at a time, in received order.
     Lane,
-    /// One at a time, and only the newest version. Older versions are skipped.
+    /// Jobs run one at a time, and only the newest version. Older versions are skipped.
     Latest,
 }
 

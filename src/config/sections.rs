@@ -245,6 +245,6 @@ pub struct Log {
 pub enum LogFormat {
     /// Text for people.
     Text,
-    /// One JSON object per line.
+    /// Each line is a JSON object.
     Json,
 }

@@ -118,7 +118,7 @@ impl<'t> Sheet<'t> {
     }
 
     fn add_piece(&mut self, origin: Origin, text: &'t str) -> usize {
-        // One byte lies between pieces, so that a position just past the end of a piece still belongs to it.
+        // Pieces are one byte apart, so that a position just past the end of a piece still belongs to it.
         let start = self.pieces.last().map_or(0, |last| last.start + last.text.len() + 1);
         self.pieces.push(Piece { origin, start, text });
         start

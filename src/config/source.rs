@@ -10,7 +10,7 @@ use super::reply::{Reply, ReplySettings};
 use super::secret::{Keyring, Secret, SecretSetting};
 use super::{Name, Network, Rate, RetentionClass, duration, provider, size, url_key};
 
-/// One ingest endpoint, `/in/{name}`.
+/// An ingest endpoint, `/in/{name}`.
 #[derive(Debug, Clone, Serialize)]
 pub struct Source {
     /// The name in the URL.

@@ -127,7 +127,7 @@ pub(crate) struct Shared {
     pub(crate) tracer: Option<Tracer>,
 }
 
-/// One process's worker.
+/// A process's worker.
 #[derive(Debug)]
 pub(crate) struct Worker {
     /// New at each process start, so that claims of an earlier process are never mistaken for ours.

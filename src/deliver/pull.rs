@@ -20,7 +20,7 @@ use super::served::{Asking, Served};
 use super::settle::{self, Decision, Ended, Settled, Unsettled};
 use super::{Worker, payload, work};
 use crate::answers::Answer;
-use crate::breaker::{Report, Standing};
+use crate::breaker::{Availability, Report};
 use crate::database::single;
 use crate::handler::{HandlerError, Pulled, pull};
 use crate::job::{self, LaneStep, Outcome};
@@ -142,7 +142,7 @@ impl Worker {
         lease: &Lease,
         most: usize,
     ) -> sqlx::Result<Option<Option<Duration>>> {
-        // One look at a time: the gateway's own jobs need the engine's connections.
+        // Run one look at a time: the gateway's own jobs need the engine's connections.
         let mut plan = self.pulling.lock().await;
         let plan = self.current(&mut plan).await?;
         self.breakers.refresh().await;
@@ -284,7 +284,7 @@ impl Worker {
                 _ => Report::Succeeded,
             };
             self.breakers.refresh().await;
-            self.breakers.report(name, token, report, self.breakers.standing(name) != Standing::Closed).await;
+            self.breakers.report(name, token, report, self.breakers.standing(name) != Availability::Closed).await;
         }
         work::report(handler, job, &ran, transition);
         if lane == LaneStep::Halts {

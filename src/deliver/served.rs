@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 use super::bucket::Limit;
 use super::share::Shares;
 use super::standstill::Stages;
-use crate::breaker::{Breakers, Standing};
+use crate::breaker::{Availability, Breakers};
 use crate::handler::{Handler, Kind};
 use crate::registry::Plan;
 use crate::store::pick::Grab;
@@ -32,9 +32,9 @@ const HASTEN_EVERY: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub(super) struct Served {
     pub(super) handler: Handler,
-    /// One permit per running job.
+    /// Each running job holds a permit.
     places: Arc<Semaphore>,
-    /// One permit per claim. There are more claims than places, so that short runs need not wait for the next look.
+    /// Each claim holds a permit. There are more claims than places, so that short runs need not wait for the next look.
     hand: Arc<Semaphore>,
     most_ahead: usize,
     pace: Pace,
@@ -188,15 +188,15 @@ impl Served {
         plan: &Plan,
         breakers: &Breakers,
     ) -> Asking {
-        let standing = self.handler.breaker.as_ref().map_or(Standing::Closed, |name| breakers.standing(name));
-        if let Standing::Open(left) = standing {
+        let standing = self.handler.breaker.as_ref().map_or(Availability::Closed, |name| breakers.standing(name));
+        if let Availability::Open(left) = standing {
             return Asking::NotNow(Some(left));
         }
         let dry = locked(&self.dry_until).map(|until| until.saturating_duration_since(Instant::now()));
         if let Some(left) = dry.filter(|left| !left.is_zero()) {
             return Asking::NotNow(Some(left));
         }
-        let is_probe = standing == Standing::Due;
+        let is_probe = standing == Availability::Due;
         let sources: Vec<(i32, u16)> = plan.of_handler(&self.handler.name).map(|s| (s.id, s.weight)).collect();
         let free = free(is_probe);
         if free == 0 || sources.is_empty() {

@@ -13,7 +13,7 @@ use crate::store::pick::{Grab, Queue};
 const CLASSES: usize = 3;
 const KINDS: usize = 2;
 
-/// One handler's queues, and how far each has been served.
+/// A handler's queues, and how far each has been served.
 #[derive(Debug)]
 pub(super) struct Shares {
     classes: [f64; CLASSES],

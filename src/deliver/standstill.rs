@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use super::Worker;
 use super::answered::answered;
-use crate::breaker::Standing;
+use crate::breaker::Availability;
 use crate::database::single;
 use crate::store::unserved;
 use crate::telemetry;
@@ -141,7 +141,7 @@ async fn waits(worker: &Worker, pool: &PgPool, long: Duration) -> Option<String>
         // Pulled jobs wait for workers outside of this process.
         !served.is_pulled()
             && served.handler.limit().is_none()
-            && breaker.is_none_or(|name| worker.breakers.standing(name) == Standing::Closed)
+            && breaker.is_none_or(|name| worker.breakers.standing(name) == Availability::Closed)
     });
     let stuck: Vec<(&str, String)> = stuck
         .filter_map(|served| Some((&*served.handler.name, served.stages.why_waiting(served.handler.concurrency)?)))

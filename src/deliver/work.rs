@@ -14,7 +14,7 @@ use super::payload::{self, Payload};
 use super::served::Served;
 use super::settle::{self, Decision, Ended, Settled, Unsettled, Went};
 use super::standstill::Stage;
-use crate::breaker::{self, Report, Standing};
+use crate::breaker::{self, Availability, Report};
 use crate::database::without_rows;
 use crate::handler::{Approval, Handler};
 use crate::job::{self, History, LaneStep, Outcome};
@@ -144,7 +144,7 @@ fn is_surely_ours(worker: &Worker) -> bool {
 /// a delay: it is not claimed again before the breaker closes.
 fn is_held_up(worker: &Worker, handler: &Handler, claim: &Claim) -> bool {
     let name = handler.breaker.as_ref().filter(|_| !claim.is_probe());
-    name.is_some_and(|name| worker.breakers.standing(name) != Standing::Closed)
+    name.is_some_and(|name| worker.breakers.standing(name) != Availability::Closed)
 }
 
 /// The job's history, for `job::decide`. Time during which the breaker was open does not count as blocking.
@@ -183,7 +183,7 @@ async fn settle_surely(
         let had_transaction = transaction.is_some();
         let lane = job::decide_lane(transition, claim.is_latest(), handler.policy.on_failure);
         let decision = Decision { job: transition, lane };
-        // What was a success may have become a failure here.
+        // A successful run may have become a failure by now.
         let next = next.filter(|_| transition == job::Transition::Done);
         let ended = Ended { claim, job, ran: &ran, decision, next };
         match settle::settle(worker, &ended, transaction).await {

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
+use super::common::Common;
 use super::intake::intake;
 use super::operator::Seen;
 use super::running::Running;
-use super::shared::Common;
 use crate::receive::body::Limits;
 use crate::receive::clock::{self, DatabaseClock};
 use crate::receive::command::Commands;

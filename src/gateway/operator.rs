@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use tokio::net::TcpListener;
 
+use super::common::Common;
 use super::reload::Reload;
 use super::running::Running;
-use super::shared::Common;
 use crate::admin::{self, Held, Operator, Pulls, Recording, Refusals, Searches};
 use crate::config::ProcessRole;
 use crate::receive::arrival::receipt_key;

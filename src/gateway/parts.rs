@@ -5,10 +5,10 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use tokio::sync::Mutex;
 
+use super::common::{Common, Reloadable};
 use super::operator::Seen;
 use super::reload::Reload;
 use super::running::Running;
-use super::shared::{Common, Reloadable};
 use super::{Database, Listeners, Program, ingest, operator, worker};
 use crate::answers::Answers;
 use crate::config::{Config, OUTBOX, OnConflict, ProcessRole};

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use super::common::Common;
 use super::running::Running;
-use super::shared::Common;
 use crate::config::{self, Config};
 use crate::deliver::{self, Worker};
 use crate::handler::{Handler, State};

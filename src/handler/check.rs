@@ -159,7 +159,7 @@ pub enum DefinitionError {
          them, or let only one respond"
     )]
     TwoAnswers {
-        /// One of the two handlers.
+        /// The first handler.
         one: String,
         /// The other.
         other: String,

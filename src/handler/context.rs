@@ -29,7 +29,7 @@ const TX_PATIENCE: f64 = 0.8;
 /// How long a job is postponed if it got no connection.
 const TX_WAIT: Duration = Duration::from_secs(1);
 
-/// One attempt, as its handler sees it.
+/// An attempt, as its handler sees it.
 ///
 /// `Context` has no lifetime parameter, so that a plain `async fn` taking `&mut Context` is a handler.
 pub struct Context {

@@ -24,7 +24,7 @@ pub(crate) enum Journal {
 
 /// The state of a step that a run has reached.
 #[derive(Debug)]
-pub(super) enum Standing {
+pub(super) enum StepState {
     /// The call may be made now, and is claimed for this job.
     Begun(Begun),
     /// The call was made. The bytes are its result as JSON.
@@ -37,15 +37,15 @@ pub(super) enum Standing {
 
 impl Journal {
     /// Claims the step for at most this long, or finds its result.
-    pub(super) async fn begin(&self, wanted: Wanted<'_>, at_most: Duration) -> sqlx::Result<Standing> {
+    pub(super) async fn begin(&self, wanted: Wanted<'_>, at_most: Duration) -> sqlx::Result<StepState> {
         let (pool, data_keys) = match self {
             Self::Stored { pool, data_keys } => (pool, data_keys),
             Self::Rehearsed(rehearsal) => return Ok(rehearsal.begin(wanted).await),
         };
         let mut conn = single(pool).await?;
         let standing = match store::begin(&mut conn, wanted, at_most).await? {
-            Some(begun) => Standing::Begun(begun),
-            None => store::result(&mut conn, data_keys, wanted).await?.map_or(Standing::Busy, Standing::from),
+            Some(begun) => StepState::Begun(begun),
+            None => store::result(&mut conn, data_keys, wanted).await?.map_or(StepState::Busy, StepState::from),
         };
         conn.done().await?;
         Ok(standing)
@@ -58,10 +58,10 @@ impl Journal {
         wanted: Wanted<'_>,
         result: Vec<u8>,
         undo: Option<&Undo>,
-    ) -> sqlx::Result<Standing> {
+    ) -> sqlx::Result<StepState> {
         let (pool, data_keys) = match self {
             Self::Stored { pool, data_keys } => (pool, data_keys),
-            Self::Rehearsed(rehearsal) => return Ok(Standing::Ended(rehearsal.finish(wanted, result).await)),
+            Self::Rehearsed(rehearsal) => return Ok(StepState::Ended(rehearsal.finish(wanted, result).await)),
         };
         let Some(undo) = undo else {
             let mut conn = single(pool).await?;
@@ -71,7 +71,7 @@ impl Journal {
         };
         let mut tx = begin(pool).await?;
         let counts = match finished(&mut tx, data_keys, wanted, result).await? {
-            Standing::Ended(result) => relied(&mut tx, data_keys, wanted, result, undo).await?,
+            StepState::Ended(result) => relied(&mut tx, data_keys, wanted, result, undo).await?,
             other => other,
         };
         tx.commit().await?;
@@ -79,8 +79,8 @@ impl Journal {
     }
 
     /// Notes how a step that ended before is undone if this job ends badly, too.
-    pub(super) async fn rely(&self, wanted: Wanted<'_>, result: Vec<u8>, undo: &Undo) -> sqlx::Result<Standing> {
-        let Self::Stored { pool, data_keys } = self else { return Ok(Standing::Ended(result)) };
+    pub(super) async fn rely(&self, wanted: Wanted<'_>, result: Vec<u8>, undo: &Undo) -> sqlx::Result<StepState> {
+        let Self::Stored { pool, data_keys } = self else { return Ok(StepState::Ended(result)) };
         let mut conn = single(pool).await?;
         let counts = relied(&mut conn, data_keys, wanted, result, undo).await?;
         conn.done().await?;
@@ -121,12 +121,12 @@ async fn finished(
     keys: &DataKeys,
     wanted: Wanted<'_>,
     result: Vec<u8>,
-) -> sqlx::Result<Standing> {
+) -> sqlx::Result<StepState> {
     if store::finish(&mut *conn, keys, wanted.key, &result).await? {
-        return Ok(Standing::Ended(result));
+        return Ok(StepState::Ended(result));
     }
     // Without any result, the row is past its retention.
-    Ok(store::result(conn, keys, wanted).await?.map_or(Standing::Ended(result), Standing::from))
+    Ok(store::result(conn, keys, wanted).await?.map_or(StepState::Ended(result), StepState::from))
 }
 
 async fn relied(
@@ -135,17 +135,17 @@ async fn relied(
     wanted: Wanted<'_>,
     result: Vec<u8>,
     undo: &Undo,
-) -> sqlx::Result<Standing> {
+) -> sqlx::Result<StepState> {
     // It was erased, so the job fails.
     if result.is_empty() {
-        return Ok(Standing::Ended(result));
+        return Ok(StepState::Ended(result));
     }
     let message = undo.message(wanted, &result).map_err(|error| sqlx::Error::Encode(error.into()))?;
     let is_there = compensations::insert(conn, keys, undo.job(), wanted.key, &message).await?;
-    Ok(if is_there { Standing::Ended(result) } else { Standing::Undone })
+    Ok(if is_there { StepState::Ended(result) } else { StepState::Undone })
 }
 
-impl From<Ended> for Standing {
+impl From<Ended> for StepState {
     fn from(ended: Ended) -> Self {
         match ended {
             Ended::Result(result) => Self::Ended(result),

@@ -6,6 +6,7 @@
 //! A running handler gets a [`Context`], which can lend it a transaction. The handler's writes in that transaction commit
 //! together with the job's completion, or not at all.
 
+mod app_state;
 mod check;
 mod compensation;
 mod context;
@@ -14,38 +15,39 @@ mod delivery;
 mod dependency;
 mod error;
 pub(crate) mod forward;
+mod from_delivery;
 mod function;
 mod journal;
-mod payload;
+mod options;
 mod publish;
 pub(crate) mod pull;
 mod rehearsal;
-mod state;
 mod step;
 
 pub use crate::config::{OnFailure, Order};
+pub(crate) use app_state::State;
 pub use check::DefinitionError;
 pub(crate) use check::refuse_two_answers;
 pub use compensation::{Compensation, compensation};
 pub use context::Context;
 pub(crate) use context::ContextParts;
+pub use definition::Handler;
 pub(crate) use definition::{Approval, Kind};
-pub use definition::{Handler, Named, On, on};
 pub use delivery::Delivery;
 pub use dependency::{Dependency, DependencyCall};
 pub use error::{Fail, HandlerError};
+pub use from_delivery::{FromDelivery, Raw};
 pub use function::HandlerFn;
 pub(crate) use journal::Journal;
-pub use payload::{FromDelivery, Raw};
+pub use options::{Named, On, on};
 pub use publish::Publish;
 pub(crate) use pull::Pulled;
 pub(crate) use rehearsal::Rehearsal;
-pub(crate) use state::State;
 pub use step::Step;
 
 use futures_util::future::BoxFuture;
 
-/// One execution of a handler, whatever its kind.
+/// An execution of a handler, whatever its kind.
 pub(crate) trait Run: Send + Sync {
     /// Runs the handler once. The caller adds the timeout and the panic guard, and cancels by dropping the future.
     fn run<'a>(&'a self, cx: &'a mut Context) -> BoxFuture<'a, Result<(), HandlerError>>;

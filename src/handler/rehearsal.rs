@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 use uuid::Uuid;
 
-use super::journal::Standing;
+use super::journal::StepState;
 use crate::store::durable_steps::{Begun, Wanted};
 use crate::store::outbox::Message;
 
@@ -87,14 +87,14 @@ impl Rehearsal {
         self.crashed.notified().await;
     }
 
-    pub(super) async fn begin(&self, wanted: Wanted<'_>) -> Standing {
+    pub(super) async fn begin(&self, wanted: Wanted<'_>) -> StepState {
         if let Some(result) = self.records().steps.get(&wanted.key) {
-            return Standing::Ended(result.clone());
+            return StepState::Ended(result.clone());
         }
         let is_uncertain = self.records().made.contains_key(&wanted.key);
         self.reach(format!("before the call of step `{}`", wanted.name)).await;
         self.records().calls.insert((wanted.name.to_owned(), wanted.key));
-        Standing::Begun(if is_uncertain { Begun { starts: 2, age: self.age } } else { Begun { starts: 1, age: 0.0 } })
+        StepState::Begun(if is_uncertain { Begun { starts: 2, age: self.age } } else { Begun { starts: 1, age: 0.0 } })
     }
 
     /// Notes that the call is made again, though its key no longer protects it.

@@ -9,8 +9,8 @@ use serde::de::DeserializeOwned;
 use uuid::Uuid;
 
 use super::compensation::Undo;
-use super::journal::{Journal, Standing};
-use super::payload::from_json;
+use super::from_delivery::from_json;
+use super::journal::{Journal, StepState};
 use super::{Context, HandlerError};
 use crate::config::show_duration;
 use crate::store::derived_keys as keys;
@@ -178,16 +178,16 @@ impl<T: Serialize + DeserializeOwned + Send> Step<'_, T> {
         };
         let wanted = Wanted { key, owner, delivery: cx.delivery().id(), name: &name };
         let begun = match cx.patiently(cx.journal().begin(wanted, cx.left())).await? {
-            Standing::Begun(begun) => begun,
-            Standing::Ended(result) => {
+            StepState::Begun(begun) => begun,
+            StepState::Ended(result) => {
                 let counts = match &undo {
                     Some(undo) => cx.patiently(cx.journal().rely(wanted, result, undo)).await?,
-                    None => Standing::Ended(result),
+                    None => StepState::Ended(result),
                 };
                 return ended(&name, counts);
             }
-            Standing::Undone => return Err(undone(&name)),
-            Standing::Busy => {
+            StepState::Undone => return Err(undone(&name)),
+            StepState::Busy => {
                 return Err(HandlerError::deferred(BUSY, format!("another job makes the call of step `{name}` now")));
             }
         };
@@ -269,10 +269,10 @@ async fn undoable(
     Ok(undo)
 }
 
-fn ended<T: DeserializeOwned>(name: &str, counts: Standing) -> Result<T, HandlerError> {
+fn ended<T: DeserializeOwned>(name: &str, counts: StepState) -> Result<T, HandlerError> {
     match counts {
-        Standing::Ended(result) => read(name, &result),
-        Standing::Undone | Standing::Begun(_) | Standing::Busy => Err(undone(name)),
+        StepState::Ended(result) => read(name, &result),
+        StepState::Undone | StepState::Begun(_) | StepState::Busy => Err(undone(name)),
     }
 }
 

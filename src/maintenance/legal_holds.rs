@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use crate::database::{begin, single};
 use crate::store::expired::Day;
-use crate::store::legal_holds::{self, Standing};
+use crate::store::legal_holds::{self, HoldCounts};
 
 /// Deliveries that one statement examines, and that one transaction deletes.
 const EXAMINED: i64 = 20_000;
@@ -19,12 +19,12 @@ const TIME: Duration = Duration::from_secs(10);
 /// The days that hold nothing but held deliveries, each with the legal holds for which that is so.
 #[derive(Debug, Default)]
 pub(super) struct Held {
-    done: BTreeMap<Day, Standing>,
+    done: BTreeMap<Day, HoldCounts>,
 }
 
 impl Held {
     /// Whether a legal hold is on deliveries of this day. If so, deletes the others.
-    pub(super) async fn keeps(&mut self, pool: &PgPool, day: &Day, standing: Standing) -> sqlx::Result<bool> {
+    pub(super) async fn keeps(&mut self, pool: &PgPool, day: &Day, standing: HoldCounts) -> sqlx::Result<bool> {
         if self.done.get(day) == Some(&standing) {
             return Ok(true);
         }

@@ -15,7 +15,7 @@ use crate::config::{Retention, RetentionClass};
 use crate::database::{begin, single};
 use crate::sqlstate::Refusal;
 use crate::store::expired::{self, Day, Hold};
-use crate::store::legal_holds::{self, Standing};
+use crate::store::legal_holds::{self, HoldCounts};
 use crate::store::partitions::{self, first_id_at};
 use crate::store::{calls, guards, receipts};
 
@@ -125,7 +125,7 @@ async fn let_go(pool: &PgPool, day: &Day, held: &mut Held) -> sqlx::Result<Fate>
 
 /// Drops the day's deliveries, unless a legal hold was made since `standing` was read. Transaction: keeps new holds out until the table is
 /// gone.
-async fn drop_unless_held(pool: &PgPool, day: &Day, standing: Standing) -> sqlx::Result<bool> {
+async fn drop_unless_held(pool: &PgPool, day: &Day, standing: HoldCounts) -> sqlx::Result<bool> {
     let mut tx = begin(pool).await?;
     legal_holds::keep_out(&mut tx).await?;
     if legal_holds::standing(&mut tx).await?.made != standing.made {

@@ -31,7 +31,7 @@ struct Told {
     host: Option<String>,
 }
 
-/// One hop, as recorded by the proxy that received the request from it.
+/// A hop, as recorded by the proxy that received the request from it.
 #[derive(Debug, Default)]
 struct Hop<'h> {
     address: Option<IpAddr>,
@@ -127,7 +127,7 @@ fn list<'h>(headers: &'h Headers, name: &str, entries: impl Fn(&'h [u8]) -> Vec<
     (!entries.is_empty()).then_some(entries)
 }
 
-/// One element of `Forwarded`, <https://www.rfc-editor.org/rfc/rfc7239#section-4>.
+/// An element of `Forwarded`, <https://www.rfc-editor.org/rfc/rfc7239#section-4>.
 fn forwarded(element: &str) -> Hop<'_> {
     let pairs: Vec<_> = unquoted(element.as_bytes(), b';')
         .into_iter()

@@ -1,7 +1,7 @@
 //! Accepts the secret that a provider offers in a handshake, if an operator has opened pairing. Keeps the paired secrets of every
 //! gateway current.
 //!
-//! Anybody can offer a secret, and whoever knows an accepted secret can sign events. So one is accepted only in a window that an
+//! Anybody can offer a secret, and an accepted secret can sign events. So a secret is accepted only in a window that an
 //! operator opened, and only one in each window. The handshake is answered after the sealed secret is committed, because the
 //! provider signs with it from then on.
 

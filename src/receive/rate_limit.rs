@@ -47,7 +47,7 @@ impl From<Rate> for Pace {
     }
 }
 
-/// One limit shared by all senders.
+/// A single limit shared by all senders.
 #[derive(Debug)]
 pub(crate) struct Paced {
     pace: Pace,

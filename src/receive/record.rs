@@ -166,7 +166,7 @@ impl Recorder {
 async fn run(queue: Arc<Mutex<mpsc::Receiver<Pending>>>, writer: Arc<Writer>, batch: usize, batch_bytes: usize) {
     let mut taken = Vec::with_capacity(batch);
     loop {
-        // One writer at a time waits here for work. The others write, or wait for the lock.
+        // Only one writer at a time waits here for work. The others write, or wait for the lock.
         let received = queue.lock().await.recv_many(&mut taken, batch).await;
         metrics::gauge!(telemetry::RECORDER_QUEUE).decrement(received as f64);
         if received == 0 {

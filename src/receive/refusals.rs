@@ -21,7 +21,7 @@ const NAME_BYTES: usize = 64;
 /// The metric label of refusals whose path names no configured source.
 const NO_SOURCE: &str = "unknown";
 
-/// One refused request.
+/// A refused request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
 pub(crate) struct Refusal {
     at: Stamp,

@@ -1,6 +1,6 @@
 //! Waits for the handler whose answer becomes the response to a recorded request, for as long as the provider waits.
 //!
-//! One task finds the answers that other processes recorded, for all waiting requests and over one connection at a time. So
+//! A single task finds the answers that other processes recorded, for all waiting requests and over one connection at a time. So
 //! waiting requests never use the recorder's connections.
 
 use std::sync::Arc;

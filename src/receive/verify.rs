@@ -25,7 +25,7 @@ use crate::store::repeats::Guard;
 /// Most keys that one request may need, one after the other. A token for a key server and the key itself count as two.
 const ROUNDS: usize = 4;
 
-/// One configured ingest endpoint.
+/// A configured ingest endpoint.
 #[derive(Debug)]
 pub(crate) struct Source {
     pub(crate) name: Arc<str>,

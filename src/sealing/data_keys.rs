@@ -16,7 +16,7 @@ use super::{Cipher, Sealed, SealingKeys, Unopened};
 /// Binds a sealed data key to its table. No source can have this name.
 const ROW: &str = "a data key";
 
-/// One data key, as it is stored.
+/// A data key, as it is stored.
 #[derive(Debug, Clone, PartialEq, Eq, FromRow)]
 pub(crate) struct DataKey {
     pub(crate) number: i32,

@@ -7,7 +7,7 @@
 /// The length of the longest header name that matters, with its colon.
 const LONGEST: usize = "transfer-encoding:".len();
 
-/// One head, as far as it has arrived.
+/// A request head, as far as it has arrived.
 #[derive(Debug, Default)]
 pub(super) struct Framing {
     /// The beginning of the current line, in lower case.

@@ -10,7 +10,7 @@ use sqlx::{PgConnection, PgPool};
 use crate::database::begin;
 use crate::store::LaneKey;
 use crate::store::audit::audit;
-use crate::store::lane_acts::{self, Standing};
+use crate::store::lane_acts::{self, LockedLane};
 
 /// A command for a lane.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,7 +71,7 @@ pub(crate) enum LaneError {
 }
 
 /// Decides by the lane's state.
-fn decide(act: Act, standing: &Standing) -> Result<Step, LaneError> {
+fn decide(act: Act, standing: &LockedLane) -> Result<Step, LaneError> {
     let state = standing.state.as_str();
     Ok(match (act, state) {
         (Act::Pause, "halted") => return Err(LaneError::Halted),
@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     fn step_for(act: Act, state: &str, pausing: bool) -> Option<Step> {
-        decide(act, &Standing { state: state.to_owned(), pausing, latest: false }).ok()
+        decide(act, &LockedLane { state: state.to_owned(), pausing, latest: false }).ok()
     }
 
     #[test]

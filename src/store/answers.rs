@@ -58,7 +58,7 @@ pub(super) struct Decided {
 /// Returns the awaited answers that are decided. `wanted` says how long each may still take. An answer is `None` if no
 /// job is left that could give it in that time.
 ///
-/// One statement means one snapshot, so a job's end and its answer are seen together. It reads both tables by primary
+/// A single statement means one snapshot, so a job's end and its answer are seen together. It reads both tables by primary
 /// key.
 pub(crate) async fn decided(
     conn: &mut PgConnection,

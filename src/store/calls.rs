@@ -4,7 +4,7 @@ use chrono::{DateTime, Utc};
 use sqlx::PgConnection;
 use uuid::Uuid;
 
-/// One call of a task.
+/// A call of a task.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Called {
     /// The call's own id. The call that made a delivery has the delivery's.

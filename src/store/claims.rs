@@ -44,7 +44,7 @@ pub(crate) async fn is_marked(conn: &mut PgConnection, token: Token) -> sqlx::Re
 /// so from here on the transaction may be idle for `idle_at_most` only.
 pub(crate) async fn take_back(conn: &mut PgConnection, token: Token, idle_at_most: Duration) -> sqlx::Result<bool> {
     let planning = ONCE_BY_INDEX.map(|(name, value)| format!("set local {name} = {value}; ")).concat();
-    // One message of the simple protocol: SET needs no planner, and nothing has to be prepared.
+    // A single message of the simple protocol: SET needs no planner, and nothing has to be prepared.
     let taken = format!(
         "set local idle_in_transaction_session_timeout = {}; set local statement_timeout = 0; {planning}\
          select current_setting('hookgate.claim', true)",

@@ -11,7 +11,7 @@ use super::{data_keys, durable_steps};
 use crate::answers::Answer;
 use crate::sealing::DataKeys;
 
-/// One handler's work on a command.
+/// A handler's work on a command.
 #[derive(Debug)]
 pub(crate) struct Work {
     pub(crate) handler: String,

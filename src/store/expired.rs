@@ -23,7 +23,7 @@ pub(crate) enum Hold {
     Detached,
 }
 
-/// One day of one retention class. Each parent has a table for it.
+/// A day of a retention class. Each parent has a table for it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Day {
     pub(crate) class: &'static str,

@@ -7,13 +7,13 @@ use crate::job::Death;
 
 /// The state of a lane whose row is locked.
 #[derive(Debug, Clone, PartialEq, Eq, FromRow)]
-pub(crate) struct Standing {
+pub(crate) struct LockedLane {
     pub(crate) state: String,
     pub(crate) pausing: bool,
     pub(crate) latest: bool,
 }
 
-impl Standing {
+impl LockedLane {
     /// The state for the audit trail.
     pub(crate) fn as_text(&self) -> String {
         let until = if self.pausing { ", paused after the running job" } else { "" };
@@ -22,7 +22,7 @@ impl Standing {
 }
 
 /// Locks the lane. Returns `None` if there is no lane with this key.
-pub(crate) async fn lock(conn: &mut PgConnection, lane: &LaneKey) -> sqlx::Result<Option<Standing>> {
+pub(crate) async fn lock(conn: &mut PgConnection, lane: &LaneKey) -> sqlx::Result<Option<LockedLane>> {
     sqlx::query_as(
         "select l.state, l.pausing, s.ordering = 'latest' as latest
            from hookgate.lanes l join hookgate.subscriptions s on s.id = l.subscription

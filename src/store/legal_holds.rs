@@ -25,7 +25,7 @@ const COLUMNS: &str = "id, made_at, made_by, reason, filter, released_at, releas
 
 /// How many holds there ever were, and how many of them are released. Equal values mean that the same deliveries are held.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, FromRow)]
-pub(crate) struct Standing {
+pub(crate) struct HoldCounts {
     pub(crate) made: i64,
     pub(crate) released: i64,
 }
@@ -76,7 +76,7 @@ pub(crate) async fn release(conn: &mut PgConnection, id: i64, released_by: &str)
     Ok(done.rows_affected() == 1)
 }
 
-/// One hold.
+/// A legal hold.
 pub(crate) async fn one(conn: &mut PgConnection, id: i64) -> sqlx::Result<Option<LegalHold>> {
     let sql = format!("select {COLUMNS} from hookgate.legal_holds where id = $1");
     sqlx::query_as(AssertSqlSafe(sql)).bind(id).fetch_optional(conn).await
@@ -89,7 +89,7 @@ pub(crate) async fn list(conn: &mut PgConnection, below: i64, limit: i64) -> sql
 }
 
 /// The holds so far.
-pub(crate) async fn standing(conn: &mut PgConnection) -> sqlx::Result<Standing> {
+pub(crate) async fn standing(conn: &mut PgConnection) -> sqlx::Result<HoldCounts> {
     sqlx::query_as("select count(*) as made, count(released_at) as released from hookgate.legal_holds")
         .fetch_one(conn)
         .await

@@ -87,7 +87,7 @@ pub(crate) type LaneKey = [u8; 16];
 pub(crate) enum Held {
     /// A whole lane: its jobs run one after another.
     Lane(LaneKey),
-    /// One job outside lanes.
+    /// A job outside lanes.
     Job(JobKey),
 }
 

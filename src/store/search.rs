@@ -8,6 +8,7 @@ pub(crate) mod backlog;
 pub(crate) mod breakers;
 pub(crate) mod declared;
 pub(crate) mod deliveries;
+pub(crate) mod delivery_jobs;
 pub(crate) mod holds;
 pub(crate) mod jobs;
 pub(crate) mod lanes;
@@ -16,7 +17,6 @@ pub(crate) mod refusals;
 pub(crate) mod replayable;
 pub(crate) mod runs;
 pub(crate) mod traffic;
-pub(crate) mod work;
 
 use std::borrow::Cow;
 

@@ -227,7 +227,7 @@ impl Victim<'_> {
         })
     }
 
-    /// One job: its attempts, each in a savepoint that stands for the job's own transaction. Also returns whether it is held.
+    /// A job: its attempts, each in a savepoint that stands for the job's own transaction. Also returns whether it is held.
     async fn until_done(
         &self,
         rehearsal: &Arc<Rehearsal>,

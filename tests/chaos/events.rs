@@ -34,7 +34,7 @@ impl Kind {
     }
 }
 
-/// One event: the `n`th about its key.
+/// An event: the `n`th about its key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Event {
     pub(crate) kind: Kind,

@@ -1,4 +1,4 @@
-//! One webhook, from the sender to the handler.
+//! A webhook, from the sender to the handler.
 
 use std::sync::{Arc, Mutex};
 

@@ -21,7 +21,7 @@ async fn a_race_between_check_and_act_is_caught() {
     let (outcome, detail) = found(&report, "race");
     assert_eq!(outcome, Outcome::Failed, "{report:?}");
     assert!(detail.starts_with("two identical requests at once made 2 records: /orders went from "), "{detail}");
-    // One after the other, its requests are handled correctly.
+    // Sequential requests are handled correctly.
     for check in ["once", "repeat", "other_body"] {
         assert_eq!(found(&report, check).0, Outcome::Passed, "{report:?}");
     }

@@ -59,7 +59,7 @@ async fn a_service_that_ignores_keys_fails_every_check() {
 
 #[tokio::test]
 async fn the_answers_count_too() {
-    // One record at most, but the second request gets an error and another id.
+    // There is at most one record, but the second request gets an error and another id.
     let url = orders(|request| if request == 0 { (201, 1) } else { (500, 0) }).await;
     let report = probe(&url, &format!("checks = ['repeat', 'other_body']\n{SCENARIO}")).await.expect("it runs");
     assert_eq!(

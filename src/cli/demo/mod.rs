@@ -11,7 +11,7 @@ use std::path::Path;
 
 use serde_json::json;
 
-use super::client::Client;
+use super::api_client::Client;
 use super::exit::{Exit, Failure};
 use super::screen::Screen;
 use super::serve::{self, Stop};

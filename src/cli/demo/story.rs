@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use super::cast::{COPIED, Sender};
 use super::verdict::{Act, Sent};
-use crate::cli::client::{self, Client};
+use crate::cli::api_client::{self, Client};
 use crate::cli::deliveries::text;
 use crate::cli::exit::Failure;
 use crate::cli::sample::{Signed, Wish, signed};
@@ -39,7 +39,7 @@ pub(super) struct Story {
 
 impl Story {
     pub(super) fn new(screen: Screen, ingest: Url, api: Client) -> Result<Self, Failure> {
-        let http = client::http()?;
+        let http = api_client::http()?;
         Ok(Self { screen, http, ingest, api, begun: Utc::now(), sent: Vec::new(), told: HashSet::new() })
     }
 

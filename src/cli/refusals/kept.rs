@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::super::Invocation;
-use super::super::client::{Api, Client};
+use super::super::api_client::{Api, Client};
 use super::super::deliveries::{ago, refuse_unknown_source, text, time};
 use super::super::exit::{Exit, Failure};
 use super::super::table::Table;

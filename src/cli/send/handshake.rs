@@ -20,7 +20,7 @@ pub(super) struct Wish<'a> {
     pub(super) now: i64,
 }
 
-/// One request for each of the provider's handshakes.
+/// Builds a request for each of the provider's handshakes.
 pub(super) fn requests(wish: &Wish<'_>) -> Result<Vec<Signed>, Failure> {
     let handshakes = wish.provider.handshake;
     if handshakes.is_empty() {

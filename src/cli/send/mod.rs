@@ -14,7 +14,7 @@ use uuid::Uuid;
 use super::exit::{Exit, Failure, with_causes};
 use super::sample::{Signed, Unmade, Wish, signed};
 use super::table::{Table, tame};
-use super::{Invocation, client, local_url, providers};
+use super::{Invocation, api_client, local_url, providers};
 use crate::config::{Config, Mode, Source};
 
 #[derive(Debug, clap::Args)]
@@ -110,7 +110,7 @@ struct Plan<'a> {
 
 impl Plan<'_> {
     async fn carry_out(&self, invocation: &Invocation) -> Result<Exit, Failure> {
-        let http = client::http()?;
+        let http = api_client::http()?;
         let (mut shown, mut as_told) = (Vec::new(), true);
         let (mut id, mut request) = self.request()?;
         for n in 0..self.args.times {
@@ -162,7 +162,7 @@ impl Plan<'_> {
     }
 
     async fn shake_hands(&self, invocation: &Invocation) -> Result<Exit, Failure> {
-        let http = client::http()?;
+        let http = api_client::http()?;
         let verify_token = self.source.secrets.iter().find_map(|secret| secret.expose().strip_prefix("verify:"));
         let wish = handshake::Wish {
             provider: &self.source.provider,

@@ -134,7 +134,7 @@ fn recorder(config: &Config, found: &mut Findings) {
             show(recorder.queue_bytes)
         ));
     }
-    // One more writer records large events.
+    // An additional writer records large events.
     if recorder.writers + 1 > config.database.ingest_connections as usize {
         found.warning(format!(
             "`recorder.writers` ({}) and the one for large events are more than `database.ingest_connections` ({}), so some \

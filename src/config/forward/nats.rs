@@ -2,7 +2,7 @@
 
 use reqwest::Url;
 
-use super::repeats::{Method, Repeats};
+use super::retry_safety::{Method, Repeats};
 use super::written_out;
 
 /// The port of a NATS server, if `to` names none.

@@ -39,7 +39,7 @@ impl<'de> Deserialize<'de> for Permanent {
     }
 }
 
-/// One status, or a class of a hundred.
+/// A status, or a class of a hundred.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Statuses {
     One(u16),

@@ -6,7 +6,7 @@
 use super::reference::Key;
 use crate::steer::lanes::Act;
 
-/// One step of a history.
+/// A step of a history.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Operation {
     /// Several requests reach the gateway together, and share a T1.
@@ -29,7 +29,7 @@ pub(super) enum Operation {
     Beat(usize),
     /// A worker's process dies with all running jobs. A new one takes its place.
     Crash(usize),
-    /// One task of a worker dies, and the worker continues.
+    /// A task of a worker dies, and the worker continues.
     LoseTask(usize),
     /// A worker is asked to stop, and its running jobs are cut off. A new worker takes its place.
     Stop(usize),
@@ -255,7 +255,7 @@ impl Random {
         }
     }
 
-    /// One to three requests. At most one of them is not new, since repeated events are looked up in no fixed order.
+    /// Between one and three requests. At most one of them is not new, since repeated events are looked up in no fixed order.
     fn sendings(&mut self) -> Vec<Sending> {
         let mut sendings = self.new_ones();
         if self.one_in(2) {

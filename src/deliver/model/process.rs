@@ -1,4 +1,4 @@
-//! One worker, driven step by step: a handler runs only as far as the history says.
+//! A worker, driven step by step: a handler runs only as far as the history says.
 
 use std::panic::resume_unwind;
 use std::sync::Arc;

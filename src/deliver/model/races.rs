@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::operation::{End, Operation, Sending, Takers};
-use super::reference::{self, Handler, Held, Key, Standing, State, Violation, When, Work};
+use super::reference::{self, EventStage, Handler, Held, Key, State, Violation, When, Work};
 use super::world::{Beside, Doing, Message, Seen, World, text};
 use crate::receive::arrival::Arrival;
 use crate::receive::reply::Status;
@@ -247,7 +247,7 @@ impl World<'_> {
     /// The number by which replays refer to this event.
     fn nth_recorded(&self, event: usize) -> usize {
         let before = self.reference.events.iter().take(event);
-        before.filter(|event| event.standing == Standing::Recorded).count()
+        before.filter(|event| event.standing == EventStage::Recorded).count()
     }
 
     pub(super) async fn cross(&mut self, [x, m, y]: [u8; 3]) -> Result<(), Violation> {

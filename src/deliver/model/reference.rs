@@ -142,7 +142,7 @@ pub(super) struct Attempt {
 
 /// How far an event got.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Standing {
+pub(super) enum EventStage {
     /// The event was sent, but never acknowledged.
     Sent,
     /// The event was written by a T1 that is not committed yet.
@@ -154,7 +154,7 @@ pub(super) enum Standing {
 pub(super) struct Event {
     pub(super) key: Key,
     pub(super) takers: Takers,
-    pub(super) standing: Standing,
+    pub(super) standing: EventStage,
     /// The delivery in which the event is stored.
     pub(super) delivery: Uuid,
 }

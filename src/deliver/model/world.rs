@@ -17,7 +17,7 @@ use super::super::{introduce, rescue};
 use super::operation::{End, Operation, Sending, Takers};
 use super::process::{Command, LEASE, Looked, PLACES, Process, Slot, Started};
 use super::reference::{
-    self, Act, Event, Handler, Held, JobId, Key, Policy, Reference, Standing, State, Violation, Went, Work,
+    self, Act, Event, EventStage, Handler, Held, JobId, Key, Policy, Reference, State, Violation, Went, Work,
 };
 use super::rows::{self, Rows};
 use super::stage::Stage;
@@ -244,7 +244,7 @@ impl<'s> World<'s> {
     /// Every acknowledged event is done once, dead, or still to be done.
     fn nothing_lost(&mut self) -> Result<(), Violation> {
         for (n, event) in self.reference.events.iter().enumerate() {
-            for handler in event.handlers().filter(|_| event.standing == Standing::Recorded) {
+            for handler in event.handlers().filter(|_| event.standing == EventStage::Recorded) {
                 let id = JobId { event: n, handler, run: 0 };
                 let ok =
                     self.reference.attempts.iter().filter(|((of, _), attempt)| *of == id && attempt.outcome == "ok");

@@ -8,7 +8,7 @@ use http::StatusCode;
 use http::header::{self, HeaderMap};
 use reqwest::Url;
 
-use super::secrets::Secrets;
+use super::echoed_secrets::Secrets;
 use crate::config::Permanent;
 use crate::hops;
 use crate::telemetry::misleads;

@@ -1,7 +1,7 @@
 //! The HTTP client of one forward, with as little as possible between an attempt and the connection.
 //!
 //! It uses hyper's client, because reqwest gives no access to its connections. hookgate needs the bytes that a
-//! destination sent if they are no valid answer, or came before the request was sent. See `wire.rs`.
+//! destination sent if they are no valid answer, or came before the request was sent. See `tapped_stream.rs`.
 
 use std::time::Duration;
 

@@ -22,7 +22,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 use tower::Service;
 
-use super::wire::{Speaks, Wire};
+use super::tapped_stream::{Speaks, Wire};
 use crate::outbound::Resolver;
 
 /// How often an idle connection is probed, so that firewalls keep it open and a dead peer is noticed.

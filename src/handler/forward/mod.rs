@@ -12,19 +12,19 @@
 mod answer;
 mod client;
 mod connect;
-mod headers;
+mod diagnosis;
+mod echoed_secrets;
 mod indexes;
 mod nats;
+mod outgoing_headers;
 mod pace;
 mod relay;
-mod repeats;
-mod secrets;
+mod retry_safety;
 mod sign;
 mod signature;
+mod tapped_stream;
 mod thread;
 mod tls;
-mod trouble;
-mod wire;
 
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -45,9 +45,9 @@ use crate::outbound::Resolver;
 use answer::{Excerpt, Verdict};
 use client::Client;
 use connect::BoxError;
+use echoed_secrets::Secrets;
 use nats::Nats;
 use pace::Pace;
-use secrets::Secrets;
 use sign::{AsProvider, Sign};
 use signature::Key;
 use thread::Thread;
@@ -211,9 +211,9 @@ impl Forward {
         }
         let delivery = cx.shared_delivery();
         let to = config::with_key(&self.to, cx.idempotency_key());
-        let headers = headers::outgoing(
+        let headers = outgoing_headers::outgoing(
             &delivery,
-            headers::Facts {
+            outgoing_headers::Facts {
                 id: cx.idempotency_key(),
                 attempt: cx.attempt(),
                 timestamp: Utc::now().timestamp(),
@@ -226,10 +226,10 @@ impl Forward {
         .map_err(|error| {
             HandlerError::because(format!("it cannot be signed as its provider would: {error}")).permanent()
         })?;
-        let method = repeats::method(&self.repeats);
+        let method = retry_safety::method(&self.repeats);
         let request = self.thread.run(self.client.request(
             method,
-            repeats::address(&to)?,
+            retry_safety::address(&to)?,
             headers.clone(),
             delivery.body.clone(),
         ));
@@ -252,13 +252,13 @@ impl Forward {
             return Ok(());
         }
         let judged = self.judge(response, left, &headers, cx.handler()).await;
-        judged.map_err(|error| self.held_if_unclear(error, repeats::is_unclear(status), cx))
+        judged.map_err(|error| self.held_if_unclear(error, retry_safety::is_unclear(status), cx))
     }
 
     /// The error for a request without an answer.
     fn unanswered(&self, error: &legacy::Error, sent: &HeaderMap) -> HandlerError {
         let secrets = Secrets::of(&self.to, self.url_is_secret, &self.headers, sent, &self.sign);
-        HandlerError::because(trouble::attempt_error(error, &self.called, self.anonymous, &secrets))
+        HandlerError::because(diagnosis::attempt_error(error, &self.called, self.anonymous, &secrets))
     }
 
     /// Decides the outcome by the status. Reading the body must neither change that nor use up the time that is needed to report

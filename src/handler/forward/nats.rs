@@ -26,7 +26,7 @@ use tokio::sync::Mutex;
 use super::connect::BoxError;
 use super::sign::Sign;
 use super::thread::Thread;
-use super::{ForwardError, headers, tls};
+use super::{ForwardError, outgoing_headers, tls};
 use crate::config::{self, Connection, Http2, Permanent};
 use crate::handler::{Context, Delivery, HandlerError, Run};
 use crate::outbound::Resolver;
@@ -78,7 +78,7 @@ impl Nats {
         let delivery = cx.shared_delivery();
         let subject = subject(&self.subject, &delivery).map_err(|why| HandlerError::because(why).permanent())?;
         let traceparent = cx.traceparent();
-        let facts = headers::Facts {
+        let facts = outgoing_headers::Facts {
             id: cx.idempotency_key(),
             attempt: cx.attempt(),
             timestamp: Utc::now().timestamp(),
@@ -88,7 +88,8 @@ impl Nats {
             traceparent: traceparent.as_deref(),
         };
         // This fails only if the request can't be signed as the provider would sign it.
-        let outgoing = headers::outgoing(&delivery, facts).map_err(|error| HandlerError::because(error.to_string()))?;
+        let outgoing =
+            outgoing_headers::outgoing(&delivery, facts).map_err(|error| HandlerError::because(error.to_string()))?;
         let mut headers = async_nats::HeaderMap::new();
         for (name, value) in outgoing.iter().filter(|(name, _)| ![CONTENT_LENGTH, USER_AGENT].contains(name)) {
             if let Ok(value) = std::str::from_utf8(value.as_bytes()) {

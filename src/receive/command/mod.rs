@@ -41,7 +41,7 @@ use crate::store::search::Stamp;
 use crate::store::{commands, receipts, storable};
 use calls::Calls;
 pub(crate) use pointer::Pointer;
-use state::{Found, Standing};
+use state::{CommandStatus, Found};
 
 /// Most requests that wait for a result at a time.
 const WAITERS: usize = 32;
@@ -111,7 +111,7 @@ impl Commands {
         };
         let Some(received_at) = commands::received_at(&mut *conn, delivery).await? else { return Ok(Found::Gone) };
         let works = commands::works(conn, &self.writer.data_keys, delivery).await?;
-        Ok(Found::Known(Standing { delivery, received_at: Stamp(received_at), works }))
+        Ok(Found::Known(CommandStatus { delivery, received_at: Stamp(received_at), works }))
     }
 
     /// Stores the call if it names a task.
@@ -256,7 +256,7 @@ fn accepted(recorded: &Recorded) -> Response {
     json(StatusCode::ACCEPTED, &recorded.delivery.to_string(), body)
 }
 
-fn shown(standing: &Standing, pointer: &Pointer) -> Response {
+fn shown(standing: &CommandStatus, pointer: &Pointer) -> Response {
     json(StatusCode::OK, &standing.delivery.to_string(), standing.shown(pointer))
 }
 

@@ -19,18 +19,18 @@ pub(super) enum Found {
     Unknown,
     /// It was carried out or given up, and only its receipt is left.
     Gone,
-    Known(Standing),
+    Known(CommandStatus),
 }
 
 /// A command with the work of its handlers.
 #[derive(Debug)]
-pub(super) struct Standing {
+pub(super) struct CommandStatus {
     pub(super) delivery: Uuid,
     pub(super) received_at: Stamp,
     pub(super) works: Vec<Work>,
 }
 
-impl Standing {
+impl CommandStatus {
     /// The first of these states that a handler is in. If no handler took the command, a person has to see to it.
     pub(super) fn state(&self) -> &'static str {
         let states = ["pending", "held", "uncertain", "failed", "completed"];
@@ -63,7 +63,7 @@ struct Command<'a> {
     results: Vec<Shown<'a>>,
 }
 
-/// One handler's result.
+/// A handler's result.
 #[derive(Serialize)]
 struct Shown<'a> {
     handler: &'a str,
@@ -128,8 +128,8 @@ mod tests {
 
     use super::*;
 
-    fn standing(works: Vec<Work>) -> Standing {
-        Standing { delivery: Uuid::nil(), received_at: Stamp(DateTime::UNIX_EPOCH), works }
+    fn standing(works: Vec<Work>) -> CommandStatus {
+        CommandStatus { delivery: Uuid::nil(), received_at: Stamp(DateTime::UNIX_EPOCH), works }
     }
 
     fn work(state: &str, result: Option<(&'static str, &'static [u8])>) -> Work {

@@ -8,7 +8,7 @@ use sqlx::{FromRow, PgConnection};
 
 use super::Stamp;
 
-/// One change by an operator.
+/// A change by an operator.
 #[derive(Debug, Clone, PartialEq, Serialize, FromRow, JsonSchema)]
 #[schemars(rename = "AuditEntry")]
 pub(crate) struct AuditRow {

@@ -19,7 +19,7 @@ fn operations() -> impl Iterator<Item = (String, &'static str, &'static Value)> 
     })
 }
 
-/// The pages for people. Every other route belongs into `src/admin/table.rs`.
+/// The pages for people. Every other route belongs into `src/admin/route_table.rs`.
 const PAGES: [&str; 2] = ["/", "/dashboard/{*path}"];
 
 #[test]
@@ -32,7 +32,7 @@ fn every_route_of_the_listener_is_described() {
             assert!(
                 PAGES.contains(&path) || operations().any(|(_, known, _)| known == path),
                 "{}: the route {path} is missing in /openapi.json. Remove the `.route(…)`, and add a line to \
-                 src/admin/table.rs: `.get(\"/things\", \"Lists the things\", &[LIMIT, CURSOR], things::list)` or \
+                 src/admin/route_table.rs: `.get(\"/things\", \"Lists the things\", &[LIMIT, CURSOR], things::list)` or \
                  `.post(Operate, …)`. The handler's types describe the rest; see \"Adding an API route\" in \
                  CONTRIBUTING.md",
                 file.display()

@@ -15,7 +15,7 @@ use crate::support::work::{
 const HOUR: Duration = Duration::from_secs(3600);
 const ORDERS: [Order; 2] = [Order::None, Order::Lane];
 
-/// One delivery about `in_1`, for one handler.
+/// A delivery about `in_1`, for one handler.
 async fn scene(order: Order, options: impl FnOnce(Named) -> Named) -> (Running, PgPool, Calls) {
     let (database, pool) = database_with_effects().await;
     let (handler, calls) = puppet(options(on("stripe", &["*"]).name("try").order(order)));

@@ -18,7 +18,7 @@ const fn secs(n: u64) -> Duration {
     Duration::from_secs(n)
 }
 
-/// One delivery about `in_1`, for one handler.
+/// A delivery about `in_1`, for one handler.
 async fn scene(order: Order, options: impl FnOnce(Named) -> Named) -> (Running, PgPool, Calls) {
     let (database, pool) = database_with_effects().await;
     let (handler, calls) = puppet(options(on("stripe", &["*"]).name("try").order(order)));

@@ -1,4 +1,4 @@
-//! One operation id finds everything that followed from a webhook or a command.
+//! An operation id finds everything that followed from a webhook or a command.
 
 use hookgate::{Context, Fail, HandlerError, Raw, compensation, on};
 use serde_json::{Value, json};

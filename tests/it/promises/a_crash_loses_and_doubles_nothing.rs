@@ -9,7 +9,7 @@ use crate::support::gateway::{SHORT_LEASE, Signed};
 use crate::support::process::{Ledger, booked, database_with_ledger, open_gate, reached};
 use crate::support::work::{attempts, deaths, execute, job, lanes, number, tried, unfinished};
 
-/// One type is handled in lanes, the other one outside.
+/// The first type is handled in lanes, the second outside.
 const KINDS: [&str; 2] = ["payment_intent.succeeded", "charge.succeeded"];
 
 fn payment(kind: &str, id: &str, drill: Value) -> Signed {

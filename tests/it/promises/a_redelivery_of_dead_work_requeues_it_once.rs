@@ -11,7 +11,7 @@ use crate::support::postgres::database;
 use crate::support::rows::{acts, count};
 use crate::support::witness::{failing_first, witness};
 
-/// One of two handlers of a delivery. Each one's job is treated by its own state: waiting, dead or done.
+/// Either of a delivery's two handlers. Each job is treated by its own state: waiting, dead or done.
 fn build() -> Named {
     on("github", &["*"]).name("build")
 }

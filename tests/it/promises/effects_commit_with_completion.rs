@@ -20,7 +20,7 @@ struct Scene {
     calls: Calls,
 }
 
-/// One delivery about `in_1`, for one handler.
+/// A delivery about `in_1`, for one handler.
 async fn scene(order: Order, options: impl FnOnce(Named) -> Named) -> Scene {
     let (database, pool) = database_with_effects().await;
     let (handler, calls) = puppet(options(on("stripe", &["*"]).name("book").order(order)));
@@ -38,7 +38,7 @@ async fn an_effect_is_seen_by_nobody_until_its_job_is_done_and_then_by_all() {
         call.book().await;
         assert_eq!((effects(&pool, "in_1").await, job(&pool).await.state.as_str()), (0, "running"));
         call.succeed();
-        // One statement reads all counts at the same moment. It must never see an effect beside an unfinished job, nor
+        // A single statement reads all counts at the same moment. It must never see an effect beside an unfinished job, nor
         // a finished job without its effect.
         let moment = "select (select count(*) from effect) * 10 + (select count(*) from hookgate.jobs)
                              + (select count(*) from hookgate.attempts) * 100";

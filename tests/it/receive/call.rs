@@ -19,7 +19,7 @@ pub(super) fn source_with(name: &str, provider: &str, secrets: &str, more: &str)
     format!("[source.{name}]\nprovider = {provider:?}\nsecrets = {secrets}\n{more}\n")
 }
 
-/// One request.
+/// A request.
 #[derive(Debug, Clone)]
 pub(super) struct Call {
     pub(super) method: &'static str,

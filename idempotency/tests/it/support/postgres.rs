@@ -49,7 +49,7 @@ pub(crate) async fn new_database() -> PgConnectOptions {
     cluster.options.clone().database(&name)
 }
 
-/// One more pool on the same database, as another process of the service has it.
+/// Another pool on the same database, as another process of the service has it.
 pub(crate) async fn pool_on(options: &PgConnectOptions, connections: u32) -> PgPool {
     PgPoolOptions::new().max_connections(connections).connect_with(options.clone()).await.expect("connect")
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use uuid::Uuid;
 
 use super::operated::CANCELLED;
-use super::{Act, Dead, Handler, Job, JobId, Key, Lane, LaneState, Reference, Standing, State, Violation, When};
+use super::{Act, Dead, EventStage, Handler, Job, JobId, Key, Lane, LaneState, Reference, State, Violation, When};
 
 impl Reference {
     /// Applies a committed T1 with these events, in this order. `seq` returns the sequences that the database gave.
@@ -16,7 +16,7 @@ impl Reference {
     ) -> Result<(), Violation> {
         let mut touched = BTreeSet::new();
         for (event, delivery) in events {
-            self.events[*event].standing = Standing::Recorded;
+            self.events[*event].standing = EventStage::Recorded;
             self.events[*event].delivery = *delivery;
             for handler in self.events[*event].handlers() {
                 let id = JobId { event: *event, handler, run: 0 };

@@ -3,8 +3,8 @@
 use uuid::Uuid;
 
 use super::{
-    Act, Arrival, Beside, End, Event, Handler, Held, Key, Kind, Message, NotDurable, Recorded, Replayed, Seen, Sending,
-    Slot, Standing, Started, State, Status, Takers, Violation, Went, World, reference,
+    Act, Arrival, Beside, End, Event, EventStage, Handler, Held, Key, Kind, Message, NotDurable, Recorded, Replayed,
+    Seen, Sending, Slot, Started, State, Status, Takers, Violation, Went, World, reference,
 };
 
 impl World<'_> {
@@ -15,7 +15,7 @@ impl World<'_> {
             let known = self.reference.events.len();
             let (event, body) = match *sending {
                 Sending::New { key, takers } => {
-                    let standing = Standing::Sent;
+                    let standing = EventStage::Sent;
                     self.reference.events.push(Event { key, takers, standing, delivery: Uuid::nil() });
                     (known, 0)
                 }
@@ -25,14 +25,14 @@ impl World<'_> {
             };
             let Event { key, takers, standing, .. } = self.reference.events[event];
             let kind = match (standing, body) {
-                (Standing::Sent, _) => Kind::Fresh,
+                (EventStage::Sent, _) => Kind::Fresh,
                 (_, 0) => Kind::Copy,
                 _ => Kind::Conflict,
             };
             let body = if kind == Kind::Fresh { 0 } else { body };
             let arrival = self.stage.arrival(&format!("evt_{event}"), key, takers, body)?;
             if kind == Kind::Fresh {
-                self.reference.events[event].standing = Standing::InFlight;
+                self.reference.events[event].standing = EventStage::InFlight;
                 self.stage.names.events.insert(arrival.id, event);
             }
             prepared.push((Message { event, delivery: arrival.id, kind }, arrival));
@@ -89,7 +89,7 @@ impl World<'_> {
         let Some((message, arrival)) = self.prepare(&[sending])?.pop() else { return Ok(false) };
         let answer = self.stage.send(&self.stage.read_only, arrival).await;
         if message.kind == Kind::Fresh {
-            self.reference.events[message.event].standing = Standing::Sent;
+            self.reference.events[message.event].standing = EventStage::Sent;
             self.stage.names.events.remove(&message.delivery);
         }
         self.reference.ledger.hit("refused, and not acknowledged");

@@ -1,7 +1,7 @@
 //! Starts operations, and waits for their results.
 
 use super::{
-    Command, Doing, End, Handler, Held, JobId, LEASE, Looked, Operation, PLACES, Process, Seen, Slot, Standing,
+    Command, Doing, End, EventStage, Handler, Held, JobId, LEASE, Looked, Operation, PLACES, Process, Seen, Slot,
     Started, Violation, Work, World, rescue, text,
 };
 use crate::sealing::DataKeys;
@@ -152,7 +152,7 @@ impl World<'_> {
     /// Chooses one of the recorded events. `number` may be larger than their count.
     pub(crate) fn recorded(&self, number: usize) -> Option<usize> {
         let events = self.reference.events.iter().zip(0..);
-        let recorded: Vec<usize> = events.filter(|(e, _)| e.standing == Standing::Recorded).map(|(_, n)| n).collect();
+        let recorded: Vec<usize> = events.filter(|(e, _)| e.standing == EventStage::Recorded).map(|(_, n)| n).collect();
         (!recorded.is_empty()).then(|| recorded[number % recorded.len()])
     }
 }

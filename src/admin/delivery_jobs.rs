@@ -13,7 +13,7 @@ use super::deliveries::{DeliveryId, NO_DELIVERY, ROWS};
 use super::error::ApiError;
 use super::path::Path;
 use crate::store::search::deliveries as search;
-use crate::store::search::work::{self, AttemptRow, JobRow};
+use crate::store::search::delivery_jobs::{self, AttemptRow, JobRow};
 
 pub(super) async fn jobs(
     State(operator): State<Arc<Operator>>,
@@ -21,7 +21,7 @@ pub(super) async fn jobs(
 ) -> Result<Json<Page<JobRow>>, ApiError> {
     let mut reading = operator.read().await?;
     must_exist(&mut reading, id).await?;
-    let items = work::jobs(&mut reading, &operator.data_keys, id, ROWS).await?;
+    let items = delivery_jobs::jobs(&mut reading, &operator.data_keys, id, ROWS).await?;
     Ok(Json(Page { items, next: None }))
 }
 
@@ -31,7 +31,7 @@ pub(super) async fn attempts(
 ) -> Result<Json<Page<AttemptRow>>, ApiError> {
     let mut reading = operator.read().await?;
     must_exist(&mut reading, id).await?;
-    let items = work::attempts(&mut reading, &operator.data_keys, id, ROWS).await?;
+    let items = delivery_jobs::attempts(&mut reading, &operator.data_keys, id, ROWS).await?;
     Ok(Json(Page { items, next: None }))
 }
 

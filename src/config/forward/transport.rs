@@ -9,7 +9,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use serde::{Deserialize, Serialize};
 
-use super::auth::Basic;
+use super::auth_header::Basic;
 use super::{StaticHeader, written_out};
 use crate::config::duration;
 use crate::config::error::Complaints;

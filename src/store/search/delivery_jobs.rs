@@ -136,7 +136,7 @@ pub(crate) async fn jobs(
     Ok(jobs)
 }
 
-/// One execution of a job.
+/// An execution of a job.
 #[derive(Debug, Clone, PartialEq, Serialize, FromRow, JsonSchema)]
 #[schemars(rename = "Attempt")]
 pub(crate) struct AttemptRow {

@@ -4,8 +4,8 @@ use super::auth::Role::{self, Admin, Operate, Work};
 use super::parameters::{AFTER, BEFORE, CURSOR, HANDLER, LIMIT, SOURCE};
 use super::routes::{Route, Routes};
 use super::{
-    audit, breakers, dead, declared, deliveries, erasures, handlers, health, held, intake, jobs, lanes, legal_holds,
-    openapi, pauses, pull, quarantine, refused, reload, replay, replays, runs, session, sources, traffic, work,
+    audit, breakers, dead, declared, deliveries, delivery_jobs, erasures, handlers, health, held, intake, jobs, lanes,
+    legal_holds, login, openapi, pauses, pull, quarantine, refused, reload, replay, replays, runs, sources, traffic,
 };
 
 /// The routes under `/api/v1`. Each `get` has its query parameters, and each `post` the lowest role that may call it.
@@ -15,8 +15,8 @@ pub(super) fn api() -> Routes {
         .get("/deliveries", "Searches deliveries, newest first", deliveries::SEARCH, deliveries::list)
         .get("/deliveries/{id}", "Shows a delivery with its headers, body, jobs, attempts and history", &[], deliveries::show)
         .get("/deliveries/{id}/body", "Sends the body as it was received", &[], deliveries::body)
-        .get("/deliveries/{id}/jobs", "Lists a delivery's jobs, at most 1,000", &[], work::jobs)
-        .get("/deliveries/{id}/attempts", "Lists a delivery's attempts, newest first, at most 1,000", &[], work::attempts)
+        .get("/deliveries/{id}/jobs", "Lists a delivery's jobs, at most 1,000", &[], delivery_jobs::jobs)
+        .get("/deliveries/{id}/attempts", "Lists a delivery's attempts, newest first, at most 1,000", &[], delivery_jobs::attempts)
         .post(Operate, "/deliveries/{id}/replay", "Runs a delivery's handlers again", replay::one)
         .get("/replays", "Lists the replays of many deliveries, newest first", &[LIMIT, CURSOR], replays::list)
         .post(Operate, "/replays", "Replays many deliveries, or counts them", replays::start)
@@ -67,7 +67,7 @@ pub(super) fn api() -> Routes {
         .get("/traffic", "Counts deliveries and attempts over time", traffic::SEARCH, traffic::show)
         .get("/backlog", "Counts unfinished and dead jobs by handler", &[], traffic::backlog)
         .get("/audit", "Lists what operators changed, newest first", audit::SEARCH, audit::list)
-        .get("/session", "Shows who is asking", &[], session::show)
+        .get("/session", "Shows who is asking", &[], login::show)
 }
 
 /// The route beside the API that needs a token too.
@@ -87,8 +87,8 @@ pub(super) fn open() -> Routes {
             health::ready,
         )
         .beside("GET", "/openapi.json", None, "Describes this API as OpenAPI 3.1", openapi::show)
-        .beside("POST", "/login", None, "Exchanges a token for a session cookie of 12 hours", session::login)
-        .beside("POST", "/logout", None, "Removes the session cookie", session::logout)
+        .beside("POST", "/login", None, "Exchanges a token for a session cookie of 12 hours", login::login)
+        .beside("POST", "/logout", None, "Removes the session cookie", login::logout)
 }
 
 /// All of them.

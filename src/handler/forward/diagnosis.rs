@@ -10,8 +10,8 @@ use hyper_util::client::legacy;
 use rustls::{AlertDescription, CertificateError};
 
 use super::answer::Excerpt;
-use super::secrets::Secrets;
-use super::wire::Heard;
+use super::echoed_secrets::Secrets;
+use super::tapped_stream::Heard;
 use crate::outbound::Unexpected;
 
 /// The sentence for an attempt's record. `host` is the called host, never with a path or query. `anonymous` means TLS

@@ -2,7 +2,7 @@
 //!
 //! A session is stored nowhere: its cookie has the time at which it ends, and a MAC of that time under the token's
 //! secret. So it is valid on every gateway that has the token, and it ends when the token is removed or gets another
-//! secret. If the gateway has only the token's hash, the MAC also needs a secret of the gateways, because whoever reads
+//! secret. If the gateway has only the token's hash, the MAC also needs a secret of the gateways, because a reader of
 //! the configuration may know the hash: `secrets.sealing_key`, or else a random one of this process.
 
 use std::sync::{Arc, LazyLock};
@@ -21,8 +21,8 @@ use sha2::Sha256;
 use subtle::ConstantTimeEq;
 
 use super::auth::{self, Caller, OperatorToken};
-use super::body::{Asking, Body};
 use super::error::ApiError;
+use super::json_body::{Asking, Body};
 use super::openapi::{Answers, Description};
 use super::{Operator, Settings};
 use crate::config::TokenHash;

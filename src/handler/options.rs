@@ -1,0 +1,340 @@
+//! Builds a [`Handler`]: its events, its name, its options, and the code that it runs.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::definition::{Approval, Handler, Kind, Sequence};
+use super::forward::Forward;
+use super::function::Function;
+use super::{FromDelivery, HandlerFn, Run};
+use crate::condition::Condition;
+use crate::config::{self, HandlerPolicy, OnFailure, Order, Rate};
+use crate::job::Policy;
+
+/// Starts a handler for events of a source.
+///
+/// `from` is a source's name or a pattern of names; `events` are event types or patterns. In both, `*` matches any run of
+/// characters, dots included; everything else is exact.
+///
+/// ```
+/// # use hookgate::{Context, HandlerError};
+/// #[derive(serde::Deserialize)]
+/// struct InvoicePaid {
+///     amount_paid: i64,
+/// }
+///
+/// async fn credit(event: InvoicePaid, cx: &mut Context) -> Result<(), HandlerError> {
+///     println!("{} for attempt {}", event.amount_paid, cx.attempt());
+///     Ok(())
+/// }
+///
+/// let handler = hookgate::on("stripe", &["invoice.paid"]).name("credit").attempts(5).run(credit);
+/// # assert_eq!(handler.name(), "credit");
+/// ```
+pub fn on(from: impl Into<String>, events: &[impl AsRef<str>]) -> On {
+    On { from: from.into(), patterns: events.iter().map(|pattern| pattern.as_ref().to_owned()).collect() }
+}
+
+/// A handler that still lacks its name.
+#[derive(Debug, Clone)]
+#[must_use = "a handler needs a name and something to run"]
+pub struct On {
+    from: String,
+    patterns: Vec<String>,
+}
+
+impl On {
+    /// Names the handler: 1 to 64 of `a-z`, `0-9`, `_`, `-`.
+    ///
+    /// Queued jobs and idempotency keys depend on this name, so it is never derived from code that may be renamed. A changed name
+    /// makes a new handler.
+    pub fn name(self, name: impl Into<String>) -> Named {
+        Named {
+            from: self.from,
+            patterns: self.patterns,
+            name: name.into(),
+            order: Order::None,
+            policy: Policy::default(),
+            attempts: None,
+            give_up_after: None,
+            timeout: Duration::from_secs(30),
+            concurrency: 10,
+            rate: None,
+            burst: None,
+            block_for: None,
+            sequence: Sequence::default(),
+            when: Vec::new(),
+            responds: false,
+            approval: Approval::None,
+        }
+    }
+}
+
+/// A named handler; every option has a default. [`Named::run`] completes it.
+#[derive(Debug, Clone)]
+#[must_use = "a handler needs something to run"]
+pub struct Named {
+    name: String,
+    from: String,
+    patterns: Vec<String>,
+    order: Order,
+    policy: Policy,
+    attempts: Option<u32>,
+    give_up_after: Option<Duration>,
+    timeout: Duration,
+    concurrency: usize,
+    rate: Option<Rate>,
+    burst: Option<u32>,
+    block_for: Option<Duration>,
+    sequence: Sequence,
+    when: Vec<Condition>,
+    responds: bool,
+    approval: Approval,
+}
+
+impl Named {
+    /// The order in which jobs run. Default [`Order::None`].
+    pub fn order(mut self, order: Order) -> Self {
+        self.order = order;
+        self
+    }
+
+    /// The number of failures after which a job is dead, however long they take. Default: no fixed number; the job is retried for
+    /// the time that [`Named::give_up_after`] sets, or three days.
+    pub fn attempts(mut self, attempts: u32) -> Self {
+        self.attempts = Some(attempts);
+        self
+    }
+
+    /// The longest time for one attempt. After that it is cancelled and counts as failed. Default 30 s.
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = timeout;
+        self
+    }
+
+    /// The number of this handler's jobs that one worker process runs at the same time. Default 10.
+    pub fn concurrency(mut self, jobs: usize) -> Self {
+        self.concurrency = jobs;
+        self
+    }
+
+    /// The number of this handler's jobs that start in a period, over all processes that share the database. A retry counts like
+    /// any other start. The period is a second, a minute or an hour. Default: no limit.
+    pub fn rate(mut self, jobs: u32, per: Duration) -> Self {
+        self.rate = Some(Rate { jobs, per });
+        self
+    }
+
+    /// The number of jobs that may start at once after a quiet time, for a handler with a rate. Default: as many as the rate
+    /// allows in a second.
+    pub fn burst(mut self, jobs: u32) -> Self {
+        self.burst = Some(jobs);
+        self
+    }
+
+    /// The wait between attempts: up to `base` after the first failure, `factor` times longer after each further one, and never
+    /// more than `cap`. The actual wait is drawn at random below that. Default 5 s, 2, 1 h.
+    pub fn backoff(mut self, base: Duration, factor: u32, cap: Duration) -> Self {
+        self.policy.backoff_base = base;
+        self.policy.backoff_factor = factor;
+        self.policy.backoff_cap = cap;
+        self
+    }
+
+    /// The waits between attempts, one by one, instead of the back-off. Each is up to a tenth longer. There is one attempt more
+    /// than there are waits. If [`Named::attempts`] is then set higher, the last wait repeats.
+    pub fn retry(mut self, waits: &[Duration]) -> Self {
+        self.policy.retry = waits.to_vec();
+        self.attempts = config::listed(waits).or(self.attempts);
+        self
+    }
+
+    /// How long after its first failure a job is retried. The job is dead as soon as its next attempt would be later than that. A
+    /// redrive starts afresh. Default: three days; with [`Named::attempts`] or [`Named::retry`], no limit until the attempts are
+    /// used up.
+    pub fn give_up_after(mut self, horizon: Duration) -> Self {
+        self.give_up_after = Some(horizon);
+        self
+    }
+
+    /// How long a failing job may block its lane before the lane continues without it. Default 15 min.
+    pub fn block_for(mut self, limit: Duration) -> Self {
+        self.block_for = Some(limit);
+        self
+    }
+
+    /// The lane's behaviour while its first job fails. Default [`OnFailure::Block`]. Only for [`Order::Lane`].
+    pub fn on_failure(mut self, on_failure: OnFailure) -> Self {
+        self.policy.on_failure = on_failure;
+        self
+    }
+
+    /// How long an idle lane waits before it starts its first job, so that events arriving meanwhile can be put in the provider's
+    /// order. Default zero, at most 5 s. For [`Order::Lane`] and [`Order::Latest`].
+    pub fn reorder_window(mut self, window: Duration) -> Self {
+        self.sequence.window = window;
+        self
+    }
+
+    /// Where the ordering key is, instead of the source's location: `json:/pointer`, `header:NAME`, `form:FIELD`, `query:NAME`,
+    /// or several joined as `json:/account + json:/id`. The first location with a value counts. In a batch, pointers are relative
+    /// to the element. If no location has a value, the source's key is used.
+    pub fn ordering_key(mut self, places: &[impl AsRef<str>]) -> Self {
+        self.sequence.ordering_key = places.iter().map(|place| place.as_ref().to_owned()).collect();
+        self
+    }
+
+    /// Where the version is, instead of the source's location. Locations are written as in [`Named::ordering_key`]. The version
+    /// is a number that grows with each change of the object, or a date.
+    pub fn version(mut self, places: &[impl AsRef<str>]) -> Self {
+        self.sequence.version = places.iter().map(|place| place.as_ref().to_owned()).collect();
+        self
+    }
+
+    /// Takes only events that also fulfil this condition. After several calls all conditions must hold. Other events are recorded
+    /// as `filtered` and can be replayed. The condition applies to events recorded from now on. Default: every event of the
+    /// handler's types.
+    pub fn when(mut self, condition: Condition) -> Self {
+        self.when.push(condition);
+        self
+    }
+
+    /// Lets this handler answer requests: the sender gets the response set with [`Context::respond`](super::Context::respond) if
+    /// the handler is done before the provider's deadline. Otherwise the sender gets the source's usual response, and the job
+    /// continues. Can't be combined with an order, since a job that waits for others would answer too late.
+    pub fn respond(mut self) -> Self {
+        self.responds = true;
+        self
+    }
+
+    /// Holds each job until a person approves it: for effects that can't be undone. A person sees it in the dashboard or with
+    /// `hookgate held list`, and approves or rejects it with a reason. Retries need no further approval; a forced replay does.
+    /// Later jobs of its lane wait with it.
+    pub fn hold(mut self) -> Self {
+        self.approval = Approval::All;
+        self
+    }
+
+    /// How long a held job waits for a person. After that it is rejected. Default: for ever.
+    pub fn hold_for(mut self, limit: Duration) -> Self {
+        self.policy.hold_for = Some(limit);
+        self
+    }
+
+    /// Holds each job but commands. After a command's try that may have had its effect, the forward itself asks.
+    pub(crate) fn hold_but_commands(mut self, hold_for: Option<Duration>) -> Self {
+        self.approval = Approval::ButCommands;
+        self.policy.hold_for = hold_for;
+        self
+    }
+
+    /// Sets all options from the configuration. Options that have no effect with the handler's order are ignored here, since they
+    /// were inherited. If a handler sets one explicitly, the configuration refuses it.
+    pub(crate) fn policy(mut self, policy: &HandlerPolicy) -> Self {
+        self.policy.block_for = policy.block_for;
+        self.give_up_after = policy.give_up_after;
+        if policy.order != Order::None {
+            self.policy.on_failure = policy.on_failure;
+            self.sequence = Sequence {
+                window: policy.reorder_window,
+                ordering_key: policy.ordering_key.clone().unwrap_or_default(),
+                version: policy.version.clone().unwrap_or_default(),
+            };
+        }
+        Self { rate: policy.rate, burst: policy.burst, ..self }
+            .retry(&policy.retry)
+            .order(policy.order)
+            .attempts(policy.attempts)
+            .timeout(policy.timeout)
+            .concurrency(policy.concurrency)
+            .backoff(policy.backoff_base, policy.backoff_factor, policy.backoff_cap)
+    }
+
+    /// Completes the handler with an `async fn(payload, &mut Context) -> Result<(), HandlerError>`.
+    ///
+    /// The payload is decoded from the event's JSON. If it does not fit the type, the job is dead at once, since no retry can
+    /// change that. Take [`Raw`](super::Raw) for the bytes, or `serde_json::Value` for any JSON.
+    pub fn run<F, E, Via>(self, function: F) -> Handler
+    where
+        F: for<'a> HandlerFn<'a, E>,
+        E: FromDelivery<Via> + Send + 'static,
+        Via: 'static,
+    {
+        self.complete(Kind::Rust, Arc::new(Function::<F, E, Via>::new(function)))
+    }
+
+    /// Completes the handler with an HTTP forward.
+    pub(crate) fn forward(self, forward: Forward) -> Handler {
+        self.complete(Kind::Forward, Arc::new(forward))
+    }
+
+    pub(super) fn complete(self, kind: Kind, runner: Arc<dyn Run>) -> Handler {
+        let (attempts, give_up_after) = config::bounds(self.attempts, self.give_up_after);
+        let mut handler = Handler {
+            name: self.name.into(),
+            kind,
+            from: self.from,
+            patterns: self.patterns,
+            order: self.order,
+            policy: Policy {
+                attempts,
+                give_up_after,
+                ends_deferral: kind == Kind::Forward,
+                block_for: self.block_for.unwrap_or(self.policy.block_for),
+                ..self.policy
+            },
+            says_block_for: self.block_for.is_some(),
+            sequence: self.sequence,
+            placement: None,
+            timeout: self.timeout,
+            concurrency: self.concurrency,
+            rate: self.rate,
+            burst: self.burst,
+            breaker: None,
+            when: self.when,
+            responds: self.responds,
+            approval: self.approval,
+            runner,
+        };
+        handler.placement = handler.routing().placement();
+        handler
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::handler::{Context, HandlerError, Raw};
+
+    async fn nothing(_: Raw, _: &mut Context) -> Result<(), HandlerError> {
+        Ok(())
+    }
+
+    fn named(name: &str) -> Named {
+        on("stripe", &["invoice.*"]).name(name)
+    }
+
+    #[test]
+    fn a_plain_definition_is_accepted_with_the_documented_defaults() {
+        let handler = named("credit").run(nothing);
+        assert_eq!((handler.kind, handler.order), (Kind::Rust, Order::None));
+        assert_eq!((handler.timeout, handler.concurrency), (Duration::from_secs(30), 10));
+        assert_eq!(handler.policy, Policy::default());
+    }
+
+    #[test]
+    fn a_job_is_tried_for_three_days_unless_its_attempts_are_counted() {
+        let (days, hour) = (Duration::from_secs(3 * 86_400), Duration::from_secs(3600));
+        let bounds = |options: fn(Named) -> Named| {
+            let policy = options(named("credit")).run(nothing).policy;
+            (policy.attempts, policy.give_up_after)
+        };
+        assert_eq!(bounds(|named| named), (u32::MAX, Some(days)));
+        assert_eq!(bounds(|named| named.attempts(5)), (5, None));
+        assert_eq!(bounds(|named| named.retry(&[Duration::ZERO; 2])), (3, None));
+        assert_eq!(bounds(|named| named.retry(&[Duration::ZERO]).attempts(9)), (9, None));
+        assert_eq!(bounds(|named| named.retry(&[])), (u32::MAX, Some(days)));
+        assert_eq!(bounds(|named| named.give_up_after(Duration::from_secs(3600))), (u32::MAX, Some(hour)));
+        assert_eq!(bounds(|named| named.give_up_after(Duration::from_secs(3600)).attempts(5)), (5, Some(hour)));
+    }
+}
