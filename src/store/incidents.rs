@@ -66,7 +66,7 @@ pub(crate) async fn find(conn: &mut PgConnection, own: &str, heard: &[Heard]) ->
                                                      and m.event_type like 'compensate.%') as undoes
                    from hookgate.dead d join others h on h.id = d.subscription
                   where d.died_at > clock_timestamp() - interval '10 minutes' and d.redriven_to is null) d
-          -- Whoever cancels a compensation leaves an effect that nobody undoes.
+          -- A cancelled compensation leaves an effect that is never undone.
           where d.reason <> 'cancelled' or d.undoes
           group by d.name, d.undoes
          union all
