@@ -67,7 +67,7 @@ async fn a_receipt_from_before_schema_0012_still_recognises_its_event() {
     for again in again {
         assert_eq!((again.outcome(), again.id()), ("duplicate", first.id()));
     }
-    assert_eq!(deliveries(&pool).await, 2);
+    assert_eq!(deliveries(&pool).await.len(), 2);
     gateway.shutdown().await;
 }
 
