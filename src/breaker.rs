@@ -76,8 +76,8 @@ pub(crate) fn judge(outcome: &Outcome, status: Option<u16>) -> Report {
 }
 
 impl Breaker {
-    /// The breaker after this report. While it is open or half-open, only the probe's report counts: other attempts
-    /// that end now began before it opened.
+    /// Returns the breaker's state after this report. While the breaker is open or half-open, only the probe's report
+    /// counts, because all other attempts began before it opened.
     pub(crate) fn after(self, report: Report, by: Token, now: DateTime<Utc>, policy: &Policy) -> Self {
         let is_probe = self.probe.is_some_and(|probe| probe.by == by);
         // A limit is no failure: a destination that answers 429 works.
@@ -105,7 +105,7 @@ impl Breaker {
         }
     }
 
-    /// The breaker with `by` as its probe, if the open time is over and no other claim is probing.
+    /// Makes the claim `by` the probe, if the open period is over and no other claim is probing.
     pub(crate) fn probed(self, by: Token, until: DateTime<Utc>, now: DateTime<Utc>) -> Option<Self> {
         let is_due = self.state != State::Closed && self.open_until.is_none_or(|until| until <= now);
         let is_free = self.probe.is_none_or(|probe| probe.until <= now);

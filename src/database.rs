@@ -26,8 +26,8 @@ static MIGRATIONS: Migrator = sqlx::migrate!("./migrations");
 
 /// A connection that was idle for longer than this is checked before use.
 const RESTED: Duration = Duration::from_secs(1);
-/// A connection that does not answer a check within this time is closed. If its last query was dropped, it must finish
-/// that first.
+/// A connection that does not answer a health check within this time is closed. The limit leaves time for an abandoned
+/// query to finish first.
 const SILENT: Duration = Duration::from_secs(5);
 /// The same limit for a connection that was idle and has nothing to finish.
 const SILENT_AT_REST: Duration = Duration::from_secs(1);
@@ -97,10 +97,9 @@ fn pool(connections: u32, patience: Duration) -> PgPoolOptions {
                 Ok(resting.idle_for <= RESTED || serves(connection, SILENT_AT_REST).await.unwrap_or(false))
             })
         })
-        // sqlx pings every returned connection and waits for ever. If the database's host vanished, all connections in
-        // use would hang there and the pool would be empty. So this check comes first, with a timeout. It also removes
-        // connections to a server that became a standby: a connection in constant use is never idle, so it is never
-        // checked before use.
+        // sqlx pings every returned connection without a timeout, so a vanished database host would hang them all and
+        // empty the pool. This check runs first and has a timeout. It also closes busy connections to a server that
+        // became a standby, which the check of idle connections would never see.
         .after_release(|connection, _| Box::pin(async move { Ok(serves(connection, SILENT).await.unwrap_or(false)) }))
 }
 
@@ -180,7 +179,8 @@ mod tests {
         }
     }
 
-    /// A connection in constant use is never idle, so it is never checked before use.
+    /// A busy connection skips the check for idle ones. Unless it is checked on release, it stays on a read-only server
+    /// after a failover.
     #[tokio::test]
     async fn a_connection_that_leads_to_a_standby_is_used_once() {
         let database = database().await;

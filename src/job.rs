@@ -39,7 +39,7 @@ use crate::config::{GIVE_UP_AFTER, OnFailure, UNBOUNDED, show_duration as show};
 pub(crate) enum Outcome {
     /// The handler returned `Ok`.
     Ok,
-    /// The handler failed in a way that may pass.
+    /// The handler failed, and a retry may succeed.
     Failed {
         /// The wait the handler or the destination asked for.
         retry_after: Option<Duration>,
@@ -92,14 +92,14 @@ pub(crate) struct Policy {
     pub(crate) give_up_after: Option<Duration>,
     /// How a lane behaves while its head fails.
     pub(crate) on_failure: OnFailure,
-    /// How long a failing head may hold its lane, where it blocks.
+    /// How long a failing job may block its lane, with `on_failure = "block"`.
     pub(crate) block_for: Duration,
     /// The job is poison once this many workers vanished while running it.
     pub(crate) rescues: u32,
     /// How long a job may be snoozed in all.
     pub(crate) snooze_limit: Duration,
-    /// Whether a job that is only ever deferred is given up, too. True for forwards: a destination may answer 429 for
-    /// ever. False for functions: a dependency's breaker keeps probing, and the deferred jobs run once it closes.
+    /// Whether `give_up_after` also applies to deferrals. True for forwards: a destination may answer 429 for ever.
+    /// False for functions: a dependency's breaker keeps probing, and the deferred jobs run once it closes.
     pub(crate) ends_deferral: bool,
     /// How long a held job waits for a person. Then it is rejected. `None`: for ever.
     pub(crate) hold_for: Option<Duration>,
@@ -153,7 +153,7 @@ pub(crate) enum Death {
     },
     /// The handler said that no retry can help.
     Permanent,
-    /// Its executions kept vanishing together with their worker.
+    /// Workers crashed too often while running the job.
     Poison,
     /// The handler ended the transaction lent to it; running it again could repeat its effects.
     TransactionEscaped,
@@ -190,11 +190,11 @@ impl Death {
     }
 }
 
-/// When a held job is due, from now: practically never. A decision changes the time. Until then, workers skip the job's
-/// lane.
+/// The delay of a held job: practically for ever. Workers skip the job's lane until a person's decision resets the
+/// delay.
 pub(crate) const HELD: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 
-/// Zero-length snoozes would never reach the limit, and a job that waits for another would run without a pause.
+/// The minimum snooze. Zero-length snoozes would never reach the limit, so the job would run in a busy loop.
 const SHORTEST_SNOOZE: Duration = Duration::from_secs(1);
 
 /// The next state of a job whose attempt ended.
@@ -223,7 +223,7 @@ pub(crate) enum Transition {
     Defer {
         /// From now.
         wait: Duration,
-        /// Whether `give_up_after` is counted from now, if it is not counted yet.
+        /// Whether this deferral starts the `give_up_after` timer, unless it is already running.
         ends: bool,
     },
     /// running → held; in a lane, the lane waits with it.
@@ -321,7 +321,7 @@ fn after_failure(asked: Option<Duration>, history: History, policy: &Policy, jit
     }
 }
 
-/// Death, if the next try would come later than `after` from the first failure.
+/// Marks the job dead if its next attempt would come more than `after` past its first failure.
 fn given_up(after: Duration, wait: Duration, history: History) -> Option<Transition> {
     let is_late = history.failing.unwrap_or_default().saturating_add(wait) > after;
     is_late.then_some(Transition::Dead(Death::GivenUp { after }))

@@ -46,7 +46,7 @@ pub(crate) struct Subscription {
     pub(crate) whole: bool,
     /// Only the newest version of an ordering key needs to be handled.
     pub(crate) latest: bool,
-    /// Where its ordering key and version are, if it overrides the source's places.
+    /// The locations of the ordering key and version, if the handler overrides those of the source.
     pub(crate) placement: Option<Placement>,
     pub(crate) routing: Routing,
     /// The parsed `routing.when`. `None`: no event is filtered out.
@@ -175,8 +175,8 @@ pub(crate) fn internal_source(name: &str) -> SourceRow {
     }
 }
 
-/// Whether a handler takes events from a source. Hookgate's own sources are taken from only by their names: a handler of
-/// every source does not expect their events, and one that publishes would get its own messages.
+/// Whether a handler takes events from a source. Internal sources must be named explicitly: a wildcard handler does not
+/// expect their events, and would receive the messages that it publishes.
 fn takes(from: &str, source: &str) -> bool {
     if [OUTBOX, own::SOURCE].contains(&source) {
         return from == source;
@@ -189,7 +189,7 @@ mod tests {
     use super::*;
     use crate::deliver::model::postgres::database;
 
-    /// Otherwise a new gateway could not declare itself while recorders follow each other without a gap.
+    /// Overlapping recording transactions must not starve a new gateway's declaration.
     #[tokio::test]
     async fn who_wants_to_change_the_registry_waits_for_those_before_him_only() {
         let pool = database().await.pool().await;

@@ -14,7 +14,7 @@ use reqwest::Url;
 /// The longest name that a row can have, in bytes.
 pub(crate) const LONGEST: usize = 255;
 
-/// The name of a forward's breaker. It holds the host, so a forward that leads elsewhere starts with a closed breaker.
+/// The name of a forward's breaker. The name includes the host, so changing the host gives a new, closed breaker.
 pub(crate) fn of_forward(name: &str, to: &Url) -> String {
     let mut host = of_host(to);
     // Hosts are ASCII. A host that is too long for the row is cut; the forward's name keeps breakers apart.

@@ -41,7 +41,7 @@ pub(crate) enum Availability {
 pub(crate) struct Breakers {
     /// The operators' pool: handlers may hold every connection of their own, and breakers must still be readable.
     pool: PgPool,
-    /// A reload replaces it.
+    /// Replaced when the configuration is reloaded.
     policy: ArcSwap<Policy>,
     wake: Arc<Wake>,
     /// Cancelled when this worker cuts off the handlers that still run. A call that is dropped after that shows nothing
@@ -165,8 +165,7 @@ impl Breakers {
         }
     }
 
-    /// Time since the breaker or a 429 last held jobs up, if that ever happened. Jobs are not blamed for the time
-    /// before that.
+    /// Time since an open breaker or a 429 last delayed jobs, if ever. Earlier time does not count toward `block_for`.
     pub(crate) fn closed_for(&self, name: &str) -> Option<Duration> {
         let pause = self.pause(name).map(|until| Instant::now().saturating_duration_since(until));
         pause.into_iter().chain(self.row_closed_for(name)).min()
@@ -198,8 +197,8 @@ impl Breakers {
         }
     }
 
-    /// Transaction: once the open time is over, the first claim to commit its entry becomes the probe. `None`: another
-    /// claim is the probe.
+    /// Tries to make the claim `by` the probe. Returns `None` if another claim is probing. Transaction: once the open
+    /// period is over, the first claim to commit wins.
     async fn try_it(&self, name: &str, by: Token, lasting: Duration) -> sqlx::Result<Option<bool>> {
         let mut tx = begin(&self.pool).await?;
         let Some(mut named) = store::lock_known(&mut tx, name).await? else {
@@ -285,8 +284,8 @@ impl Breakers {
         self.seen().known.insert(named.name.clone(), Known::of(named));
     }
 
-    /// Reports a call that was dropped before it ended. That is a failure if the handler's timeout was over, and shows
-    /// nothing if this worker was cutting off its handlers.
+    /// Reports a cancelled call. The call counts as a failure if the handler timed out, but not if this worker
+    /// cancelled it while shutting down.
     pub(crate) fn report_dropped(self: Arc<Self>, name: String, by: Token, is_probe: bool) {
         let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
         let report = if self.cut.is_cancelled() { Report::Unclear } else { Report::Failed { unavailable_for: None } };

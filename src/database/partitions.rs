@@ -9,8 +9,8 @@ use crate::store::partitions as store;
 /// Number of days to create ahead, so that ingest continues even if maintenance is down for a weekend.
 const AHEAD: u64 = 3;
 
-/// Creates missing partitions around now, by the database's clock. Transaction: one a day, so that a lock that can't be
-/// obtained affects only one day. Cheap if nothing is missing.
+/// Creates missing partitions around now, by the database's clock. Cheap if nothing is missing. Transaction: one for
+/// each day's partitions, so that a lock timeout affects only that day.
 pub(crate) async fn ensure(pool: &PgPool) -> sqlx::Result<()> {
     for day in missing(pool).await? {
         make(pool, day).await?;

@@ -1,4 +1,4 @@
-//! Gives out database sessions: direct ones, or through a pooler one per transaction.
+//! Provides database sessions, either directly or through a connection pooler.
 //!
 //! A direct session gets its limits when it starts, and keeps its prepared statements. A pooler in transaction mode
 //! gives each transaction any free session, so nothing may outlive the transaction. Limits are then set per
@@ -28,8 +28,8 @@ pub(super) struct Limits {
     planning: &'static [(&'static str, &'static str)],
 }
 
-/// Overrides the default of the database and the role: if a lane changed while a handler ran, our next statement must
-/// see that.
+/// Overrides the default isolation level of the database and the role. Our statements must see changes that were made
+/// to a lane while its handler ran.
 const ISOLATION: (&str, &str) = ("default_transaction_isolation", "read committed");
 
 pub(super) const INGEST: Limits = Limits {
@@ -38,8 +38,8 @@ pub(super) const INGEST: Limits = Limits {
     planning: &[("enable_seqscan", "off"), ("jit", "off")],
 };
 
-/// A process that is paused inside a transaction keeps its row locks, and ingest and rescues wait for those lanes. The
-/// idle timeout ends that. A handler's own transaction sets a longer limit for itself.
+/// A process that freezes inside a transaction keeps its row locks, which blocks ingest and rescues. The idle timeout
+/// ends such a transaction. Handlers' transactions set a longer timeout.
 pub(super) const WORKER: Limits = Limits {
     name: "hookgate worker",
     settings: &[("idle_in_transaction_session_timeout", "5s")],

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 pub(super) use crate::database::answered;
 
-/// The least time for an answer: with a very short lease, a busy database must not be taken for a dead one.
+/// The minimum timeout, so that a very short lease does not make a busy database look dead.
 const SHORTEST: Duration = Duration::from_secs(2);
 
-/// Longer than a settle may hold a lane's lock that we wait for, and well within a lease of the usual length.
+/// The timeout for a worker's queries. It outlasts another settle's lock on a lane, but is well below the usual lease.
 pub(super) fn patience(lease: Duration) -> Duration {
     (lease / 2).max(SHORTEST)
 }

@@ -1,4 +1,4 @@
-//! The arithmetic of a rate: a bucket of tokens that fills with time. Each start takes one token. Pure.
+//! The token bucket behind rate limits. Starting a job takes one token. Pure.
 
 use std::time::Duration;
 

@@ -170,7 +170,7 @@ pub(super) async fn claim(
     let took = began.elapsed();
     let lane_claim = |subscription| {
         let asked = asked.iter().find(|asked| asked.has(subscription));
-        // Later jobs of the lane would start without a token, or be a second probe.
+        // With a rate limit or a probe, claim one job per lane: further jobs would bypass the limit or the breaker.
         let is_bounded = asked.is_some_and(|asked| asked.limit().is_some() || asked.probes().is_some());
         if is_bounded || lease.is_some() { 1 } else { worker.settings.lane_claim }
     };
@@ -231,7 +231,7 @@ pub(super) async fn claim(
     Ok(Claimed { claims: made, got, again_in })
 }
 
-/// Orders claims by turns: one look may bring hundreds of claims from one source and a few from another.
+/// Interleaves the claims of different sources, so that a source with a few does not wait behind one with hundreds.
 fn by_turns(claims: impl Iterator<Item = Claim>) -> Vec<Claim> {
     let mut turns: HashMap<i32, usize> = HashMap::new();
     let numbered = claims.map(|claim| {
@@ -283,8 +283,8 @@ fn is_cut(asked: &Asked, got: &Got) -> bool {
     most || got.is_full && got.taken.iter().any(|taken| *taken > 0)
 }
 
-/// The claim has already started these jobs. If one is a suspect and there is no place for it, it goes back as if it
-/// had not started.
+/// Makes claims for jobs outside lanes, which the query has already marked as started. If another suspect is running, a
+/// suspect is requeued and its start is undone.
 async fn start_alone(
     tx: &mut PgConnection,
     claimed: Vec<Job>,

@@ -26,7 +26,7 @@ use crate::store::deliveries::Stored;
 use crate::store::jobs::Job;
 use crate::store::{Token, claims};
 
-/// Longer than any useful timeout, and short enough to add to the clock.
+/// The cap on a handler's timeout, so that adding it to the current time can't overflow.
 const LONGEST: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// Result of an attempt. An open transaction holds the handler's effects.
@@ -41,12 +41,13 @@ pub(crate) struct Ran {
     pub(crate) answer: Option<Answer>,
     /// Whether the transaction has messages for the outbox.
     pub(crate) has_published: bool,
-    /// Whether this job may have steps to be undone if it ends badly.
+    /// Whether the job may have durable steps to compensate if it is marked dead.
     pub(crate) may_undo: bool,
 }
 
 impl Ran {
-    /// Turns this result into a failure. With `asks`, a person decides about another try if this one may have had its effect.
+    /// Turns this result into a failure. If `asks` is set and the attempt may have had effects, a retry needs a
+    /// person's approval.
     pub(crate) fn fail(&mut self, why: String, asks: bool) {
         self.outcome = match self.outcome {
             Outcome::Ok | Outcome::Held { tried: true, .. } if asks => Outcome::Held { tried: true, unanswered: false },
@@ -67,7 +68,7 @@ pub(crate) async fn execute(worker: &Worker, handler: &Handler, claim: &Claim, j
         started_at,
         answer: None,
         has_published: false,
-        // An earlier attempt may have made some.
+        // An earlier attempt may have finished durable steps.
         may_undo: handler.kind == Kind::Rust && job.attempt > 1,
     };
     let stored = match payload {
@@ -75,7 +76,7 @@ pub(crate) async fn execute(worker: &Worker, handler: &Handler, claim: &Claim, j
         Err((outcome, why)) => return ran(outcome, Some(why)),
     };
     let delivery = delivery(stored, job, handler);
-    // The lines that the handler logs carry this. It has the highest level, so that no `log.level` drops it before them.
+    // The handler's log lines carry this span. Its level is `error`, so that no `log.level` filters it out.
     let attempt = tracing::error_span!(
         "attempt", source = %delivery.source, delivery = %delivery.id, handler = %handler.name, attempt = job.attempt,
         operation = delivery.given_operation()
@@ -102,8 +103,8 @@ pub(crate) async fn execute(worker: &Worker, handler: &Handler, claim: &Claim, j
     if let Some(span) = &span {
         cx.set_span(span.context);
     }
-    // The guard covers all of the handler's code, also what it drops when it times out and the text of its error. An
-    // uncaught panic would end this task, and the job would be tried again for ever.
+    // The panic guard also covers the handler's destructors after a timeout, and the formatting of its error. An
+    // uncaught panic would end this task, and the job would be retried for ever.
     let guarded = async {
         match tokio::time::timeout(timeout, handler.run(&mut cx)).await {
             Ok(Ok(())) => (Outcome::Ok, None),
@@ -147,9 +148,9 @@ pub(super) fn is_too_much(delivery: &Delivery, handler: &Handler) -> Option<Stri
 /// The error recorded when a handler ends the transaction it was given.
 pub(crate) const ESCAPED: &str = "the handler ended the transaction that was lent to it";
 
-/// Whether the handler committed its writes and failed afterwards: another run would repeat them. A transaction that a
-/// failed statement aborted can't be queried, and was not committed. If the transaction does not answer, it still runs
-/// a statement of a handler that was cut off.
+/// Whether the handler committed its writes before it failed, so that a retry would repeat them. If the check fails,
+/// the transaction was aborted, not committed. If the check times out, a statement of the cancelled handler is still
+/// running.
 async fn has_escaped(mut lent: Transaction<'static, Postgres>, token: Token) -> bool {
     let asked = tokio::time::timeout(Duration::from_secs(1), claims::is_marked(&mut lent, token)).await;
     matches!(asked, Ok(Ok(false)))

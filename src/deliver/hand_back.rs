@@ -12,7 +12,7 @@ use crate::store::steps::{Fate, Release, Step, Waiting};
 use crate::store::{Held, JobKey, Token, claims, jobs, lanes};
 use crate::telemetry::outage;
 
-/// How far the claim's job was.
+/// Whether the claim's job had begun to run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Back {
     /// The started job did not run, so its attempt number is taken back. It is not tried again before this time is
@@ -24,7 +24,7 @@ pub(crate) enum Back {
 }
 
 impl Back {
-    /// The step that ends the claim. `running` is the job that was started under it.
+    /// Builds the update that releases the claim. `running` is the job that is marked as started.
     pub(super) fn step(self, held: Held, token: Token, running: Option<JobKey>) -> Step {
         let in_lane = matches!(held, Held::Lane(_));
         let (waiting, release) = match self {
@@ -80,8 +80,8 @@ pub(super) async fn give_back(worker: &Worker, held: Held, token: Token, back: B
     }
 }
 
-/// Gives back the claims that the database has for this worker, but no task of it knows. No other process rescues them
-/// while this worker lives. Each is matched by its token, so a claim that ended meanwhile is left alone.
+/// Releases stray claims: the database assigns them to this worker, but no task is running them. Other processes don't
+/// rescue them while this worker lives. Claims are matched by token, so one that ended meanwhile is left alone.
 pub(super) async fn sweep(worker: &Worker, pool: &PgPool) -> sqlx::Result<()> {
     const WHY: &str = "its worker lost sight of it";
     let held = {

@@ -45,7 +45,7 @@ pub(crate) async fn introduce(worker: &Worker, pool: &PgPool) -> sqlx::Result<()
     Ok(())
 }
 
-/// Sends heartbeats until dropped. After each one, looks for claims that no task knows.
+/// Sends heartbeats until dropped. After each one, releases claims that no task is running.
 pub(crate) async fn beat(worker: &Worker, pool: &PgPool) {
     let mut interval = tokio::time::interval(worker.settings.heartbeat);
     interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -59,8 +59,8 @@ pub(crate) async fn beat(worker: &Worker, pool: &PgPool) {
     }
 }
 
-/// Sends one heartbeat. Its time is taken before the statement: a slow answer must not make the lease look longer than
-/// the database sees it. If no answer comes, it is given up while the lease leaves time for another.
+/// Sends one heartbeat. The time is taken before sending, so that a slow response can't make us overestimate the lease.
+/// The timeout leaves time for another heartbeat within the lease.
 async fn say(worker: &Worker, pool: &PgPool) -> sqlx::Result<()> {
     let spoken = Instant::now();
     let within = worker.patience() / 2;

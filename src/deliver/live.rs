@@ -1,5 +1,5 @@
-//! The claims that this process knows. Any others that the database has for this worker are forgotten claims: the
-//! answer to their COMMIT was lost, or their task ended before it could release them.
+//! Tracks the claims that this process is working on. Any other claim of this worker in the database is a stray: the
+//! response to its COMMIT was lost, or its task ended without releasing it.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -22,14 +22,16 @@ struct Use {
 }
 
 impl Live {
-    /// A new number for all claims of one look. It is in use from now on, so before the database can have it.
+    /// Allocates the number for all claims of one look. The number is registered before the commit, so the sweep can't
+    /// mistake these claims for strays.
     pub(crate) fn number(self: &Arc<Self>) -> Number {
         let n = self.next.fetch_add(1, Ordering::Relaxed);
         self.locked().insert(n, Use { looks: true, held: Vec::new() });
         Number { n, live: Arc::clone(self) }
     }
 
-    /// Whether a task holds this under the number, or a look may have claimed it. Once false, always false.
+    /// Whether a task holds this lane or job under claim number `n`, or a running look may have claimed it. Once false,
+    /// always false.
     pub(crate) fn has(&self, n: i64, held: &Held) -> bool {
         self.locked().get(&n).is_some_and(|it| it.looks || it.held.contains(held))
     }
@@ -74,7 +76,7 @@ impl Drop for Number {
     }
 }
 
-/// A claim in use. Dropping this ends the use, also when the task panics.
+/// Marks a claim as in use until dropped, which also happens if the task panics.
 #[derive(Debug)]
 pub(crate) struct Hold {
     n: i64,

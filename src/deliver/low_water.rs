@@ -3,9 +3,9 @@
 //! Each claimed job leaves a dead entry at the front of the index of due work. While an older snapshot is open,
 //! Postgres can't remove dead entries, and each look from the front reads through all of them.
 //!
-//! Work may also appear before the mark: a rescued job keeps its place, a commit was late, or a lane was locked for a
-//! moment. So looks start at the front whenever that is quick. Otherwise they do so as often as a small part of the
-//! time allows: every few seconds behind half a million dead entries, and at least every ten seconds.
+//! Work may also appear before the mark: a rescued job keeps its position, a commit was late, or a lane was briefly
+//! locked. So looks start at the front whenever that is quick. Slow scans from the front are spaced out: every few
+//! seconds with half a million dead entries, and at least every ten seconds.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -46,8 +46,8 @@ impl LowWater {
         self.marks().get(&queue).filter(|mark| now < mark.front_at).map(|mark| mark.first)
     }
 
-    /// Notes the result of a look that began at `now`. If it did not begin at the front of every queue, returns the
-    /// time until one may.
+    /// Updates the marks after a look that began at `now`. If the look skipped the front of a queue, returns the time
+    /// until the next scan from the front.
     pub(super) fn learn(&self, read: &[Read], now: Instant, took: Duration) -> Option<Duration> {
         let mut marks = self.marks();
         let mut front_in = None;

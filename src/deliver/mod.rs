@@ -132,7 +132,7 @@ pub(crate) struct Shared {
 pub(crate) struct Worker {
     /// New at each process start, so that claims of an earlier process are never mistaken for ours.
     pub(crate) id: Uuid,
-    /// The engine's own connections. No task waits for one while it holds one.
+    /// The engine's own connections. To avoid deadlocks, no task waits for one while holding another.
     pub(crate) pool: PgPool,
     /// The connections that are lent to handlers.
     lent: PgPool,
@@ -256,8 +256,8 @@ impl Worker {
                 () = self.stop.cancelled() => return,
                 () = &mut rested => return,
             }
-            // Every job that ends sends a poke. While all handlers are full, a look would find only operators' changes,
-            // so a poke ends the rest only after `WHILE_FULL`.
+            // Every finished job sends a poke. While all handlers are full, nothing can be claimed, so pokes are
+            // ignored until `WHILE_FULL` has passed. A look then picks up operators' changes.
             if began.elapsed() >= WHILE_FULL || !self.serving().served.iter().all(|served| served.is_full()) {
                 return;
             }
@@ -277,7 +277,7 @@ impl Worker {
         let plan = answered(self.patience(), self.current(plan)).await?;
         self.breakers.refresh().await;
         let (mut asked, mut again_in) = (Vec::new(), None);
-        // Each look starts with another handler, so that handlers take turns at what only one of them can have.
+        // Rotate the first handler, so that the same one does not always win a shared resource.
         let served = &self.serving().served;
         let (before, from) = served.split_at(self.looks.fetch_add(1, Ordering::Relaxed) % served.len().max(1));
         for served in from.iter().chain(before) {

@@ -1,4 +1,4 @@
-//! The paused subscriptions, of which this worker must start no job.
+//! Caches which subscriptions are paused, so that this worker starts none of their jobs.
 //!
 //! The claim's own query leaves paused subscriptions out. But a lane may have been claimed before the pause, and each
 //! settle starts the lane's next job. That is the busiest statement, and pauses change rarely, so it does not query

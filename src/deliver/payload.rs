@@ -20,8 +20,8 @@ use crate::store::deliveries::{self, Stored};
 use crate::store::jobs::Job;
 use crate::store::partitions;
 
-/// The largest body that is read ahead, in bytes. With many claims in hand the limit is lower: an equal part of
-/// `TOGETHER` for each.
+/// The largest body that is read ahead, in bytes. With many claims the limit is lower: `TOGETHER` divided by their
+/// number.
 const SMALL: usize = 32 * 1024;
 const TOGETHER: usize = 16 * 1024 * 1024;
 
@@ -147,9 +147,9 @@ pub(super) async fn load(worker: &Worker, job: &Job) -> sqlx::Result<(Payload, O
     }
 }
 
-/// Whether the error is about this payload, such as damaged data or a column of another type. Errors about the server's
-/// state are nobody's failure: a lost connection, a restart, a failover, a full disk, a lock, or a table or right that
-/// is missing for a moment.
+/// Whether the payload itself caused the error, for example through damaged data or a wrong column type. Server
+/// problems don't count against the job: a lost connection, a restart, a failover, a full disk, a lock, or a briefly
+/// missing table or privilege.
 fn is_of_the_payload(error: &sqlx::Error) -> bool {
     use Refusal::{Conflict, Locked, NoRight, NoTable, OtherState, Transaction};
     match Refusal::of(error) {

@@ -1,5 +1,5 @@
-//! Limits on a claim beyond free places: the tokens of a rate, and the single probe of a breaker. Both are rows that
-//! all gateways share. The claim's transaction locks them, and updates them by the jobs that it really started.
+//! Applies rate limits and circuit breakers to a claim. Both are stored in rows that all gateways share. The claim's
+//! transaction locks these rows, and updates them for the jobs that it started.
 //!
 //! They are locked before lanes and jobs, in the order of names. Rows that another gateway has locked are skipped, so a
 //! gateway that hangs in its claim blocks no other.

@@ -1,5 +1,5 @@
-//! Takes the steps of claims within a transaction. The attempts' rows are only a log: if they can't be written, the
-//! steps are taken without them.
+//! Savepoints around two optional writes: the attempt log and the handler's answer. If Postgres refuses either, the
+//! job's new state is still stored. The caller owns the transaction (see `take_in` in `settle.rs`).
 
 use sqlx::{Connection, PgConnection};
 
@@ -10,9 +10,9 @@ use crate::store::steps::{self, Attempt, Ending, Moved, Step};
 use crate::store::{JobKey, answers};
 use crate::telemetry;
 
-/// Takes these steps under a savepoint. If Postgres refuses that, takes them without the attempts' rows.
+/// Applies these job updates under a savepoint. If Postgres refuses them, retries without writing the attempt log.
 pub(super) async fn take(tx: &mut PgConnection, steps: &[&Step]) -> sqlx::Result<Vec<Option<Moved>>> {
-    // Not a savepoint of sqlx's: that would have to be released before the transaction can commit.
+    // Raw SQL, because a sqlx savepoint would have to be released before the transaction can commit.
     sqlx::raw_sql("savepoint steps").execute(&mut *tx).await?;
     match steps::take(&mut *tx, steps, true).await {
         Err(error) if error.as_database_error().is_some() => {

@@ -1,9 +1,10 @@
 //! Serves workers outside of the gateway. They claim jobs of a pull handler, run them, and report how these ended.
 //!
-//! Promise: a claim that is sent again has the same jobs. A report for a job that the worker has lost changes nothing.
+//! Promise: repeating a claim request returns the same jobs. A report for a job that the worker has lost changes
+//! nothing.
 //!
-//! A worker's claim is a worker of its own in the database, with a lease instead of heartbeats. So it outlives the gateway that made it,
-//! any gateway takes its reports, and the rescue of silent workers ends it.
+//! The database stores each such claim as a separate worker, with a lease instead of heartbeats. So the claim outlives
+//! the gateway that made it, and any gateway accepts its reports. Crash recovery revokes it when the lease expires.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -91,7 +92,8 @@ impl Worker {
         found.cloned().ok_or(Refused::NoHandler)
     }
 
-    /// Claims up to `most` jobs, and waits this long for the first one. A claim that exists is answered with its jobs.
+    /// Claims up to `most` jobs, waiting a limited time for the first one. If the claim already exists, returns its
+    /// jobs.
     pub(crate) async fn lend(&self, handler: &str, claim: &str, most: usize, wait: Duration) -> Result<Given, Refused> {
         let (served, began) = (self.pulled(handler)?, Instant::now());
         let lease = Lease {
@@ -135,7 +137,7 @@ impl Worker {
         }
     }
 
-    /// Looks for jobs once. `None`: the claim exists now. Otherwise there was nothing, and there may be something after this time.
+    /// Looks for jobs once. Returns `None` if the claim now exists, or else the time to wait before looking again.
     async fn look_for(
         &self,
         served: &Arc<Served>,
@@ -172,7 +174,7 @@ impl Worker {
                 Ok(stored) => (Ok(stored), None),
                 Err(_) => match payload::load(self, job).await {
                     Ok(loaded) => loaded,
-                    // Nothing can be read now. The same claim gets its jobs later.
+                    // No payload can be read now. The worker gets the jobs when it repeats the claim request.
                     Err(error) if error.as_database_error().is_none() && sealing::missing_key(&error).is_none() => {
                         return Err(error.into());
                     }
@@ -232,7 +234,7 @@ impl Worker {
         if before.as_deref() == Some(ending) { Ok(()) } else { Err(Refused::Lost) }
     }
 
-    /// Lets the lease of a claim end this long from now, or after the handler's timeout. Returns its end.
+    /// Renews a claim's lease for the given time, by default the handler's timeout. Returns the new expiry time.
     pub(crate) async fn extend(
         &self,
         handler: &str,
@@ -255,7 +257,7 @@ impl Worker {
         answered(self.patience(), exchange).await
     }
 
-    /// Decides what follows, and stores it. `false`: the claim was lost, and nothing was changed.
+    /// Decides and stores the job's next state. Returns `false`, and changes nothing, if the claim was lost.
     async fn end(&self, served: &Served, leased: &Leased, token: Token, verdict: Verdict) -> sqlx::Result<bool> {
         let (handler, job, claim) = (&served.handler, &leased.job, Claim::leased(self, leased, token));
         let Verdict { outcome, reason, result } = verdict;

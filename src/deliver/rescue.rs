@@ -31,16 +31,16 @@ pub(crate) struct Contact {
 }
 
 impl Contact {
-    /// Whether leases that are over may be rescued: not for one lease after this process started. While no gateway ran, the workers
-    /// outside of them could not report.
+    /// Whether expired leases of pull workers may be revoked. They get one lease of grace after this process starts,
+    /// because they could not report while no gateway ran.
     fn may_end_leases(&mut self, now: DateTime<Utc>, lease: Duration) -> bool {
         let first = *self.first.get_or_insert(now);
         (now - first).to_std().ok().is_none_or(|since| since > lease)
     }
 
-    /// Notes that the database answered. Returns whether silent workers may be rescued: not for one lease after this
-    /// process was out of contact itself. The others may have been cut off as well, and have results to settle. Or the
-    /// silent worker is in this very process, which was suspended.
+    /// Notes that the database answered, and returns whether silent workers may be rescued. After this process regains
+    /// contact, they get one lease of grace. They may have been disconnected or suspended too, and still have results
+    /// to store.
     fn may_blame(&mut self, now: DateTime<Utc>, lease: Duration) -> bool {
         // Also `None` if the clock was set back: rescues don't wait until it has caught up.
         let since = |then: Option<DateTime<Utc>>| then.and_then(|then| (now - then).to_std().ok());
@@ -120,7 +120,7 @@ async fn rescue_from(pool: &PgPool, worker: Uuid, rescues: u32) -> sqlx::Result<
     Ok(taken)
 }
 
-/// Takes these steps, and publishes the compensations of jobs that end with them.
+/// Applies these updates, and publishes the compensations of the jobs that they mark dead.
 async fn take(savepoint: &mut PgConnection, steps: &[&Step]) -> sqlx::Result<()> {
     persist::take(&mut *savepoint, steps).await?;
     let dead = steps.iter().filter_map(|step| match &step.job {
@@ -146,7 +146,7 @@ async fn kept<T>(savepoint: Transaction<'_, Postgres>, moved: sqlx::Result<T>) -
     }
 }
 
-/// Locks this worker's claims, and returns the steps that take them back.
+/// Locks this worker's claims, and returns the updates that revoke them.
 async fn orphaned(tx: &mut PgConnection, worker: Uuid, rescues: u32) -> sqlx::Result<Vec<Step>> {
     let orphans = lanes::lock_orphans(&mut *tx, worker, BATCH).await?;
     let keys: Vec<LaneKey> = orphans.iter().filter_map(|orphan| key_of(&orphan.lane)).collect();
@@ -164,8 +164,8 @@ async fn orphaned(tx: &mut PgConnection, worker: Uuid, rescues: u32) -> sqlx::Re
     Ok(steps)
 }
 
-/// The step that takes a claim back. `lost` is the job that was running under it. `halts`: the lane halts if that job
-/// is dead.
+/// Builds the update that revokes a dead worker's claim. `lost` is the job that was running. If `halts` is set and that
+/// job is marked dead, its lane halts.
 fn rescued(held: Held, token: Token, lost: Option<&Lost>, rescues: u32, halts: bool) -> Step {
     const TEXT: &str = "its worker fell silent";
     let fate = lost.map(|lost| match job::decide_rescue(lost.rescues.unsigned_abs(), rescues) {

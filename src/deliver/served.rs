@@ -1,4 +1,5 @@
-//! A handler that this process has code for: its places, its claims in hand, and the reasons to claim nothing for now.
+//! The runtime state of one handler in a worker. Tracks its concurrency slots ("places") and claims, and decides how
+//! many more jobs to claim. `serving.rs` has the list of all handlers.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -16,19 +17,18 @@ use crate::registry::Plan;
 use crate::store::pick::Grab;
 use crate::store::unserved::TOLERATED;
 
-/// Most claims in hand beyond the free places, over all handlers. Each handler has an equal part of it.
+/// The most claims that are prefetched beyond the free slots. The limit is divided equally among the handlers.
 const MOST_AHEAD: usize = 1000;
-/// How much running time may be claimed beyond the free places. It is short, because another process could run the jobs
-/// that wait here.
+/// How much work is prefetched, in estimated running time. Kept short, because another process could run those jobs.
 const AHEAD_FOR: Duration = Duration::from_millis(50);
 /// Number of runs whose time must be known before anything is claimed ahead.
 const SHORT_RUNS: u64 = 50;
 
-/// The shortest time between two jobs that are made due so that a breaker has one to probe with. The first one may not
-/// be claimable.
+/// The shortest interval at which a waiting job is made due as a breaker's probe. This is repeated because the chosen
+/// job may not be claimable.
 const HASTEN_EVERY: Duration = Duration::from_secs(5);
 
-/// A handler that this process has code for, with its places and claims.
+/// One handler of this worker, with its concurrency slots and claims.
 #[derive(Debug)]
 pub(super) struct Served {
     pub(super) handler: Handler,
@@ -42,13 +42,13 @@ pub(super) struct Served {
     shares: Mutex<Shares>,
     /// The time before which the handler's rate or breaker allows no start.
     dry_until: Mutex<Option<Instant>>,
-    /// The last look found live work that had waited for long. Every other look then keeps half of the places for work
-    /// that just arrived, so that it need not wait for the whole backlog.
+    /// Whether the last look found a backlog of first attempts. If so, every second look reserves half of the slots for
+    /// new arrivals, so that they need not wait for the whole backlog.
     is_behind: AtomicBool,
     favours_fresh: AtomicBool,
     /// When a job was last made due for a breaker's probe.
     hastened: Mutex<Option<Instant>>,
-    /// The turn to look for jobs, among the waiting requests of a pull handler's workers.
+    /// Lets only one waiting request of a pull handler's workers look for jobs at a time.
     pub(super) turn: tokio::sync::Mutex<()>,
     /// When a worker of a pull handler last asked for jobs.
     asked_at: Mutex<Option<Instant>>,
@@ -118,15 +118,15 @@ impl Served {
         }
     }
 
-    /// The same handler with other settings. Runs under the old settings keep their places, so that never more than the
-    /// new `concurrency` start.
+    /// Builds this handler's state for new settings. Jobs that are still running keep their slots, and count toward the
+    /// new `concurrency`.
     pub(super) fn followed_by(&self, handler: Handler, shares: [u32; 3], handlers: usize) -> Self {
         let places = Arc::clone(&self.places);
         let (before, now) = (self.handler.concurrency, handler.concurrency);
         if now > before {
             places.add_permits(now - before);
         } else if let Ok(fewer @ 1..) = u32::try_from(before - now) {
-            // While more run than may, this takes each place that becomes free.
+            // The concurrency was lowered: remove the surplus slots as running jobs free them.
             let places = Arc::clone(&places);
             tokio::spawn(async move {
                 if let Ok(taken) = places.acquire_many_owned(fewer).await {
@@ -211,8 +211,8 @@ impl Served {
         Asking::This(Asked { served: Arc::clone(self), hand, sources, grabs, fresh, is_probe })
     }
 
-    /// How many jobs to claim beyond the places. None with a rate: tokens are counted at the start, so a job is claimed
-    /// only when it can start.
+    /// How many jobs to prefetch. Zero with a rate limit: claiming takes a token, so the job must be able to start at
+    /// once.
     fn ahead(&self) -> usize {
         match self.handler.limit() {
             Some(_) => 0,
@@ -225,8 +225,8 @@ impl Served {
         self.is_pulled() || self.free(self.ahead()) == 0
     }
 
-    /// Room for more claims. Zero until more than half of the room for claims ahead is free: a claim of many jobs takes
-    /// little longer than a claim of one.
+    /// How many more claims fit. Zero until more than half of the prefetch capacity is free, because claiming many jobs
+    /// costs little more than claiming one.
     fn free(&self, ahead: usize) -> usize {
         let unused = self.most_ahead - ahead;
         let free = self.hand.available_permits().saturating_sub(unused);
@@ -349,7 +349,7 @@ mod tests {
             running.extend(three.place(Duration::from_secs(10), &stop).await);
         }
         let one = three.followed_by(handler(1), [1; 3], 1);
-        // Lets the task begin that takes the places away.
+        // Lets the task that removes surplus slots start.
         tokio::task::yield_now().await;
         running.truncate(1);
         assert!(one.place(Duration::from_millis(20), &stop).await.is_none(), "the last of three still runs");

@@ -1,7 +1,8 @@
-//! The handlers that a worker serves, as one value that a reload replaces.
+//! The list of a worker's handlers, which a configuration reload replaces atomically. `served.rs` has the state of
+//! each.
 //!
-//! A run ends under the settings that it began with. Jobs that were claimed and have not started go back, and are claimed
-//! again under the new settings.
+//! After a reload, running jobs finish with the old settings. Claimed jobs that have not started return to the queue,
+//! and are claimed again with the new settings.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -49,7 +50,7 @@ impl Worker {
         Introduction { id: self.id, host, release, config_hash, handlers }
     }
 
-    /// Serves these handlers from now on. Those that are served already and not in `changed` stay as they are.
+    /// Replaces the list of handlers. Existing handlers that are not in `changed` keep their state.
     pub(crate) fn serve(&self, handlers: Vec<Handler>, changed: &BTreeSet<String>, release: i64, config_hash: String) {
         let (before, count, shares) = (self.serving(), handlers.len(), self.settings.shares);
         let served = handlers.into_iter().map(|handler| {

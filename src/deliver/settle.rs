@@ -133,7 +133,7 @@ enum More<'a> {
     Nothing,
     /// The answer to the request.
     Answer(&'a Answer),
-    /// The question to a person, with the reason if a try may have had its effect.
+    /// A request for a person's approval. `why` is set if the attempt may have had effects.
     Hold {
         why: Option<String>,
         expires_in: Option<Duration>,
@@ -157,8 +157,8 @@ impl<'a> More<'a> {
     }
 }
 
-/// Takes one step in a transaction, and waits for its lane's lock. Transaction: the step, `more` and everything else in
-/// this transaction commit together.
+/// Applies one job update in `tx`, which may be the handler's transaction, and commits. Waits for the lane's lock.
+/// Transaction: the update, `more` and the handler's writes commit together.
 async fn take_in(
     mut tx: Transaction<'static, Postgres>,
     worker: &Worker,
@@ -250,7 +250,7 @@ pub(crate) fn ending(outcome: &Outcome) -> Ending {
     }
 }
 
-/// Takes the steps that need no transaction of their own, many in one commit.
+/// Batches the job updates that need no transaction of their own into shared commits.
 #[derive(Debug, Clone)]
 pub(super) struct Settler(mpsc::UnboundedSender<Entry>);
 

@@ -1,5 +1,5 @@
-//! Divides a handler's free places: among its sources by weight; within a source among live work, retries and replays
-//! by share; and within these evenly between lanes and jobs outside lanes. Pure.
+//! Divides a handler's free slots on three levels. Sources get slots by weight. Within a source, live work, retries and
+//! replays get their shares. Each share is split evenly between lanes and unordered jobs. Pure.
 //!
 //! This is stride scheduling. Each queue has a pass, which grows by one over its weight with each job served, and the
 //! lowest pass is served next. Over time, each queue gets its part while it has work. A queue that had no work is owed

@@ -11,7 +11,7 @@ use crate::store::jobs::Job;
 use crate::store::steps::Ending;
 use crate::telemetry::traces::{Kind, Span, SpanContext, TRACEPARENT, Tracer, attribute, number};
 
-/// An attempt that is traced. If its process ends before it does, it has no span.
+/// A traced attempt. If the process exits during the attempt, no span is exported.
 pub(super) struct Attempted<'w> {
     tracer: &'w Tracer,
     recorded: SpanContext,
@@ -50,7 +50,7 @@ impl<'w> Attempted<'w> {
     }
 }
 
-/// The span that the sender's request named. As while receiving, a repeated header counts as none.
+/// The trace context from the sender's headers. A repeated header is ignored, as it is during ingest.
 fn sender(headers: &HeaderMap) -> Option<SpanContext> {
     let mut named = headers.get_all(TRACEPARENT).iter();
     let first = named.next().filter(|_| named.next().is_none());

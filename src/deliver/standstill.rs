@@ -46,7 +46,7 @@ impl Stages {
         self.0[stage as usize].load(Ordering::Relaxed)
     }
 
-    /// Says why the handler's jobs wait. `None`: its own code runs in every place.
+    /// Says why the handler's jobs wait. Returns `None` if all slots are simply busy running the handler.
     fn why_waiting(&self, places: usize) -> Option<String> {
         let waits =
             [(Stage::Starting, "for their payload"), (Stage::Settling, "for the database to take their results")];

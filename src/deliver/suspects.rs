@@ -1,9 +1,8 @@
-//! Limits suspects to one at a time in a process. A suspect is a job that one more vanished worker would make dead as
-//! `poison`.
+//! Limits suspects to one at a time in a process. A suspect is a job that will be marked dead as `poison` if its worker
+//! crashes once more.
 //!
-//! When a process dies, all jobs that ran in it go back to the queue with one more rescue counted: any of them may have
-//! killed it. They run again at once and side by side. But a job with only one rescue left never runs beside another
-//! such job. So a job that kills its process is the only one that dies of it.
+//! A crash counts against every job that was running, since any of them may have caused it. These jobs are retried at
+//! once and concurrently, but two suspects never run together. So only the job that causes the crashes is marked dead.
 //!
 //! A forward runs our own code, which can't kill its process. Its jobs are never suspects, and never poison. Pulled jobs
 //! run in other processes, so they are never suspects here.

@@ -79,10 +79,10 @@ pub(crate) async fn work(worker: &Worker, served: &Served, claim: &mut Claim) {
             let verdict = breaker::judge(&ran.outcome, ran.status);
             Box::pin(worker.breakers.report(name, claim.token(), verdict, claim.is_probe())).await;
         }
-        let told = history(worker, handler, claim, &job);
-        let transition = job::decide(&ran.outcome, told, &handler.policy, rand::random());
+        let job_history = history(worker, handler, claim, &job);
+        let transition = job::decide(&ran.outcome, job_history, &handler.policy, rand::random());
         report(handler, &job, &ran, transition);
-        // After a failure nothing follows.
+        // The lane's next job starts under this claim only after a success.
         let goes_on = transition == job::Transition::Done
             && began.elapsed() < worker.settings.lane_turn
             && !worker.stop.is_cancelled()
@@ -117,7 +117,7 @@ pub(crate) async fn work(worker: &Worker, served: &Served, claim: &mut Claim) {
     }
 }
 
-/// How long a job waits whose payload could not be read for this reason.
+/// The retry delay after this error prevented reading a job's payload.
 pub(super) fn unreadable(error: &sqlx::Error) -> Duration {
     if sealing::missing_key(error).is_some() { KEY_MISSING } else { UNREADABLE }
 }
@@ -270,7 +270,7 @@ pub(super) fn report(handler: &Handler, job: &Job, ran: &Ran, transition: job::T
 mod tests {
     use super::*;
 
-    /// Ten thousand of these futures a second are moved to their tasks.
+    /// The future must stay small: it is copied into a new task up to ten thousand times a second.
     #[test]
     fn a_claims_future_is_small() {
         fn size<'a, F: Future>(_: impl FnOnce(&'a Worker, &'a Served, &'a mut Claim) -> F) -> usize {

@@ -142,8 +142,7 @@ impl Arrival {
         received.place(&self.provider, &pointers, placements)
     }
 
-    /// The ordering key and version of an event for a subscription: from where its handler looks, else from where the source
-    /// does.
+    /// The ordering key and version of an event for a subscription. The handler's settings override the source's.
     fn place_of(&self, n: usize, subscription: &Subscription) -> (Option<String>, Option<i64>) {
         let event = &self.events[n];
         let Some(placement) = &subscription.placement else {

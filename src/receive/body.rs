@@ -96,8 +96,8 @@ impl Limits {
         self.reserve(body.len(), 0).map(Arc::new)
     }
 
-    /// Reserves memory for a body that already holds `held` pages. A body may never hold more than what is left afterwards. So a
-    /// few large bodies, or many growing ones, are refused while there is still room for small ones.
+    /// Reserves more memory for a body that already holds `held` pages. A body may never hold more than remains free
+    /// afterwards, so large bodies are refused while there is still room for small ones.
     fn reserve(&self, bytes: usize, held: usize) -> Result<OwnedSemaphorePermit, Unread> {
         let pages = bytes.div_ceil(PAGE);
         if held + 2 * pages > self.memory.available_permits() {
@@ -155,9 +155,8 @@ impl From<Growing> for Bytes {
     }
 }
 
-/// The memory that a request's head uses while its body is awaited: the head itself and our copy. HTTP/1 has one request a
-/// connection, so it is not counted there. An HTTP/2 connection has up to a hundred, and repeated headers cost the sender only a
-/// few bytes.
+/// The memory that a request's head and our copy of it use while the body is awaited. Counted only for HTTP/2, where
+/// one connection carries up to a hundred requests and repeated headers cost the sender only a few bytes.
 fn waiting_head(parts: &Parts) -> usize {
     if parts.version < Version::HTTP_2 {
         return 0;

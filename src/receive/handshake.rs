@@ -31,7 +31,7 @@ pub(crate) enum Outcome {
     PairingUsed,
     /// The sender offers a secret, but this gateway has no key to seal it with.
     PairingNoKey,
-    /// The sender offers a secret, but the source already has as many as are tried.
+    /// The sender offers a secret, but the source already has the maximum number of secrets.
     PairingFull,
     /// The sender offers a secret, but the database could not store it.
     NotDurable,

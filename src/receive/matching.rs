@@ -1,5 +1,5 @@
-//! Decides which handlers' conditions filter an event out. Pure. Runs before the recorder gets the request, so only the sender of
-//! a large body waits while it is searched.
+//! Decides which handlers' conditions filter an event out. Pure. `Writer::prepare` runs this through `Arrival::route`
+//! before the request is queued, so searching a large body delays only its own sender.
 
 use std::borrow::Cow;
 use std::sync::Arc;

@@ -1,7 +1,8 @@
 //! **Receive**: limits → verify → record → acknowledge.
 //!
-//! Promise: a 2xx is sent only after the delivery, its receipts and its jobs are committed in one transaction. A refusal writes
-//! no receipt, delivery or job, and does not tell the sender its reason. `Ingest::take` below is the whole path, in order.
+//! Promise: a 2xx is sent only after the delivery, its receipts and its jobs are committed in one transaction. A
+//! refusal writes no receipt, delivery or job, and does not tell the sender its reason. The path starts at
+//! `Ingest::take` below; the verify step is `Ingest::judge`.
 
 mod address;
 pub(crate) mod arrival;
@@ -123,7 +124,7 @@ async fn receive(
     response
 }
 
-/// An answer, and its word for metrics and operators.
+/// A response, and the outcome's label for metrics and operators.
 type Answered = (Response, &'static str);
 
 /// A request whose path leads to a source.

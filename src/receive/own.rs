@@ -30,7 +30,7 @@ impl Receiving {
         heard.collect()
     }
 
-    /// Records an event by the ordinary way in. An event with a known id is a duplicate.
+    /// Records an event through the normal ingest path. An event with a known id is a duplicate.
     pub(crate) async fn report(&self, id: &str, body: &str) -> Result<Recorded, NotDurable> {
         let ingest = self.ingest.upgrade().ok_or(NotDurable::Failed)?;
         let stamp = ingest.clock.stamp();

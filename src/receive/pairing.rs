@@ -54,7 +54,7 @@ pub(crate) enum Offer {
     Used,
     /// This gateway has no key to seal the secret with.
     NoKey,
-    /// The source already has as many live secrets as are tried.
+    /// The source already has the maximum number of live secrets.
     Full,
 }
 
@@ -124,13 +124,13 @@ impl Pairing {
         Ok(changed)
     }
 
-    /// Whether a source has other secrets than `judged_with`, which did not verify a request received at `since`. Reads them
-    /// again, unless that happened after the request was received.
+    /// Whether the source's secrets have changed since `judged_with` failed to verify a request. Reloads the secrets,
+    /// unless they were read after the request arrived at `since`.
     pub(super) async fn look_again(&self, source: &str, judged_with: &Arc<Live>, since: Instant) -> bool {
         let Some(live) = self.endpoints.offering(source) else {
             return false;
         };
-        // While the database does not respond, each caller would wait for all those before it.
+        // Without a timeout, callers would queue up behind each other during a database outage.
         let _ = timeout(2 * LOOK_AGAIN, self.read_since(since)).await;
         !Arc::ptr_eq(&live.now(), judged_with)
     }

@@ -12,7 +12,7 @@ use crate::serve::Peer;
 /// Peers remembered in each of two generations. Beyond this many peers, limits are approximate.
 const PEERS: usize = 10_000;
 
-/// `at_once` requests at the same time, and one more after each interval.
+/// Allows a burst of `at_once` requests, and one more after each interval.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Pace {
     interval: Duration,

@@ -1,4 +1,4 @@
-//! Records verified requests durably: **T1**, many at a time.
+//! Queues verified requests and groups them into batches. `write.rs` runs the transaction (T1) for each batch.
 //!
 //! Promise: an outcome other than `NotDurable` is returned only after the delivery, its receipts and its jobs are committed in
 //! one transaction. Once a request is handed over, the recorder owns it, even if the sender disconnects.

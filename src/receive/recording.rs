@@ -1,10 +1,11 @@
-//! Whether requests are being recorded, for the readiness check.
+//! The readiness flag that shows whether recording has failed recently. The recording itself is in `record.rs` and
+//! `write.rs`.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// How long a failure counts. If the gateway is not ready, it gets no requests that could show that recording works again. So it
-/// counts as working after this time, until another request fails.
+/// How long a failure keeps the gateway unready. The failure must expire, because an unready gateway gets no requests
+/// that could show that recording works again.
 const DOUBTFUL: Duration = Duration::from_secs(5);
 
 /// When recording last failed because of the database, unless it has worked since. A test query could not replace this: reads

@@ -41,7 +41,7 @@ pub struct Receiving {
 pub(crate) enum Released {
     /// It is a delivery now, or a duplicate of one.
     Recorded(Recorded),
-    /// It is authentic and no event, so there is nothing to record.
+    /// The request is an authentic handshake, so there is nothing to record.
     Handshake,
     /// It is still refused.
     Refused(&'static str),

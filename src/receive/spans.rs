@@ -103,8 +103,8 @@ impl Open {
     }
 }
 
-/// The request ends here, also if its sender disconnects. The delivery is then recorded all the same, and its attempts
-/// need their parent.
+/// Ends the spans even if the sender disconnects. The delivery is still recorded, and its attempts need their parent
+/// span.
 impl Drop for Open {
     fn drop(&mut self) {
         let outcome = self.outcome.unwrap_or(Outcome { word: "disconnected", is_failure: false });

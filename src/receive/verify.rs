@@ -56,7 +56,7 @@ pub(crate) struct Source {
     pub(super) url_key: Option<config::Secret>,
     allow_from: Vec<Network>,
     opening: Opening,
-    /// The names of the secrets: of a source for commands, each is its caller's tenant.
+    /// The names of the secrets. In a source for commands, each name is the tenant of the caller who uses that secret.
     callers: Vec<String>,
 }
 
@@ -78,7 +78,7 @@ pub(crate) enum Accepted {
 pub(crate) enum NotAccepted {
     /// The request is not authentic, or not in the form that the provider sends.
     Refused(Reject),
-    /// The request is authentic, but it is no handshake, and the provider uses this method only for handshakes.
+    /// The request is authentic and uses an HTTP method reserved for handshakes, but is not a handshake.
     NoEvent,
     /// Not verified: a public key is unavailable now.
     KeyUnavailable,
@@ -97,7 +97,7 @@ impl NotAccepted {
         }
     }
 
-    /// Whether the request is a handshake. That is no event, and may hold a secret.
+    /// Whether the refused request is a handshake. Handshakes may contain secrets, so they are not quarantined.
     pub(crate) fn is_of_handshake(self) -> bool {
         matches!(self, Self::Refused(Reject::HandshakeRefused | Reject::HandshakeIncomplete))
     }
@@ -224,8 +224,8 @@ fn may_be_outdated(reject: Reject) -> bool {
     matches!(reject, Reject::KeyUnknown | Reject::KeyUnusable | Reject::KeyExpired)
 }
 
-/// Fetches newer versions of the keys that a request was verified with. Returns whether there were any. An error means that there
-/// may be, but they are unavailable now.
+/// Fetches newer versions of the keys that a request was checked with. Returns whether there were any, or an error if
+/// that can't be determined now.
 async fn renew(
     store: &Arc<KeyStore>,
     asked: &mut [(KeyRequest, Arc<[u8]>)],

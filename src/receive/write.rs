@@ -1,4 +1,4 @@
-//! Runs T1 for a batch: plans the jobs, writes the rows, and handles errors of the database.
+//! Runs **T1** for a batch from `record.rs`: plans the jobs, writes the rows, and handles database errors.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, PoisonError, RwLock};
@@ -56,7 +56,8 @@ impl Writer {
         Self { pool, gateway: Uuid::new_v4(), clock, retention, wake, recording, data_keys, plan, duplicates }
     }
 
-    /// Prepares an arrival before it is queued. Done while writing, this work would delay the whole batch.
+    /// Finds ordering keys, evaluates conditions and encrypts the payload. Runs before the arrival is queued, so that
+    /// this work does not delay a whole batch.
     pub(crate) fn prepare(&self, arrival: &mut Arrival) -> Result<(), TooLarge> {
         let plan = self.plan();
         arrival.place(&plan);
@@ -120,7 +121,7 @@ impl Writer {
         }
     }
 
-    /// The error is due to the request's own content.
+    /// Fails a request whose content the database can't store.
     fn refuse(&self, culprit: Vec<Pending>, error: &sqlx::Error) {
         count_failure(error);
         tracing::error!(
@@ -130,7 +131,7 @@ impl Writer {
         culprit.into_iter().for_each(|pending| pending.answer(Err(NotDurable::Unstorable)));
     }
 
-    /// The error is due to the database.
+    /// Fails all these requests after a database failure, and marks the gateway as not ready.
     fn give_up(&self, all: impl Iterator<Item = Pending>, error: &sqlx::Error) {
         count_failure(error);
         outage::failed("record", error);

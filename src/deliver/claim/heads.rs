@@ -64,8 +64,8 @@ pub(super) fn runnable(jobs: Vec<Job>, is_suspect: impl Fn(&Job) -> bool) -> imp
     jobs.into_iter().take_while(|job| job.is_due).take(limit)
 }
 
-/// When to claim a lane again in which no job may run now: when its next job is due. If no job is left, the lane is
-/// released at once, and its counter shows whether a job arrived meanwhile.
+/// Decides when to claim a lane again that has no runnable job: when its next job is due. An empty lane is released at
+/// once; its counter shows whether a job arrived meanwhile.
 pub(super) async fn ready_again(tx: &mut PgConnection, key: &LaneKey, due_in: Option<f64>) -> sqlx::Result<Release> {
     let due_in = match due_in {
         None => jobs::earliest_due(tx, key).await?,

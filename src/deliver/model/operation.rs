@@ -127,7 +127,7 @@ pub(super) struct Random {
     has_operator: bool,
 }
 
-/// The operations that a history has more often. Each choice leads to an end that is rare by chance alone.
+/// The kind of operations that a history favours, to reach states that are rare by chance alone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Bent {
     Nothing,

@@ -22,7 +22,7 @@ use crate::database::Pools;
 use crate::handler::{Context, Fail, Handler, HandlerError, OnFailure, Order, Raw, State, on};
 use crate::registry::Plan;
 
-/// Longer than any history, since the history decides which workers are silent.
+/// Never expires during a test: only the history's operations make a worker look dead.
 pub(super) const LEASE: Duration = Duration::from_secs(3600);
 const DAY: Duration = Duration::from_secs(24 * 3600);
 /// How many jobs a worker runs at a time for each handler.
@@ -117,7 +117,7 @@ impl Process {
         if asked.is_empty() {
             return Ok(None);
         }
-        // Later than any rest of the low-water marks, so every look begins at the front.
+        // Advance the time far enough that every look ignores the low-water marks and begins at the front.
         self.looks += 1;
         let now = Instant::now() + LEASE * self.looks;
         Ok(Some(tokio::spawn(async move {

@@ -13,8 +13,8 @@ use crate::steer::lanes::Act;
 use crate::store::record::{self, Batch};
 use sqlx::PgConnection;
 
-/// Stops any transaction that records the end of one of these attempts, until this one is rolled back. By then that
-/// transaction has locked its lane or job. A lock of the whole table would stop it too early.
+/// Blocks transactions that record the end of one of these attempts, until the blocker is rolled back. They have locked
+/// their lane or job by then. A table lock would block them too early.
 const STOP_AT_ATTEMPTS: &str = "begin;
     insert into hookgate.attempts (retention, delivery, event, subscription, run, attempt, outcome, started_at, ended_at)
     select retention, delivery, event, subscription, run, attempt, 'ok', now(), now() from hookgate.jobs where state = 'running'";
@@ -306,7 +306,8 @@ impl World<'_> {
             if answers.iter().any(|(_, answer)| answer.as_ref().is_ok_and(|r| r.status == Status::Requeued)));
         let Seen::Replayed { event, plan, done } = replayed else { return Ok(false) };
         let planned = plan.iter().filter(|(_, act)| *act == reference::Act::Redrive).count();
-        // An operator's request takes a failure back only if the job was not due yet, so only if it came before the copy.
+        // A replay refunds a failure only if the job was not due yet, which means that the replay came before the
+        // duplicate.
         let failures: i64 =
             sqlx::query_scalar("select coalesce(sum(failures), 0)::bigint from hookgate.jobs where delivery = $1")
                 .bind(self.reference.events[event].delivery)

@@ -1,4 +1,4 @@
-//! The setting that all histories of one database share: gateways, connections, and the names of rows.
+//! The fixture that all histories of one database share: gateways, connections, and the names of rows.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -30,7 +30,8 @@ use crate::store::{JobKey, LaneKey, partitions};
 const SECRET: &str = "whsec_of_the_model";
 pub(super) const KEYS: [&str; 3] = ["a", "b", "c"];
 
-/// Histories need two days of one retention class. Any other partition would be planned and locked in each statement.
+/// Keeps only the partitions that histories need: two days of one retention class. Others would slow every statement
+/// down.
 const FEW_PARTITIONS: &str = "
     do $$
     declare part text;

@@ -129,7 +129,7 @@ impl<'s> World<'s> {
         Rows::read(&mut self.stage.observer, &self.stage.names).await
     }
 
-    /// Notes which processes were poked, and fails if one was not that had to be.
+    /// Notes which processes were poked. Fails if a required poke is missing.
     fn hear(&mut self) -> Result<(), Violation> {
         let poked = [0, 1].map(|n: usize| self.stage.wakes[n].poked().now_or_never().is_some());
         for n in [0, 1] {

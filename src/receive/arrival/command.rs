@@ -1,4 +1,4 @@
-//! A request as a command of a first-party caller, who chose its key.
+//! Turns an arrival into a command: a first-party request with an idempotency key that the caller chose.
 
 use super::hashes::{READABLE, receipt_key};
 use super::{Arrival, storable};

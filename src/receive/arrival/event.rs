@@ -12,7 +12,7 @@ use crate::store::storable;
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct ArrivedEvent {
     pub(super) key: [u8; 16],
-    /// The key that the event's receipt had before schema 0012, if that was another one.
+    /// The receipt's key before schema 0012, if it differs from the current key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) former_key: Option<[u8; 16]>,
     pub(super) fingerprint: [u8; 16],

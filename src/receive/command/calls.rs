@@ -1,6 +1,6 @@
 //! Stores the calls that name a task, many in one commit.
 //!
-//! The caller is answered after its call was stored. If the database does not store it, the caller is answered all the same: the
+//! The response waits until the call is stored. If storing fails, the caller still gets the response, because the
 //! command itself is recorded.
 
 use std::time::Duration;

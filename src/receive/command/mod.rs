@@ -75,7 +75,7 @@ impl Commands {
         Self { writer, calls, looks: Semaphore::new(LOOKS), waiters: Semaphore::new(WAITERS) }
     }
 
-    /// Reads the state of a command. Within `wait`, reads it again until no handler will go on by itself.
+    /// Reads the state of a command. Polls for up to `wait`, until every handler has finished or needs a person.
     async fn look(&self, source: &str, pointer: &Pointer, wait: Duration) -> Result<Found, Problem> {
         let mut patience = contract::Patience::new(wait, &self.waiters);
         loop {

@@ -1,7 +1,7 @@
 //! The URL of a command, `/in/SOURCE/OPERATION/KEY`. Pure.
 //!
-//! A key may have any printable character, a URL may not. Proxies decode `%2F` and resolve `..`. So a key that has other characters
-//! than these few is written as `=` and its base64url. Callers may also write any key percent-encoded, as their libraries do.
+//! A key may contain any printable character, but proxies decode `%2F` and resolve `..` in URLs. So a key that is not
+//! URL-safe is written as `=` followed by its base64url. Callers may also percent-encode any key.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -69,7 +69,7 @@ fn is_plain(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || b"-_.~:".contains(&byte)
 }
 
-/// `None` if no key is written so.
+/// Decodes a key from a URL segment. Returns `None` if the segment is invalid.
 fn key(segment: &str) -> Option<String> {
     let bytes = match segment.strip_prefix('=') {
         Some(encoded) => URL_SAFE_NO_PAD.decode(encoded).ok()?,

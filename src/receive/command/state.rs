@@ -31,14 +31,15 @@ pub(super) struct CommandStatus {
 }
 
 impl CommandStatus {
-    /// The first of these states that a handler is in. If no handler took the command, a person has to see to it.
+    /// The command's overall state: the first state in the list below that any handler is in. A command without a
+    /// handler needs a person's attention.
     pub(super) fn state(&self) -> &'static str {
         let states = ["pending", "held", "uncertain", "failed", "completed"];
         let is_in = |state: &&str| self.works.iter().any(|work| work.state == *state);
         states.into_iter().find(is_in).unwrap_or("held")
     }
 
-    /// Whether no handler will go on by itself.
+    /// Whether every handler has finished or needs a person.
     pub(super) fn is_settled(&self) -> bool {
         self.state() != "pending"
     }

@@ -112,7 +112,7 @@ impl Batch<'_> {
         let unsettled = match step {
             Step::Note => copies::note(&mut tx, &came, writer.gateway).await?,
             Step::Revive => {
-                // A copy of a command changes nothing: its caller asks for the state, and a person tries dead work again.
+                // Repeating a command only asks for its state. Its dead jobs stay dead until a person retries them.
                 let revives = |copy: &Copy| !arrivals[copy.arrival as usize].arrival.is_command();
                 revive(&mut tx, came.iter_mut().filter(|copy| revives(copy)).collect()).await?;
                 copies::insert_all(&mut tx, &came, writer.gateway).await?;

@@ -155,7 +155,8 @@ impl Drain {
         told.is_ok()
     }
 
-    /// Whether an operator erased what came for this source at this time. An entry that can't be recorded has no other facts.
+    /// Whether an erasure covers this entry's source and time. Nothing else is known about an entry that can't be
+    /// recorded.
     async fn is_erased(&self, Entry { source, received_at, .. }: &Entry) -> bool {
         let asked = answered(async {
             erase::covers_time(&mut *single(&self.writer.pool).await?, source, partitions::first_id_at(*received_at))

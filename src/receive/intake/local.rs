@@ -269,7 +269,8 @@ mod tests {
         Entry { source: "github".into(), received_at: DateTime::default(), bytes: Bytes::from_static(b"{}") }
     }
 
-    /// A reader may continue behind a position whose entries were deleted after all.
+    /// A delete that reported failure may have succeeded. A reader that continues from its old position must still see
+    /// new entries.
     #[tokio::test]
     async fn what_comes_after_all_was_forgotten_stands_behind_it() {
         let folder = tempfile::tempdir().unwrap();

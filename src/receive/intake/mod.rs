@@ -3,7 +3,7 @@
 //! Promise: a request answered `spooled` is durable in the log. T1 records it when the database is back, under the id in the
 //! answer. Some providers never send again, so without the log a 503 would lose their events.
 //!
-//! Order: a request that was answered before another one's first byte is recorded before it. So while the log has entries of a
+//! Order: if request A was answered before request B began, A is recorded first. So while the log has entries of a
 //! source, all new requests for that source go through the log too.
 //!
 //! Every step can be repeated. T1 treats a receipt that names its own delivery as "recorded before". So it does no harm if the

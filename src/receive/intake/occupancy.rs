@@ -18,7 +18,8 @@ use crate::telemetry;
 /// before it accepts another entry.
 const REST: Duration = Duration::from_secs(5);
 
-/// An entry counts from before it is appended until it is recorded. So no later request of its source can overtake it.
+/// The log's entry counts. An entry is counted from before its append until it is recorded, so that no later request of
+/// its source can overtake it.
 #[derive(Debug)]
 pub struct Held {
     state: Mutex<State>,

@@ -51,8 +51,8 @@ impl KeyStore {
         self.obtain(Wanted::of(request)).await
     }
 
-    /// The current answer to a key request, if it differs from `known`. `known` lacks the key of a request that was received at
-    /// `since`. `None` if `known` is current. Fetches at most once a minute, since anybody can name a key that does not exist.
+    /// Refreshes `known`, a cached answer that lacks the key for a request received at `since`. Returns `None` if
+    /// `known` is current. Fetches at most once a minute, since anybody can name a key that does not exist.
     pub(crate) async fn renew(
         self: &Arc<Self>,
         request: &KeyRequest,

@@ -14,7 +14,7 @@ use super::outbound::Fetched;
 const ROOM: usize = 128;
 /// Pause after a failure before the host is tried again.
 const FAILED: Duration = Duration::from_secs(10);
-/// Shortest time between two fetches of a fresh answer because it lacks the key that a request names.
+/// The shortest time between two fetches that are triggered by requests naming an unknown key.
 const RENEWED: Duration = Duration::from_secs(60);
 
 /// A fetch under way, which any number of requests can await.

@@ -19,7 +19,7 @@ impl Reference {
         self.holder(work.held) == Some(work.token)
     }
 
-    /// The job that a claim of this would run first.
+    /// The job that would run first if `held` were claimed.
     pub(crate) fn first(&self, held: Held) -> Option<JobId> {
         match held {
             Held::Lane(key) => self.runnable(key).front().copied(),

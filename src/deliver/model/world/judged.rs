@@ -140,7 +140,7 @@ impl World<'_> {
         self.judge_put_off(vain, suspected || beside.others).await
     }
 
-    /// Checks that a worker that rests with free places has left nothing that it could claim.
+    /// Checks that an idle worker with free slots left no claimable work behind.
     fn judge_rest(&mut self, process: usize, places: [usize; 2]) -> Result<(), Violation> {
         let suspects = if self.suspected(process)? { self.reference.suspects() } else { Vec::new() };
         for (handler, places) in Handler::ALL.into_iter().zip(places) {

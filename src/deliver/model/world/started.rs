@@ -9,7 +9,7 @@ use crate::steer::{lanes, replay};
 use crate::store;
 
 impl World<'_> {
-    /// Starts an operation without waiting for its end. `None`: there is nothing to do it with.
+    /// Starts an operation without waiting for its end. Returns `None` if the operation is impossible in this state.
     pub(crate) async fn start(&mut self, operation: &Operation) -> Result<Option<Doing>, Violation> {
         Ok(match operation {
             Operation::Receive(sendings) => {
