@@ -101,13 +101,13 @@ impl fmt::Display for Error {
 impl StdError for Error {
     fn source(&self) -> Option<&(dyn StdError + 'static)> {
         let source = self.source.as_deref()?;
-        // A report of the whole chain would print the text of a transparent error twice.
+        // Skip a source with the same text, or a report of the whole chain would print that text twice.
         if source.to_string() == self.text { source.source() } else { Some(source) }
     }
 }
 
-/// The setting to change, if the database's error shows it. A pooler refuses start options of sessions. Or it gives each statement
-/// another session, where the prepared statement is missing or another one has its name.
+/// Suggests the setting to change for a database error. A pooler shows in two ways: it refuses startup parameters, or
+/// it switches sessions, so that a prepared statement is missing or its name is taken.
 fn hint(error: &sqlx::Error) -> Option<&'static str> {
     let names_option = |text: &str| text.contains("unsupported startup parameter");
     match Refusal::of(error)? {

@@ -102,7 +102,7 @@ pub(crate) fn answer(asked: &Asked<'_>) -> Answer {
         now: asked.now,
     });
     let mut reasons: Vec<Reason> = findings.iter().map(reason).collect();
-    // For a described sender, a right signature in another notation means a wrong `prefix` or `encoding`.
+    // With provider "hmac", a correct signature in another notation means that `prefix` or `encoding` is wrong.
     let is_notation = |reason: &Reason| reason.code == "written_otherwise";
     if asked.provider.name == "hmac" && reasons.iter().all(|reason| !reason.is_certain || is_notation(reason)) {
         let described = description(asked);

@@ -5,7 +5,7 @@
 use hookgate_providers::Headers;
 use http::{HeaderMap, HeaderName, HeaderValue};
 
-/// Names the delivery that it all began with. Stored with messages that handlers published.
+/// The header with the id of the operation that a published message belongs to.
 pub(crate) const OPERATION: &str = "hookgate-operation-id";
 
 /// A header or query parameter is sensitive if its name contains one of these. Each provider's definition also says where its own

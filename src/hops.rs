@@ -13,7 +13,7 @@ pub(crate) const HEADER: &str = "hookgate-hops";
 /// events.
 pub(crate) const MOST: u32 = 5;
 
-/// The header with the number of messages in a row, up to this one. Only messages have it.
+/// The header with a message's position in its chain of messages. Other deliveries don't have it.
 pub(crate) const MESSAGES: &str = "hookgate-messages";
 
 /// Most messages in a row, each published by the handler of the one before. Long workflows stay below it. A loop that doubles its

@@ -4,8 +4,9 @@
 //! Promise: a message is recorded if and only if its handler's transaction committed, and then once. Messages with the same key are
 //! recorded in the order in which they were published.
 //!
-//! Every gateway does this, one at a time. The oldest message is the lock: its holder records the next messages and deletes
-//! their rows in the same transaction. A message that its handler published again after that finds its receipt.
+//! Every gateway runs this relay, but only one at a time. The gateway that locks the oldest message records the next
+//! messages and deletes their rows in the same transaction. If a handler publishes a message again later, its receipt
+//! deduplicates it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -73,14 +74,14 @@ impl Relay {
             None => self.plan().await?,
         };
         let turn = self.record(&planned).await?;
-        // Otherwise the registry has changed, and the next turn plans again.
+        // Keep the plan unless the registry has changed (`None`). In that case the next turn loads a new one.
         if turn.is_some() {
             *plan = Some(planned);
         }
         Ok(turn.unwrap_or(Turn::More))
     }
 
-    /// The registry with the source of messages. The first message declares it.
+    /// Loads the registry, and declares the source `@outbox` if it is missing.
     async fn plan(&self) -> sqlx::Result<Plan> {
         let plan = registry::load(&self.pool).await?;
         if plan.source(OUTBOX).is_some() {
@@ -90,7 +91,8 @@ impl Relay {
         registry::load(&self.pool).await
     }
 
-    /// Transaction: the deliveries with their jobs, and the end of their rows here. Returns `None` if the registry has changed.
+    /// Transaction: inserts the deliveries and their jobs, and deletes the messages from the outbox. Returns `None` if
+    /// the registry has changed.
     async fn record(&self, plan: &Plan) -> sqlx::Result<Option<Turn>> {
         let Some(source) = plan.source(OUTBOX) else { return Ok(None) };
         let mut tx = begin(&self.pool).await?;

@@ -57,7 +57,7 @@ impl Refusal {
 
     fn of_code(code: &str) -> Self {
         match code {
-            // The second one is of a NUL in JSON.
+            // 22P05 is also the code for a NUL in JSON.
             "22021" | "22P05" => Self::Character,
             "25006" => Self::ReadOnly,
             "26000" | "42P05" => Self::OtherSession,

@@ -50,13 +50,13 @@ pub enum TelemetryError {
     Recorder(#[from] BuildError),
 }
 
-/// Crates that carry our requests. Below level `info` they log data that passes through them. How much they log depends
-/// on their versions and features, which another crate in the build can change.
+/// Crates whose logs below level `info` are suppressed, because they may contain request data. How much they log
+/// depends on their versions and features, which another crate in the build can change.
 const CARRIERS: [&str; 10] =
     ["axum", "h2", "hyper", "hyper_rustls", "hyper_util", "reqwest", "rustls", "sqlx", "tokio_rustls", "tower"];
 /// The log target of messages from the database's triggers and functions. They may quote rows.
 const NOTICES: &str = "sqlx::postgres::notice";
-/// The NATS client logs each lost connection as an error. The attempts that fail by it have the error, too.
+/// The NATS client's log target. Its errors about lost connections are redundant: the failed attempts record them too.
 const NATS: &str = "async_nats";
 
 /// Starts logging to standard error, so that a command's output stays clean. A panic is logged with its location only,

@@ -47,7 +47,7 @@ pub(super) async fn list(
     let mut items = audit::list(&mut reading, below, examined, &filter, limit + 1).await?;
     let more = items.len() as i64 > limit;
     items.truncate(limit as usize);
-    // Lines before it are older still.
+    // If the examined range already reaches back past `after`, no older line can match, so there is no next page.
     let end = end.filter(|(_, at)| filter.after.is_none_or(|after| *at >= after)).map(|(id, _)| id);
     let last = if more { items.last().map(|last| last.id) } else { end };
     Ok(Json(Page { items, next: last.map(cursor::of_number) }))

@@ -148,7 +148,7 @@ fn bearer(headers: &HeaderMap) -> Option<&[u8]> {
     scheme.eq_ignore_ascii_case(b"Bearer ").then(|| token.trim_ascii())
 }
 
-/// Finds the token with this secret. Hashes are compared, so that the time reveals neither the secret's bytes nor its
+/// Finds the token with this secret. Hashes are compared, so that timing reveals neither the secret's bytes nor its
 /// length. All tokens are compared, even after a match.
 pub(super) fn holder<'t>(tokens: &'t [OperatorToken], given: &[u8]) -> Option<&'t OperatorToken> {
     let given = TokenHash::of(given);

@@ -33,7 +33,7 @@ pub(super) struct Wanted {
 }
 
 impl Wanted {
-    /// Reads `pointer` and `equals`. A search without a beginning would read every stored body.
+    /// Reads `pointer` and `equals`. Requires a start time, or the search would read every stored body.
     pub(super) fn of(parameters: &Parameters) -> Result<Option<Self>, ApiError> {
         let invalid = |text: &str| Err(ApiError::Invalid(text.to_owned()));
         let equals = parameters.get("equals").map(str::to_owned);

@@ -37,7 +37,7 @@ use crate::store::search::like;
 
 /// How many deliveries a filtered search examines for one page.
 pub(super) const EXAMINED: i64 = 5_000;
-/// The same for a search that also reads their bodies.
+/// How many deliveries a search examines for one page if it also reads their bodies.
 const EXAMINED_BODIES: i64 = 1_000;
 /// How many bytes of a body the preview shows.
 const PREVIEW: usize = 64 * 1024;
@@ -103,7 +103,8 @@ pub(super) async fn list(
             let found = search::among(&mut reading, &ids, range, &filter, limit + 1).await?;
             return Ok(Json(cut(found, limit, None)));
         }
-        // No receipt has this id, so it may be no dedup key. The readable copies of the ids are searched instead.
+        // No receipt has this id, perhaps because it is not used for deduplication. Search the ids stored with the
+        // deliveries instead.
         (filter.provider_id, filter.search) = (parameters.get("id").map(str::to_owned), text.map(str::to_owned));
     }
     Ok(Json(page(&mut reading, range, &filter, limit).await?))
@@ -279,7 +280,8 @@ fn carries_json(provider: &str, headers: &Headers, body: &[u8]) -> bool {
     element(&document, "").is_some()
 }
 
-/// Returns the bytes as received. They are a download with a type that no browser runs, because the sender chose them.
+/// Returns the body as received. The sender controls these bytes, so they are served as a download that no browser
+/// executes.
 pub(super) async fn body(
     State(operator): State<Arc<Operator>>,
     Path(DeliveryId(id)): Path<DeliveryId>,

@@ -114,7 +114,7 @@ pub(super) async fn start(
     Ok(Started::New(erase::start(&operator.pool, &scope, &new).await?))
 }
 
-/// Reads the filter of an erasure or a legal hold. It is about deliveries before `end`.
+/// Reads the filter of an erasure or a legal hold. The scope covers only deliveries before `end`.
 pub(super) async fn scope(conn: &mut PgConnection, filter: &Filter, end: Uuid) -> Result<Scope, ApiError> {
     let invalid = |text: &str| Err(ApiError::Invalid(text.to_owned()));
     if *filter == Filter::default() {
@@ -138,7 +138,7 @@ pub(super) async fn scope(conn: &mut PgConnection, filter: &Filter, end: Uuid) -
     };
     let mut range = range(filter, end)?;
     if let Some(ids) = &filter.ids {
-        // Only this range is searched.
+        // Narrow the search to the range between the smallest and the largest given id.
         let before = |id: &Uuid| Uuid::from_u128(id.as_u128().saturating_sub(1));
         range.after = range.after.max(ids.iter().min().map(before).unwrap_or_default());
         range.last = range.last.min(ids.iter().max().copied().unwrap_or_default());

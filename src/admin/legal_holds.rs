@@ -1,4 +1,5 @@
-//! `/legal-holds`: keeps deliveries from retention and erasures. `steer/legal_holds.rs` does the work and writes the audit lines.
+//! `/legal-holds`: protects deliveries from retention and erasures. `steer/legal_holds.rs` does the work and writes the
+//! audit lines.
 
 use std::sync::Arc;
 

@@ -1,9 +1,9 @@
 //! Sessions of browsers. `POST /login` exchanges a token for a cookie that scripts can't read.
 //!
-//! A session is stored nowhere: its cookie has the time at which it ends, and a MAC of that time under the token's
-//! secret. So it is valid on every gateway that has the token, and it ends when the token is removed or gets another
-//! secret. If the gateway has only the token's hash, the MAC also needs a secret of the gateways, because a reader of
-//! the configuration may know the hash: `secrets.sealing_key`, or else a random one of this process.
+//! Sessions are not stored. The cookie holds its expiry time and a MAC of that time, keyed with the token's secret. So
+//! it is valid on every gateway that has the token, until the token is removed or its secret changes. A token's hash is
+//! no safe key, since anyone who reads the configuration knows it. If the gateway has only the hash, the MAC also uses
+//! `secrets.sealing_key`, or else a random secret of this process.
 
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -30,7 +30,7 @@ use crate::config::TokenHash;
 /// How long a session lasts.
 const LENGTH: Duration = Duration::from_secs(12 * 3600);
 pub(super) const COOKIE: &str = "hookgate_session";
-/// The header in which a change repeats the session's CSRF token. No other site can read or set it.
+/// The header in which a state-changing request sends the session's CSRF token. No other site can read or set it.
 pub(super) const CSRF: &str = "hookgate-csrf";
 
 /// The caller, as the caller may know it.
@@ -79,7 +79,8 @@ pub(super) async fn login(
     if settings.tokens.is_empty() {
         return Err(ApiError::Invalid("this gateway has no [[operator.token]], so nobody needs to log in".to_owned()));
     }
-    // A form of another site can't send this type. It could otherwise log a browser in under a name of its choice.
+    // Require JSON, which a cross-site form can't send. Otherwise another site could log the browser in with its own
+    // token.
     if !auth::is_json(&headers) {
         return Err(ApiError::Invalid("a login must be sent as application/json".to_owned()));
     }
@@ -111,8 +112,8 @@ impl Answers for LoggedOut {
     }
 }
 
-/// The cookie is sent back over TLS only, if the page came over TLS. hookgate itself sees plain HTTP from its proxy,
-/// but the browser names the page's scheme.
+/// Builds the session cookie, marked `Secure` if the page was loaded over TLS. The browser reports the page's scheme;
+/// hookgate itself sees only plain HTTP from its proxy.
 fn cookie(value: &str, age: Duration, headers: &HeaderMap) -> Result<HeaderValue, ApiError> {
     let over_tls = headers.get(header::ORIGIN).is_some_and(|origin| origin.as_bytes().starts_with(b"https://"));
     let secure = if over_tls { "; Secure" } else { "" };

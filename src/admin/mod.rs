@@ -121,7 +121,8 @@ pub struct Operator {
 }
 
 impl Operator {
-    /// The settings now. One request is answered by one of them, even if a reload replaces them meanwhile.
+    /// A snapshot of the current settings. A request keeps its snapshot even if a reload replaces the settings
+    /// meanwhile.
     fn settings(&self) -> Arc<Settings> {
         self.settings.load_full()
     }
@@ -168,7 +169,7 @@ fn listed(index: &str) -> Response {
     ([(header::VARY, "accept")], index.to_owned()).into_response()
 }
 
-/// The span of a request, so that log lines name its route. The path itself may hold what a sender chose.
+/// The span of a request, so that log lines name its route. The path is left out, because it may hold a sender's text.
 fn span(request: &Request) -> Span {
     let route = request.extensions().get::<MatchedPath>().map_or("none", MatchedPath::as_str);
     // A caller or its proxy may choose the id. Only a UUID is logged, so that no other text gets into the log.
@@ -180,7 +181,7 @@ fn span(request: &Request) -> Span {
 }
 
 /// Adds headers to every answer. Answers contain text that senders chose, so no browser may run it and no cache may
-/// keep it. Only the dashboard's own files bring other rules.
+/// keep it. Only the dashboard's own files override these headers.
 async fn as_data(mut response: Response) -> Response {
     let headers = response.headers_mut();
     headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));

@@ -64,8 +64,8 @@ impl Operator {
     }
 
     /// Begins a snapshot on a connection that works. The pool does not test its connections, and after a restart of the
-    /// database all of them may be dead. A dead connection fails here and is lost. Nothing was read yet, so the next
-    /// one is tried.
+    /// database all of them may be dead. A dead connection fails here and is discarded. Nothing was read yet, so the
+    /// next one is tried.
     async fn begin(&self) -> sqlx::Result<Transaction<'static, Postgres>> {
         let mut dead_at_most = self.pool.size();
         loop {

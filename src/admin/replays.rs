@@ -100,7 +100,7 @@ pub(super) async fn start(
     let how = Start { actor: &caller.name, reason, key, rate, expected };
     match bulk::start(&operator.pool, &wanted, range, how).await? {
         Some(started) => Ok(Started::New(started)),
-        // Somebody else asked for the same at this moment.
+        // A concurrent request has just started the same replay.
         None => {
             let there = store::same(&mut *operator.read().await?, key, &request).await?;
             the_same(there.ok_or(ApiError::Conflict("the same replay has just ended: ask again".to_owned()))?, &request)
@@ -214,8 +214,8 @@ pub(super) fn is_confirmed(expected: i64, count: Option<i64>) -> bool {
     count.is_some_and(|count| count.abs_diff(expected) <= expected.unsigned_abs() / 10)
 }
 
-/// Refuses large and forced replays that were not confirmed with their number. It may be off by a tenth, because
-/// handlers go on meanwhile.
+/// Refuses large and forced replays that were not confirmed with their number. The number may be off by a tenth,
+/// because handlers keep running.
 fn confirm(expected: i64, force: bool, count: Option<i64>) -> Result<(), ApiError> {
     if is_confirmed(expected, count) || (expected <= UNCONFIRMED && !force) {
         return Ok(());
@@ -258,7 +258,7 @@ impl Segment for Act {
     }
 }
 
-/// The page of rows that were read, of which there may be one more than `limit`.
+/// Builds a page from up to `limit` + 1 rows. The extra row only shows that there is a next page.
 pub(super) fn page<T>(mut items: Vec<T>, limit: i64, id: impl Fn(&T) -> i64) -> Page<T> {
     let more = items.len() as i64 > limit;
     items.truncate(limit as usize);
@@ -266,7 +266,7 @@ pub(super) fn page<T>(mut items: Vec<T>, limit: i64, id: impl Fn(&T) -> i64) -> 
     Page { items, next }
 }
 
-/// The `limit` and the `cursor` of a list with numbers.
+/// Reads `limit` and `cursor` for a list whose rows have numeric ids.
 pub(super) fn limits(parameters: &Parameters) -> Result<(i64, i64), ApiError> {
     let below = parameters.get("cursor").map(str::parse).transpose().map_err(|_| {
         ApiError::Invalid("cursor is none of this list's; take it from the 'next' of the page before".to_owned())

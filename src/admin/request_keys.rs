@@ -27,8 +27,8 @@ use crate::telemetry::outage;
 /// After this many seconds without an answer, the first request's gateway has probably crashed.
 const LONGEST_RUN: f64 = 60.0;
 
-/// Whether this module keeps a route's keys. A bulk replay stores its key itself, workers have claim ids, and a reload must reach
-/// every gateway that it is sent to.
+/// Whether this module handles `Idempotency-Key` for a route. Some are exempt: a bulk replay stores its key itself,
+/// workers have claim ids, and a reload must reach every gateway that it is sent to.
 pub(super) fn covers(route: &Route) -> bool {
     let is_own = |path: &str| path == "/replays" || path == "/reload" || path.starts_with("/pull/");
     route.method == "POST" && route.path.strip_prefix(API).is_some_and(|path| !is_own(path))
@@ -68,7 +68,7 @@ pub(super) async fn once(
     tokio::spawn(run.in_current_span()).await.unwrap_or(Err(Problem::Uncertain))
 }
 
-/// Stores the answer, or frees the key of a refused request. If this fails, the key becomes uncertain.
+/// Stores the answer, or frees the key of a refused request. If this fails, a repeated request can't learn the outcome.
 async fn end(operator: &Operator, id: Uuid, answer: &http::response::Parts, body: &[u8]) -> sqlx::Result<()> {
     let mut conn = single(&operator.pool).await?;
     if answer.status.is_client_error() {

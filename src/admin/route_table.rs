@@ -70,7 +70,7 @@ pub(super) fn api() -> Routes {
         .get("/session", "Shows who is asking", &[], login::show)
 }
 
-/// The route beside the API that needs a token too.
+/// `/metrics`, which is outside `/api/v1` but also needs a token.
 pub(super) fn metrics() -> Routes {
     Routes::default().beside("GET", "/metrics", Some(Role::Read), "Renders metrics for Prometheus", health::metrics)
 }
@@ -91,7 +91,7 @@ pub(super) fn open() -> Routes {
         .beside("POST", "/logout", None, "Removes the session cookie", login::logout)
 }
 
-/// All of them.
+/// Every route of the operator listener.
 pub(super) fn all() -> Vec<Route> {
     [open(), metrics(), api()].into_iter().flat_map(|routes| routes.all).collect()
 }

@@ -79,7 +79,7 @@ fn table(items: &[Value]) -> Table {
     table
 }
 
-/// The other members that say something.
+/// Formats the members of `detail` other than `before`, `after` and `was`. Skips null and false values.
 fn more(detail: &Value) -> String {
     let members = detail.as_object().into_iter().flatten();
     let others = members.filter(|(name, value)| {

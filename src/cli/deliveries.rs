@@ -185,7 +185,7 @@ impl Filters {
     }
 }
 
-/// For an empty list: it may only mean that the source's name is misspelt.
+/// Fails if the source does not exist. Called when a list is empty, since the cause may be a misspelt name.
 pub(super) async fn refuse_unknown_source(client: &Client, source: Option<&str>) -> Result<(), Failure> {
     match source {
         Some(source) => client.get(&format!("sources/{}", segment(source)), &[]).await.map(|_| ()),

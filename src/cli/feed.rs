@@ -74,7 +74,8 @@ impl Feed {
         }
     }
 
-    /// Takes the new ones of a search's deliveries, which are newest first. The next search begins close to the newest.
+    /// Returns the deliveries in `found` (newest first) that were not seen before. The next search starts shortly
+    /// before the newest.
     fn take(&mut self, found: Vec<Value>) -> Vec<Value> {
         let id = |delivery: &Value| text(delivery, "id").parse::<Uuid>().unwrap_or_default();
         let newest = found.first().and_then(|newest| DateTime::parse_from_rfc3339(&text(newest, "received_at")).ok());

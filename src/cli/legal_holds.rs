@@ -1,4 +1,4 @@
-//! `legal-holds`: keeps deliveries from retention and erasures, and lets them go again.
+//! `legal-holds`: adds, lists and releases holds, which protect deliveries from expiry and erasure.
 
 use serde_json::{Value, json};
 

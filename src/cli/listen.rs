@@ -151,7 +151,7 @@ impl Listener {
     }
 }
 
-/// The received headers, except those that each connection has for itself and those whose value is not shown.
+/// The received headers, without hop-by-hop headers and those that the API masks.
 fn received(shown: &Value) -> Headers {
     use base64::Engine as _;
     let mut headers = Headers::new();

@@ -37,7 +37,7 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
         allowed_hosts: args.allow_host.clone(),
     };
     let scenario = Scenario::read(&read(file)?, &surroundings).map_err(|error| refused(file, error))?;
-    // Created before anything is sent. Otherwise requests could have effects, and no report.
+    // Create the report file first, so that an unwritable path fails before any request has an effect.
     let unwritable =
         |path: &Path, error| Failure::usage(format!("--junit {} can't be written: {error}", path.display()));
     let mut junit = match &args.junit {
@@ -66,7 +66,7 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
         };
         table.row([check.name().to_owned(), outcome.to_owned(), detail.clone()]);
     }
-    // Never cut: the end of a sentence has the numbers.
+    // Don't truncate to the terminal's width: the numbers are at the end of each line.
     table.lines(None).iter().for_each(|line| invocation.screen.line(line));
     if report.passed() {
         return Ok(Exit::Done);

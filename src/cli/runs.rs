@@ -1,4 +1,4 @@
-//! `runs`: shows which calls of a task made what.
+//! `runs`: lists a task's calls and the deliveries that they created.
 
 use serde_json::{Value, json};
 

@@ -53,8 +53,8 @@ pub(super) async fn until_told(
     telling: Telling,
 ) -> Result<Exit, Failure> {
     let config = read()?;
-    // The start refuses contradictions too, but checked here they reach the user as sentences. The start logs warnings
-    // and notes.
+    // Starting would refuse contradictions too, but checking here gives the user readable errors. Warnings and notes
+    // are logged at start.
     config.refuse_contradictions()?;
     log(&config)?;
     // Signals are handled from here on, so that one that comes during the start is not lost.
@@ -148,8 +148,8 @@ impl Stop {
         Ok(Self { hangup, ..Self::again()? })
     }
 
-    /// For the wait after the first signal. It ignores SIGHUP, because a closed terminal can send it twice: from the
-    /// system and from the shell.
+    /// Listens for a second stop signal. Ignores SIGHUP, which a closing terminal can deliver twice: from the system
+    /// and from the shell.
     pub(super) fn again() -> Result<Self, Failure> {
         Ok(Self {
             terminate: signal(SignalKind::terminate())?,
@@ -193,7 +193,7 @@ enum OnHangup {
     Ignore,
 }
 
-/// The terminal that sends SIGHUP is the controlling one, wherever input and output lead.
+/// Decides what SIGHUP means. Only the controlling terminal sends it, even if input and output are redirected.
 fn on_hangup() -> OnHangup {
     match File::open("/dev/tty") {
         _ if ignores_hangup() == Some(true) => OnHangup::Ignore,
@@ -203,8 +203,8 @@ fn on_hangup() -> OnHangup {
     }
 }
 
-/// Whether this process ignores SIGHUP. Only Linux tells. Elsewhere, a process that neither reads from its terminal nor
-/// writes to it is assumed to outlive it.
+/// Whether this process ignores SIGHUP. Only Linux reports this. Elsewhere, a process that neither reads from its
+/// terminal nor writes to it is assumed to outlive it.
 fn ignores_hangup() -> Option<bool> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"))?;

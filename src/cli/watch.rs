@@ -94,7 +94,7 @@ impl Watch {
             if before.is_some_and(|before| before < copies) {
                 lines.push(line(delivery, "", "received again: a copy, which runs nothing twice"));
             }
-            // A delivery can end between two looks. Its attempts are read once.
+            // A delivery can arrive and finish between two polls, so its attempts must still be read once.
             let state = text(delivery, "state");
             let has_run = before.is_none() && matches!(state.as_str(), "done" | "dead");
             if (state == "pending" || has_run) && !self.open.contains(&id) {
@@ -160,7 +160,8 @@ fn fate(delivery: &Value) -> String {
     }
 }
 
-/// A contradicted type links to the delivery itself. If its body came before, it links to that delivery, as a reused id does.
+/// Why a delivery is parked. If its type contradicts its body, `conflict_with` is its own id, unless that body came
+/// before. Then it is the earlier delivery's id, which looks the same as a reused id.
 fn why_parked(delivery: &Value) -> &'static str {
     if !delivery["repeats"].is_null() {
         "its signed content came before under another id"

@@ -151,7 +151,7 @@ fn fixed(before: &Value, after: &Value) -> Vec<(String, String)> {
     keys.filter(|(section, key)| section != "server" || !APPLIED_OF_SERVER.contains(&key.as_str())).collect()
 }
 
-/// Like [`fixed`], for secrets that changed although the configuration shows them as before.
+/// Like [`fixed`], but compares the values of secrets, which can change while their references stay the same.
 fn fixed_secrets(before: &Config, after: &Config) -> Vec<(String, String)> {
     let hidden = |config: &Config| {
         let url = config.database.url.as_ref().map(|url| url.expose().to_owned());

@@ -65,7 +65,7 @@ impl fmt::Display for Complaint {
     }
 }
 
-/// Collects reasons, so that one start reports all three of three unset variables.
+/// Collects errors, so that a failed start reports all of them at once.
 #[derive(Default)]
 pub(super) struct Complaints(Vec<Complaint>);
 

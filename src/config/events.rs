@@ -11,8 +11,8 @@ use hookgate_providers::{Locate, Provider};
 use super::phrase::{distance, nearest};
 use super::{Config, Pattern, Source};
 
-/// The patterns. A pattern that is only the first part of a type is followed by one that matches all types beginning
-/// with it. A value of GitLab's event header is followed by its types.
+/// Expands the patterns. For a type's first part, such as `pull_request`, it adds a pattern for all types with that
+/// part. For a value of GitLab's event header, it adds the types sent under that value.
 pub(crate) fn widened(patterns: &[String], providers: &[&Provider]) -> Vec<String> {
     let mut all = patterns.to_vec();
     let added = patterns.iter().flat_map(|pattern| providers.iter().filter_map(|of| whole_event(of, pattern)));
@@ -92,7 +92,7 @@ pub(crate) fn doubt(source: &Source, pattern: &str) -> Option<Doubt> {
             return Some(Doubt::TooShort(longer));
         }
     }
-    // The known topics of Shopify are not all, but enough to recognise two wrong letters.
+    // The list of Shopify topics is incomplete, but long enough to treat two wrong letters as a typo.
     let meant = misspelt(&names, pattern, is_complete || provider.name == "shopify", &matches);
     if meant.is_none()
         && let Some(advice) = catalog::advice(provider, pattern)
@@ -106,8 +106,8 @@ pub(crate) fn doubt(source: &Source, pattern: &str) -> Option<Doubt> {
     }
 }
 
-/// The known event, or the beginning of one, that was probably meant. If only some events are known, an unknown one may
-/// differ from them by as little as two letters, so only one wrong letter counts as a mistake.
+/// The known event name or prefix that was probably meant. If the list is incomplete, only one wrong letter counts as a
+/// typo: a name that differs by two may be a real, unlisted event.
 fn misspelt(names: &[String], pattern: &str, is_complete: bool, matches: &dyn Fn(&str) -> bool) -> Option<String> {
     let (head, star) = pattern.strip_suffix('*').map_or((pattern, ""), |head| (head, "*"));
     if head.contains('*') || head.len() < 4 {

@@ -51,7 +51,7 @@ pub struct Forward {
     /// Whether `to` came from a variable or a file. Then its path and query are shown as `***`.
     #[serde(skip)]
     pub to_is_secret: bool,
-    /// The subject on the NATS server, with `{event}` and `{source}` for those of the event.
+    /// The subject on the NATS server. `{event}` and `{source}` are replaced by the event's type and source.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub subject: Option<String>,
     /// How the request is signed.
@@ -75,7 +75,7 @@ pub struct Forward {
     pub when: Vec<Condition>,
     /// Whether the destination's answer goes to the sender.
     pub respond: bool,
-    /// How a second try is kept from having a second effect.
+    /// How retries avoid repeating an effect at the destination.
     #[serde(flatten)]
     pub repeats: Repeats,
     /// How the handler runs.
@@ -228,7 +228,7 @@ impl ForwardSettings {
             };
             complaints.take(wanted.resolve())
         });
-        // A NATS server lets in only whom it knows, so its messages are not signed.
+        // A NATS server authenticates its clients, so messages need no signature.
         let sign = if is_nats { Sign::None } else { self.sign };
         let subject = match self.subject {
             subject if is_nats => Some(complaints.take(nats::subject(&prefix, subject))?),

@@ -103,7 +103,7 @@ pub(super) fn load(options: &LoadOptions) -> Result<Config, ConfigError> {
     from_layers(file, &options.env, options.mode, &|path| std::fs::read(path), &in_env_file)
 }
 
-/// The address of the operator listener. Everything else is left alone, so that commands reach a gateway without its secrets.
+/// Reads only the operator listener's address, so that CLI commands work without the gateway's secrets.
 pub(super) fn operator_address(options: &LoadOptions) -> Result<SocketAddr, ConfigError> {
     #[derive(Deserialize)]
     struct Reached {
@@ -152,7 +152,8 @@ fn merged<'t>(file: Option<(&str, &'t str)>, env: &'t BTreeMap<String, String>) 
     if let Some(folder) = env.get("HOOKGATE_PG_BIN") {
         sheet.lay_variable("HOOKGATE_PG_BIN", &["database".into(), "pg_bin".into()], folder)?;
     }
-    // Programs that use gRPC read this variable too, and then it may be no URL. That must not prevent the start.
+    // gRPC exporters use this variable too, and their value may not be a URL. Ignore such a value instead of failing to
+    // start.
     if let Some(url) = env.get(COLLECTOR).filter(|text| text.starts_with("http")) {
         sheet.lay_variable(COLLECTOR, &["traces".into(), "otlp".into()], url)?;
     }

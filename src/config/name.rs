@@ -21,7 +21,7 @@ impl Name {
         &self.0
     }
 
-    /// Reads the name of a source that exists: a configured one, or that of messages.
+    /// Parses a source name. Also accepts `@outbox`, the source of published messages.
     pub(crate) fn of_source(text: &str) -> Result<Self, String> {
         if text == OUTBOX { Ok(Self(text.to_owned())) } else { text.parse() }
     }

@@ -3,7 +3,7 @@
 /// Its name. Only a handler that names it gets its events: patterns such as `*` do not match it.
 pub(crate) const SOURCE: &str = "hookgate";
 
-/// The provider whose form its requests have.
+/// The provider whose request format these events use.
 pub(crate) const PROVIDER: &str = "standard-webhooks";
 
 /// The types of its events, each with its severity as PagerDuty knows it.

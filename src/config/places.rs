@@ -5,7 +5,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::provider::listed;
 
-/// The most locations for one value. A longer list would be a search.
+/// The most locations that may be listed for one value.
 pub(crate) const MOST: usize = 8;
 
 pub(super) fn serialize<S: Serializer>(places: &Option<Vec<String>>, out: S) -> Result<S::Ok, S::Error> {

@@ -100,10 +100,11 @@ pub enum OnConflict {
 }
 
 impl OnConflict {
-    /// An id that the source locates itself may name a ticket or an order, so parking would hold back real events.
+    /// The default policy. An id from a custom location may name a ticket or an order instead of an event. Parking
+    /// would hold back real events there, so such conflicts are processed where that is safe.
     fn default_for(provider: &Provider, guard: ReplayGuard) -> Self {
         let is_own_id = provider.id_names == IdNames::Event("") && !provider.delivery_id.is_empty();
-        // If a signature leaves the body open, another body may be forged with a captured signature.
+        // If the body is not signed, an attacker can send another body with a captured signature.
         let is_token = |warning: &Warning| matches!(warning, Warning::SecretInRequest | Warning::SecretInUrl);
         let trusts_body = provider.covers.body || provider.warnings().iter().any(is_token);
         // A processed conflict skips the checks for repeated content and contradicted types, so an unsigned id would evade them.

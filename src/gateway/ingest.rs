@@ -106,7 +106,7 @@ async fn ingest(common: &Common, seam: Option<Seam>) -> Result<(Ingest, Seen, Jo
     let commands = Commands::new(Arc::clone(&writer), &mut writers);
     let intake = intake(config, recorder, writer, &reloadable.endpoints, &mut writers).await?;
     let seen = Seen { recording, intake: intake.held(), ..Seen::default() };
-    // The quarantine uses the operators' connections, because ingest's own are for good requests.
+    // The quarantine uses the operator pool, so that refused requests can't take connections from valid ones.
     let (pool, keys) = (pools.operator.clone(), Arc::clone(data_keys));
     let (quarantine, keeping) = Quarantine::new(pool, keys, config.quarantine);
     writers.spawn(keeping.run());

@@ -26,7 +26,8 @@ impl Provided {
             }
             config.database.url = Some(DatabaseUrl::of_pool(&pool.connect_options()));
         }
-        // Without tokens every caller may do everything. Only hookgate's own listener can be kept to this machine.
+        // Require tokens: without them every caller is admin, and hookgate can't restrict the program's server to
+        // loopback.
         if self.server && config.server.roles.contains(&ProcessRole::Operator) && config.operator.tokens.is_empty() {
             return Err(Error::contradiction(
                 "the operator API would be open to everybody who reaches the program: add an `[[operator.token]]`, or leave \

@@ -75,7 +75,7 @@ impl Running {
         self.background.spawn(task);
     }
 
-    /// Runs a role's task. Its end is the end of [`Running::stopped`].
+    /// Runs a role's task. When the task ends, [`Running::stopped`] returns.
     pub(super) fn watched(&self, task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
         let end = self.stopped.clone().drop_guard();
         tokio::spawn(async move {
@@ -120,8 +120,9 @@ impl Running {
         self.ingest_router.clone()
     }
 
-    /// The operator API, `/metrics`, `/healthz` and `/readyz`, under the same condition. Nest it below a path of its own, such as
-    /// `/hookgate`. The dashboard works only at the root of an address.
+    /// The operator API, `/metrics`, `/healthz` and `/readyz`, if the gateway was built without listeners and has the
+    /// operator role. Nest it below a path of its own, such as `/hookgate`. The dashboard works only at the root of an
+    /// address.
     pub fn operator_router(&self) -> Option<Router> {
         self.operator_router.clone()
     }
@@ -178,7 +179,8 @@ impl Running {
             tracer.flush().await;
         }
         self.background.shutdown().await;
-        // Only after its heartbeat has stopped, which would register the worker again.
+        // Delete the worker's row only now that heartbeats have stopped. A later heartbeat would register the worker
+        // again.
         if let Some(worker) = worker
             && let Err(error) = answered(LEAVING, leave(&worker)).await
         {

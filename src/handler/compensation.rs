@@ -30,7 +30,7 @@ pub struct Compensation<P, R> {
 
 /// Starts a handler for compensations. [`Step::compensate`](super::Step::compensate) names it.
 ///
-/// It takes those of one job one at a time, that of the last step first. Like any handler it may run several times, so pass its
+/// It undoes a job's steps one at a time, last step first. Like any handler it may run several times, so pass its
 /// [`Context::idempotency_key`] on.
 ///
 /// ```
@@ -107,7 +107,7 @@ impl Undo {
             ordering_key: Some(step.owner.to_string()),
             payload: if self.topic.is_empty() { self.payload.clone() } else { serde_json::to_string(&event)? },
             operation: self.operation.clone(),
-            // It begins a new row of messages.
+            // A compensation starts a new chain of messages, so loop detection counts afresh.
             hops: 0,
             depth: 1,
         })

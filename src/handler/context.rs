@@ -37,7 +37,8 @@ pub struct Context {
     downstream_key: Uuid,
     idempotency_key: String,
     transaction: Option<sqlx::Transaction<'static, Postgres>>,
-    /// Whether the handler has called [`Context::tx`]. A test opens the transaction before.
+    /// Whether the handler has called [`Context::tx`]. An open transaction does not show this, since tests open it in
+    /// advance.
     writes: bool,
     /// The names of the steps that this run has reached.
     steps: Mutex<BTreeSet<String>>,

@@ -104,8 +104,8 @@ impl Delivery {
         self.sequence
     }
 
-    /// The id of the operation that this event belongs to, through all systems: the key that a command's caller chose, the
-    /// operation of the delivery whose handler published a message, or else this delivery's id.
+    /// The id that follows this event's operation across systems. For a command, it is the caller's key. For a message,
+    /// it is the operation of the delivery whose handler published it. Otherwise it is this delivery's id.
     pub(crate) fn operation(&self) -> String {
         self.given_operation().map_or_else(|| self.id.to_string(), str::to_owned)
     }

@@ -68,7 +68,7 @@ impl HandlerError {
         Self { meaning: Meaning::Hold { tried: true, unanswered: false }, cause: Cause::Text(text) }
     }
 
-    /// The same, after a request whose answer did not come or was unclear.
+    /// Like [`Self::held`], for a request that got no answer or an unclear one.
     pub(crate) fn held_unanswered(text: String) -> Self {
         Self { meaning: Meaning::Hold { tried: true, unanswered: true }, cause: Cause::Text(text) }
     }

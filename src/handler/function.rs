@@ -32,9 +32,9 @@ where
 }
 
 impl Named {
-    /// Completes the handler with a closure that uses values from around it, and returns its future in a box.
+    /// Completes the handler with a closure that captures values and returns its future in a box.
     ///
-    /// [`Named::run`] takes functions, and `async` closures that use nothing from around them.
+    /// [`Named::run`] takes functions, and `async` closures that capture nothing.
     ///
     /// ```
     /// # use std::sync::Arc;

@@ -78,7 +78,7 @@ impl Journal {
         Ok(counts)
     }
 
-    /// Notes how a step that ended before is undone if this job ends badly, too.
+    /// Registers this job's compensation for a step that has already finished.
     pub(super) async fn rely(&self, wanted: Wanted<'_>, result: Vec<u8>, undo: &Undo) -> sqlx::Result<StepState> {
         let Self::Stored { pool, data_keys } = self else { return Ok(StepState::Ended(result)) };
         let mut conn = single(pool).await?;
@@ -125,7 +125,7 @@ async fn finished(
     if store::finish(&mut *conn, keys, wanted.key, &result).await? {
         return Ok(StepState::Ended(result));
     }
-    // Without any result, the row is past its retention.
+    // If no result is stored, retention has deleted the row. Use this run's result then.
     Ok(store::result(conn, keys, wanted).await?.map_or(StepState::Ended(result), StepState::from))
 }
 
@@ -136,7 +136,7 @@ async fn relied(
     result: Vec<u8>,
     undo: &Undo,
 ) -> sqlx::Result<StepState> {
-    // It was erased, so the job fails.
+    // An empty result means that it was erased. The job will fail, so no compensation is registered.
     if result.is_empty() {
         return Ok(StepState::Ended(result));
     }

@@ -221,7 +221,8 @@ impl Named {
         self
     }
 
-    /// Holds each job but commands. After a command's try that may have had its effect, the forward itself asks.
+    /// Requires approval for all jobs except commands. The forward holds a command only after a try that may have had
+    /// its effect.
     pub(crate) fn hold_but_commands(mut self, hold_for: Option<Duration>) -> Self {
         self.approval = Approval::ButCommands;
         self.policy.hold_for = hold_for;

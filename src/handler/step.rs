@@ -19,7 +19,7 @@ use crate::store::durable_steps::{Begun, Wanted};
 /// How long other systems remember an idempotency key, unless the step says otherwise. Stripe, for one, removes keys after at
 /// least 24 hours: <https://docs.stripe.com/api/idempotent_requests>.
 const KEY_TTL: Duration = Duration::from_secs(24 * 3600);
-/// How long a job is postponed while another one makes the call that both mean.
+/// How long a job is postponed while another job runs the step that they share.
 const BUSY: Duration = Duration::from_secs(1);
 /// The longest name, in bytes.
 const LONGEST_NAME: usize = 200;
@@ -194,7 +194,7 @@ impl<T: Serialize + DeserializeOwned + Send> Step<'_, T> {
         let mut is_forgotten = is_forgotten(begun, key_ttl);
         // The database of a handler's test may have no table of approvals.
         let asks = verify.is_none() && matches!(cx.journal(), Journal::Stored { .. });
-        // A person has looked since the call began, and decided that it is made again.
+        // If a person approved the job after the call began, make the call again.
         if is_forgotten && asks && cx.approved().await?.is_some_and(|ago| ago < begun.age) {
             cx.patiently(cx.journal().start_over(key)).await?;
             is_forgotten = false;
@@ -242,7 +242,7 @@ fn unknown(name: &str, key: Uuid, begun: Begun) -> HandlerError {
     ))
 }
 
-/// Refuses a compensation that nobody would make, before the call has an effect.
+/// Fails if no handler takes the compensation. This is checked before the call has any effect.
 async fn undoable(
     cx: &Context,
     name: &str,
@@ -297,7 +297,7 @@ fn read<T: DeserializeOwned>(name: &str, result: &[u8]) -> Result<T, HandlerErro
     })
 }
 
-/// The text of serde_json's error names a type or a key, and may quote the result.
+/// The error for a result that can't be serialized. serde_json's message is left out, because it may quote the result.
 fn unwritable(name: &str, error: &serde_json::Error) -> HandlerError {
     let kind = error.classify();
     HandlerError::because(format!(

@@ -13,7 +13,7 @@ const STEP: Duration = Duration::from_secs(5);
 
 const SLOW: Duration = Duration::from_secs(1);
 
-/// When the database was last asked for its time, by its clock and by the monotonic one.
+/// The last reading of the database's clock, and the monotonic time at which it was taken.
 #[derive(Debug, Default)]
 pub(super) struct Followed(Option<(DateTime<Utc>, Instant)>);
 
@@ -41,15 +41,15 @@ impl Followed {
     }
 }
 
-/// Looks once. After the clock was set, today's partitions may be missing. Jobs and lanes that were written while it
-/// was ahead would wait until that time comes.
+/// Checks the clock once, and repairs the effects of a jump. Today's partitions may be missing, and jobs and lanes
+/// written while the clock was ahead would be due too late.
 pub(super) async fn follow(pool: &PgPool, followed: &mut Followed) -> sqlx::Result<()> {
     let mut conn = single(pool).await?;
     let asked = Instant::now();
     let now = days::now(&mut conn).await?;
     conn.done().await?;
     let at = Instant::now();
-    // After a slow answer the clock can't be compared.
+    // A slow query would look like a clock jump, so skip the comparison.
     if at - asked > SLOW {
         return Ok(());
     }

@@ -1,8 +1,8 @@
 //! **Incidents**: the gateway reports its own problems as deliveries of the built-in source `hookgate`.
 //!
-//! So handlers and forwards take them to people, with retries and history. Every gateway looks for problems and notes
-//! them in one table. So each problem is one delivery, however many gateways see it and however long it lasts. Nothing
-//! is written while no handler takes from the source.
+//! Ordinary handlers and forwards can then notify people, with retries and history. Every gateway looks for problems
+//! and notes them in one table. So each problem is one delivery, however many gateways see it and however long it
+//! lasts. Nothing is written while no handler takes from the source.
 
 use std::time::Duration;
 
@@ -33,8 +33,8 @@ pub(crate) async fn watch(pool: PgPool, receiving: Receiving) {
     }
 }
 
-/// Transaction: the notes of all current problems. Each event is recorded after that, in T1. If the process dies
-/// between the two, the next look records the event, and T1 recognizes it by its id.
+/// Finds and reports problems. Transaction: one stores all current problems. Each event is recorded after that, in T1.
+/// If the process dies between the two, the next look records the event, and T1 recognizes it by its id.
 async fn look(pool: &PgPool, receiving: &Receiving) -> sqlx::Result<()> {
     if !store::are_wanted(&mut *single(pool).await?, own::SOURCE).await? {
         return Ok(());

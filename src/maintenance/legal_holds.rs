@@ -16,7 +16,7 @@ const BATCH: i64 = 500;
 /// How long deleting may take in one run. The next run continues.
 const TIME: Duration = Duration::from_secs(10);
 
-/// The days that hold nothing but held deliveries, each with the legal holds for which that is so.
+/// Remembers the days that have only held deliveries left. They are skipped until the legal holds change.
 #[derive(Debug, Default)]
 pub(super) struct Held {
     done: BTreeMap<Day, HoldCounts>,

@@ -27,9 +27,9 @@ pub(crate) enum Word {
 }
 
 impl Word {
-    /// The operator decides about names without a dot, and about those reserved for private networks: RFC 6761, 6762, 8375, and
-    /// `internal`. `svc` is included because clusters use it for services, and it is no public domain. Nobody outside can decide
-    /// where such names lead.
+    /// Decides who controls a name's address. The operator controls names without a dot and those reserved for private
+    /// networks: RFC 6761, 6762, 8375, and `internal`. `svc` counts too, because clusters use it for services and it is
+    /// no public domain.
     fn on(name: &str) -> Self {
         let name = name.trim_end_matches('.').to_ascii_lowercase();
         let is_own = match name.rsplit_once('.') {

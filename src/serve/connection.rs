@@ -63,7 +63,7 @@ impl Connections {
             .timer(TokioTimer::new())
             .max_header_list_size(u32::try_from(settings.max_head).unwrap_or(u32::MAX))
             .max_concurrent_streams(MOST_STREAMS)
-            // A client that has disconnected does not answer pings. Neither does one that is sending an endless head.
+            // Pings detect clients that have disconnected or are sending an endless head: neither answers them.
             .keep_alive_interval(settings.header_timeout)
             .keep_alive_timeout(settings.header_timeout);
         Self {
@@ -163,7 +163,7 @@ impl Connections {
                 Some(status) => status.into_response(),
                 None => answered.await?,
             };
-            // The rest of the body is still arriving, and would be read as the next request.
+            // Close the connection: the rest of the body is still arriving, and would be read as the next request.
             if version < Version::HTTP_2 && begun.leaves_unread() {
                 response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
             }

@@ -127,7 +127,7 @@ impl Place {
         let mut inner = self.places.inner();
         let number = inner.next;
         inner.next += 1;
-        // A connection that has already lost its place, while it had a request, has none to give up.
+        // Skip a connection that was already evicted: evicting it again would free no place.
         if !self.held.away.is_cancelled() {
             inner.waiting.insert(number, self.held.clone());
         }

@@ -26,14 +26,13 @@ pub(crate) struct Order<'a> {
 }
 
 impl Order<'_> {
-    /// The names of the breakers that the order is for, in the order in which they are locked. A host stands for the
-    /// forwards of this configuration, and for those of other gateways' configurations that have a row. The name of a
-    /// forward stands for its breaker.
+    /// The names of the breakers that the command applies to, in lock order. A forward's name selects its breaker. A
+    /// host selects the breakers of all forwards to it: those configured here, and any others that have a row.
     async fn names(&self, tx: &mut PgConnection) -> sqlx::Result<BTreeSet<String>> {
         let name = self.meant.name();
         let is_of = |breaker: &&String| breaker.rsplit_once('#').is_some_and(|(_, forward)| forward == name);
         let mut names: BTreeSet<String> = self.forwards.iter().filter(is_of).cloned().collect();
-        // A dependency can have the same name.
+        // The name may also be a dependency's, so include that breaker too.
         if names.is_empty() || breakers::beginning_with(tx, name).await?.iter().any(|known| known == name) {
             names.insert(name.to_owned());
         }

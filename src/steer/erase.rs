@@ -126,7 +126,8 @@ async fn turn(pool: &PgPool, keys: &DataKeys) -> sqlx::Result<bool> {
     failed.map_or(Ok(!running.is_empty()), Err)
 }
 
-/// Erases the next deliveries. After the last one, it deletes what is not a delivery, and ends the erasure.
+/// Erases the next deliveries. After the last one, it deletes the covered refused requests and messages, and ends the
+/// erasure.
 async fn carry_on(pool: &PgPool, keys: &DataKeys, due: &Due) -> sqlx::Result<()> {
     let range = Range { after: due.cursor, last: due.scope.last };
     let (covered, end) = search(pool, &due.scope, range).await?;
@@ -150,16 +151,16 @@ async fn search(pool: &PgPool, scope: &Scope, range: Range) -> sqlx::Result<(Vec
     Ok((content::next(&mut tx, range, EXAMINED, scope, BATCH).await?, end))
 }
 
-/// Cancels the unfinished jobs of deliveries that may be erased. Running jobs go on, and their deliveries are left alone: a cancelled run
-/// would not end at once, and could store results of steps after the erasure. Jobs with steps that may have to be undone go on, too:
-/// without its content, nobody could replay such a job, and the effects of its steps would remain.
+/// Cancels the unfinished jobs of deliveries to erase, with two exceptions whose deliveries are kept. Running jobs
+/// continue, because a cancelled run could still store step results after the erasure. Jobs with steps that may need
+/// undoing continue too: once erased they could not be replayed, and the steps' effects would remain.
 async fn cancel_jobs(pool: &PgPool, covered: &[Covered], actor: &str) -> sqlx::Result<()> {
     let busy: Vec<Uuid> = covered.iter().filter(|one| one.busy && !one.held).map(|one| one.id).collect();
     let undoable = compensations::unfinished(&mut *single(pool).await?, &busy).await?;
     for id in busy.into_iter().filter(|id| !undoable.contains(id)) {
         let jobs = Chosen { delivery: Some(id), ..Chosen::default() };
         let cancelled = cancel(pool, &jobs, Some("the delivery is erased"), actor, false).await;
-        // No name is given, so no other error is possible.
+        // Only database errors are possible, because no handler or source is named.
         if let Err(SteerError::Database(error)) = cancelled {
             return Err(error);
         }
@@ -176,7 +177,7 @@ async fn step(pool: &PgPool, keys: &DataKeys, due: &Due, to: Uuid, ids: &[Uuid])
     }
     let undoing = undoing(&mut tx, ids).await?;
     let all: Vec<Uuid> = ids.iter().chain(undoing.iter().map(|(_, undoing)| undoing)).copied().collect();
-    // Now no replay can queue jobs for them, and no sender can revive their dead jobs.
+    // While the deliveries are locked, no replay can queue jobs for them, and no sender can revive their dead jobs.
     let mut locked = deliveries::lock(&mut tx, &all).await?;
     locked.retain(|delivery| delivery.erased_at.is_none());
     let standing = content::standing(&mut tx, &locked.iter().map(|delivery| delivery.id).collect::<Vec<_>>()).await?;
@@ -193,7 +194,7 @@ async fn step(pool: &PgPool, keys: &DataKeys, due: &Due, to: Uuid, ids: &[Uuid])
     tx.commit().await
 }
 
-/// The deliveries that undo steps of these deliveries' jobs. Each comes after the delivery whose job made the step.
+/// Finds the recorded compensations of these deliveries. Returns pairs of (original delivery, compensating delivery).
 async fn undoing(conn: &mut PgConnection, ids: &[Uuid]) -> sqlx::Result<Vec<(Uuid, Uuid)>> {
     let messages = content::compensations(&mut *conn, ids).await?;
     if messages.is_empty() {
@@ -214,7 +215,7 @@ async fn lanes(
     let (ordered, mut lanes): (Vec<_>, _) = (ordered.collect(), Vec::new());
     for delivery in erased {
         let on_source: Vec<_> = ordered.iter().filter(|s| s.source == delivery.source).collect();
-        // A handler with places of its own for ordering keys finds them only in the stored request.
+        // If a handler sets its own `ordering_key`, the key must be read from the stored request.
         let looked_into = on_source.iter().any(|subscription| subscription.routing.placement().is_some());
         let stored = if looked_into { deliveries::load(&mut *conn, keys, delivery.id, None).await? } else { None };
         for event in 0..delivery.events {
@@ -257,7 +258,8 @@ async fn rest(pool: &PgPool, keys: &DataKeys, due: &Due) -> sqlx::Result<()> {
     tx.commit().await
 }
 
-/// Whether a refused request contains the ordering key anywhere. Nobody has verified it, so the key's own place in it proves nothing.
+/// Whether a refused request contains the ordering key anywhere. The request is unverified, so the key may not be in
+/// its usual location.
 async fn is_about(conn: &mut PgConnection, keys: &DataKeys, id: Uuid, key: Option<&str>) -> sqlx::Result<bool> {
     let Some(key) = key else { return Ok(true) };
     let Some(refusal) = refusals::load(conn, keys, id).await? else { return Ok(false) };

@@ -15,7 +15,7 @@ use crate::store::holds::{self as store, Hold};
 
 /// The name under which the gateway itself rejects jobs.
 const GATEWAY: &str = "hookgate";
-/// Expired holds of one look.
+/// The most expired holds that one check rejects.
 const A_LOOK: i64 = 100;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -81,8 +81,8 @@ pub(crate) async fn decide(
     Ok(())
 }
 
-/// Approves a subscription's jobs for an event that may have had their effect: an operator replays the event. Returns whether there
-/// were any. The caller has locked their lanes.
+/// For an operator's replay: approves the subscription's jobs for this event that are held because a try may have had
+/// its effect. Returns whether there were any. The caller has locked their lanes.
 pub(super) async fn approve_tried(
     tx: &mut PgConnection,
     (delivery, event, subscription): (Uuid, i32, i32),
@@ -101,7 +101,7 @@ pub(crate) async fn expire(pool: &PgPool) -> sqlx::Result<()> {
     for id in expired {
         match decide(pool, id, Decision::Expire, GATEWAY, Some("nobody decided in time")).await {
             Err(HeldError::Database(error)) => return Err(error),
-            // A person decided at this moment.
+            // A person decided first, so there is nothing to reject.
             Err(_) => {}
             Ok(()) => {
                 tracing::warn!(hold = id, "job.expired: nobody decided about a held job in time, so it is rejected")

@@ -1,4 +1,4 @@
-//! Legal holds: keep the content of deliveries from retention and erasures.
+//! Legal holds: protect the content of deliveries from retention and erasures.
 
 use serde_json::{Value, json};
 use sqlx::PgPool;

@@ -134,7 +134,7 @@ struct Batch<'a> {
 struct Move<'a> {
     job: &'a Movable,
     delivery: &'a Locked,
-    /// Loaded only if the new handler finds ordering keys or versions in places of its own.
+    /// Loaded only if the new handler sets its own `ordering_key` or `version`.
     stored: Option<&'a Stored>,
     subscription: &'a SubscriptionRow,
     events: Vec<i32>,
@@ -188,7 +188,7 @@ impl Batch<'_> {
         Ok(moves)
     }
 
-    /// Loads the requests for new subscriptions that find ordering keys or versions in places of their own.
+    /// Loads the requests for new subscriptions that set their own `ordering_key` or `version`.
     async fn bodies(
         &self,
         tx: &mut PgConnection,
@@ -219,7 +219,7 @@ impl Batch<'_> {
         let (subscription, delivery) = (self.new.get(&place.source)?, deliveries.get(&job.delivery)?);
         let taken = |event: &i32| wants(subscription, facts(delivery, *event).0.as_deref());
         let events = job.events();
-        // All or nothing: the remaining events of a job for several would belong to no handler.
+        // Move the job only if the new handler takes all its events. Otherwise the rest would have no handler.
         events.iter().all(taken).then_some(Move {
             job,
             delivery,

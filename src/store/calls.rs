@@ -7,7 +7,7 @@ use uuid::Uuid;
 /// A call of a task.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Called {
-    /// The call's own id. The call that made a delivery has the delivery's.
+    /// The call's id. If the call created a delivery, this is the delivery's id too.
     pub(crate) id: Uuid,
     pub(crate) at: DateTime<Utc>,
     pub(crate) task: String,

@@ -16,8 +16,8 @@ const IDLE_MARGIN: Duration = Duration::from_secs(5);
 /// and every retry takes another connection.
 const STATEMENT_MARGIN: Duration = Duration::from_millis(200);
 
-/// Statements that mark a transaction with its claim, and limit idle time and statement time to what is left for the job.
-/// When a handler is dropped, only the server itself cancels its running statement.
+/// Statements that mark a transaction with its claim, and limit idle time and statement time to what is left for the
+/// job. Dropping a handler does not cancel its running statement; only the server's timeout does.
 ///
 /// The settings are local to the transaction and vanish with it. So [`is_marked`] notices if user SQL ran `COMMIT`, and
 /// nothing leaks through a connection pooler.

@@ -1,8 +1,7 @@
 //! Corrects rows that were written while the database's clock was ahead. After the clock is set back, their times lie
 //! in the future.
 //!
-//! The time of something that happened can't be later than now. If it is, the row's other times are too late by the
-//! same amount.
+//! A past event can't have a future timestamp. If a row has one, its other times are too late by the same amount.
 
 use sqlx::PgConnection;
 
@@ -29,8 +28,8 @@ pub(crate) const CORRECTIONS: [&str; 5] = [
                 and (state = 'ready' or greatest(started_at, failing_since) > now())
               order by delivery, event, subscription, run for no key update) w
       where j.ctid = w.at",
-    // A lane may be due too early: the claim then finds out when its first job is due. If a new event made the lane
-    // ready, `touched_at` is still old, and the time in the event's id shows that the clock was ahead.
+    // Making a lane due too early is harmless: the claim finds out when its first job is due. If a new event made the
+    // lane ready, `touched_at` is still old, and the time in the event's id shows that the clock was ahead.
     "update hookgate.lanes l set due = now(), touched_at = least(l.touched_at, now())
        from (select lane from hookgate.lanes c
               where state = 'ready' and due > now() + interval '5 seconds'

@@ -53,8 +53,8 @@ pub(crate) async fn insert(conn: &mut PgConnection, key: &Sealed) -> sqlx::Resul
         .bind(&key.bytes)
         .fetch_optional(&mut *conn)
         .await?;
-        // No row: after a failover the sequence drew a number again whose key had been put back. The next number is
-        // free.
+        // No row means that the number is taken: after a failover, the sequence can repeat a restored key's number. Try
+        // the next one.
         if let Some(row) = inserted {
             return Ok(row);
         }

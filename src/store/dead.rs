@@ -1,4 +1,5 @@
-//! `dead`: jobs that failed for good or were cancelled. Deleting such a row is the right to queue its job again.
+//! `dead`: jobs that failed for good or were cancelled. Only the transaction that deletes a row may queue its job
+//! again.
 
 use std::collections::HashSet;
 

@@ -1,10 +1,11 @@
-//! Idempotency keys that are derived from a meaning: the same meaning always gives the same key.
+//! Deterministic idempotency keys: the same work always gets the same key.
 
 use sha2::digest::Output;
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
-/// The key of a meaning that consists of these parts. `kind` keeps keys of different kinds apart, and is never changed.
+/// Derives a key from the parts that identify the work. `kind` keeps keys of different kinds apart, and is never
+/// changed.
 pub(crate) fn derived(kind: &str, parts: &[&[u8]]) -> Uuid {
     let mut hash = Sha256::new().chain_update(kind).chain_update(b"\0");
     for part in parts {

@@ -104,7 +104,7 @@ pub(crate) async fn finish(conn: &mut PgConnection, keys: &DataKeys, key: Uuid, 
     Ok(done.rows_affected() == 1)
 }
 
-/// Counts the age of an unfinished call from now: it is known that it had no effect so far.
+/// Resets the age of an unfinished call that is known to have had no effect.
 pub(crate) async fn start_over(conn: &mut PgConnection, key: Uuid) -> sqlx::Result<()> {
     sqlx::query("update hookgate.durable_steps set started_at = clock_timestamp() where key = $1 and ended_at is null")
         .bind(key)

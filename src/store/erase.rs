@@ -25,7 +25,8 @@ pub(crate) struct Covered {
 /// Without headers and bodies.
 const COLUMNS: &str = "id, source, received_at, event_type, ordering_key, batch, erased_at";
 
-/// A compensation that is not recorded yet has content of the delivery, too.
+/// Whether the delivery `d` has unfinished work. A compensation still in the outbox counts, since it holds content of
+/// the delivery.
 const IS_BUSY: &str = "(exists (select from hookgate.jobs j where j.delivery = d.id)
       or exists (select from hookgate.compensations c join hookgate.outbox o on o.id = c.message where c.delivery = d.id))";
 
@@ -52,7 +53,7 @@ pub(crate) async fn next(
 pub(crate) struct Count {
     pub(crate) deliveries: i64,
     pub(crate) held: i64,
-    /// Deliveries with unfinished jobs that are not held.
+    /// Deliveries that have unfinished jobs and are not under a legal hold.
     pub(crate) unfinished: i64,
     pub(crate) oldest: Option<Stamp>,
     pub(crate) newest: Option<Stamp>,
@@ -71,8 +72,8 @@ pub(crate) async fn count(conn: &mut PgConnection, range: Range, examined: i64, 
     bound!(query, scope).fetch_one(conn).await
 }
 
-/// Locks the dead jobs of these deliveries, so that nobody queues them again, and says how each delivery stands. The caller has locked the
-/// deliveries.
+/// Locks the dead jobs of these deliveries, so that nobody queues them again, and returns whether each delivery is held
+/// or busy. The caller has locked the deliveries.
 pub(crate) async fn standing(conn: &mut PgConnection, ids: &[Uuid]) -> sqlx::Result<Vec<Covered>> {
     sqlx::query(
         "select from hookgate.dead where delivery = any($1) order by delivery, event, subscription, run for update",
@@ -87,7 +88,7 @@ pub(crate) async fn standing(conn: &mut PgConnection, ids: &[Uuid]) -> sqlx::Res
     sqlx::query_as(AssertSqlSafe(sql)).bind(ids).fetch_all(conn).await
 }
 
-/// The messages that undo steps of these deliveries' jobs, each after its delivery.
+/// Finds the messages that undo steps of these deliveries' jobs. Returns pairs of (delivery, message).
 pub(crate) async fn compensations(conn: &mut PgConnection, ids: &[Uuid]) -> sqlx::Result<Vec<(Uuid, Uuid)>> {
     sqlx::query_as("select distinct delivery, message from hookgate.compensations where delivery = any($1)")
         .bind(ids)
@@ -95,7 +96,7 @@ pub(crate) async fn compensations(conn: &mut PgConnection, ids: &[Uuid]) -> sqlx
         .await
 }
 
-/// The deliveries that messages became, by the keys of their receipts. Each comes after the delivery in the same place of `of`.
+/// Finds the deliveries that messages became, by receipt key. Returns pairs of (`of[i]`, the delivery for `keys[i]`).
 pub(crate) async fn recorded(
     conn: &mut PgConnection,
     source: &str,
@@ -145,9 +146,9 @@ pub(crate) async fn erase(conn: &mut PgConnection, ids: &[Uuid], lanes: &[LaneKe
     .bind(ids)
     .execute(&mut *conn)
     .await?;
-    // Answers to operators may quote ordering keys and errors, and do not say of which delivery.
+    // Delete all stored API answers: they may quote ordering keys and errors, and can't be traced to a delivery.
     super::request_keys::forget_answers(conn, std::time::Duration::ZERO).await?;
-    // A lane with other events still needs its name. Their erasure removes it.
+    // A lane keeps its readable key while it has other events. Erasing those removes the key.
     let lanes: Vec<&[u8]> = lanes.iter().map(LaneKey::as_slice).collect();
     sqlx::query(
         "update hookgate.lanes set label = ''
@@ -159,8 +160,8 @@ pub(crate) async fn erase(conn: &mut PgConnection, ids: &[Uuid], lanes: &[LaneKe
     Ok(())
 }
 
-/// The next refused requests after `after` that the scope covers, besides its ordering key. Requests under a legal hold are left out. A
-/// refused request has no event type.
+/// The next refused requests after `after` that the scope covers, ignoring its ordering key. Requests under a legal
+/// hold are left out. A refused request has no event type.
 pub(crate) async fn refusals(
     conn: &mut PgConnection,
     scope: &Scope,

@@ -172,7 +172,7 @@ pub(crate) async fn finish(conn: &mut PgConnection, id: i64, cursor: Uuid) -> sq
     Ok(())
 }
 
-/// Has erasures examine deliveries again from `first` to `last`, which were recorded long after they had been received.
+/// Rewinds erasures to cover the deliveries from `first` to `last`, which were recorded long after they were received.
 pub(crate) async fn look_again(conn: &mut PgConnection, first: Uuid, last: Uuid) -> sqlx::Result<()> {
     sqlx::query(
         "update hookgate.erasures
@@ -187,8 +187,8 @@ pub(crate) async fn look_again(conn: &mut PgConnection, first: Uuid, last: Uuid)
     Ok(())
 }
 
-/// Has erasures that were done within a minute examine their last minute again, once. A webhook that was received before such an
-/// erasure may have been recorded after it.
+/// Reopens erasures that took less than a minute, once, to recheck the minute before they were requested. A webhook
+/// that was received before such an erasure may have been recorded after it.
 pub(crate) async fn look_for_late(conn: &mut PgConnection) -> sqlx::Result<()> {
     sqlx::query(
         "update hookgate.erasures

@@ -9,7 +9,8 @@ pub(crate) const TABLES: [&str; 4] = ["durable_steps", "once", "compensations", 
 /// Deletes up to `limit` rows of one of [`TABLES`] whose delivery is older than `end`, and returns how many. Rows of unfinished
 /// jobs stay, however old they are. So do rows whose delivery is kept by a legal hold.
 pub(crate) async fn purge(conn: &mut PgConnection, table: &'static str, end: Uuid, limit: i64) -> sqlx::Result<u64> {
-    // A newer delivery may rely on the same step. It is undone when nobody relies on it any more, so this must still say who does.
+    // Keep compensations while their step exists. A newer delivery may share the step, and these rows show which jobs
+    // still rely on it.
     let and = if table == "compensations" {
         "and not exists (select from hookgate.durable_steps s where s.key = g.step)"
     } else {

@@ -14,8 +14,8 @@ pub(crate) async fn open(
     why: Option<&str>,
     expires_in: Option<Duration>,
 ) -> sqlx::Result<()> {
-    // The job may have been cancelled while it was held, and queued again. Its hold gets a new id, so that nobody decides about this
-    // try on an old page.
+    // The job may have been cancelled while it was held, and queued again. Its hold gets a new id, so that a decision
+    // from a stale page can't apply to this try.
     sqlx::query(
         "delete from hookgate.holds
           where (delivery, event, subscription, run) = ($1, $2, $3, $4) and decision is null",
@@ -41,7 +41,7 @@ pub(crate) async fn open(
     Ok(())
 }
 
-/// Seconds since the job was approved. `None` if no decision or another one came last.
+/// Seconds since the job was approved. `None` unless its latest hold was approved.
 pub(crate) async fn approved(conn: &mut PgConnection, key: JobKey) -> sqlx::Result<Option<f64>> {
     let last: Option<Option<f64>> = sqlx::query_scalar(
         "select case decision when 'approved' then extract(epoch from clock_timestamp() - decided_at) end::float8

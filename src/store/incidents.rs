@@ -23,7 +23,7 @@ pub(crate) struct Incident {
     pub(crate) began_at: DateTime<Utc>,
 }
 
-/// A source as the process knows it that receives for it.
+/// A source's activity, as seen by the process that receives its requests.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Heard {
     pub(crate) source: String,
@@ -44,8 +44,8 @@ pub(crate) async fn are_wanted(conn: &mut PgConnection, source: &str) -> sqlx::R
     .await
 }
 
-/// The current problems, as far as the tables show them. Handlers that take the events of `own` are left out: a problem
-/// of theirs would make events for themselves. Silence and unused secrets count for the sources in `heard`.
+/// The current problems, as far as the tables show them. Handlers that take the events of `own` are left out: they
+/// would be sent reports of their own failures. Silence and unused secrets count for the sources in `heard`.
 pub(crate) async fn find(conn: &mut PgConnection, own: &str, heard: &[Heard]) -> sqlx::Result<Vec<Found>> {
     let secrets = heard.iter().flat_map(|one| one.marks.iter().map(|mark| (one.source.as_str(), *mark)));
     let (of, marks): (Vec<&str>, Vec<i32>) = secrets.unzip();

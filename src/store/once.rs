@@ -14,7 +14,7 @@ pub(crate) async fn claim(conn: &mut PgConnection, key: Uuid, delivery: Uuid) ->
     if noted.rows_affected() == 1 {
         return Ok(true);
     }
-    // This delivery can be replayed for longer than the first one.
+    // Link the key to the newest delivery, so that it is kept as long as that delivery can be replayed.
     sqlx::query("update hookgate.once set delivery = $2 where key = $1 and delivery < $2")
         .bind(key)
         .bind(delivery)

@@ -15,11 +15,11 @@ pub(crate) struct Message {
     pub(crate) ordering_key: Option<String>,
     /// JSON.
     pub(crate) payload: String,
-    /// The caller's key or the delivery that it all began with.
+    /// The operation id: the caller's key, or the id of the delivery that started the chain.
     pub(crate) operation: String,
-    /// The number of gateways that the event came through which it all began with.
+    /// The number of gateways that the original event passed through.
     pub(crate) hops: i32,
-    /// The number of messages in a row that led to this one, with this one.
+    /// The length of the chain of messages, up to and including this one.
     pub(crate) depth: i32,
 }
 

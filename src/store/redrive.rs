@@ -21,8 +21,8 @@ pub(crate) struct Movable {
     pub(crate) stays: bool,
 }
 
-/// Whether a job `j` waits for a person or was rejected, or has made calls that its compensations undo. Another handler would ask
-/// nobody, and make the calls again.
+/// Whether a job `j` waits for a person or was rejected, or has made calls that its compensations undo. Such a job
+/// stays, because another handler would skip the approval and repeat the calls.
 const STAYS: &str = "(exists (select from hookgate.compensations c
                 where (c.delivery, c.event, c.subscription, c.run) = (j.delivery, j.event, j.subscription, j.run)
                   and c.given_up_at is null

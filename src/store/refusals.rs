@@ -32,8 +32,7 @@ pub(crate) async fn lock(conn: &mut PgConnection) -> sqlx::Result<()> {
     Ok(())
 }
 
-/// Adds the first of these requests of one source, so that it has at most `most` since `since`. Returns how many were
-/// added.
+/// Adds a source's requests in order, until `most` have been added since `since`. Returns how many this call added.
 pub(crate) async fn insert(
     conn: &mut PgConnection,
     source: &str,
@@ -94,8 +93,8 @@ pub(crate) async fn trim(conn: &mut PgConnection, source: &str, requests: i64, b
     Ok(())
 }
 
-/// Deletes up to `limit` requests that are older than their source's payloads may get, and returns how many. Requests under a legal hold
-/// stay.
+/// Deletes up to `limit` requests that are past their source's retention, and returns how many. Requests under a legal
+/// hold stay.
 pub(crate) async fn purge(conn: &mut PgConnection, retention: &Retention, limit: i64) -> sqlx::Result<u64> {
     let sql = format!(
         "delete from hookgate.refusals

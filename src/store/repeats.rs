@@ -11,7 +11,7 @@ use uuid::Uuid;
 /// The policy for signed content that came before under another id.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Guard {
-    /// Nothing. The id is signed too, or there is none.
+    /// No check: the id is signed too, or there is none.
     #[default]
     Off,
     /// Link the delivery to the first one, and handle it.

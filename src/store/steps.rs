@@ -1,4 +1,4 @@
-//! Moves claims on, with the one statement in `steps.sql`. It ends the job that ran, writes its attempt, updates the
+//! Advances claims with the one statement in `steps.sql`. It ends the job that ran, writes its attempt, updates the
 //! lane and starts the next job. Claims, workers, hand-backs and rescues all use this statement, for many claims at a
 //! time.
 
@@ -15,7 +15,7 @@ use crate::job::{Death, HELD};
 /// The longest error text that is stored, in bytes.
 pub(crate) const ERROR_LIMIT: usize = 4096;
 
-/// The variants of the statement. Postgres starts each of its parts at every execution, needed or not.
+/// The full statement. Postgres initializes all its parts on every execution, needed or not, so [`PLAIN`] omits some.
 static FULL: LazyLock<[String; 2]> = LazyLock::new(|| logged_and_not(include_str!("steps.sql").to_owned()));
 /// The statement for [`Step::is_plain`]. It takes a third of the time for a single step.
 static PLAIN: LazyLock<[String; 2]> = LazyLock::new(|| logged_and_not(without(include_str!("steps.sql"), "--full\n")));
@@ -96,7 +96,7 @@ pub(crate) enum Ending {
     Timeout,
     Panic,
     Snoozed,
-    /// It ended with a question to a person.
+    /// The job is held until a person decides.
     Held,
     Lost,
 }

@@ -111,7 +111,7 @@ pub(crate) async fn extend(conn: &mut PgConnection, id: Uuid, length: Duration) 
     .await
 }
 
-/// Deletes leases that are over and whose jobs have all ended. The other ones are for a rescue.
+/// Deletes expired leases whose jobs have all ended. Those with jobs left stay, so that a rescue finds them.
 pub(crate) async fn forget_leases(conn: &mut PgConnection) -> sqlx::Result<()> {
     sqlx::query(
         "delete from hookgate.workers w

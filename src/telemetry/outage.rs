@@ -22,7 +22,7 @@ const QUIET: Duration = Duration::from_secs(5);
 /// if the server accepts no connections.
 const LENT: &str = "transaction";
 
-/// The current outages of the whole process, which also has one log.
+/// The current outages. They are global because all gateways in a process share one log.
 static OUTAGES: Mutex<Outages> = Mutex::new(Outages(BTreeMap::new()));
 /// Whether there is any outage. Requests read this flag without taking the lock.
 static TROUBLED: AtomicBool = AtomicBool::new(false);

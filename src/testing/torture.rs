@@ -1,4 +1,4 @@
-//! Lets a handler crash wherever that could show, and compares the result with that of a clean run.
+//! Crashes a handler at each boundary between its effects, and compares the result with a clean run's.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -105,7 +105,7 @@ pub async fn torture(handler: &Handler, event: Event, pool: &PgPool) -> Result<u
         if let Some(effects) = victim.rivalled(number, &volatile, &when).await? {
             compare(when, &effects)?;
         }
-        // Later, the rival would wait for the locks of the stalled transaction.
+        // Stop here: at later boundaries, the rival would block on the stalled transaction's locks.
         if boundary == "before the transaction" {
             break;
         }
@@ -227,7 +227,8 @@ impl Victim<'_> {
         })
     }
 
-    /// A job: its attempts, each in a savepoint that stands for the job's own transaction. Also returns whether it is held.
+    /// Runs a job's attempts, each in a savepoint that stands in for the job's transaction. Also returns whether the
+    /// job is held.
     async fn until_done(
         &self,
         rehearsal: &Arc<Rehearsal>,

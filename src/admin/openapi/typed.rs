@@ -33,7 +33,7 @@ impl Reads for Caller {}
 impl Reads for MayAdmin {}
 impl Reads for MayOperate {}
 impl Reads for MayWork {}
-/// The table of routes has them.
+/// Adds nothing: the route table already describes the query parameters.
 impl Reads for Parameters {}
 
 impl<T: JsonSchema> Answers for Json<T> {

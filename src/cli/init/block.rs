@@ -120,8 +120,7 @@ mod tests {
     fn every_block_is_accepted_by_the_configuration_and_passes_check() {
         let secret = "whsec_aG9va2dhdGUgdGVzdCBrZXksIDI0IGJ5dGVz".to_owned();
         let key = hookgate_providers::Secret::new(secret.as_str()).expect("not blank");
-        // Only providers whose secret may be any text. Whether a secret must have a special form does not matter for
-        // the block.
+        // Skip providers that need a secret in a special format. The format does not affect the generated block.
         let any_text = ALL.iter().filter(|provider| provider.check_secret(&key).is_ok());
         let providers: Vec<&str> = any_text.map(|provider| provider.name).chain(["hmac"]).collect();
         assert!(providers.len() > 100, "{}", providers.len());

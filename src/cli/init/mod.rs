@@ -137,7 +137,7 @@ impl Told<'_> {
             }
             say("Set server.public_url to that host; then the same command prints the full URL.".to_owned());
         }
-        // A shell looks for a name without a slash in its search path.
+        // Prefix a relative path with `./`, or the shell would look for the file in its search path.
         let here = if args.env_file.is_absolute() { "" } else { "./" };
         say(format!("\nThen\n  set -a; . {here}{env}; set +a\n  hookgate dev"));
         if let Some(sample) = find(&args.provider).and_then(|provider| provider.samples.first()) {

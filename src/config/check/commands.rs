@@ -30,7 +30,7 @@ fn repeats(forward: &Forward, commands: Option<&Source>, found: &mut Findings) {
     let ways = [
         ("method = \"PUT\"", repeats.method == Method::Put),
         ("lookup", repeats.lookup.is_some()),
-        // Other events are held before their first try, which prevents no second one.
+        // `hold` prevents a second try only for commands. Other events are held only before their first try.
         ("hold", repeats.hold && commands.is_some()),
         ("idempotent", repeats.idempotent),
     ];

@@ -1,4 +1,4 @@
-//! Warns about requests that somebody who has seen one could forge or send again.
+//! Warns about sources where one captured request lets an attacker forge or replay requests.
 
 use hookgate_providers::Warning;
 
@@ -13,7 +13,7 @@ pub(super) fn check(config: &Config, found: &mut Findings) {
         if !warnings.contains(&Warning::BodyNotSigned) {
             continue;
         }
-        // The first warning is the worst, so it is shown, even though the unsigned body is the reason to warn.
+        // Add the provider's most severe warning, which is listed first.
         let Some(worst) = warnings.first() else { continue };
         found.warning(format!(
             "`source.{}`: {} does not sign the body (body_not_signed). {worst} `hookgate providers show {}` says what is \

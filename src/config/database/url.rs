@@ -19,7 +19,8 @@ const ESCAPE: &str = "in a user name or password write @ as %40, : as %3A, / as 
 pub struct DatabaseUrl(Secret);
 
 impl DatabaseUrl {
-    /// Names the database of a pool that the program has. It holds neither user nor password, so nothing connects with it.
+    /// A URL that only identifies the database of the program's own pool. It has no credentials and is never used to
+    /// connect.
     pub(crate) fn of_pool(options: &PgConnectOptions) -> Self {
         let (host, port) = (options.get_host(), options.get_port());
         Self(Secret::of_program(format!("postgres://{host}:{port}/{}", options.get_database().unwrap_or_default())))

@@ -58,7 +58,7 @@ pub(super) fn subject(prefix: &str, subject: Option<String>) -> Result<String, S
     }
 }
 
-/// Refuses settings that only mean something in HTTP. `set` has each with whether it was written.
+/// Refuses settings that only mean something in HTTP. `set` pairs each name with whether it is configured.
 pub(super) fn only_http(prefix: &str, set: &[(&str, bool)], repeats: &Repeats) -> Result<(), String> {
     let of_repeats =
         [("method", repeats.method == Method::Put), ("lookup", repeats.lookup.is_some()), ("hold", repeats.hold)];

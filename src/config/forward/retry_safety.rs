@@ -44,7 +44,7 @@ pub enum Method {
 /// The default of `lookup_wait`.
 const LOOKUP_WAIT: Duration = Duration::from_secs(60);
 
-/// `{key}` as a URL's path has it.
+/// `{key}`, percent-encoded as in a URL's path.
 const ESCAPED: &str = "%7Bkey%7D";
 const KEY: &str = "{key}";
 

@@ -1,4 +1,4 @@
-//! The HTTP client of one forward, with as little as possible between an attempt and the connection.
+//! The minimal HTTP client of one forward.
 //!
 //! It uses hyper's client, because reqwest gives no access to its connections. hookgate needs the bytes that a
 //! destination sent if they are no valid answer, or came before the request was sent. See `tapped_stream.rs`.
@@ -56,7 +56,7 @@ impl Client {
         Ok(Self { http, proxy_auth })
     }
 
-    /// Sends one request. hyper takes another connection only if it has written nothing of the request.
+    /// Sends one request. hyper retries on another connection only if it has written nothing of the request.
     pub(super) fn request(&self, method: Method, to: Uri, mut headers: HeaderMap, body: Bytes) -> ResponseFuture {
         headers.entry(ACCEPT).or_insert(HeaderValue::from_static("*/*"));
         if let Some(auth) = &self.proxy_auth {

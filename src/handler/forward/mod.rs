@@ -77,7 +77,7 @@ pub(crate) struct ForwardSpec {
     pub(crate) longest_pause: Duration,
     /// Whether the destination's answer is sent to the sender.
     pub(crate) relays: bool,
-    /// How a second try is kept from having a second effect.
+    /// How retries avoid repeating an effect at the destination.
     pub(crate) repeats: Repeats,
     /// Resolves the destination's name, and refuses addresses that are not allowed.
     pub(crate) resolver: Resolver,
@@ -246,7 +246,7 @@ impl Forward {
             self.pace().accepted();
         }
         let (left, status) = (cx.left(), response.status());
-        // The callers of commands ask for the results.
+        // Keep the response for commands too: their callers can fetch it as the result.
         if (self.relays || delivery.provider.takes_commands()) && status.is_success() {
             self.keep_result(cx, response, left).await;
             return Ok(());

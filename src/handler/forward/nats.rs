@@ -34,7 +34,7 @@ use crate::outbound::Resolver;
 /// The header by which a stream recognises a message that it has stored.
 const MESSAGE_ID: &str = "Nats-Msg-Id";
 
-/// The part of an attempt's time that the server has to answer. The rest is for the report.
+/// The fraction of an attempt's time that the server has to answer. The rest is left for reporting the failure.
 const PART: f64 = 0.9;
 
 /// A subject on a NATS server, and the connection to it.
@@ -103,7 +103,7 @@ impl Nats {
         let Answer { status, why } = match answer {
             Ok(answer) => answer.map_err(HandlerError::because)?,
             Err(_) => {
-                // The connection may be dead although it looks alive.
+                // Drop the connection, which may be dead although it looks open. The next attempt reconnects.
                 self.link.client.lock().await.take();
                 return Err(HandlerError::because("the server did not confirm in time that the stream has the event"));
             }
@@ -117,7 +117,7 @@ impl Nats {
     }
 }
 
-/// The server's answer. Its numbers are those of HTTP.
+/// The server's answer. NATS uses HTTP status codes.
 #[derive(Debug, PartialEq, Eq)]
 struct Answer {
     status: u16,
@@ -175,7 +175,8 @@ impl Link {
         let mut options = ConnectOptions::new()
             .name("hookgate")
             .connection_timeout(self.connection.connect_timeout)
-            // Each new connection resolves the name again, so the client makes none by itself for long.
+            // Limit the client's own reconnects, so that hookgate makes the next connection and resolves the name
+            // again.
             .max_reconnects(1)
             .ignore_discovered_servers();
         if self.to.scheme() == "tls" {
@@ -190,7 +191,7 @@ impl Link {
     }
 }
 
-/// The credentials of `auth` are kept as the header that they are in HTTP.
+/// Adds the credentials of `auth`, which the configuration holds as an HTTP `authorization` header.
 fn authenticated(options: ConnectOptions, header: &str) -> Result<ConnectOptions, BoxError> {
     match header.split_once(' ') {
         Some(("Basic", pair)) => {

@@ -42,8 +42,8 @@ impl Pace {
         self.pauses = 0;
     }
 
-    /// Starts a pause after a 429. `asked` is the wait that the destination asked for, if any. Without acceptance, pauses double
-    /// from one second to a minute; a longer `asked` counts instead. `longest` limits both.
+    /// Starts a pause after a 429. `asked` is the wait that the destination asked for, if any. Until a request is
+    /// accepted, pauses double from one second to a minute; a longer `asked` counts instead. `longest` limits both.
     pub(super) fn limited(&mut self, asked: Option<Duration>, longest: Duration, now: Instant) -> Pause {
         let left = self.left(now);
         // Requests that were sent at the same time are refused at the same time. They count as one pause.

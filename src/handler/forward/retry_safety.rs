@@ -59,7 +59,8 @@ impl Forward {
             let answer = relay::answer(response, left / 2).await;
             let found_nothing = answer.as_ref().is_some_and(|answer| is_empty(&answer.body));
             let found = answer.filter(|_| !found_nothing);
-            // Every try was clearly refused, or a person has looked since. A forced replay follows a try that succeeded.
+            // Nothing took effect if every try was clearly refused, or a person approved the job since. A replay needs
+            // that approval, because an earlier run may have succeeded.
             let had_no_effect = earlier.doubtful_ago.is_none() && (earlier.is_approved || !cx.delivery().is_replay());
             if found_nothing && had_no_effect {
                 return Ok(false);
@@ -108,7 +109,8 @@ impl Forward {
         self.repeats.hold && cx.delivery().is_command()
     }
 
-    /// The longest time for one request. If a person has to know how it ended, it is shorter than the attempt's own time limit.
+    /// The timeout of one request. If an unanswered request must hold the job, it expires before the attempt's own
+    /// timeout.
     pub(super) fn patience(&self, cx: &Context) -> Duration {
         let left = cx.left();
         if self.holds_repeats(cx) { left.mul_f64(PART) } else { left.saturating_mul(2) }

@@ -96,7 +96,7 @@ const RETRYING: &str = "exists (select from hookgate.jobs x where x.delivery = d
 /// Whether one of its jobs waits for a person.
 const HELD: &str = "exists (select from hookgate.jobs x where x.delivery = d.id and x.state = 'held')";
 
-/// The columns describe the delivery's first event only; `batch` has the type of each event.
+/// Matches the event type. It also searches `batch`, because `event_type` holds only the first event's type.
 const EVENT_LIKE: &str = "(d.event_type like $5
     or exists (select from jsonb_array_elements(d.batch) e where e ->> 'type' like $5))";
 

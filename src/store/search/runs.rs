@@ -1,4 +1,4 @@
-//! The calls of a task, with the state of what they made.
+//! The calls of a task, with the state of the deliveries that they created.
 
 use schemars::JsonSchema;
 use serde::Serialize;

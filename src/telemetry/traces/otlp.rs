@@ -113,7 +113,7 @@ impl Collector {
         if answer.status().is_success() { Ok(()) } else { Err(Dropped::Refused(answer.status())) }
     }
 
-    /// Logs when spans begin to be dropped, and when the collector has taken all for a while again.
+    /// Logs when spans start being dropped, and again once none has been dropped for a while.
     fn note(&mut self, sent: Result<(), Dropped>) {
         match (sent, self.last_failure) {
             (Err(error), before) => {
