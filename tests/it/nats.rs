@@ -12,7 +12,7 @@ use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, start};
 use crate::support::postgres::{database, fresh_folder};
 use crate::support::skipped::skipped;
-use crate::support::work::{attempts, execute, number, unfinished};
+use crate::support::work::{attempts, deaths, execute, number, unfinished};
 
 /// A server of the test's own. Killed when dropped.
 struct Server {
@@ -116,9 +116,10 @@ to = "nats://127.0.0.1:{}"
 subject = "hooks.{{event}}"
 auth = {{ basic = {{ user = "hookgate", password = {{ literal = "a secret" }} }} }}
 order = "lane"
-retry = ["50ms", "50ms", "50ms", "50ms", "50ms", "50ms", "50ms", "50ms", "50ms", "50ms", "50ms", "50ms", "50ms", "50ms"]
+retry = {:?}
 "#,
-            self.port
+            self.port,
+            [["50ms"; 14], ["1s"; 14]].concat()
         )
     }
 }
@@ -248,10 +249,11 @@ async fn events_of_a_key_are_stored_in_order_though_the_server_restarts() {
         deliver(&gateway, &format!("evt_{n:02}"), &format!("in_{}", n % 2)).await;
     }
     eventually("all is done", 0, async || {
-        crate::support::work::let_time_pass(&pool).await;
-        unfinished(&pool).await
+        // A message in the outbox has no job yet.
+        number(&pool, "select (select count(*) from hookgate.jobs) + (select count(*) from hookgate.outbox)").await
     })
     .await;
+    assert_eq!(deaths(&pool).await.len(), 0);
     assert_eq!(server.count().await, 30, "each once");
     let mut stored = Vec::new();
     for seq in 1..=30 {

@@ -8,7 +8,7 @@ use sqlx::{ConnectOptions, PgPool};
 
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start, start_with};
-use crate::support::lost_answer::{COMMIT, DONE, FAILED, Line};
+use crate::support::lost_answer::{COMMIT_AFTER_DONE, DONE, FAILED, Line};
 use crate::support::postgres::{TestDatabase, server_of_its_own};
 use crate::support::puppet::{Calls, puppet};
 use crate::support::work::{
@@ -25,11 +25,10 @@ struct Scene {
 /// The message that commits a successful job. A job that wrote has a transaction. Any other is settled by one
 /// statement.
 fn settles(writes: bool) -> &'static [u8] {
-    if writes { COMMIT } else { DONE }
+    if writes { COMMIT_AFTER_DONE } else { DONE }
 }
 
-/// Two events of one key. The handler has one place, so nothing is claimed while it runs, and the next COMMIT is that
-/// of a settle.
+/// Two events of one key. The handler has one place, so nothing is claimed while it runs.
 async fn scene(order: Order) -> Scene {
     let (database, pool) = database_with_effects().await;
     scene_in(&database, pool, order, |_| {}).await
