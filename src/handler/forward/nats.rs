@@ -28,6 +28,7 @@ use super::sign::Sign;
 use super::thread::Thread;
 use super::{ForwardError, outgoing_headers, tls};
 use crate::config::{self, Connection, Http2, Permanent};
+use crate::handler::error::with_causes;
 use crate::handler::{Context, Delivery, HandlerError, Run};
 use crate::outbound::Resolver;
 
@@ -88,8 +89,7 @@ impl Nats {
             traceparent: traceparent.as_deref(),
         };
         // This fails only if the request can't be signed as the provider would sign it.
-        let outgoing =
-            outgoing_headers::outgoing(&delivery, facts).map_err(|error| HandlerError::because(error.to_string()))?;
+        let outgoing = outgoing_headers::outgoing(&delivery, facts)?;
         let mut headers = async_nats::HeaderMap::new();
         for (name, value) in outgoing.iter().filter(|(name, _)| ![CONTENT_LENGTH, USER_AGENT].contains(name)) {
             if let Ok(value) = std::str::from_utf8(value.as_bytes()) {
@@ -246,15 +246,6 @@ fn judge(subject: &str, answer: &[u8]) -> Result<Answer, String> {
         Ok(Stored { stream: Some(_), seq: Some(_), .. }) => Ok(Answer { status: 200, why: None }),
         _ => Err(format!("something answered on `{subject}` that is no stream: give it another subject")),
     }
-}
-
-/// An error with its causes.
-fn with_causes(error: &dyn std::error::Error) -> String {
-    let causes = std::iter::successors(error.source(), |cause| cause.source());
-    causes.fold(error.to_string(), |told, cause| {
-        let cause = cause.to_string();
-        if told.contains(&cause) { told } else { format!("{told}: {cause}") }
-    })
 }
 
 impl Run for Nats {

@@ -23,7 +23,9 @@ pub(super) async fn answer(response: Response<Incoming>, limit: Duration) -> Opt
     let mut frames = response.into_body();
     let reading = async {
         while let Some(frame) = frames.frame().await {
-            let Ok(chunk) = frame.map_err(|error| error.to_string())?.into_data() else { continue };
+            let Ok(chunk) = frame.map_err(|error| crate::handler::error::with_causes(&error))?.into_data() else {
+                continue;
+            };
             if body.len() + chunk.len() > LARGEST {
                 return Err(format!("it has more than {} kB", LARGEST / 1024));
             }
