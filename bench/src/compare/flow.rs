@@ -38,7 +38,7 @@ async fn half_load(stage: &Stage<'_>) -> Result<Stream, Failed> {
     }
     ingest::prepare(stage.postgres, false, 3).await?;
     let most = ingest::ingest(stage.postgres, CONNECTIONS, 6).await?.rate();
-    Ok(Stream { rate: most / 2.0, length: Duration::from_secs(10) })
+    Ok(Stream { rate: most / 2.0, length: Duration::from_secs(20) })
 }
 
 /// Runs one gateway that receives events, with a handler that does nothing.
