@@ -6,7 +6,6 @@ use chrono::{DateTime, Utc};
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
-use super::dead::Asking;
 use super::steps::Started;
 use super::{JobKey, LaneKey, Token};
 
@@ -113,31 +112,6 @@ pub(crate) async fn earliest_due(conn: &mut PgConnection, lane: &LaneKey) -> sql
     .bind(lane.as_slice())
     .fetch_one(conn)
     .await
-}
-
-/// Makes the waiting jobs of an event due at once, those of one subscription or all. Returns how many there were. An
-/// attempt that an operator asks for uses up no automatic retry, so one failure is taken off the count.
-pub(crate) async fn hasten(
-    conn: &mut PgConnection,
-    delivery: Uuid,
-    event: i32,
-    subscription: Option<i32>,
-    asking: Asking,
-) -> sqlx::Result<u64> {
-    let done = sqlx::query(
-        "update hookgate.jobs
-            set due = now(), snoozed_until = null,
-                -- The first request makes the job due, so further requests before it runs do not lower the count again.
-                failures = failures - case when $4 and due > clock_timestamp() and failures > 0 then 1 else 0 end
-          where delivery = $1 and (event = $2 or $2 = any(elements)) and state = 'waiting' and ($3::int is null or subscription = $3)",
-    )
-    .bind(delivery)
-    .bind(event)
-    .bind(subscription)
-    .bind(asking == Asking::Operator)
-        .execute(conn)
-    .await?;
-    Ok(done.rows_affected())
 }
 
 /// A job that is marked as running although its worker is gone.

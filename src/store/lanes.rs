@@ -91,33 +91,6 @@ pub(crate) struct Orphan {
     pub(crate) halts: bool,
 }
 
-/// Makes a lane due at once if it waits for a job of this event, for one subscription or all. Lanes are locked before
-/// jobs, so the caller calls [`super::jobs::hasten`] afterwards.
-pub(crate) async fn hasten(
-    conn: &mut PgConnection,
-    delivery: Uuid,
-    event: i32,
-    subscription: Option<i32>,
-) -> sqlx::Result<()> {
-    sqlx::query(
-        "update hookgate.lanes l set due = now()
-           from (select lane from hookgate.lanes
-                  where state = 'ready' and due > now()
-                    and lane in (select lane from hookgate.jobs
-                                  where delivery = $1 and (event = $2 or $2 = any(elements))
-                                    and state = 'waiting' and lane is not null
-                                    and ($3::int is null or subscription = $3))
-                  order by lane for no key update) w
-          where l.lane = w.lane",
-    )
-    .bind(delivery)
-    .bind(event)
-    .bind(subscription)
-    .execute(conn)
-    .await?;
-    Ok(())
-}
-
 /// Lanes by state, for the metrics.
 pub(crate) async fn count_by_state(conn: &mut PgConnection) -> sqlx::Result<Vec<(String, i64)>> {
     sqlx::query_as("select state, count(*) from hookgate.lanes where state <> 'idle' group by state")

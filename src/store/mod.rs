@@ -58,6 +58,7 @@ pub(crate) mod session;
 pub(crate) mod snapshots;
 pub(crate) mod steps;
 pub(crate) mod unserved;
+pub(crate) mod waiting;
 pub(crate) mod workers;
 
 use sqlx::FromRow;

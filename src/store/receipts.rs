@@ -48,27 +48,20 @@ pub(crate) async fn find(conn: &mut PgConnection, wanted: impl Iterator<Item = &
     Ok(found.into_iter().map(|receipt| ((receipt.source, receipt.key), receipt)).collect())
 }
 
-/// Moves the receipts of these events from their former keys to their current ones, so that T1 finds them. Before schema
-/// 0012, the key of an event whose id names an object did not include the body.
+/// Copies the receipts of these events from their former keys to their current ones, so that T1 finds them. Before schema
+/// 0012, the key of an event whose id names an object did not include the body. The original stays for older
+/// gateways.
 pub(super) async fn carry_over(conn: &mut PgConnection, events: &[NewReceipt]) -> sqlx::Result<()> {
     if events.is_empty() {
         return Ok(());
     }
     sqlx::query(
-        "with found as (
-             select w.*
-               from unnest($1::int[], $2::bytea[], $3::bytea[], $4::bytea[]) as w(source, key, former, fingerprint)
-              cross join lateral (select r.fingerprint from hookgate.receipts r
-                                   where r.source = w.source and r.key = w.former offset 0) r
-              where r.fingerprint = w.fingerprint
-              order by w.source, w.former
-         ), moved as (
-             delete from hookgate.receipts r using found f
-              where exists (select from found) and r.source = f.source and r.key = f.former
-             returning r.source, f.key, r.delivery, r.event, r.fingerprint
-         )
-         insert into hookgate.receipts (source, key, delivery, event, fingerprint)
-         select * from moved order by source, key
+        "insert into hookgate.receipts (source, key, delivery, event, fingerprint)
+         select w.source, w.key, r.delivery, r.event, r.fingerprint
+           from unnest($1::int[], $2::bytea[], $3::bytea[], $4::bytea[]) as w(source, key, former, fingerprint)
+          cross join lateral (select * from hookgate.receipts r where r.source = w.source and r.key = w.former offset 0) r
+          where r.fingerprint = w.fingerprint
+          order by w.source, w.key
              on conflict do nothing",
     )
     .bind(events.iter().map(|event| event.source).collect::<Vec<_>>())
@@ -82,11 +75,15 @@ pub(super) async fn carry_over(conn: &mut PgConnection, events: &[NewReceipt]) -
 
 /// Deletes an expired receipt, unless it was renewed meanwhile. Its row in `contents` and the conflicts under its key
 /// are deleted too. They refer to deliveries that are as old. If they stayed, a body that is noted there would never be
-/// stored again.
-pub(crate) async fn expire(conn: &mut PgConnection, receipt: &Receipt) -> sqlx::Result<()> {
+/// stored again. Its original under `former_key` goes too, or [`carry_over`] would bring the receipt back.
+pub(crate) async fn expire(
+    conn: &mut PgConnection,
+    receipt: &Receipt,
+    former_key: Option<[u8; 16]>,
+) -> sqlx::Result<()> {
     sqlx::query(
         "with gone as (
-             delete from hookgate.receipts where source = $1 and key = $2 and delivery = $3
+             delete from hookgate.receipts where source = $1 and key in ($2, $4) and delivery = $3
              returning source, key, fingerprint, delivery
          ), contents as (
              delete from hookgate.contents c using gone
@@ -97,6 +94,7 @@ pub(crate) async fn expire(conn: &mut PgConnection, receipt: &Receipt) -> sqlx::
     .bind(receipt.source)
     .bind(receipt.key)
     .bind(receipt.delivery)
+    .bind(former_key)
     .execute(conn)
     .await?;
     Ok(())

@@ -329,7 +329,7 @@ fn array(numbers: &[i32]) -> String {
     format!("{{{}}}", numbers.iter().map(i32::to_string).collect::<Vec<_>>().join(","))
 }
 
-/// Records a batch if the registry is still at `generation`. Otherwise writes nothing.
+/// Records a batch if the registry is still at `generation`. Otherwise records nothing.
 pub(crate) async fn record(conn: &mut PgConnection, generation: i64, batch: &Batch<'_>) -> sqlx::Result<Written> {
     super::receipts::carry_over(&mut *conn, &batch.rekeyed).await?;
     let (item, delivery, job) = (&batch.item, &batch.delivery, &batch.job);

@@ -19,7 +19,7 @@ use crate::store::copies::Act;
 use crate::store::dead::Asking;
 use crate::store::receipts::{ConflictNote, Receipt};
 use crate::store::record::{NewJob, NewReceipt};
-use crate::store::{copies, dead, deliveries, jobs, lanes, receipts, replays};
+use crate::store::{copies, dead, deliveries, lanes, receipts, replays, waiting};
 use crate::telemetry::{self, outage};
 
 /// If one key has had more different bodies than this, the key is probably not a delivery id, and the warnings become rarer.
@@ -89,7 +89,8 @@ async fn transact(conn: &mut PgConnection, parts: &Parts<'_>) -> sqlx::Result<Se
         return Ok(Settled::Expired);
     };
     if let Some(past) = known.past {
-        receipts::expire(&mut tx, past).await?;
+        let former_key = wanted.iter().find(|event| event.key == past.key).and_then(|event| event.former_key);
+        receipts::expire(&mut tx, past, former_key).await?;
         tx.commit().await?;
         return Ok(Settled::Expired);
     }
@@ -120,8 +121,7 @@ async fn copy(tx: &mut PgConnection, receipt: &Receipt, parts: &Parts<'_>) -> sq
         return Ok((Found::Copy((delivery, event)), Work(false)));
     }
     let redriven = dead::redrive(&mut *tx, &[delivery], Some(&[event]), None, Asking::Sender).await?;
-    lanes::hasten(&mut *tx, delivery, event, None).await?;
-    let hastened = jobs::hasten(&mut *tx, delivery, event, None, Asking::Sender).await?;
+    let hastened = waiting::hasten(&mut *tx, &[(delivery, event)], None, Asking::Sender).await?.len();
     let act = match (redriven.is_empty(), hastened) {
         (false, _) => Act::Requeued,
         (true, 1..) => Act::Hastened,

@@ -15,7 +15,7 @@ use crate::registry::Plan;
 use crate::store::copies::{self, Act, Copy};
 use crate::store::dead::{self, Asking};
 use crate::store::record::NewReceipt;
-use crate::store::{lanes, receipts};
+use crate::store::{lanes, receipts, waiting};
 use crate::telemetry::{self, outage};
 
 /// The work that a transaction does for its copies.
@@ -163,7 +163,8 @@ async fn revive(conn: &mut PgConnection, came: Vec<&mut Copy>) -> sqlx::Result<(
         let events: HashSet<i32> = events.into_iter().collect();
         requeued.extend(redriven.iter().filter_map(|job| job.first_of(&events)).map(|event| (delivery, event)));
     }
-    let hastened = copies::hasten(conn, &events).await?;
+    let hastened = waiting::hasten(conn, &events, None, Asking::Sender).await?;
+    let hastened: HashSet<_> = hastened.into_iter().map(|(delivery, event, _)| (delivery, event)).collect();
     for copy in came {
         copy.act = match (requeued.remove(&copy.event), hastened.contains(&copy.event)) {
             (true, _) => Act::Requeued,

@@ -1,6 +1,6 @@
 //! Writes a replay's changes: queues, redrives and hastens the jobs of locked deliveries.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use sqlx::PgConnection;
 use uuid::Uuid;
@@ -9,7 +9,7 @@ use super::{Only, Part, Replayed, Request};
 use crate::steer::held;
 use crate::store::dead::{self, Asking};
 use crate::store::replays::{self, Queued};
-use crate::store::{jobs, lanes};
+use crate::store::{lanes, waiting};
 
 /// The action for a part, depending on its state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -18,7 +18,7 @@ enum Act {
     Hasten,
     /// It is finished, and the replay is not forced.
     Leave,
-    /// It never ran, so it gets its first job, as a live one.
+    /// It never ran, so it gets its first job.
     Begin,
     /// It is finished, and runs again as a replay at its place in its lane.
     Repeat {
@@ -61,7 +61,7 @@ pub(super) async fn apply(
     actor: &str,
     done: &mut Replayed,
 ) -> sqlx::Result<()> {
-    let (mut events, mut queued, mut waiting, mut numbered) = (Vec::new(), Vec::new(), Vec::new(), None);
+    let (mut events, mut queued, mut unfinished, mut numbered) = (Vec::new(), Vec::new(), Vec::new(), None);
     let mut dead: BTreeMap<i32, Vec<Uuid>> = BTreeMap::new();
     for part in parts {
         let (act, job, handler) = (part.act(request.force), &part.job, part.subscription.handler.clone());
@@ -71,7 +71,7 @@ pub(super) async fn apply(
         events.push((job.delivery, job.event));
         match act {
             Act::Leave => done.skipped.push((handler, "done")),
-            Act::Hasten => waiting.push((job, handler)),
+            Act::Hasten => unfinished.push((job, handler)),
             Act::Redrive => {
                 dead.entry(job.subscription).or_default().push(job.delivery);
                 done.redriven.push(handler);
@@ -102,14 +102,15 @@ pub(super) async fn apply(
         deliveries.dedup();
         dead::redrive(&mut *tx, &deliveries, None, Some(&[subscription]), asking).await?;
     }
-    for (job, handler) in waiting {
-        let (delivery, event, subscription) = (job.delivery, job.event, job.subscription);
-        lanes::hasten(&mut *tx, delivery, event, Some(subscription)).await?;
-        let hastened = jobs::hasten(&mut *tx, delivery, event, Some(subscription), Asking::Operator).await? > 0;
+    let (events, subscriptions): (Vec<_>, BTreeSet<_>) =
+        unfinished.iter().map(|(job, _)| ((job.delivery, job.event), job.subscription)).unzip();
+    let hastened = waiting::hasten(&mut *tx, &events, Some(&Vec::from_iter(subscriptions)), asking).await?;
+    for (job, handler) in unfinished {
+        let key = (job.delivery, job.event, job.subscription);
         // Replaying a single delivery also approves a job that is held because a try may have had its effect. A bulk
         // replay approves nothing.
-        let approved = bulk.is_none() && held::approve_tried(&mut *tx, (delivery, event, subscription), actor).await?;
-        if hastened || approved {
+        let approved = bulk.is_none() && held::approve_tried(&mut *tx, key, actor).await?;
+        if hastened.contains(&key) || approved {
             done.hastened.push(handler);
         } else {
             done.skipped.push((handler, "queued already"));

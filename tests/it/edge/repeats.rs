@@ -62,12 +62,18 @@ async fn a_receipt_from_before_schema_0012_still_recognises_its_event() {
         "update hookgate.receipts set key = substr(sha256(int8send(2) || 'id' || int8send(4) || '4118'), 1, 16)";
     assert_eq!(sqlx::query(former).execute(&pool).await.unwrap().rows_affected(), 1);
 
-    assert_eq!(send("open").await.outcome(), "accepted");
+    assert_eq!(send("open").await.outcome(), "unhandled");
     let again = futures_util::future::join_all([send("new"), send("new"), send("new")]).await;
     for again in again {
         assert_eq!((again.outcome(), again.id()), ("duplicate", first.id()));
     }
     assert_eq!(deliveries(&pool).await.len(), 2);
+    assert_eq!(count(&pool, "receipts").await, 3, "older gateways still find the original");
+
+    // A receipt expires by the time in its delivery's id.
+    let age = "update hookgate.receipts set delivery = '01000000-0000-7000-8000-000000000000'";
+    sqlx::query(age).execute(&pool).await.unwrap();
+    assert_eq!(send("new").await.outcome(), "unhandled");
     gateway.shutdown().await;
 }
 

@@ -1,0 +1,65 @@
+//! Makes jobs that wait for a retry due at once, for a redelivery or a replay.
+
+use std::collections::{BTreeSet, HashSet};
+
+use sqlx::PgConnection;
+use uuid::Uuid;
+
+use super::dead::Asking;
+
+/// Makes the waiting jobs of these events and their lanes due, for some subscriptions or all. Returns them as (delivery,
+/// event, subscription). An attempt that an operator asks for uses up no automatic retry, so one failure is taken off.
+///
+/// The caller has locked the lanes, so the order dead → lanes → jobs is kept. Jobs are locked in sorted order.
+pub(crate) async fn hasten(
+    conn: &mut PgConnection,
+    events: &[(Uuid, i32)],
+    subscriptions: Option<&[i32]>,
+    asking: Asking,
+) -> sqlx::Result<HashSet<(Uuid, i32, i32)>> {
+    if events.is_empty() {
+        return Ok(HashSet::new());
+    }
+    let (deliveries, events): (Vec<Uuid>, Vec<i32>) = events.iter().copied().unzip();
+    let hastened: Vec<(Uuid, Vec<i32>, i32)> = sqlx::query_as(
+        "with waiting as materialized (
+             select distinct j.delivery, j.event, j.subscription, j.run, j.lane
+               from unnest($3::uuid[]) as c(delivery)
+              cross join lateral (
+                    select * from hookgate.jobs j where j.delivery = c.delivery and j.state = 'waiting' offset 0) j
+              cross join lateral unnest(array_append(j.elements, j.event)) as e(event)
+              -- `is true` makes Postgres look up the events in a hash table, because there may be thousands.
+              where ((j.delivery, e.event) in (select * from unnest($1::uuid[], $2::int[]))) is true
+                and ($4::int[] is null or j.subscription = any($4))
+         ), lane as (
+             update hookgate.lanes set due = now()
+              where state = 'ready' and due > now() and lane = any(array(select lane from waiting))
+         ), locked as materialized (
+             select j.delivery, j.event, j.subscription, j.run
+               from hookgate.jobs j
+              where j.delivery = any($3) and j.state = 'waiting'
+                and ((j.delivery, j.event, j.subscription, j.run)
+                     in (select delivery, event, subscription, run from waiting)) is true
+              order by j.delivery, j.event, j.subscription, j.run
+                for no key update
+         )
+         update hookgate.jobs j
+            set due = now(), snoozed_until = null,
+                -- The first request makes the job due, so further requests before it runs do not lower the count again.
+                failures = j.failures - ($5 and j.due > clock_timestamp() and j.failures > 0)::int
+           from locked l
+          where (j.delivery, j.event, j.subscription, j.run) = (l.delivery, l.event, l.subscription, l.run)
+         returning j.delivery, array_append(j.elements, j.event), j.subscription",
+    )
+    .bind(&deliveries)
+    .bind(&events)
+    .bind(Vec::from_iter(BTreeSet::from_iter(deliveries.iter().copied())))
+    .bind(subscriptions)
+    .bind(asking != Asking::Sender)
+    .fetch_all(conn)
+    .await?;
+    let each = |(delivery, events, subscription): (Uuid, Vec<i32>, i32)| {
+        events.into_iter().map(move |event| (delivery, event, subscription))
+    };
+    Ok(hastened.into_iter().flat_map(each).collect())
+}
