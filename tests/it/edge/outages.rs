@@ -288,7 +288,9 @@ async fn an_outage_is_told_of_when_it_begins_and_when_it_is_over_and_not_at_ever
     proxy.open();
     eventually("it says that it is over", true, async || gateway.log().contains("database.back")).await;
     let log = gateway.log().split_off(before);
-    let lines: Vec<&str> = log.lines().filter(|line| !line.contains("DEBUG")).collect();
-    assert!(lines.len() < 5, "{log}");
+    // sqlx also logs one line for each connection that was in use at the moment of the cut.
+    let (cut, lines): (Vec<&str>, Vec<&str>) =
+        log.lines().filter(|line| !line.contains("DEBUG")).partition(|line| line.contains("on-release"));
+    assert!(lines.len() < 5 && cut.len() <= 10, "{log}");
     assert_eq!(lines.iter().filter(|line| line.contains("database.away")).count(), 1, "{log}");
 }
