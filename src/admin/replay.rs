@@ -35,7 +35,7 @@ impl Asking for Asked {
 #[derive(Debug, Serialize, JsonSchema)]
 #[schemars(rename = "Replayed")]
 pub(super) struct Answer {
-    /// The number of the replay, if it made new jobs.
+    /// The number of the replay, if `force` ran a finished job again.
     run: Option<i32>,
     /// Handlers that got a new job.
     queued: Vec<String>,

@@ -25,7 +25,7 @@ use super::path::{Acted, Path, Segment};
 use super::pauses::reason;
 use crate::steer::replay::Only;
 use crate::steer::replay::bulk::{self, Act, Filter, STATES, Start, Unknown, Wanted};
-use crate::steer::replay::plan::{Plan, plan};
+use crate::steer::replay::preview::{Plan, plan};
 use crate::store::bulk_replays::{self as store, BulkReplay};
 use crate::store::partitions::{first_id_at, now};
 use crate::store::search::replayable::Range;

@@ -15,7 +15,7 @@ pub(super) enum Command {
     List(List),
     /// Let a held job run
     Approve(Decision),
-    /// End a held job: it is dead, and `replay` brings it back
+    /// Reject a held job and mark it dead; `replay` can queue it again
     Reject(Decision),
 }
 

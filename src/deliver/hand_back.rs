@@ -6,7 +6,7 @@ use sqlx::PgPool;
 
 use super::Worker;
 use super::answered::answered;
-use super::persist;
+use super::savepoints;
 use crate::database::{begin, single};
 use crate::store::steps::{Fate, Release, Step, Waiting};
 use crate::store::{Held, JobKey, Token, claims, jobs, lanes};
@@ -40,7 +40,7 @@ impl Back {
             token,
             job: running.map(|key| (key, Fate::Back(waiting))),
             attempt: match self {
-                Self::Interrupted(why) => running.map(|_| persist::lost(why)),
+                Self::Interrupted(why) => running.map(|_| savepoints::lost(why)),
                 Self::NotStarted(_) => None,
             },
             release: in_lane.then_some(release),
@@ -68,7 +68,7 @@ pub(crate) async fn hand_back(pool: &PgPool, held: Held, token: Token, back: Bac
         tx.rollback().await?;
         return Ok(false);
     }
-    persist::take(&mut tx, &[&back.step(held, token, running.map(|running| running.key()))]).await?;
+    savepoints::apply(&mut tx, &[&back.step(held, token, running.map(|running| running.key()))]).await?;
     tx.commit().await?;
     Ok(true)
 }

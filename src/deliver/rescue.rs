@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use super::answered::{answered, patience};
 use super::claim::key_of;
-use super::persist;
+use super::savepoints;
 use crate::database::{begin, single, without_rows};
 use crate::job;
 use crate::store::jobs::{self, Lost};
@@ -122,7 +122,7 @@ async fn rescue_from(pool: &PgPool, worker: Uuid, rescues: u32) -> sqlx::Result<
 
 /// Applies these updates, and publishes the compensations of the jobs that they mark dead.
 async fn take(savepoint: &mut PgConnection, steps: &[&Step]) -> sqlx::Result<()> {
-    persist::take(&mut *savepoint, steps).await?;
+    savepoints::apply(&mut *savepoint, steps).await?;
     let dead = steps.iter().filter_map(|step| match &step.job {
         Some((key, Fate::Dead(..))) => Some(*key),
         _ => None,
@@ -179,7 +179,7 @@ fn rescued(held: Held, token: Token, lost: Option<&Lost>, rescues: u32, halts: b
     Step {
         held,
         token,
-        attempt: lost.map(|_| persist::lost(TEXT)),
+        attempt: lost.map(|_| savepoints::lost(TEXT)),
         job: lost.map(Lost::key).zip(fate),
         release: matches!(held, Held::Lane(_)).then_some(release),
         mark: None,

@@ -14,7 +14,7 @@ use super::Worker;
 use super::answered::answered;
 use super::claim::Claim;
 use super::execute::{ESCAPED, Ran};
-use super::persist;
+use super::savepoints;
 use crate::answers::{Answer, AnswerKey};
 use crate::database::{Kept, begin};
 use crate::job::{LaneStep, Outcome, Transition};
@@ -87,13 +87,13 @@ pub(crate) async fn settle(
                 if !claims::take_back(&mut lent, ended.claim.token(), IDLE_AT_MOST).await? {
                     return Err(Unsettled::Escaped);
                 }
-                Ok(take_in(lent, worker, &step, more).await?)
+                Ok(apply_and_commit(lent, worker, &step, more).await?)
             };
             // Boxed: see `work.rs`.
             Box::pin(answered(worker.patience(), taking)).await?
         }
         None if !matches!(more, More::Nothing) => {
-            let taking = async { take_in(begin(&worker.pool).await?, worker, &step, more).await };
+            let taking = async { apply_and_commit(begin(&worker.pool).await?, worker, &step, more).await };
             Box::pin(answered(worker.patience(), taking)).await?
         }
         None => (worker.settler.settle(step).await?, false),
@@ -159,19 +159,19 @@ impl<'a> More<'a> {
 
 /// Applies one job update in `tx`, which may be the handler's transaction, and commits. Waits for the lane's lock.
 /// Transaction: the update, `more` and the handler's writes commit together.
-async fn take_in(
+async fn apply_and_commit(
     mut tx: Transaction<'static, Postgres>,
     worker: &Worker,
     step: &Step,
     more: More<'_>,
 ) -> sqlx::Result<(Went, bool)> {
-    let went = take_waiting(&mut tx, step).await?;
+    let went = lock_and_apply(&mut tx, step).await?;
     let Went::On(_) = went else {
         // Rolls back at once. A dropped transaction ends only later, and other workers skip its locked lane until then.
         return tx.rollback().await.map(|()| (went, false));
     };
     let kept = match (more, &step.job) {
-        (More::Answer(answer), Some((key, _))) => persist::keep(&mut tx, &worker.data_keys, *key, answer).await?,
+        (More::Answer(answer), Some((key, _))) => savepoints::keep(&mut tx, &worker.data_keys, *key, answer).await?,
         (More::Hold { why, expires_in }, Some((key, _))) => {
             holds::open(&mut tx, *key, why.as_deref(), expires_in).await?;
             false
@@ -186,13 +186,13 @@ async fn take_in(
     Ok((went, kept))
 }
 
-async fn take_waiting(tx: &mut Transaction<'static, Postgres>, step: &Step) -> sqlx::Result<Went> {
+async fn lock_and_apply(tx: &mut Transaction<'static, Postgres>, step: &Step) -> sqlx::Result<Went> {
     let is_lane = match step.held {
         Held::Lane(lane) if !lanes::lock_held(&mut *tx, &lane, step.token).await? => return Ok(Went::Fenced),
         Held::Lane(_) => true,
         Held::Job(_) => false,
     };
-    Ok(match persist::take(&mut *tx, &[step]).await?.pop().flatten() {
+    Ok(match savepoints::apply(&mut *tx, &[step]).await?.pop().flatten() {
         Some(moved) => Went::On(moved),
         None if is_lane => Went::Nowhere,
         None => Went::Fenced,
@@ -316,7 +316,7 @@ async fn take_all(pool: PgPool, patience: Duration, mut entries: mpsc::Unbounded
 async fn take_alone(pool: PgPool, patience: Duration, Entry { step, told }: Entry) {
     let taken = answered(patience, async {
         let mut tx = begin(&pool).await?;
-        let went = take_waiting(&mut tx, &step).await?;
+        let went = lock_and_apply(&mut tx, &step).await?;
         match went {
             Went::On(_) => tx.commit().await?,
             Went::Nowhere | Went::Fenced => tx.rollback().await?,

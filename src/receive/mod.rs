@@ -9,6 +9,7 @@ pub(crate) mod arrival;
 pub(crate) mod body;
 pub(crate) mod clock;
 pub(crate) mod command;
+mod decompress;
 mod duplicates;
 pub(crate) mod endpoints;
 #[cfg(any(test, fuzzing))]
@@ -17,7 +18,6 @@ mod handshake;
 pub(crate) mod intake;
 pub(crate) mod keys;
 mod matching;
-mod opening;
 mod origin;
 pub(crate) mod own;
 pub(crate) mod pairing;

@@ -11,9 +11,9 @@ use http::HeaderValue;
 use tokio::time::Instant;
 
 use super::address::Door;
+use super::decompress::Opening;
 use super::handshake;
 use super::keys::{KeyStore, Unavailable};
-use super::opening::Opening;
 use super::origin::Origin;
 use super::rate_limit::{Paced, PacedPeers};
 use super::reply::Acknowledgement;

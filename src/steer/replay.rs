@@ -6,7 +6,7 @@
 
 mod apply;
 pub(crate) mod bulk;
-pub(crate) mod plan;
+pub(crate) mod preview;
 
 use std::collections::HashMap;
 

@@ -34,7 +34,7 @@ pub(crate) struct Repeat {
 }
 
 impl Repeat {
-    /// Reads the events that the check found.
+    /// Reads the repeated and mistyped events from the row that T1 returns.
     pub(super) fn all(row: &PgRow) -> sqlx::Result<Vec<Self>> {
         let deliveries: Vec<Uuid> = row.try_get("again")?;
         let events: Vec<i32> = row.try_get("again_events")?;

@@ -1,5 +1,5 @@
 //! Savepoints around two optional writes: the attempt log and the handler's answer. If Postgres refuses either, the
-//! job's new state is still stored. The caller owns the transaction (see `take_in` in `settle.rs`).
+//! job's new state is still stored. The caller owns the transaction (see `apply_and_commit` in `settle.rs`).
 
 use sqlx::{Connection, PgConnection};
 
@@ -11,7 +11,7 @@ use crate::store::{JobKey, answers};
 use crate::telemetry;
 
 /// Applies these job updates under a savepoint. If Postgres refuses them, retries without writing the attempt log.
-pub(super) async fn take(tx: &mut PgConnection, steps: &[&Step]) -> sqlx::Result<Vec<Option<Moved>>> {
+pub(super) async fn apply(tx: &mut PgConnection, steps: &[&Step]) -> sqlx::Result<Vec<Option<Moved>>> {
     // Raw SQL, because a sqlx savepoint would have to be released before the transaction can commit.
     sqlx::raw_sql("savepoint steps").execute(&mut *tx).await?;
     match steps::take(&mut *tx, steps, true).await {
