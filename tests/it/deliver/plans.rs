@@ -111,20 +111,25 @@ const LOOK_AT_ALL: [&str; 9] = [
     "(select id from hookgate.workers",
 ];
 
-/// Checks that each frequent statement was logged, and that no statement of the gateway read the other rows.
-fn judge(log: &str, when: &str) {
-    const HOT: [(&str, &str); 5] = [
-        ("claiming lanes", "update hookgate.lanes l\n            set state = 'claimed'"),
-        ("claiming jobs", "update hookgate.jobs j\n            set state = 'running', worker"),
-        ("a lane's heads", "cross join lateral (\n                select j.delivery"),
-        ("waiting for a lane", "may update hookgate.lanes"),
-        ("moving on", "with step as materialized ("),
-    ];
+/// The frequent statements, each with a piece of its text.
+const FREQUENT: [(&str, &str); 5] = [
+    ("claiming lanes", "update hookgate.lanes l\n            set state = 'claimed'"),
+    ("claiming jobs", "update hookgate.jobs j\n            set state = 'running', worker"),
+    ("a lane's heads", "cross join lateral (\n                select j.delivery"),
+    ("waiting for a lane", "may update hookgate.lanes"),
+    ("moving on", "with step as materialized ("),
+];
+
+/// The first frequent statement that has fewer than five plans in `log`.
+fn too_rare(log: &str) -> Option<&'static str> {
     let plans = plans(log);
-    for (what, sign) in HOT {
-        let seen = plans.iter().filter(|(text, _)| text.contains(sign)).count();
-        assert!(seen >= 5, "{when}: {what} was seen {seen} times among {} plans", plans.len());
-    }
+    let seen = |sign: &str| plans.iter().filter(|(text, _)| text.contains(sign)).count();
+    FREQUENT.into_iter().find(|(_, sign)| seen(sign) < 5).map(|(name, _)| name)
+}
+
+/// Checks that no statement of the gateway read the other rows.
+fn judge(log: &str, when: &str) {
+    let plans = plans(log);
     let mut read_the_crowd = BTreeMap::new();
     for (text, plan) in plans.iter().filter(|(text, _)| !LOOK_AT_ALL.iter().any(|start| text.starts_with(start))) {
         let mut found = Vec::new();
@@ -165,12 +170,15 @@ async fn all_done(pool: &PgPool) {
     eventually("all is done", 0, async || number(pool, "select count(*) from hookgate.jobs").await).await;
 }
 
-/// The lines that the server logged after `from`, once the gateway has done some more jobs.
+/// The lines that the server logged after `from`, once the gateway has done more jobs and repeated each frequent
+/// statement.
 async fn logged(log: &Path, from: usize, pool: &PgPool, gateway: Running) -> String {
     let before = done(pool).await;
     eventually("enough was done", true, async || done(pool).await > before + JOBS_DONE).await;
+    let lines = || String::from_utf8_lossy(&std::fs::read(log).expect("read the log")[from..]).into_owned();
+    eventually("no frequent statement is missing", None, async || too_rare(&lines())).await;
     gateway.shutdown().await;
-    String::from_utf8_lossy(&std::fs::read(log).expect("read the log")[from..]).into_owned()
+    lines()
 }
 
 fn length(log: &Path) -> usize {
