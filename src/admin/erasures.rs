@@ -15,6 +15,7 @@ use uuid::Uuid;
 
 use super::Operator;
 use super::auth::MayAdmin;
+use super::confirmation::{UNCONFIRMED, is_confirmed};
 use super::cursor::Page;
 use super::error::ApiError;
 use super::json_body::{Asking, Body};
@@ -22,7 +23,7 @@ use super::openapi::{Accepted, Answers, Description};
 use super::parameters::Parameters;
 use super::path::Path;
 use super::pauses::reason;
-use super::replays::{MOST_IDS, Number, UNCONFIRMED, is_confirmed, limits, page, range};
+use super::replays::{MOST_IDS, Number, limits, page, range};
 use crate::steer::erase;
 use crate::steer::replay::bulk::Filter;
 use crate::store::erasures::{self as store, Erasure, NewErasure};

@@ -9,10 +9,11 @@ use serde::{Deserialize, Serialize};
 
 use super::Operator;
 use super::auth::MayOperate;
+use super::confirmation::confirm_jobs;
 use super::error::ApiError;
 use super::json_body::{Asking, Body};
 use super::path::Path;
-use crate::steer::{self, Redriven, Retired};
+use crate::steer::{self, Chosen, Redriven, Retired};
 
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -21,6 +22,8 @@ pub(super) struct Retiring {
     /// Retire it even if it may still have to undo steps of jobs.
     #[serde(default)]
     force: bool,
+    /// The number of jobs that you expect. If it is off by more than a tenth, nothing changes and the status is 409.
+    count: Option<i64>,
 }
 
 impl Asking for Retiring {
@@ -44,8 +47,12 @@ pub(super) async fn retire(
     State(operator): State<Arc<Operator>>,
     caller: MayOperate,
     Path(name): Path<String>,
-    Body(Retiring { force }): Body<Retiring>,
+    Body(Retiring { force, count }): Body<Retiring>,
 ) -> Result<Json<Retirement>, ApiError> {
+    if let Some(count) = count {
+        let queued = Chosen { handler: Some(name.clone()), ..Chosen::default() };
+        confirm_jobs(steer::count_cancellable(&operator.pool, &queued).await?.cancelled, count)?;
+    }
     let Retired { changed, jobs } = steer::retire(&operator.pool, &name, &caller.name, force).await?;
     Ok(Json(Retirement { handler: name, changed, cancelled: jobs.cancelled, running: jobs.running, more: jobs.more }))
 }
@@ -59,6 +66,8 @@ pub(super) struct Asked {
     /// Only count the jobs.
     #[serde(default)]
     dry_run: bool,
+    /// The number of jobs that you expect. If it is off by more than a tenth, nothing changes and the status is 409.
+    count: Option<i64>,
 }
 
 impl Asking for Asked {
@@ -89,9 +98,12 @@ pub(super) async fn redrive(
     Path(name): Path<String>,
     Body(asked): Body<Asked>,
 ) -> Result<Json<Handover>, ApiError> {
-    let Asked { to, dry_run } = asked;
-    let Redriven { moved, made, left, running, more } =
-        steer::redrive(&operator.pool, &operator.data_keys, &name, &to, &caller.name, dry_run).await?;
+    let Asked { to, dry_run, count } = asked;
+    let redrive = |dry_run| steer::redrive(&operator.pool, &operator.data_keys, &name, &to, &caller.name, dry_run);
+    if let Some(count) = count {
+        confirm_jobs(redrive(true).await?.moved, count)?;
+    }
+    let Redriven { moved, made, left, running, more } = redrive(dry_run).await?;
     if made > 0 {
         (operator.work_queued)();
     }

@@ -10,6 +10,7 @@ use sqlx::PgConnection;
 
 use super::Operator;
 use super::auth::MayOperate;
+use super::confirmation::confirm_jobs;
 use super::cursor::{self, Page};
 use super::deliveries::delivery_id;
 use super::delivery_jobs::must_exist;
@@ -95,6 +96,8 @@ pub(super) struct Asked {
     /// Only count the jobs.
     #[serde(default)]
     dry_run: bool,
+    /// The number of jobs that you expect. If it is off by more than a tenth, nothing changes and the status is 409.
+    count: Option<i64>,
     /// Stored with each job, at most 500 characters.
     reason: Option<String>,
 }
@@ -125,6 +128,9 @@ pub(super) async fn cancel(
     let chosen = chosen(&asked)?;
     if let Some(delivery) = chosen.delivery {
         must_exist(&mut *operator.read().await?, delivery).await?;
+    }
+    if let Some(count) = asked.count {
+        confirm_jobs(steer::count_cancellable(&operator.pool, &chosen).await?.cancelled, count)?;
     }
     let Cancelled { cancelled, running, more } =
         steer::cancel(&operator.pool, &chosen, reason, &caller.name, dry_run).await?;

@@ -7,15 +7,16 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State;
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::Operator;
 use super::auth::MayOperate;
+use super::confirmation::confirm_jobs;
 use super::cursor::{self, Page};
 use super::error::ApiError;
-use super::json_body::{Body, Nothing};
+use super::json_body::{Asking, Body};
 use super::parameters::{CURSOR, HANDLER, LIMIT, Parameter, Parameters, SOURCE};
 use super::path::{Acted, Path, Segment};
 use crate::steer::lanes::{self, Act, LaneError};
@@ -168,12 +169,28 @@ pub(super) struct Done {
     lane: Shown,
 }
 
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct LaneRequest {
+    /// The number of jobs that you expect in the lane. If it is off by more than a tenth, nothing changes and the
+    /// status is 409.
+    count: Option<i64>,
+}
+
+impl Asking for LaneRequest {
+    const EXAMPLE: &'static str = "{}";
+    const IS_OPTIONAL: bool = true;
+}
+
 pub(super) async fn act(
     State(operator): State<Arc<Operator>>,
     caller: MayOperate,
     Acted(Id(lane), act): Acted<Id, Act>,
-    _: Body<Nothing>,
+    Body(LaneRequest { count }): Body<LaneRequest>,
 ) -> Result<Json<Done>, ApiError> {
+    if let Some(count) = count {
+        confirm_jobs(read(&operator, &lane).await?.pending.into(), count)?;
+    }
     let left = lanes::act(&operator.pool, &lane, act, &caller.name).await.map_err(explain)?;
     (operator.work_queued)();
     Ok(Json(Done { left, lane: read(&operator, &lane).await? }))

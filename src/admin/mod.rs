@@ -8,6 +8,7 @@
 mod audit;
 mod auth;
 mod breakers;
+mod confirmation;
 mod contents;
 mod cursor;
 mod dashboard;

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::auth::MayOperate;
+use super::confirmation::{UNCONFIRMED, is_confirmed};
 use super::cursor::Page;
 use super::deliveries::{BodyShown, body_shown};
 use super::error::ApiError;
@@ -18,7 +19,6 @@ use super::json_body::{Asking, Body};
 use super::masking::{self, HeaderLine};
 use super::parameters::{AFTER, BEFORE, CURSOR, LIMIT, Parameter, Parameters, SOURCE, bound};
 use super::path::{Path, Segment};
-use super::replays::{UNCONFIRMED, is_confirmed};
 use super::{Operator, cursor};
 use crate::explain::{Answer, Reason};
 use crate::headers;

@@ -16,6 +16,7 @@ use uuid::Uuid;
 
 use super::Operator;
 use super::auth::MayOperate;
+use super::confirmation::{UNCONFIRMED, is_confirmed};
 use super::cursor::Page;
 use super::error::ApiError;
 use super::json_body::{Asking, Body};
@@ -34,8 +35,6 @@ use crate::store::search::replayable::Range;
 const RATE: i32 = 50;
 /// The highest rate that a request may set.
 const HIGHEST_RATE: i32 = 1_000;
-/// A replay of more deliveries must be confirmed with their number.
-pub(super) const UNCONFIRMED: i64 = 1_000;
 pub(super) const MOST_IDS: usize = 1_000;
 
 #[derive(Debug, Default, Deserialize, JsonSchema)]
@@ -207,11 +206,6 @@ pub(super) fn range(filter: &Filter, end: Uuid) -> Result<Range, ApiError> {
     let (from, below) = (of("filter.after", &filter.after)?, of("filter.before", &filter.before)?);
     let just_before = |id: Uuid| Uuid::from_u128(id.as_u128().saturating_sub(1));
     Ok(Range { after: from.map_or(Uuid::nil(), just_before), last: just_before(below.map_or(end, |id| id.min(end))) })
-}
-
-/// Whether `count` confirms a command on this many rows.
-pub(super) fn is_confirmed(expected: i64, count: Option<i64>) -> bool {
-    count.is_some_and(|count| count.abs_diff(expected) <= expected.unsigned_abs() / 10)
 }
 
 /// Refuses large and forced replays that were not confirmed with their number. The number may be off by a tenth,

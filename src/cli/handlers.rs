@@ -6,6 +6,7 @@ use super::Invocation;
 use super::api_client::{Api, Client};
 use super::deliveries::text;
 use super::exit::{Exit, Failure};
+use super::job_count::JobCount;
 use super::table::Table;
 use crate::config::Name;
 use crate::plural::counted;
@@ -29,6 +30,8 @@ pub(super) enum Command {
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
+        count: JobCount,
+        #[command(flatten)]
         api: Api,
     },
     /// Move a handler's queued and dead jobs to another handler, for example after a rename
@@ -41,6 +44,8 @@ pub(super) enum Command {
         /// Only say how many jobs would move
         #[arg(long)]
         dry_run: bool,
+        #[command(flatten)]
+        count: JobCount,
         #[command(flatten)]
         api: Api,
     },
@@ -55,22 +60,22 @@ pub(super) async fn run(invocation: &Invocation, command: &Command) -> Result<Ex
             screen.table(&table(&items));
             screen.value(&json!({ "items": items }));
         }
-        Command::Retire { name, yes, api } => {
+        Command::Retire { name, yes, count, api } => {
             let client = Client::connect(invocation, api)?;
             if !yes && is_served(&client, name).await? {
                 let text = format!("{} is served by a worker, and would get no more events", name.as_str());
                 return Err(Failure::usage(text).advise("take it out of the program first, or say --yes"));
             }
             let path = format!("handlers/{}/retire", name.as_str());
-            let done = until_done(&client, &path, &json!({ "force": yes }), &["cancelled"]).await?;
+            let done = until_done(&client, &path, &json!({ "force": yes }), count, &["cancelled"]).await?;
             screen.line(format!("{} is retired: {} of its jobs are cancelled.", name.as_str(), done["cancelled"]));
             screen.value(&done);
         }
-        Command::Redrive { old, to, dry_run, api } => {
+        Command::Redrive { old, to, dry_run, count, api } => {
             let client = Client::connect(invocation, api)?;
             let asked = json!({ "to": to.as_str(), "dry_run": dry_run });
             let path = format!("handlers/{}/redrive", old.as_str());
-            let done = until_done(&client, &path, &asked, &["moved", "made", "left"]).await?;
+            let done = until_done(&client, &path, &asked, count, &["moved", "made", "left"]).await?;
             screen.line(moved(&done));
             screen.value(&done);
         }
@@ -85,8 +90,14 @@ async fn is_served(client: &Client, name: &Name) -> Result<bool, Failure> {
 }
 
 /// Repeats the request until the gateway says that nothing is left, and adds up the counts.
-async fn until_done(client: &Client, path: &str, asked: &Value, counts: &[&str]) -> Result<Value, Failure> {
-    let mut done = client.post(path, asked).await?;
+async fn until_done(
+    client: &Client,
+    path: &str,
+    asked: &Value,
+    expected: &JobCount,
+    counts: &[&str],
+) -> Result<Value, Failure> {
+    let mut done = client.post(path, &expected.added_to(asked)).await?;
     while done["more"] == true {
         let next = client.post(path, asked).await?;
         let sums: Vec<i64> =

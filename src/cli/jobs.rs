@@ -7,6 +7,7 @@ use super::api_client::{Api, Client};
 use super::deliveries::text;
 use super::exit::{Exit, Failure};
 use super::id::Id;
+use super::job_count::JobCount;
 use super::table::Table;
 use crate::config::Name;
 use crate::plural::counted;
@@ -71,6 +72,8 @@ pub(super) struct Cancel {
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
+    count: JobCount,
+    #[command(flatten)]
     api: Api,
 }
 
@@ -126,18 +129,19 @@ async fn cancel(invocation: &Invocation, wanted: &Cancel) -> Result<Exit, Failur
         Some(id) => Some(id.delivery(&client).await?),
         None => None,
     };
-    let mut asked = json!({
+    let asked = json!({
         "delivery": delivery,
         "handler": wanted.which.handler.as_ref().map(Name::as_str),
         "source": wanted.which.source.as_ref().map(Name::as_str),
         "event": wanted.event, "run": wanted.run, "running": wanted.running, "reason": wanted.reason,
         "dry_run": !wanted.yes,
     });
-    let mut done = client.post("jobs/cancel", &asked).await?;
+    let mut done = client.post("jobs/cancel", &wanted.count.added_to(&asked)).await?;
     if !wanted.yes {
         let count = &done["cancelled"];
         if !wanted.dry_run {
-            return Err(Failure::usage(format!("this would end {}", jobs(count.as_i64()))).advise("say --yes to do it"));
+            let advice = format!("say --yes --count {count} to do it");
+            return Err(Failure::usage(format!("this would end {}", jobs(count.as_i64()))).advise(advice));
         }
         invocation.screen.line(format!("{} would end.{}", jobs(count.as_i64()), left(&done)));
         invocation.screen.value(&done);
@@ -145,7 +149,6 @@ async fn cancel(invocation: &Invocation, wanted: &Cancel) -> Result<Exit, Failur
     }
     let mut cancelled = done["cancelled"].as_i64().unwrap_or(0);
     while done["more"] == true {
-        asked["dry_run"] = json!(false);
         done = client.post("jobs/cancel", &asked).await?;
         cancelled += done["cancelled"].as_i64().unwrap_or(0);
     }

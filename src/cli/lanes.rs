@@ -6,6 +6,7 @@ use super::Invocation;
 use super::api_client::{Api, Client};
 use super::deliveries::text;
 use super::exit::{Exit, Failure};
+use super::job_count::JobCount;
 use super::table::Table;
 use crate::plural::counted;
 
@@ -26,7 +27,12 @@ pub(super) enum Command {
     Skip(One),
     /// Mark all queued jobs of a lane as dead
     #[command(after_help = "To queue a job again, run `hookgate replay DELIVERY`. A running job ends normally.")]
-    Cancel(One),
+    Cancel {
+        #[command(flatten)]
+        one: One,
+        #[command(flatten)]
+        count: JobCount,
+    },
 }
 
 #[derive(Debug, clap::Args)]
@@ -75,7 +81,7 @@ impl std::str::FromStr for LaneId {
 
 pub(super) async fn run(invocation: &Invocation, command: &Command) -> Result<Exit, Failure> {
     let screen = invocation.screen;
-    let (verb, one) = match command {
+    let (verb, one, request) = match command {
         Command::List(wanted) => return list(invocation, wanted).await,
         Command::Show(One { id, api }) => {
             let lane = Client::connect(invocation, api)?.get(&format!("lanes/{}", id.0), &[]).await?;
@@ -83,12 +89,12 @@ pub(super) async fn run(invocation: &Invocation, command: &Command) -> Result<Ex
             screen.value(&lane);
             return Ok(Exit::Done);
         }
-        Command::Pause(one) => ("pause", one),
-        Command::Resume(one) => ("resume", one),
-        Command::Skip(one) => ("skip", one),
-        Command::Cancel(one) => ("cancel", one),
+        Command::Pause(one) => ("pause", one, json!({})),
+        Command::Resume(one) => ("resume", one, json!({})),
+        Command::Skip(one) => ("skip", one, json!({})),
+        Command::Cancel { one, count } => ("cancel", one, count.added_to(&json!({}))),
     };
-    let done = Client::connect(invocation, &one.api)?.post(&format!("lanes/{}/{verb}", one.id.0), &json!({})).await?;
+    let done = Client::connect(invocation, &one.api)?.post(&format!("lanes/{}/{verb}", one.id.0), &request).await?;
     screen.line(result_line(verb, &done));
     screen.value(&done);
     Ok(Exit::Done)

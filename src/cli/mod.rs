@@ -23,6 +23,7 @@ mod held;
 mod help;
 mod id;
 mod init;
+mod job_count;
 mod jobs;
 mod lanes;
 mod legal_holds;

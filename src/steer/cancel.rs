@@ -67,12 +67,10 @@ pub(crate) async fn cancel(
     actor: &str,
     dry_run: bool,
 ) -> Result<Cancelled, SteerError> {
-    let wanted = select(pool, chosen).await?;
     if dry_run {
-        let (cancelled, running) = store::count(&mut *single(pool).await?, &wanted).await?;
-        let running = if chosen.running { 0 } else { running };
-        return Ok(Cancelled { cancelled, running, more: false });
+        return count_cancellable(pool, chosen).await;
     }
+    let wanted = select(pool, chosen).await?;
     let text = match reason {
         Some(reason) => format!("cancelled by {actor}: {reason}"),
         None => format!("cancelled by {actor}"),
@@ -83,6 +81,13 @@ pub(crate) async fn cancel(
         done.running = store::count(&mut *single(pool).await?, &wanted).await?.1;
     }
     Ok(done)
+}
+
+/// Counts the jobs that [`cancel`] would cancel, and the running ones that it would leave alone.
+pub(crate) async fn count_cancellable(pool: &PgPool, chosen: &Chosen) -> Result<Cancelled, SteerError> {
+    let wanted = select(pool, chosen).await?;
+    let (cancelled, running) = store::count(&mut *single(pool).await?, &wanted).await?;
+    Ok(Cancelled { cancelled, running: if chosen.running { 0 } else { running }, more: false })
 }
 
 async fn select(pool: &PgPool, chosen: &Chosen) -> Result<Selection, SteerError> {

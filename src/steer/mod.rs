@@ -20,7 +20,7 @@ use sqlx::PgConnection;
 
 use crate::store::registry;
 
-pub(crate) use cancel::{Cancelled, Chosen, cancel};
+pub(crate) use cancel::{Cancelled, Chosen, cancel, count_cancellable};
 pub(crate) use pause::{Paused, pause, resume};
 pub(crate) use redrive::{Redriven, redrive};
 pub(crate) use retire::{Retired, retire, sweep};

@@ -3,7 +3,7 @@
 use hookgate::{Order, Running, on};
 use serde_json::Value;
 
-use super::{deliver, handler};
+use super::{deliver, get, handler};
 use crate::support::eventually::eventually;
 use crate::support::gateway::start;
 use crate::support::puppet::puppet;
@@ -67,5 +67,34 @@ async fn an_operator_pauses_looks_cancels_hands_over_and_retires_from_the_comman
     calls.next().await.succeed();
     eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
     assert_eq!(deaths(&pool).await.len(), 6);
+    gateway.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_bulk_command_with_a_wrong_count_changes_nothing() {
+    let (database, pool) = database_with_effects().await;
+    let names = ["cancelled", "moved", "retired", "ordered", "kept"];
+    let handlers = names.map(|name| puppet(on("stripe", &["*"]).name(name).order(Order::Lane)).0);
+    let gateway = start(&database, "", handlers.into()).await;
+    assert_eq!(run(&gateway, "pause --all").await.0, 0);
+    for n in 0..3 {
+        deliver(&gateway, n, "in_1").await;
+    }
+    let lanes = get(&gateway, "lanes?handler=ordered").await;
+    let cancel_lane = format!("lanes cancel {}", lanes["items"][0]["id"].as_str().expect("a lane"));
+    for command in [
+        "jobs cancel --handler cancelled --yes",
+        "handlers redrive moved --to kept",
+        &cancel_lane,
+        "handlers retire retired --yes",
+    ] {
+        let before = unfinished(&pool).await;
+        let (code, _, err) = run(&gateway, &format!("{command} --count 2")).await;
+        assert!(code != 0 && err.contains("--count 3"), "{command}: {err}");
+        assert_eq!(unfinished(&pool).await, before, "{command}");
+        assert!(handler(&gateway, "retired").await["retired_at"].is_null());
+        let (code, _, err) = run(&gateway, &format!("{command} --count 3")).await;
+        assert_eq!((code, unfinished(&pool).await), (0, before - 3), "{command}: {err}");
+    }
     gateway.shutdown().await;
 }
