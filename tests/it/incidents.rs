@@ -142,8 +142,8 @@ async fn each_problem_is_found() {
     gateway.shutdown().await;
 }
 
-#[test]
-fn the_forwards_in_the_docs_are_accepted() {
+/// The alert forwards of the manual, and the environment variables that they name.
+fn documented_forwards() -> (&'static str, BTreeMap<String, String>) {
     let docs = include_str!("../../docs/OPERATIONS.md");
     let section = docs.split("### Being told of problems").nth(1).expect("the section");
     let forwards = section.split("```toml").nth(1).and_then(|rest| rest.split("```").next()).expect("the forwards");
@@ -156,7 +156,43 @@ fn the_forwards_in_the_docs_are_accepted() {
         ("PAGERDUTY_KEY", "0123456789abcdef0123456789abcdef"),
         ("OPERATIONS_SECRET", &secret),
     ];
-    let env: BTreeMap<String, String> = env.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+    (forwards, env.map(|(name, value)| (name.to_owned(), value.to_owned())).into())
+}
+
+#[tokio::test]
+async fn the_forwards_in_the_docs_send_an_alert_with_their_credentials() {
+    let database = database().await;
+    let mut sink = Destination::answering(&[]).await;
+    let (forwards, mut env) = documented_forwards();
+    let to = |service: &str| format!("{}/{service}", sink.url());
+    let forwards = forwards.replace("https://events.pagerduty.com/v2/enqueue", &to("pagerduty"));
+    for (name, service) in [("SLACK_URL", "slack"), ("NTFY_URL", "mail"), ("HOOKGATE__FORWARD__OPERATIONS__TO", "ops")]
+    {
+        env.insert(name.to_owned(), to(service));
+    }
+    let text = toml(&database, &format!("{}{forwards}", shop(WRONG, "")));
+    let config = Config::from_toml(&text, &env, Mode::Dev).expect("a configuration");
+    assert!(config.forwards.iter().all(|forward| forward.to.as_str().starts_with(&sink.url())), "a real service");
+    let gateway = Gateway::builder().config(config).start().await.expect("start");
+    refuse(&gateway, &database.pool().await, &TEN).await;
+    let mut alerts = BTreeMap::new();
+    while alerts.len() < 4 {
+        let alert = sink.next().await;
+        let body: Value = serde_json::from_slice(&alert.body).expect("JSON");
+        assert_eq!(body["type"], "refusals.burst");
+        alerts.insert(alert.path.clone(), alert);
+    }
+    let header = |service: &str, name: &str| alerts[&format!("/hooks/{service}")].header(name);
+    assert_eq!(header("pagerduty", "x-routing-key").as_ref(), Some(&env["PAGERDUTY_KEY"]));
+    assert_eq!(header("mail", "authorization"), Some(format!("Bearer {}", env["NTFY_TOKEN"])));
+    assert_eq!(header("mail", "x-email").as_deref(), Some("oncall@example.com"));
+    assert!(header("ops", "webhook-signature").is_some() && header("slack", "webhook-signature").is_none());
+    gateway.shutdown().await;
+}
+
+#[test]
+fn the_forwards_in_the_docs_are_accepted() {
+    let (forwards, env) = documented_forwards();
     let config = Config::from_toml(forwards, &env, Mode::Serve).expect("a configuration");
     config.refuse_contradictions().expect("nothing that can't work");
     assert!(config.forwards[0].to.as_str().ends_with("/services/T0/B0/x"));
