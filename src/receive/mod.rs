@@ -282,7 +282,7 @@ impl Ingest {
     async fn record(&self, call: &Call<'_>, body: bytes::Bytes, memory: body::Memory, known: Known<'_>) -> Answered {
         let arrival = Box::new(self.arrival(call, body, known).guarded(call.source.guard));
         let mut spans = Spans::begin(self.tracer.as_ref(), &arrival, Some(call.started));
-        let recorded = self.intake.take(arrival, memory).await;
+        let recorded = self.intake.record_or_spool(arrival, memory).await;
         spans.recorded(&recorded);
         match recorded {
             Ok(recorded) => {

@@ -42,7 +42,7 @@ impl Receiving {
         let known = Known { provider, verified: &verified, secret: 0 };
         let arrival = Box::new(Arrival::new(stamp, SOURCE.into(), wire, known));
         let mut spans = Spans::begin(ingest.tracer.as_ref(), &arrival, None);
-        let recorded = ingest.intake.take(arrival, memory).await;
+        let recorded = ingest.intake.record_or_spool(arrival, memory).await;
         spans.recorded(&recorded);
         recorded
     }

@@ -99,7 +99,7 @@ impl Receiving {
         let stamp = (refusal.id, refusal.received_at);
         let arrival = Arrival::new(stamp, Arc::clone(&source.name), wire, known).guarded(source.guard);
         let mut spans = Spans::begin(ingest.tracer.as_ref(), &arrival, None);
-        let recorded = ingest.intake.take(Box::new(arrival), memory).await;
+        let recorded = ingest.intake.record_or_spool(Box::new(arrival), memory).await;
         spans.recorded(&recorded);
         recorded.map(Released::Recorded)
     }

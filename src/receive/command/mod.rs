@@ -164,7 +164,7 @@ pub(super) async fn post(ingest: &Ingest, call: &Call<'_>, body: Bytes, memory: 
     let arrival = Box::new(ingest.arrival(call, body, known).commanded(&command));
     let (stamp, pointer) = ((arrival.id, arrival.received_at), command.pointer);
     let mut spans = Spans::begin(ingest.tracer.as_ref(), &arrival, Some(call.started));
-    let recorded = ingest.intake.record(arrival, memory).await;
+    let recorded = ingest.intake.record_or_refuse(arrival, memory).await;
     spans.recorded(&recorded);
     let recorded = match recorded {
         Ok(recorded) => recorded,

@@ -103,12 +103,16 @@ impl Intake {
     }
 
     /// Records a request in the database, or refuses it. For senders that must know at once whether their key was used before.
-    pub(crate) async fn record(&self, arrival: Box<Arrival>, memory: Memory) -> Result<Recorded, NotDurable> {
+    pub(crate) async fn record_or_refuse(&self, arrival: Box<Arrival>, memory: Memory) -> Result<Recorded, NotDurable> {
         self.recorder.record(arrival, memory).await
     }
 
     /// Records a request, or appends it to the log if the database does not record it.
-    pub(crate) async fn take(&self, mut arrival: Box<Arrival>, memory: Memory) -> Result<Recorded, NotDurable> {
+    pub(crate) async fn record_or_spool(
+        &self,
+        mut arrival: Box<Arrival>,
+        memory: Memory,
+    ) -> Result<Recorded, NotDurable> {
         let Some(spool) = &self.spool else {
             return self.recorder.record(arrival, memory).await;
         };
