@@ -203,13 +203,13 @@ impl Writer {
                 continue;
             };
             if new.deliveries.contains(&arrival.id) {
-                let is_held = arrival.events() > 0 && new.held(arrival.id) == arrival.events();
-                let status = if is_held { Status::Conflict } else { arrival.status(source, &plan) };
+                let is_parked = arrival.events() > 0 && new.parked(arrival.id) == arrival.events();
+                let status = if is_parked { Status::Conflict } else { arrival.status(source, &plan) };
                 woke |= status == Status::Accepted;
                 count_filtered(arrival, source, &plan, written);
                 let delivery = arrival.id;
                 if new.events(delivery) == arrival.receipts(source).count() {
-                    let responder = if is_held { None } else { arrival.responder(source, &plan) };
+                    let responder = if is_parked { None } else { arrival.responder(source, &plan) };
                     pending.answer(Ok(Recorded { delivery, event: 0, status, responder }));
                     continue;
                 }
@@ -242,14 +242,14 @@ fn count_filtered(arrival: &Arrival, source: &PlannedSource, plan: &Plan, writte
     }
 }
 
-/// Counts events whose signed content was received before under another id, and logs how to run those that are held back.
+/// Counts events whose signed content was received before under another id, and logs how to run those that are parked.
 fn note_repeats(batch: &[Pending], repeats: &[Repeat]) {
     if repeats.is_empty() {
         return;
     }
     let sources: HashMap<Uuid, &str> =
         batch.iter().map(|Pending { arrival, .. }| (arrival.id, &*arrival.source)).collect();
-    for Repeat { delivery, first, held, mistyped, .. } in repeats {
+    for Repeat { delivery, first, parked, mistyped, .. } in repeats {
         let source = sources.get(delivery).copied().unwrap_or_default();
         if *mistyped {
             metrics::counter!(telemetry::CONFLICTS, "source" => source.to_owned()).increment(1);
@@ -260,8 +260,8 @@ fn note_repeats(batch: &[Pending], repeats: &[Repeat]) {
             );
             continue;
         }
-        metrics::counter!(telemetry::REPEATS, "source" => source.to_owned(), "held" => held.to_string()).increment(1);
-        if *held {
+        metrics::counter!(telemetry::REPEATS, "source" => source.to_owned(), "held" => parked.to_string()).increment(1);
+        if *parked {
             tracing::warn!(
                 %source, %delivery, %first,
                 "delivery.repeated: signed content came again under another id, so no handler gets it: `hookgate replay {delivery}` \
@@ -278,8 +278,8 @@ struct New {
     /// Deliveries that were stored, including those without events.
     deliveries: HashSet<Uuid>,
     events: HashMap<Uuid, usize>,
-    /// The number of events that are held back from all handlers.
-    held: HashMap<Uuid, usize>,
+    /// The number of events that are parked: stored, but given to no handler.
+    parked: HashMap<Uuid, usize>,
 }
 
 impl New {
@@ -288,15 +288,15 @@ impl New {
         for (delivery, _) in &written.new {
             *events.entry(*delivery).or_default() += 1;
         }
-        let mut held = HashMap::new();
-        for repeat in written.repeats.iter().filter(|repeat| repeat.held) {
-            *held.entry(repeat.delivery).or_default() += 1;
+        let mut parked = HashMap::new();
+        for repeat in written.repeats.iter().filter(|repeat| repeat.parked) {
+            *parked.entry(repeat.delivery).or_default() += 1;
         }
-        Self { deliveries: written.stored.iter().copied().collect(), events, held }
+        Self { deliveries: written.stored.iter().copied().collect(), events, parked }
     }
 
-    fn held(&self, delivery: Uuid) -> usize {
-        self.held.get(&delivery).copied().unwrap_or(0)
+    fn parked(&self, delivery: Uuid) -> usize {
+        self.parked.get(&delivery).copied().unwrap_or(0)
     }
 
     /// The number of a delivery's new events.

@@ -42,7 +42,7 @@ struct ItemColumns {
     /// Whether the same content may come again under another id. Only batches with such an event pay for that check.
     repeatable: Vec<bool>,
     /// Whether handlers don't get the event if its content did come before.
-    held: Vec<bool>,
+    parked: Vec<bool>,
     /// Whether handlers don't get the event because its type contradicts its body.
     mistyped: Vec<bool>,
 }
@@ -177,7 +177,7 @@ impl<'a> Batch<'a> {
         self.item.event.push(r.event);
         self.item.fingerprint.push(r.fingerprint);
         self.item.repeatable.push(r.guard != Guard::Off);
-        self.item.held.push(r.guard == Guard::Park);
+        self.item.parked.push(r.guard == Guard::Park);
         self.item.mistyped.push(r.mistyped);
     }
 
@@ -375,7 +375,7 @@ pub(crate) async fn record(conn: &mut PgConnection, generation: i64, batch: &Bat
         .bind(&delivery.filtered)
         .bind(&delivery.data_key);
     if looks {
-        query = query.bind(&item.repeatable).bind(&item.held).bind(&item.mistyped);
+        query = query.bind(&item.repeatable).bind(&item.parked).bind(&item.mistyped);
     }
     let row = query.fetch_one(conn).await?;
     let deliveries: Vec<Uuid> = row.try_get("deliveries")?;

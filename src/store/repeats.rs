@@ -28,7 +28,7 @@ pub(crate) struct Repeat {
     /// The first delivery with this content, or this delivery itself if both were recorded at the same moment.
     pub(crate) first: Uuid,
     /// Whether no handler gets it.
-    pub(crate) held: bool,
+    pub(crate) parked: bool,
     /// Whether it is listed because its type contradicts its body.
     pub(crate) mistyped: bool,
 }
@@ -39,10 +39,11 @@ impl Repeat {
         let deliveries: Vec<Uuid> = row.try_get("again")?;
         let events: Vec<i32> = row.try_get("again_events")?;
         let firsts: Vec<Uuid> = row.try_get("again_firsts")?;
-        let held: Vec<bool> = row.try_get("again_held")?;
+        let parked: Vec<bool> = row.try_get("again_held")?;
         let mistyped: Vec<bool> = row.try_get("again_mistyped")?;
-        let found = deliveries.into_iter().zip(events).zip(firsts).zip(held.into_iter().zip(mistyped));
-        let repeat = |(((delivery, event), first), (held, mistyped))| Self { delivery, event, first, held, mistyped };
+        let found = deliveries.into_iter().zip(events).zip(firsts).zip(parked.into_iter().zip(mistyped));
+        let repeat =
+            |(((delivery, event), first), (parked, mistyped))| Self { delivery, event, first, parked, mistyped };
         Ok(found.map(repeat).collect())
     }
 }
