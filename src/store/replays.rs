@@ -7,6 +7,17 @@ use uuid::Uuid;
 use super::record::NewJob;
 use super::search::Stamp;
 
+/// How far a subscription's work on an event has come.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, sqlx::Type)]
+#[sqlx(type_name = "text", rename_all = "lowercase")]
+pub(crate) enum WorkState {
+    #[sqlx(rename = "job")]
+    Unfinished,
+    Dead,
+    /// The job finished, or was handed over to another handler.
+    Ended,
+}
+
 /// The state of one subscription's work on one event, which may be part of a job for several events.
 #[derive(Debug, Clone, PartialEq, Eq, FromRow)]
 pub(crate) struct Standing {
@@ -15,8 +26,9 @@ pub(crate) struct Standing {
     pub(crate) subscription: i32,
     /// The event in the job's key.
     pub(crate) job: i32,
-    /// `job`, `dead` or `ended`. If several apply, the first of them in this order.
-    pub(crate) standing: String,
+    /// If several states apply, the first in the order of [`WorkState`].
+    #[sqlx(rename = "standing")]
+    pub(crate) state: WorkState,
     /// Its place in its lane, if it had one.
     pub(crate) seq: Option<i64>,
 }

@@ -8,7 +8,7 @@ use uuid::Uuid;
 use super::{Only, Part, Replayed, Request};
 use crate::steer::held;
 use crate::store::dead::{self, Asking};
-use crate::store::replays::{self, Queued};
+use crate::store::replays::{self, Queued, WorkState};
 use crate::store::{lanes, waiting};
 
 /// The action for a part, depending on its state.
@@ -42,11 +42,11 @@ impl Part<'_> {
         let Some(standing) = self.standing else {
             return Act::Begin;
         };
-        match standing.standing.as_str() {
-            "dead" => Act::Redrive,
-            "job" => Act::Hasten,
-            _ if force => Act::Repeat { seq: standing.seq },
-            _ => Act::Leave,
+        match standing.state {
+            WorkState::Dead => Act::Redrive,
+            WorkState::Unfinished => Act::Hasten,
+            WorkState::Ended if force => Act::Repeat { seq: standing.seq },
+            WorkState::Ended => Act::Leave,
         }
     }
 }
