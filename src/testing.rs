@@ -50,7 +50,7 @@ use crate::gateway::Builder;
 use crate::handler::{Context, ContextParts, Delivery, Handler, Journal, Rehearsal, State};
 use crate::outbound::Names;
 use crate::receive::keys::Seam;
-use crate::store::{JobKey, Token, claims, outbox};
+use crate::store::{JobKey, Token, handler_tx, outbox};
 pub use outcome::Outcome;
 pub use torture::{Torn, torture};
 
@@ -210,7 +210,7 @@ pub async fn run_and_inspect<T>(
 ) -> Result<(Report, T), sqlx::Error> {
     let job = JobKey { delivery: event.delivery.id, event: 0, subscription: 0, run: i32::from(event.delivery.replay) };
     let token = Token { worker: Uuid::now_v7(), n: 1 };
-    let transaction = begin_with(pool, &claims::mark(token, handler.timeout)).await?;
+    let transaction = begin_with(pool, &handler_tx::mark(token, handler.timeout)).await?;
     let rehearsal = Arc::new(Rehearsal::default());
     let parts = ContextParts {
         pool: Some(pool.clone()),
@@ -250,7 +250,7 @@ pub async fn run_and_inspect<T>(
     };
     // Checked only after a success. After a failed statement Postgres would refuse this query, and production rolls
     // back then.
-    if report.outcome == Outcome::Ok && !claims::is_marked(&mut transaction, token).await? {
+    if report.outcome == Outcome::Ok && !handler_tx::is_marked(&mut transaction, token).await? {
         report.outcome = Outcome::Escaped;
         report.error = Some("the handler ended the transaction that was lent to it".to_owned());
     }

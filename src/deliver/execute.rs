@@ -24,7 +24,7 @@ use crate::job::Outcome;
 use crate::registry::Received;
 use crate::store::deliveries::Stored;
 use crate::store::jobs::Job;
-use crate::store::{Token, claims};
+use crate::store::{Token, handler_tx};
 
 /// The cap on a handler's timeout, so that adding it to the current time can't overflow.
 const LONGEST: Duration = Duration::from_secs(365 * 24 * 3600);
@@ -152,7 +152,7 @@ pub(crate) const ESCAPED: &str = "the handler ended the transaction that was len
 /// the transaction was aborted, not committed. If the check times out, a statement of the cancelled handler is still
 /// running.
 async fn has_escaped(mut lent: Transaction<'static, Postgres>, token: Token) -> bool {
-    let asked = tokio::time::timeout(Duration::from_secs(1), claims::is_marked(&mut lent, token)).await;
+    let asked = tokio::time::timeout(Duration::from_secs(1), handler_tx::is_marked(&mut lent, token)).await;
     matches!(asked, Ok(Ok(false)))
 }
 

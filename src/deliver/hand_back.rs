@@ -9,7 +9,7 @@ use super::answered::answered;
 use super::savepoints;
 use crate::database::{begin, single};
 use crate::store::steps::{Fate, Release, Step, Waiting};
-use crate::store::{Held, JobKey, Token, claims, jobs, lanes};
+use crate::store::{Held, JobKey, Token, jobs, lanes, workers};
 use crate::telemetry::outage;
 
 /// Whether the claim's job had begun to run.
@@ -86,7 +86,7 @@ pub(super) async fn sweep(worker: &Worker, pool: &PgPool) -> sqlx::Result<()> {
     const WHY: &str = "its worker lost sight of it";
     let held = {
         let mut conn = single(pool).await?;
-        claims::held_by(&mut conn, worker.id).await?
+        workers::held_by(&mut conn, worker.id).await?
     };
     // `live` is checked after the database was read: each claim is in `live` before it is committed.
     for (held, n) in held.into_iter().filter(|(held, n)| !worker.live.has(*n, held)) {

@@ -20,7 +20,7 @@ use crate::database::{Kept, begin};
 use crate::job::{LaneStep, Outcome, Transition};
 use crate::store::jobs::Job;
 use crate::store::steps::{self, Attempt, ERROR_LIMIT, Ending, Fate, Moved, Rank, Release, Step, Waiting};
-use crate::store::{Held, JobKey, claims, compensations, holds, lanes, storable};
+use crate::store::{Held, JobKey, compensations, handler_tx, holds, lanes, storable};
 
 /// How long a settle may be suspended while it holds a lane's lock: ingest and rescue wait for that lock.
 pub(crate) const IDLE_AT_MOST: Duration = Duration::from_secs(5);
@@ -84,7 +84,7 @@ pub(crate) async fn settle(
     let (went, kept) = match transaction {
         Some(mut lent) => {
             let taking = async {
-                if !claims::take_back(&mut lent, ended.claim.token(), IDLE_AT_MOST).await? {
+                if !handler_tx::take_back(&mut lent, ended.claim.token(), IDLE_AT_MOST).await? {
                     return Err(Unsettled::Escaped);
                 }
                 Ok(apply_and_commit(lent, worker, &step, more).await?)

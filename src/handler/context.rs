@@ -20,7 +20,7 @@ use crate::answers::{Answer, LARGEST};
 use crate::breaker::Breakers;
 use crate::database::{begin_with, single};
 use crate::store::derived_keys as keys;
-use crate::store::{JobKey, Token, attempts, claims, holds, once};
+use crate::store::{JobKey, Token, attempts, handler_tx, holds, once};
 use crate::telemetry::outage;
 use crate::telemetry::traces::SpanContext;
 
@@ -124,7 +124,7 @@ impl Context {
         let Some(pool) = &parts.pool else {
             return Err(HandlerError::because("this handler runs without a database").permanent());
         };
-        let mark = claims::mark(parts.token, self.left());
+        let mark = handler_tx::mark(parts.token, self.left());
         self.patiently(begin_with(pool, &mark)).await
     }
 

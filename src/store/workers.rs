@@ -7,7 +7,7 @@ use chrono::{DateTime, Utc};
 use sqlx::PgConnection;
 use uuid::Uuid;
 
-use super::Token;
+use super::{Held, JobKey, Token};
 
 /// The data with which a worker registers.
 #[derive(Debug, Clone)]
@@ -174,4 +174,22 @@ pub(crate) async fn alive(conn: &mut PgConnection, lease: Duration) -> sqlx::Res
     .bind(lease.as_millis() as f64)
     .fetch_one(conn)
     .await
+}
+
+/// Everything that `worker` holds, with the number of each claim.
+pub(crate) async fn held_by(conn: &mut PgConnection, worker: Uuid) -> sqlx::Result<Vec<(Held, i64)>> {
+    let lanes: Vec<(Vec<u8>, i64)> = sqlx::query_as("select lane, claim from hookgate.lanes where worker = $1")
+        .bind(worker)
+        .fetch_all(&mut *conn)
+        .await?;
+    let jobs: Vec<(Uuid, i32, i32, i32, i64)> =
+        sqlx::query_as("select delivery, event, subscription, run, claim from hookgate.jobs where worker = $1")
+            .bind(worker)
+            .fetch_all(conn)
+            .await?;
+    let lanes = lanes.into_iter().filter_map(|(lane, n)| Some((Held::Lane(lane.try_into().ok()?), n)));
+    let jobs = jobs
+        .into_iter()
+        .map(|(delivery, event, subscription, run, n)| (Held::Job(JobKey { delivery, event, subscription, run }), n));
+    Ok(lanes.chain(jobs).collect())
 }

@@ -14,7 +14,7 @@ use super::Event;
 use super::tables::{Tables, Volatile};
 use crate::handler::{Context, ContextParts, Delivery, Handler, HandlerError, Journal, Rehearsal, State};
 use crate::job::Outcome;
-use crate::store::{JobKey, Token, claims};
+use crate::store::{JobKey, Token, handler_tx};
 
 /// Attempts of one event. A second one must succeed, since nothing crashes any more.
 const ATTEMPTS: u32 = 2;
@@ -241,7 +241,7 @@ impl Victim<'_> {
         for attempt in first..=ATTEMPTS {
             let token = Token { worker: Uuid::now_v7(), n: 1 };
             transaction.execute("savepoint torture").await?;
-            let mark = claims::mark(token, self.handler.timeout);
+            let mark = handler_tx::mark(token, self.handler.timeout);
             sqlx::raw_sql(AssertSqlSafe(mark)).execute(&mut *transaction).await?;
             let mut cx = Context::within(self.parts(rehearsal, run, attempt, token), transaction);
             let whole = async {
@@ -264,7 +264,7 @@ impl Victim<'_> {
                     rehearsal.end(false);
                 }
                 Some(Ok(Ok(()))) => {
-                    if !claims::is_marked(&mut transaction, token).await? {
+                    if !handler_tx::is_marked(&mut transaction, token).await? {
                         return Err(fails("it ended the transaction that was lent to it".to_owned()));
                     }
                     transaction.execute("release savepoint torture").await?;

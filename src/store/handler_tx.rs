@@ -4,10 +4,9 @@
 use std::time::Duration;
 
 use sqlx::{AssertSqlSafe, PgConnection, Row};
-use uuid::Uuid;
 
+use super::Token;
 use super::session::ONCE_BY_INDEX;
-use super::{Held, JobKey, Token};
 
 /// A handler's idle transaction may outlive its job by this much, so that our timeout always fires before Postgres's.
 const IDLE_MARGIN: Duration = Duration::from_secs(5);
@@ -53,24 +52,6 @@ pub(crate) async fn take_back(conn: &mut PgConnection, token: Token, idle_at_mos
     let rows = sqlx::raw_sql(AssertSqlSafe(taken)).fetch_all(conn).await?;
     let claim: Option<String> = rows.last().ok_or(sqlx::Error::RowNotFound)?.try_get(0)?;
     Ok(claim == Some(token_text(token)))
-}
-
-/// Everything that `worker` holds, with the number of each claim.
-pub(crate) async fn held_by(conn: &mut PgConnection, worker: Uuid) -> sqlx::Result<Vec<(Held, i64)>> {
-    let lanes: Vec<(Vec<u8>, i64)> = sqlx::query_as("select lane, claim from hookgate.lanes where worker = $1")
-        .bind(worker)
-        .fetch_all(&mut *conn)
-        .await?;
-    let jobs: Vec<(Uuid, i32, i32, i32, i64)> =
-        sqlx::query_as("select delivery, event, subscription, run, claim from hookgate.jobs where worker = $1")
-            .bind(worker)
-            .fetch_all(conn)
-            .await?;
-    let lanes = lanes.into_iter().filter_map(|(lane, n)| Some((Held::Lane(lane.try_into().ok()?), n)));
-    let jobs = jobs
-        .into_iter()
-        .map(|(delivery, event, subscription, run, n)| (Held::Job(JobKey { delivery, event, subscription, run }), n));
-    Ok(lanes.chain(jobs).collect())
 }
 
 fn token_text(token: Token) -> String {
