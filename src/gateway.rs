@@ -18,11 +18,11 @@ use crate::maintenance::data_keys::{self, Rewrapped};
 use crate::outbound::{Names, Resolver};
 use crate::receive::keys::Seam;
 
-mod common;
 mod ingest;
 mod intake;
 mod operator;
 mod parts;
+mod process_state;
 mod provided;
 mod reload;
 mod running;

@@ -22,8 +22,8 @@ use super::json_body::{Asking, Body};
 use super::path::Path;
 use crate::breaker::names;
 use crate::config::{self, Config, parse_duration};
+use crate::receive::pairing_window;
 use crate::receive::uses::mark;
-use crate::receive::window;
 use crate::sealing::SealingKeys;
 use crate::store::search::Stamp;
 use crate::store::search::declared::{self, SourceRow};
@@ -283,7 +283,7 @@ pub(super) async fn pair(
             "the source has {live} live secrets and at most {MAX_SECRETS} are tried: forget the oldest first"
         )));
     }
-    let closes_at = window::open(&operator.pool, &name, length, &caller.name).await?.ok_or(NO_SOURCE)?;
+    let closes_at = pairing_window::open(&operator.pool, &name, length, &caller.name).await?.ok_or(NO_SOURCE)?;
     Ok(Json(Opened { source: name, closes_at: Stamp(closes_at) }))
 }
 
@@ -323,7 +323,7 @@ pub(super) async fn forget(
     Body(asked): Body<Named>,
 ) -> Result<Json<Forgotten>, ApiError> {
     let Named { secret } = asked;
-    if !window::forget(&operator.pool, &name, secret, &caller.name).await? {
+    if !pairing_window::forget(&operator.pool, &name, secret, &caller.name).await? {
         return Err(ApiError::NotFound("the source has no paired secret of this number, or it is forgotten already"));
     }
     Ok(Json(Forgotten { source: name, secret }))

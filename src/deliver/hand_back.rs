@@ -5,7 +5,7 @@ use std::time::Duration;
 use sqlx::PgPool;
 
 use super::Worker;
-use super::answered::answered;
+use super::patience::answered;
 use super::savepoints;
 use crate::database::{begin, single};
 use crate::store::steps::{Fate, Release, Step, Waiting};

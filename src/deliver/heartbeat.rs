@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use sqlx::PgPool;
 
 use super::Worker;
-use super::answered::answered;
 use super::hand_back::sweep;
+use super::patience::answered;
 use crate::database::single;
 use crate::store::workers;
 use crate::telemetry::outage;

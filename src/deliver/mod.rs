@@ -7,7 +7,6 @@
 //! whose heartbeats fail stops starting jobs before its lease is over, so that a network partition costs a retry, not a
 //! double run.
 
-mod answered;
 mod bucket;
 pub(crate) mod claim;
 #[cfg(test)]
@@ -19,6 +18,7 @@ mod live;
 mod low_water;
 #[cfg(test)]
 pub(crate) mod model;
+mod patience;
 mod paused;
 mod payload;
 mod permit;
@@ -54,11 +54,11 @@ use crate::sealing::DataKeys;
 use crate::telemetry::traces::Tracer;
 use crate::telemetry::{self, outage};
 use crate::wake::Wake;
-use answered::answered;
 use claim::Claim;
 use hand_back::{Back, give_back};
 use live::Live;
 use low_water::LowWater;
+use patience::answered;
 use paused::Paused;
 use payload::{Memory, Reader};
 use served::{Asked, Asking, Served};
@@ -178,7 +178,7 @@ impl Worker {
         let served =
             handlers.into_iter().map(|handler| Arc::new(Served::new(handler, settings.shares, count))).collect();
         let serving = Serving::new(served, settings.release, settings.config_hash.clone());
-        let (running, patience) = (TaskTracker::new(), answered::patience(settings.lease));
+        let (running, patience) = (TaskTracker::new(), patience::patience(settings.lease));
         Self {
             id: Uuid::new_v4(),
             settler: Settler::start(pools.engine.clone(), patience),
@@ -266,7 +266,7 @@ impl Worker {
 
     /// How long the database may take to answer.
     fn patience(&self) -> Duration {
-        answered::patience(self.settings.lease)
+        patience::patience(self.settings.lease)
     }
 
     /// Looks for work once, for every handler that has free places and is not held back by a breaker or a rate.

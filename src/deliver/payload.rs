@@ -11,7 +11,7 @@ use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
 use super::Worker;
-use super::answered::answered;
+use super::patience::answered;
 use crate::database::{Kept, single};
 use crate::job::Outcome;
 use crate::sealing::DataKeys;

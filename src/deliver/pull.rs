@@ -13,10 +13,10 @@ use std::time::{Duration, Instant};
 use chrono::{DateTime, Utc};
 use sqlx::PgConnection;
 
-use super::answered::answered;
 use super::claim::{self, Claim};
 use super::execute::{self, Ran};
 use super::hand_back::{Back, give_back};
+use super::patience::answered;
 use super::served::{Asking, Served};
 use super::settle::{self, Decision, Ended, Settled, Unsettled};
 use super::{Worker, payload, work};

@@ -9,8 +9,8 @@ use chrono::{DateTime, Utc};
 use sqlx::{Connection, PgConnection, PgPool, Postgres, Transaction};
 use uuid::Uuid;
 
-use super::answered::{answered, patience};
 use super::claim::key_of;
+use super::patience::{answered, patience};
 use super::savepoints;
 use crate::database::{begin, single, without_rows};
 use crate::job;

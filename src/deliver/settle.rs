@@ -11,9 +11,9 @@ use sqlx::{PgPool, Postgres, Transaction};
 use tokio::sync::{mpsc, oneshot};
 
 use super::Worker;
-use super::answered::answered;
 use super::claim::Claim;
 use super::execute::{ESCAPED, Ran};
+use super::patience::answered;
 use super::savepoints;
 use crate::answers::{Answer, AnswerKey};
 use crate::database::{Kept, begin};

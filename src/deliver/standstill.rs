@@ -10,7 +10,7 @@ use sqlx::PgPool;
 use uuid::Uuid;
 
 use super::Worker;
-use super::answered::answered;
+use super::patience::answered;
 use crate::breaker::Availability;
 use crate::database::single;
 use crate::store::unserved;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
-use super::common::Common;
 use super::intake::intake;
 use super::operator::Seen;
+use super::process_state::ProcessState;
 use super::running::Running;
 use crate::receive::body::Limits;
 use crate::receive::clock::{self, DatabaseClock};
@@ -25,22 +25,22 @@ use crate::{Error, database, hops, registry};
 
 /// Starts the ingest listener and its background tasks. Without a listener, the program serves the router.
 pub(super) async fn start(
-    common: &Common,
+    process: &ProcessState,
     running: &mut Running,
     listener: Option<TcpListener>,
     seam: Option<Seam>,
 ) -> Result<Seen, Error> {
     running.ingest_addr = listener.as_ref().and_then(|listener| listener.local_addr().ok());
-    let settings = common.config.server.clone();
+    let settings = process.config.server.clone();
     let certificates = settings.tls.as_ref().map(Certificates::open).transpose()?.map(Arc::new);
-    let (ingest, mut seen, mut writers) = ingest(common, seam).await?;
+    let (ingest, mut seen, mut writers) = ingest(process, seam).await?;
     let ingest = Arc::new(ingest);
     seen.receiving = Receiving::of(&ingest);
-    let pool = &common.pools.ingest;
-    running.background(respond::look_out(Arc::clone(&common.answers), Arc::clone(&common.data_keys), pool.clone()));
+    let pool = &process.pools.ingest;
+    running.background(respond::look_out(Arc::clone(&process.answers), Arc::clone(&process.data_keys), pool.clone()));
     running.background(clock::keep(Arc::clone(&ingest.clock), pool.clone()));
     running.background(pairing::keep(Arc::clone(&ingest.pairing)));
-    let (uses, operators) = (Arc::clone(&ingest.uses), common.pools.operator.clone());
+    let (uses, operators) = (Arc::clone(&ingest.uses), process.pools.operator.clone());
     running.background(uses::keep(Arc::clone(&uses), operators.clone()));
     if let Some(certificates) = &certificates {
         running.background(Arc::clone(certificates).keep());
@@ -75,8 +75,8 @@ pub(super) async fn start(
 }
 
 /// The listener's shared state, and the tasks that end when it is dropped.
-async fn ingest(common: &Common, seam: Option<Seam>) -> Result<(Ingest, Seen, JoinSet<()>), Error> {
-    let Common { config, pools, wake, answers, data_keys, reloadable, tracer } = common;
+async fn ingest(process: &ProcessState, seam: Option<Seam>) -> Result<(Ingest, Seen, JoinSet<()>), Error> {
+    let ProcessState { config, pools, wake, answers, data_keys, reloadable, tracer } = process;
     let unreachable = || Error::database("the database can't be reached");
     let plan = registry::load(&pools.ingest).await.map_err(unreachable())?;
     let now = {

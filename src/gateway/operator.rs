@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::net::TcpListener;
 
-use super::common::Common;
+use super::process_state::ProcessState;
 use super::reload::Reload;
 use super::running::Running;
 use crate::admin::{self, Held, Operator, Pulls, Recording, Refusals, Searches};
@@ -24,14 +24,14 @@ pub(super) struct Seen {
 
 /// Starts the operator listener. Without one, the program serves the router.
 pub(super) fn start(
-    common: &Common,
+    process: &ProcessState,
     running: &mut Running,
     listener: Option<TcpListener>,
     seen: Seen,
     reload: Arc<Reload>,
 ) -> Result<(), Error> {
-    let operator = Arc::new(operator(common, seen, reload)?);
-    let (settings, stop) = (common.config.server.clone(), running.stop_operator.clone());
+    let operator = Arc::new(operator(process, seen, reload)?);
+    let (settings, stop) = (process.config.server.clone(), running.stop_operator.clone());
     running.background(admin::sample_forever(Arc::clone(&operator), stop.clone()));
     let router = admin::router(operator);
     let Some(listener) = listener else {
@@ -46,11 +46,11 @@ pub(super) fn start(
 }
 
 fn operator(
-    common: &Common,
+    process: &ProcessState,
     Seen { refusals, receiving, recording, intake }: Seen,
     reload: Arc<Reload>,
 ) -> Result<Operator, Error> {
-    let Common { config, pools, wake, data_keys, reloadable, .. } = common;
+    let ProcessState { config, pools, wake, data_keys, reloadable, .. } = process;
     let wake = Arc::clone(wake);
     Ok(Operator {
         searches: Searches::in_half_of(&pools.operator),

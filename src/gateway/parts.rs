@@ -5,8 +5,8 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use tokio::sync::Mutex;
 
-use super::common::{Common, Reloadable};
 use super::operator::Seen;
+use super::process_state::{ProcessState, Reloadable};
 use super::reload::Reload;
 use super::running::Running;
 use super::{Database, Listeners, Program, ingest, operator, worker};
@@ -68,25 +68,25 @@ pub(super) async fn start(
         tracer
     });
     running.tracer.clone_from(&tracer);
-    let common = Common { config, pools, wake: Arc::default(), answers, data_keys, reloadable, tracer };
-    let runs = |role| common.config.server.roles.contains(&role);
+    let process = ProcessState { config, pools, wake: Arc::default(), answers, data_keys, reloadable, tracer };
+    let runs = |role| process.config.server.roles.contains(&role);
     let mut seen = Seen::default();
     if runs(ProcessRole::Ingest) {
-        seen = ingest::start(&common, &mut running, listeners.ingest, seam).await?;
+        seen = ingest::start(&process, &mut running, listeners.ingest, seam).await?;
     }
     let worker = match runs(ProcessRole::Worker) {
-        true => Some(worker::start(&common, &mut running, handlers, state).await?),
+        true => Some(worker::start(&process, &mut running, handlers, state).await?),
         false => None,
     };
-    let (reloadable, pools) = (common.reloadable.clone(), common.pools.clone());
-    let config = Mutex::new(common.config.clone());
+    let (reloadable, pools) = (process.reloadable.clone(), process.pools.clone());
+    let config = Mutex::new(process.config.clone());
     let reload = Arc::new(Reload { program, config, pools, reloadable, worker });
     running.reload = Some(Arc::clone(&reload));
-    running.background(maintenance::incidents::watch(common.pools.operator.clone(), seen.receiving.clone()));
+    running.background(maintenance::incidents::watch(process.pools.operator.clone(), seen.receiving.clone()));
     if runs(ProcessRole::Operator) {
-        operator::start(&common, &mut running, listeners.operator, seen, reload)?;
+        operator::start(&process, &mut running, listeners.operator, seen, reload)?;
     }
-    let Common { config, pools, wake, data_keys, reloadable, tracer, .. } = common;
+    let ProcessState { config, pools, wake, data_keys, reloadable, tracer, .. } = process;
     running.background(bulk::run(pools.operator.clone(), Arc::clone(&data_keys), Arc::clone(&wake)));
     running.background(erase::run(pools.operator.clone(), Arc::clone(&data_keys)));
     running.background(outbox::run(pools.operator.clone(), Arc::clone(&data_keys), Arc::clone(&wake), tracer));

@@ -10,8 +10,8 @@ use std::time::Duration;
 use serde_json::json;
 use tokio::sync::Mutex;
 
-use super::common::Reloadable;
 use super::parts::{declared, forget_former_breakers};
+use super::process_state::Reloadable;
 use super::{Program, refuse_contradictions, worker};
 use crate::config::{Changes, Config};
 use crate::database::{Pools, answered, begin};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::common::Common;
+use super::process_state::ProcessState;
 use super::running::Running;
 use crate::config::{self, Config};
 use crate::deliver::{self, Worker};
@@ -15,12 +15,12 @@ const RUNNING_PART: usize = 4;
 
 /// Starts the worker.
 pub(super) async fn start(
-    common: &Common,
+    process: &ProcessState,
     running: &mut Running,
     handlers: Vec<Handler>,
     state: Arc<State>,
 ) -> Result<Arc<Worker>, Error> {
-    let Common { config, pools, wake, answers, data_keys, tracer, .. } = common;
+    let ProcessState { config, pools, wake, answers, data_keys, tracer, .. } = process;
     let handlers = handlers.into_iter().map(|handler| limited(handler, config)).collect();
     let shared = deliver::Shared {
         state,

@@ -21,6 +21,7 @@ mod matching;
 mod origin;
 pub(crate) mod own;
 pub(crate) mod pairing;
+pub(crate) mod pairing_window;
 mod patience;
 pub(crate) mod quarantine;
 mod rate_limit;
@@ -35,7 +36,6 @@ pub(crate) mod spans;
 mod trouble;
 pub(crate) mod uses;
 pub(crate) mod verify;
-pub(crate) mod window;
 pub(crate) mod write;
 
 use std::net::SocketAddr;

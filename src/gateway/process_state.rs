@@ -24,7 +24,7 @@ pub(super) struct Reloadable {
 
 /// The configuration, the connections, and everything by which roles notify each other.
 #[derive(Debug)]
-pub(super) struct Common {
+pub(super) struct ProcessState {
     pub(super) config: Config,
     pub(super) pools: Pools,
     /// Notified when jobs are created. It wakes the worker of this process, and workers of other processes through LISTEN.
