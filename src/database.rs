@@ -3,9 +3,9 @@
 //! Ingest has its own connections, so that workers and dashboard queries can't delay an acknowledgement.
 
 mod answered;
+mod connections;
 pub(crate) mod partitions;
 mod said;
-mod session;
 
 use std::time::Duration;
 
@@ -18,8 +18,8 @@ use crate::store::session::forget;
 use crate::{Error, config};
 
 pub(crate) use answered::{answered, is_spent, serves};
+pub(crate) use connections::{Kept, acquire, begin, begin_on, begin_snapshot, begin_with, single, single_on};
 pub(crate) use said::without_rows;
-pub(crate) use session::{Kept, acquire, begin, begin_on, begin_snapshot, begin_with, single, single_on};
 
 /// Migrations go forward only. The docs say what each locks and whether the previous release can still run.
 static MIGRATIONS: Migrator = sqlx::migrate!("./migrations");
@@ -49,7 +49,7 @@ pub(crate) struct Pools {
 impl Pools {
     /// Creates the pools. They connect at their first use.
     pub(crate) fn new(options: &PgConnectOptions, settings: &config::Database) -> Self {
-        let to = |limits: &session::Limits| limits.of_sessions(options, settings.pooler);
+        let to = |limits: &connections::Limits| limits.of_sessions(options, settings.pooler);
         let pool = |connections, patience| pool(connections, Duration::from_secs(patience));
         // Never closed for age or idleness: if the server is short of connections, a closed one might not be replaced.
         let kept = pool(settings.ingest_connections, 2).idle_timeout(None).max_lifetime(None);
@@ -63,10 +63,10 @@ impl Pools {
             });
         }
         Self {
-            ingest: kept.connect_lazy_with(to(&session::INGEST)),
-            engine: pool(ENGINE, 30).connect_lazy_with(to(&session::WORKER)),
-            worker: lent.connect_lazy_with(to(&session::LENT)),
-            operator: pool(settings.operator_connections, 3).connect_lazy_with(to(&session::OPERATOR)),
+            ingest: kept.connect_lazy_with(to(&connections::INGEST)),
+            engine: pool(ENGINE, 30).connect_lazy_with(to(&connections::WORKER)),
+            worker: lent.connect_lazy_with(to(&connections::LENT)),
+            operator: pool(settings.operator_connections, 3).connect_lazy_with(to(&connections::OPERATOR)),
         }
     }
 
@@ -106,7 +106,7 @@ fn pool(connections: u32, patience: Duration) -> PgPoolOptions {
 /// Connects once, without a pool. A pool would try again until its timeout, and the reason would be lost.
 pub(crate) async fn reach(options: &PgConnectOptions, settings: &config::Database) -> Result<(), Error> {
     const TEXT: &str = "the database can't be reached: check database.url, and that the server runs";
-    let options = session::OPERATOR.of_sessions(options, settings.pooler);
+    let options = connections::OPERATOR.of_sessions(options, settings.pooler);
     let connection = tokio::time::timeout(Duration::from_secs(5), options.connect())
         .await
         .map_err(Error::database(TEXT))?

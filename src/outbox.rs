@@ -16,7 +16,7 @@ use sqlx::PgPool;
 use crate::config::OUTBOX;
 use crate::database::{answered, begin, single};
 use crate::receive::arrival::Arrival;
-use crate::receive::clock::DatabaseClock;
+use crate::receive::database_clock::DatabaseClock;
 use crate::receive::record::Recorded;
 use crate::receive::reply::Status;
 use crate::receive::spans::Spans;

@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::Invocation;
 use super::api_client::{Api, Client};
-use super::bulk::whole_minute;
+use super::bulk_replay::whole_minute;
 use super::deliveries::{text, time};
 use super::exit::{Exit, Failure};
 use super::table::Table;

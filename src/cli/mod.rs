@@ -7,7 +7,7 @@
 mod api_client;
 mod audit;
 mod breakers;
-mod bulk;
+mod bulk_replay;
 mod check;
 mod deliveries;
 mod demo;

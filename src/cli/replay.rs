@@ -1,4 +1,4 @@
-//! `replay`: runs a delivery's handlers again. [`super::bulk`] does it for many deliveries.
+//! `replay`: runs a delivery's handlers again. [`super::bulk_replay`] does it for many deliveries.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use super::Invocation;
 use super::api_client::{Api, Client};
-use super::bulk::{self, FILTERS, Many};
+use super::bulk_replay::{self, FILTERS, Many};
 use super::deliveries::text;
 use super::exit::{Exit, Failure};
 use super::id::Id;
@@ -39,7 +39,7 @@ pub(super) struct Args {
 pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Failure> {
     let client = Client::connect(invocation, &args.api)?;
     let Some(id) = &args.id else {
-        return bulk::run(invocation, &client, &args.many, &args.handlers, args.force).await;
+        return bulk_replay::run(invocation, &client, &args.many, &args.handlers, args.force).await;
     };
     let mut wanted = json!({"force": args.force});
     if !args.handlers.is_empty() {

@@ -10,8 +10,8 @@ use super::operator::Seen;
 use super::process_state::ProcessState;
 use super::running::Running;
 use crate::receive::body::Limits;
-use crate::receive::clock::{self, DatabaseClock};
 use crate::receive::command::Commands;
+use crate::receive::database_clock::{self, DatabaseClock};
 use crate::receive::keys::{KeyStore, Outbound, Seam};
 use crate::receive::pairing::{self, Pairing};
 use crate::receive::quarantine::Quarantine;
@@ -38,7 +38,7 @@ pub(super) async fn start(
     seen.receiving = Receiving::of(&ingest);
     let pool = &process.pools.ingest;
     running.background(respond::look_out(Arc::clone(&process.answers), Arc::clone(&process.data_keys), pool.clone()));
-    running.background(clock::keep(Arc::clone(&ingest.clock), pool.clone()));
+    running.background(database_clock::keep(Arc::clone(&ingest.clock), pool.clone()));
     running.background(pairing::keep(Arc::clone(&ingest.pairing)));
     let (uses, operators) = (Arc::clone(&ingest.uses), process.pools.operator.clone());
     running.background(uses::keep(Arc::clone(&uses), operators.clone()));

@@ -6,7 +6,7 @@ use chrono::{DateTime, Utc};
 use sqlx::PgPool;
 
 use crate::database::{partitions, single};
-use crate::store::{clock, partitions as days};
+use crate::store::{clock_corrections, partitions as days};
 
 /// Smaller changes of the clock are ignored, because they delay nothing for long.
 const STEP: Duration = Duration::from_secs(5);
@@ -59,9 +59,9 @@ pub(super) async fn follow(pool: &PgPool, followed: &mut Followed) -> sqlx::Resu
     }
     if set == Set::Back {
         let mut rows = 0;
-        for correction in clock::CORRECTIONS {
+        for correction in clock_corrections::CORRECTIONS {
             let mut conn = single(pool).await?;
-            rows += clock::put_right(&mut conn, correction).await?;
+            rows += clock_corrections::put_right(&mut conn, correction).await?;
             conn.done().await?;
         }
         if rows > 0 {

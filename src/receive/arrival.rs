@@ -3,7 +3,7 @@
 mod command;
 mod event;
 mod hashes;
-mod job;
+mod new_job;
 mod published;
 mod spooled;
 
@@ -25,7 +25,7 @@ use crate::store::storable;
 use event::{ArrivedEvent, describe};
 use hashes::READABLE;
 pub(crate) use hashes::{NO_KEY, lane, receipt_key, storable_key};
-pub(crate) use job::Taker;
+pub(crate) use new_job::Taker;
 
 /// A request that is verified and has its id. It owns its data, so the recorder can store it even if the sender disconnects.
 #[derive(Clone)]

@@ -7,8 +7,8 @@
 mod address;
 pub(crate) mod arrival;
 pub(crate) mod body;
-pub(crate) mod clock;
 pub(crate) mod command;
+pub(crate) mod database_clock;
 mod decompress;
 mod duplicates;
 pub(crate) mod endpoints;
@@ -58,7 +58,7 @@ use crate::telemetry::traces::Tracer;
 use crate::{hops, telemetry};
 use address::Address;
 use arrival::{Arrival, Known, Wire};
-use clock::DatabaseClock;
+use database_clock::DatabaseClock;
 use endpoints::Endpoints;
 use handshake::Outcome;
 use intake::Intake;

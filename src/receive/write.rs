@@ -11,7 +11,7 @@ use sqlx::{PgPool, Postgres};
 use uuid::Uuid;
 
 use super::arrival::Arrival;
-use super::clock::DatabaseClock;
+use super::database_clock::DatabaseClock;
 use super::duplicates::{self, Duplicates};
 use super::patience::{answered, give_back, serving};
 use super::record::{NotDurable, Pending, Recorded};

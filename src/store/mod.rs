@@ -14,7 +14,7 @@ pub(crate) mod buckets;
 pub(crate) mod bulk_replays;
 pub(crate) mod calls;
 pub(crate) mod cancel;
-pub(crate) mod clock;
+pub(crate) mod clock_corrections;
 pub(crate) mod commands;
 pub(crate) mod compensations;
 pub(crate) mod copies;

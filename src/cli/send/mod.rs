@@ -1,6 +1,6 @@
 //! `send`: sends a signed sample event or a handshake to a source, as its provider would.
 
-mod handshake;
+mod handshake_requests;
 pub(super) mod unsignable;
 
 use std::path::PathBuf;
@@ -164,7 +164,7 @@ impl Plan<'_> {
     async fn shake_hands(&self, invocation: &Invocation) -> Result<Exit, Failure> {
         let http = api_client::http()?;
         let verify_token = self.source.secrets.iter().find_map(|secret| secret.expose().strip_prefix("verify:"));
-        let wish = handshake::Wish {
+        let wish = handshake_requests::Wish {
             provider: &self.source.provider,
             url: self.public.as_str(),
             secrets: &self.source.keys,
@@ -172,7 +172,7 @@ impl Plan<'_> {
             now: chrono::Utc::now().timestamp(),
         };
         let (mut shown, mut shaken) = (Vec::new(), true);
-        for request in handshake::requests(&wish)? {
+        for request in handshake_requests::requests(&wish)? {
             let method = request.method;
             let answer = post(&http, &self.to, request).await?;
             // A delivery id in the answer would mean that the handshake was taken for an event.

@@ -19,7 +19,7 @@ use super::reference::{Handler, JobId, Key, Policy, Violation};
 use crate::config::Retention;
 use crate::database::ENGINE;
 use crate::receive::arrival::{Arrival, Known, Wire, lane};
-use crate::receive::clock::DatabaseClock;
+use crate::receive::database_clock::DatabaseClock;
 use crate::receive::record::{NotDurable, Recorded, Recorder, Settings};
 use crate::receive::write::Writer;
 use crate::registry::{self, Plan};

@@ -13,8 +13,8 @@ use http_body_util::Full;
 use hyper_util::client::legacy::{self, ResponseFuture};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 
+use super::client_tls;
 use super::connect::{BoxError, Connector, Via};
-use super::tls;
 use crate::config::{Connection, Http2};
 use crate::outbound::Resolver;
 
@@ -44,7 +44,7 @@ impl Client {
         let secure = |uri: &Uri| uri.scheme() == Some(&Scheme::HTTPS);
         let needs_tls = secure(to) || via.as_ref().is_some_and(|via| secure(&via.proxy));
         // A plain-text destination must work where no CA certificates are installed.
-        let tls = needs_tls.then(|| tls::config(connection.tls.as_ref(), connection.http2)).transpose()?;
+        let tls = needs_tls.then(|| client_tls::config(connection.tls.as_ref(), connection.http2)).transpose()?;
         let proxy_auth = via.as_ref().filter(|_| !secure(to)).and_then(|via| via.auth.clone());
         let connector = Connector::new(resolver.clone(), tls, via, connection.connect_timeout);
         let http = legacy::Client::builder(TokioExecutor::new())

@@ -11,6 +11,7 @@
 
 mod answer;
 mod client;
+mod client_tls;
 mod connect;
 mod diagnosis;
 mod echoed_secrets;
@@ -24,7 +25,6 @@ mod sign;
 mod signature;
 mod tapped_stream;
 mod thread;
-mod tls;
 
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -26,7 +26,7 @@ use tokio::sync::Mutex;
 use super::connect::BoxError;
 use super::sign::Sign;
 use super::thread::Thread;
-use super::{ForwardError, outgoing_headers, tls};
+use super::{ForwardError, client_tls, outgoing_headers};
 use crate::config::{self, Connection, Http2, Permanent};
 use crate::handler::error::with_causes;
 use crate::handler::{Context, Delivery, HandlerError, Run};
@@ -180,7 +180,7 @@ impl Link {
             .max_reconnects(1)
             .ignore_discovered_servers();
         if self.to.scheme() == "tls" {
-            let mut tls = tls::config(self.connection.tls.as_ref(), Http2::Never)?;
+            let mut tls = client_tls::config(self.connection.tls.as_ref(), Http2::Never)?;
             tls.alpn_protocols.clear();
             options = options.require_tls(true).tls_client_config(tls).tls_server_name(host);
         }
