@@ -1,4 +1,4 @@
-//! The error of a gateway: why it could not be built, started or run.
+//! The error of a gateway: why it could not be built, started or run. Also formats any error with its causes.
 
 use std::error::Error as StdError;
 use std::fmt;
@@ -104,6 +104,15 @@ impl StdError for Error {
         // Skip a source with the same text, or a report of the whole chain would print that text twice.
         if source.to_string() == self.text { source.source() } else { Some(source) }
     }
+}
+
+/// An error and its causes, as one line. A cause is left out if the line already contains its text.
+pub(crate) fn with_causes(error: &dyn StdError) -> String {
+    let causes = std::iter::successors(error.source(), |&cause| cause.source());
+    causes.fold(error.to_string(), |line, cause| {
+        let cause = cause.to_string();
+        if line.contains(&cause) { line } else { format!("{line}: {cause}") }
+    })
 }
 
 /// Suggests the setting to change for a database error. A pooler shows in two ways: it refuses startup parameters, or

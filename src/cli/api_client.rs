@@ -4,8 +4,9 @@ use reqwest::{Method, RequestBuilder, Response, StatusCode, Url};
 use serde_json::Value;
 
 use super::Invocation;
-use super::exit::{Exit, Failure, with_causes};
+use super::exit::{Exit, Failure};
 use crate::config::{Config, fault};
+use crate::error::with_causes;
 
 /// The variable that holds the bearer token unless `--token-env` names another.
 const TOKEN: &str = "HOOKGATE_TOKEN";

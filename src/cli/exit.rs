@@ -100,20 +100,6 @@ impl From<ConfigError> for Failure {
     }
 }
 
-/// An error and its causes, as one line. A cause is left out if the error's text already contains it.
-pub(super) fn with_causes(error: &dyn std::error::Error) -> String {
-    let mut told = error.to_string();
-    let mut cause = error.source();
-    while let Some(error) = cause {
-        let text = error.to_string();
-        if !told.contains(&text) {
-            told = format!("{told}: {text}");
-        }
-        cause = error.source();
-    }
-    told
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

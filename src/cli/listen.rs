@@ -13,10 +13,11 @@ use serde_json::{Value, json};
 use super::Invocation;
 use super::api_client::{self, Api, Client};
 use super::deliveries::text;
-use super::exit::{Exit, Failure, with_causes};
+use super::exit::{Exit, Failure};
 use super::feed::{Feed, LOOK, Start};
 use super::serve::say;
 use crate::config::{Name, is_of_a_hop, is_ours, parse_duration};
+use crate::error::with_causes;
 
 #[derive(Debug, clap::Args)]
 #[command(

@@ -8,9 +8,10 @@ use serde_json::json;
 use tokio::signal::unix::SignalKind;
 
 use super::api_client::Client;
-use super::exit::{Exit, Failure, with_causes};
+use super::exit::{Exit, Failure};
 use super::{Invocation, Variables, local_url, watch};
 use crate::config::{Config, ConfigError, LogFormat, ProcessRole, TokenHash};
+use crate::error::with_causes;
 use crate::gateway::{Builder, Running};
 use crate::telemetry;
 

@@ -11,11 +11,12 @@ use reqwest::{StatusCode, Url};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::exit::{Exit, Failure, with_causes};
+use super::exit::{Exit, Failure};
 use super::sample::{Signed, Unmade, Wish, signed};
 use super::table::{Table, tame};
 use super::{Invocation, api_client, local_url, providers};
 use crate::config::{Config, Mode, Source};
+use crate::error::with_causes;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Ends with 0 when every request was accepted; with --tamper, when every one was refused.")]

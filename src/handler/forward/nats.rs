@@ -28,7 +28,7 @@ use super::sign::Sign;
 use super::thread::Thread;
 use super::{ForwardError, client_tls, outgoing_headers};
 use crate::config::{self, Connection, Http2, Permanent};
-use crate::handler::error::with_causes;
+use crate::error::with_causes;
 use crate::handler::{Context, Delivery, HandlerError, Run};
 use crate::outbound::Resolver;
 

@@ -23,7 +23,7 @@ pub(super) async fn answer(response: Response<Incoming>, limit: Duration) -> Opt
     let mut frames = response.into_body();
     let reading = async {
         while let Some(frame) = frames.frame().await {
-            let Ok(chunk) = frame.map_err(|error| crate::handler::error::with_causes(&error))?.into_data() else {
+            let Ok(chunk) = frame.map_err(|error| crate::error::with_causes(&error))?.into_data() else {
                 continue;
             };
             if body.len() + chunk.len() > LARGEST {
