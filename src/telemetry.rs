@@ -94,8 +94,8 @@ pub(crate) fn misleads(c: char) -> bool {
 
 /// The process's metrics recorder, installed on first use. All gateways in the process share it.
 pub fn metrics() -> Result<PrometheusHandle, Error> {
-    static HANDLE: OnceLock<Result<PrometheusHandle, String>> = OnceLock::new();
-    HANDLE.get_or_init(|| install().map_err(|error| error.to_string())).clone().map_err(Error::contradiction)
+    static HANDLE: OnceLock<Result<PrometheusHandle, TelemetryError>> = OnceLock::new();
+    HANDLE.get_or_init(install).as_ref().cloned().map_err(Error::configuration)
 }
 
 fn install() -> Result<PrometheusHandle, TelemetryError> {
