@@ -28,13 +28,14 @@ const SHORT_RUNS: u64 = 50;
 /// job may not be claimable.
 const HASTEN_EVERY: Duration = Duration::from_secs(5);
 
-/// One handler of this worker, with its concurrency slots and claims.
+/// A handler that this worker runs, and the state that limits how many of its jobs the worker may claim and start.
 #[derive(Debug)]
 pub(super) struct Served {
     pub(super) handler: Handler,
     /// Each running job holds a permit.
     places: Arc<Semaphore>,
-    /// Each claim holds a permit. There are more claims than places, so that short runs need not wait for the next look.
+    /// Each claim holds a permit. The worker may claim more jobs than it can run at once, so that short jobs
+    /// need not wait for the next claim query.
     hand: Arc<Semaphore>,
     most_ahead: usize,
     pace: Pace,
