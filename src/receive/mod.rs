@@ -7,8 +7,8 @@
 mod address;
 pub(crate) mod arrival;
 pub(crate) mod body;
-pub(crate) mod clock;
 pub(crate) mod command;
+pub(crate) mod database_clock;
 mod decompress;
 mod duplicates;
 pub(crate) mod endpoints;
@@ -21,6 +21,7 @@ mod matching;
 mod origin;
 pub(crate) mod own;
 pub(crate) mod pairing;
+pub(crate) mod pairing_window;
 mod patience;
 pub(crate) mod quarantine;
 mod rate_limit;
@@ -35,7 +36,6 @@ pub(crate) mod spans;
 mod trouble;
 pub(crate) mod uses;
 pub(crate) mod verify;
-pub(crate) mod window;
 pub(crate) mod write;
 
 use std::net::SocketAddr;
@@ -58,7 +58,7 @@ use crate::telemetry::traces::Tracer;
 use crate::{hops, telemetry};
 use address::Address;
 use arrival::{Arrival, Known, Wire};
-use clock::DatabaseClock;
+use database_clock::DatabaseClock;
 use endpoints::Endpoints;
 use handshake::Outcome;
 use intake::Intake;
@@ -282,7 +282,7 @@ impl Ingest {
     async fn record(&self, call: &Call<'_>, body: bytes::Bytes, memory: body::Memory, known: Known<'_>) -> Answered {
         let arrival = Box::new(self.arrival(call, body, known).guarded(call.source.guard));
         let mut spans = Spans::begin(self.tracer.as_ref(), &arrival, Some(call.started));
-        let recorded = self.intake.take(arrival, memory).await;
+        let recorded = self.intake.record_or_spool(arrival, memory).await;
         spans.recorded(&recorded);
         match recorded {
             Ok(recorded) => {

@@ -1,6 +1,6 @@
 //! `send`: sends a signed sample event or a handshake to a source, as its provider would.
 
-mod handshake;
+mod handshake_requests;
 pub(super) mod unsignable;
 
 use std::path::PathBuf;
@@ -11,11 +11,12 @@ use reqwest::{StatusCode, Url};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::exit::{Exit, Failure, with_causes};
+use super::exit::{Exit, Failure};
 use super::sample::{Signed, Unmade, Wish, signed};
 use super::table::{Table, tame};
 use super::{Invocation, api_client, local_url, providers};
 use crate::config::{Config, Mode, Source};
+use crate::error::with_causes;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Ends with 0 when every request was accepted; with --tamper, when every one was refused.")]
@@ -164,7 +165,7 @@ impl Plan<'_> {
     async fn shake_hands(&self, invocation: &Invocation) -> Result<Exit, Failure> {
         let http = api_client::http()?;
         let verify_token = self.source.secrets.iter().find_map(|secret| secret.expose().strip_prefix("verify:"));
-        let wish = handshake::Wish {
+        let wish = handshake_requests::Wish {
             provider: &self.source.provider,
             url: self.public.as_str(),
             secrets: &self.source.keys,
@@ -172,7 +173,7 @@ impl Plan<'_> {
             now: chrono::Utc::now().timestamp(),
         };
         let (mut shown, mut shaken) = (Vec::new(), true);
-        for request in handshake::requests(&wish)? {
+        for request in handshake_requests::requests(&wish)? {
             let method = request.method;
             let answer = post(&http, &self.to, request).await?;
             // A delivery id in the answer would mean that the handshake was taken for an event.
