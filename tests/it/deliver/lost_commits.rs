@@ -47,6 +47,8 @@ async fn scene_in(database: &TestDatabase, pool: PgPool, order: Order, set: impl
     recording.shutdown().await;
     execute(&pool, "update hookgate.subscriptions set paused = false").await;
     let mut config = config(&through, "");
+    // Both jobs of a lane run under one claim, however long the first takes.
+    config.worker.lane_turn = QUIET;
     set(&mut config);
     let gateway = start_with(config, vec![handler]).await;
     Scene { gateway, pool, calls, line }
@@ -197,10 +199,13 @@ async fn an_end_is_on_disk_before_the_next_job_of_its_key_starts() {
     scene.calls.next().await.succeed();
     let second = scene.calls.next().await;
 
+    let mut bystander = database.options().connect().await.expect("a connection");
     let backend = number(&scene.pool, "select pg_backend_pid()::bigint").await;
     // Postgres then ends every session and recovers from what is on disk.
     let killed = std::process::Command::new("kill").args(["-9", &backend.to_string()]).status().expect("kill");
     assert!(killed.success());
+    // Postgres accepts connections until it notices the crash.
+    sqlx::query("select pg_sleep(20)").execute(&mut bystander).await.expect_err("the crash ends every session");
     eventually("the server is back", true, async || database.options().connect().await.is_ok()).await;
     scene.pool = database.pool().await;
     assert_eq!((unfinished(&scene.pool).await, attempts(&scene.pool).await.len()), (1, 1), "the first has ended");
@@ -224,10 +229,10 @@ async fn an_end_that_a_failover_undid_unnoticed_is_had_again_before_what_followe
     let undone = first.delivery;
     first.succeed();
     let second = scene.calls.next().await;
-    // The tables of a standby that did not receive the last commit.
+    // The tables of a standby that did not receive the last commit. TRUNCATE could deadlock with the worker's reads.
     execute(
         &scene.pool,
-        "begin; truncate hookgate.jobs, hookgate.lanes, hookgate.attempts;
+        "begin; delete from hookgate.jobs; delete from hookgate.lanes; delete from hookgate.attempts;
          insert into hookgate.lanes table lanes_then; insert into hookgate.jobs table jobs_then; commit",
     )
     .await;

@@ -1,5 +1,7 @@
 //! Results that the database refuses again and again. The job fails, or other jobs get its place.
 
+use std::time::Duration;
+
 use hookgate::{Order, on};
 
 use crate::support::eventually::eventually;
@@ -14,7 +16,7 @@ fn refusal(event: &str) -> String {
     format!(
         "create table refused as select delivery from hookgate.jobs;
          create function refuse() returns trigger language plpgsql as $$ begin
-             if old.delivery in (select delivery from refused) and (tg_op = 'DELETE' or new.state = 'waiting') then
+             if old.delivery in (select delivery from refused) and (tg_op = 'DELETE' or new.state <> 'running') then
                  raise exception 'as the test told it' using errcode = 'check_violation';
              end if;
              return coalesce(new, old);
@@ -27,7 +29,9 @@ fn refusal(event: &str) -> String {
 async fn a_success_that_the_database_refuses_to_settle_is_a_failure_that_says_why() {
     for order in ORDERS {
         let (database, pool) = database_with_effects().await;
-        let (handler, mut calls) = puppet(on("stripe", &["*"]).name("refused").order(order));
+        // The default backoff may be close to zero, and the test would not see the job wait.
+        let named = on("stripe", &["*"]).name("refused").order(order).retry(&[Duration::from_secs(300)]);
+        let (handler, mut calls) = puppet(named);
         let gateway = start(&database, "", vec![handler]).await;
         Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
         let call = calls.next().await;
@@ -53,6 +57,7 @@ async fn a_job_that_can_be_settled_in_no_way_frees_its_place_and_runs_again() {
         Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
         let stuck = calls.next().await;
         let delivery = stuck.delivery;
+        // Handing the job back is refused too, so it can't take the free place before the other job does.
         execute(&pool, &refusal("delete or update")).await;
         Signed::stripe_event("evt_2", "a.b", "in_2").send(gateway.ingest_addr().unwrap()).await;
         stuck.succeed();

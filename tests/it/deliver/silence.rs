@@ -82,6 +82,11 @@ async fn a_listener_that_went_silent_hears_again_long_before_the_poll() {
     proxy.abandon_connections();
     let silent = Instant::now();
     Signed::stripe_event("evt_2", "a.b", "in_2").send(ingest).await;
+    // Replacing the connections may take longer than `next` waits.
+    while !calls.has_more() {
+        assert!(silent.elapsed() < PATIENCE, "no run began");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
     calls.next().await.succeed();
     println!("heard of after {:?}", silent.elapsed());
     assert!(silent.elapsed() < Duration::from_secs(40));

@@ -76,7 +76,10 @@ async fn an_outage_shorter_than_the_lease_strands_no_claim_and_loses_no_result()
         // Long enough that the worker is no longer sure of its claim, and too short for it to lose the claim.
         let silent = "select count(*) from hookgate.workers where heartbeat_at < clock_timestamp() - interval '5.6 s'";
         eventually("a worker in doubt", 1, async || number(&pool, silent).await).await;
-        execute(&pool, "drop function not_now() cascade").await;
+        // Dropping the triggers would lock both tables, and could deadlock with the search for silent workers.
+        let allow = "create or replace function not_now() returns trigger language plpgsql as
+                         $$ begin return coalesce(new, old); end $$";
+        execute(&pool, allow).await;
         eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
         assert_eq!((attempts(&pool).await, calls.has_more()), (tried(&["ok"]), false));
         gateway.shutdown().await;
@@ -185,11 +188,12 @@ async fn a_job_whose_payload_cannot_be_read_is_left_alone_for_a_while_and_loses_
         let withheld = withhold_payloads(&pool).await;
         execute(&pool, RESUME).await;
         let table = if order == Order::Lane { "lanes" } else { "jobs" };
+        // One statement reads both, because each new claim raises the attempt number for a moment.
         let waits = format!(
-            "select count(*) from hookgate.{table} where state = 'ready' and due > clock_timestamp() + interval '0.3 s'"
+            "select count(*) from hookgate.{table} where state = 'ready' and due > clock_timestamp() + interval '0.3 s'
+                and (select attempt from hookgate.jobs) = 0"
         );
-        eventually("it is left alone", 1, async || number(&pool, &waits).await).await;
-        assert_eq!(job(&pool).await.attempt, 0);
+        eventually("it is left alone with no attempt used", 1, async || number(&pool, &waits).await).await;
         withheld.rollback().await.expect("the end of the lock");
         let call = calls.next().await;
         assert_eq!(call.attempt, 1);
