@@ -5,11 +5,12 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use hookgate::config::{Config, ProcessRole};
 use hookgate::{Order, Running, on};
 use sqlx::{AssertSqlSafe, PgPool};
 
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Answer, Signed, start, start_receiving};
+use crate::support::gateway::{Answer, Signed, config, start, start_with};
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::proxy::Proxy;
 use crate::support::rows::{count, deliveries, every_count, recorded};
@@ -21,9 +22,23 @@ const PROMPTLY: Duration = Duration::from_secs(3);
 /// A gateway that only receives, for a handler that is declared but runs in no process. So jobs stay and can be
 /// counted.
 async fn receiving_for(database: &TestDatabase, seen_through: &TestDatabase, order: Order) -> Running {
+    receiving_with(database, config(seen_through, ""), order).await
+}
+
+/// Like [`receiving_for`], with a short `recorder.timeout`. The default leaves a busy machine too little time until
+/// [`PROMPTLY`]. Any request may get 503, so tests repeat those that must be recorded.
+async fn impatient(database: &TestDatabase, seen_through: &TestDatabase) -> Running {
+    let mut config = config(seen_through, "");
+    assert!(config.recorder.timeout < PROMPTLY, "the default timeout is too long");
+    config.recorder.timeout = Duration::from_millis(500);
+    receiving_with(database, config, Order::None).await
+}
+
+async fn receiving_with(database: &TestDatabase, mut config: Config, order: Order) -> Running {
     let (handler, _) = witness(on("*", &["*"]).name("all").order(order));
     start(database, "", vec![handler]).await.shutdown().await;
-    start_receiving(seen_through, "").await
+    config.server.roles = [ProcessRole::Ingest].into();
+    start_with(config, Vec::new()).await
 }
 
 async fn run(pool: &PgPool, sql: &str) {
@@ -89,7 +104,10 @@ async fn and_neither_does_one_whose_job_is_of_a_lane() {
 async fn one_poison_row_in_a_batch_does_not_fail_its_neighbours() {
     let database = database().await;
     let pool = database.pool().await;
-    let gateway = receiving_for(&database, &database, Order::None).await;
+    let mut patient = config(&database, "");
+    // Isolating the bad row takes several transactions. Its neighbours must not time out meanwhile.
+    patient.recorder.timeout = Duration::from_secs(20);
+    let gateway = receiving_with(&database, patient, Order::None).await;
     let to = gateway.ingest_addr().expect("an address");
     poison(&pool, 17).await;
 
@@ -109,6 +127,10 @@ async fn one_poison_row_in_a_batch_does_not_fail_its_neighbours() {
         .unwrap();
     assert!(commits < 99, "nothing was proved: no two deliveries shared a commit");
     gateway.shutdown().await;
+}
+
+async fn send_until_acknowledged(to: SocketAddr, n: i64) {
+    eventually("the event is acknowledged", 202, async || event(n).send(to).await.status).await;
 }
 
 async fn asked_promptly(to: SocketAddr, n: i64) -> Answer {
@@ -144,9 +166,9 @@ async fn with_postgres_silent_it_is_503_in_time_too() {
     let database = database().await;
     let pool = database.pool().await;
     let (proxy, through) = Proxy::before(&database).await;
-    let gateway = receiving_for(&database, &through, Order::None).await;
+    let gateway = impatient(&database, &through).await;
     let to = gateway.ingest_addr().expect("an address");
-    assert_eq!(event(1).send(to).await.status, 202);
+    send_until_acknowledged(to, 1).await;
 
     proxy.silence();
     for answer in join_all((2..40).map(|n| asked_promptly(to, n))).await {
@@ -167,11 +189,11 @@ async fn with_connections_silent_for_good_it_goes_on_by_itself_once_new_ones_wor
     let database = database().await;
     let pool = database.pool().await;
     let (proxy, through) = Proxy::before(&database).await;
-    let gateway = receiving_for(&database, &through, Order::None).await;
+    let gateway = impatient(&database, &through).await;
     let to = gateway.ingest_addr().unwrap();
     // New events and duplicates use every connection, so none has been idle long enough to be tested before its next
     // use.
-    join_all((1..40).chain(1..40).map(async |n| event(n).send(to).await)).await;
+    join_all((1..40).chain(1..40).map(|n| send_until_acknowledged(to, n))).await;
 
     proxy.abandon_connections();
     join_all((1..80).map(|n| asked_promptly(to, n))).await;

@@ -261,14 +261,16 @@ async fn a_gateway_that_stood_still_alone_goes_on_with_its_jobs_after_its_lease(
 async fn the_result_is_refused_too_while_the_other_worker_still_runs_the_job() {
     for kind in KINDS {
         let (database, pool) = database_with_ledger().await;
-        let stopped = Ledger::start(&database);
+        // A rescuer applies its own lease. So this process loses the job soon, but does not take it back.
+        let long_lease = [("HOOKGATE__WORKER__LEASE", "60s")];
+        let stopped = Ledger::start_with(&database, r#"["ingest", "worker", "operator"]"#, &long_lease);
         deliver(&stopped, kind, "p1", json!({"waits_at": ["booked"]})).await;
         reached(&pool, "p1", "booked", 1).await;
         stopped.stop();
         let other = Ledger::start_worker(&database);
         reached(&pool, "p1", "booked", 2).await;
 
-        // The other process is suspended while the stopped one finishes, but for less than its lease.
+        // The other process is suspended while the stopped one finishes.
         other.stop();
         stopped.go_on();
         open_gate(&pool, "p1", "booked").await;

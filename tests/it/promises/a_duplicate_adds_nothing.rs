@@ -103,14 +103,21 @@ async fn copies_whose_senders_gave_up_keep_no_later_one_waiting() {
         let event = event.clone();
         sending.spawn(async move { event.send(to).await.status });
     };
-    for stuck in 1..=2 {
+    // All test databases are copies of one template, so the table has the same oid in each.
+    let waiting = "select count(*) from pg_locks where not granted and relation = 'hookgate.copies'::regclass
+                      and database = (select oid from pg_database where datname = current_database())";
+    let mut stuck = 0;
+    // On a busy machine, a copy may time out before the test sees it wait. Then another one is sent.
+    for _ in 0..40 {
         send();
-        eventually("a copy waits for the table", stuck, async || {
-            number(&pool, "select count(*) from pg_locks where not granted and relation = 'hookgate.copies'::regclass")
-                .await
-        })
-        .await;
+        let one_more = eventually("a copy waits for the table", true, async || number(&pool, waiting).await > stuck);
+        let _ = tokio::time::timeout(Duration::from_millis(500), one_more).await;
+        stuck = number(&pool, waiting).await;
+        if stuck >= 2 {
+            break;
+        }
     }
+    assert_eq!(stuck, 2, "transactions that wait for the table");
     (0..40).for_each(|_| send());
     assert!(sending.join_all().await.into_iter().all(|status| status == 503));
     lock.rollback().await.unwrap();

@@ -132,9 +132,10 @@ async fn a_recording_that_began_earlier_and_commits_later_stands_later_in_its_la
     let (handler, mut calls) = puppet(on("stripe", &["*"]).name("lane").order(Order::Lane));
     let first = start(&database, "", vec![handler.clone()]).await;
     let second = start(&database, "", vec![handler]).await;
+    // The function turns off ingest's lock timeout, which could end the wait before the other event is recorded.
     execute(
         &pool,
-        "create function wait_here() returns trigger language plpgsql as
+        "create function wait_here() returns trigger language plpgsql set lock_timeout = 0 as
             $$ begin perform pg_advisory_xact_lock_shared(7); return new; end $$;
          create trigger wait_here before insert on hookgate.deliveries
             for each row when (new.provider_id = 'evt_slow') execute function wait_here()",

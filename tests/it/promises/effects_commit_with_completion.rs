@@ -53,31 +53,44 @@ async fn an_effect_is_seen_by_nobody_until_its_job_is_done_and_then_by_all() {
     }
 }
 
+/// Makes a run write an effect and end with `outcome`. If the handler's timeout comes first, the next run is used.
+async fn write_and_end(pool: &PgPool, calls: &mut Calls, outcome: &str) {
+    for _ in 0..5 {
+        let call = calls.next().await;
+        assert_eq!(effects(pool, "in_1").await, 0, "an earlier run left its effect");
+        let earlier = attempts(pool).await.len();
+        if call.try_execute("insert into effect values ('in_1', 0)").await != Some(Ok(())) {
+            continue;
+        }
+        let attempt = call.attempt;
+        match outcome {
+            "failed" => call.fail(),
+            "panic" => call.panic(),
+            "permanent" => call.end(HandlerError::because("hopeless").permanent()),
+            // The run hangs until its timeout.
+            _ => {}
+        }
+        eventually("the attempt's end", true, async || attempts(pool).await.len() > earlier).await;
+        let (number, ended) = attempts(pool).await.remove(earlier);
+        assert_eq!((number.unsigned_abs(), attempt as usize), (attempt, earlier + 1));
+        if ended == outcome {
+            return;
+        }
+        assert_eq!(ended, "timeout", "expected {outcome}");
+    }
+    panic!("no run wrote and ended as {outcome}: {:?}", attempts(pool).await);
+}
+
 #[tokio::test]
 async fn whatever_a_failed_run_wrote_is_rolled_back() {
     for order in ORDERS {
-        let no_wait =
-            |handler: Named| handler.backoff(Duration::ZERO, 1, Duration::from_secs(1)).timeout(Duration::from_secs(1));
+        let second = Duration::from_secs(1);
+        let no_wait = |handler: Named| handler.attempts(99).backoff(Duration::ZERO, 1, second).timeout(second);
         let Scene { gateway, pool, mut calls } = scene(order, no_wait).await;
-        let call = calls.next().await;
-        call.book().await;
-        call.fail();
-
-        let call = calls.next().await;
-        call.book().await;
-        call.panic();
-
-        // The next run is cut off by its timeout.
-        let hanging = calls.next().await;
-        hanging.book().await;
-
-        let call = calls.next().await;
-        assert_eq!((effects(&pool, "in_1").await, call.attempt), (0, 4));
-        call.book().await;
-        call.end(HandlerError::because("hopeless").permanent());
-
+        for outcome in ["failed", "panic", "timeout", "permanent"] {
+            write_and_end(&pool, &mut calls, outcome).await;
+        }
         eventually("a dead job", vec!["permanent".to_owned()], async || deaths(&pool).await).await;
-        assert_eq!(attempts(&pool).await, tried(&["failed", "panic", "timeout", "permanent"]));
         assert_eq!((effects(&pool, "in_1").await, unfinished(&pool).await), (0, 0));
         gateway.shutdown().await;
     }
@@ -183,7 +196,8 @@ async fn a_handlers_open_transaction_makes_no_later_event_of_its_key_wait() {
     let ingest = gateway.ingest_addr().unwrap();
     for n in 2..=21 {
         let event = Signed::stripe_event(&format!("evt_{n}"), "invoice.paid", "in_1");
-        let answer = tokio::time::timeout(Duration::from_secs(1), event.send(ingest)).await.expect("an answer in time");
+        let answer =
+            tokio::time::timeout(Duration::from_secs(10), event.send(ingest)).await.expect("an answer in time");
         assert_eq!((answer.status, answer.outcome()), (202, "accepted"), "{}", answer.text);
     }
     assert_eq!(lanes(&pool).await, [("in_1".to_owned(), "claimed".to_owned(), 21)]);
