@@ -14,7 +14,7 @@ use crate::support::postgres::{TestDatabase, database};
 use crate::support::puppet::puppet;
 use crate::support::rows::count;
 use crate::support::told::Told;
-use crate::support::work::{execute, number};
+use crate::support::work::{execute, let_time_pass, number};
 
 const PARENTS: [&str; 3] = ["deliveries", "copies", "attempts"];
 
@@ -171,11 +171,17 @@ async fn what_was_broken_off_half_way_is_finished() {
     let mut reader = pool.begin().await.unwrap();
     reader.execute(sqlx::AssertSqlSafe(format!("select from hookgate.{pending}"))).await.unwrap();
     let mut broken_off = pool.acquire().await.unwrap();
-    broken_off.execute("set statement_timeout = '200ms'").await.unwrap();
+    let pid: i32 = sqlx::query_scalar("select pg_backend_pid()").fetch_one(&mut *broken_off).await.unwrap();
     let detach = format!("alter table hookgate.deliveries_short detach partition hookgate.{pending} concurrently");
-    let error = sqlx::raw_sql(sqlx::AssertSqlSafe(detach)).execute(&mut *broken_off).await.unwrap_err();
-    assert!(error.to_string().contains("statement timeout"), "{error}");
-    assert_eq!(number(&pool, "select count(*) from pg_inherits where inhdetachpending").await, 1);
+    let half_way = async || number(&pool, "select count(*) from pg_inherits where inhdetachpending").await;
+    let cancel = async {
+        eventually("the detach waits for the reader", 1, &half_way).await;
+        execute(&pool, &format!("select pg_cancel_backend({pid})")).await;
+    };
+    let (detached, ()) = tokio::join!(sqlx::raw_sql(sqlx::AssertSqlSafe(detach)).execute(&mut *broken_off), cancel);
+    let error = detached.unwrap_err();
+    assert!(error.to_string().contains("user request"), "{error}");
+    assert_eq!(half_way().await, 1);
     reader.rollback().await.unwrap();
 
     let gateway = maintained(&database).await;
@@ -254,17 +260,18 @@ async fn a_lane_that_lost_count_of_its_jobs_is_found_told_of_and_runs_again() {
     let gateway = start(&database, "", vec![handler]).await;
     let to = gateway.ingest_addr().unwrap();
     assert_eq!(Signed::stripe_event("evt_1", "a.b", "in_1").send(to).await.status, 202);
-    calls.next().await.end(HandlerError::because("later").retry_after(Duration::from_secs(1)));
+    calls.next().await.end(HandlerError::because("later").retry_after(Duration::from_secs(30)));
     eventually("it waits", 1, async || count(&pool, "jobs where state = 'waiting'").await).await;
-    execute(&pool, "update hookgate.lanes set pending = 0, state = 'idle'").await;
     gateway.shutdown().await;
+    let_time_pass(&pool).await;
+    execute(&pool, "update hookgate.lanes set pending = 0, state = 'idle'").await;
 
     let (handler, mut calls) = ordered();
     let gateway = start(&database, "", vec![handler]).await;
     calls.next().await.succeed();
     eventually("it is done", 0, async || count(&pool, "jobs").await).await;
     assert_eq!(number(&pool, "select sum(pending) from hookgate.lanes").await, 0);
-    assert!(repaired() > before, "nobody was told");
+    eventually("the repair is counted", true, async || repaired() > before).await;
     gateway.shutdown().await;
 }
 

@@ -18,12 +18,12 @@ name = "agent"
 from = "stripe"
 retry = ["10ms", "10ms"]
 "#;
-/// Leases that end within a test.
+/// Leases that a test ends with [`age_leases`].
 const SHORT: &str = r#"
 [[pull]]
 name = "agent"
 from = "stripe"
-timeout = "1s"
+timeout = "20s"
 "#;
 const READER: &str = "a-token-that-reads";
 const WORKER: &str = "a-token-that-works";
@@ -33,6 +33,12 @@ async fn start_short(database: &TestDatabase) -> Running {
     let mut config = config(database, SHORT);
     config.worker.lease = SHORT_LEASE;
     start_with(config, Vec::new()).await
+}
+
+/// Simulates that this many seconds of each lease have passed.
+async fn age_leases(pool: &sqlx::PgPool, seconds: u32) {
+    let earlier = format!("leased_until = leased_until - interval '{seconds} seconds'");
+    execute(pool, &format!("update hookgate.workers set {earlier} where leased_until is not null")).await;
 }
 
 async fn deliver(gateway: &Running, id: &str, object: &str) {
@@ -161,10 +167,11 @@ async fn a_lease_is_outlived() {
     let slow = next(&gateway, "slow").await;
     // A worker that asks for more time keeps its job.
     for _ in 0..4 {
-        tokio::time::sleep(Duration::from_millis(500)).await;
+        age_leases(&pool, 10).await;
         assert_eq!(ask(&gateway, "pull/agent/extend", json!({ "claim": "slow" })).await.0, 200);
     }
     assert!(claim(&gateway, "other", 1).await.is_empty());
+    age_leases(&pool, 20).await;
     let quick = next(&gateway, "quick").await;
     assert_eq!((quick["attempt"].as_i64(), &quick["idempotency_key"]), (Some(2), &slow["idempotency_key"]));
     let before = job(&pool).await;
@@ -284,10 +291,12 @@ async fn the_example_worker_is_killed_and_another_one_does_its_job() {
         worker.env("HOOKGATE_URL", &url).env("HOOKGATE_TOKEN", "none is needed").spawn().expect("start the worker")
     };
     let lines = async |file: &str| std::fs::read_to_string(folder.join(file)).unwrap_or_default().lines().count();
-    let mut first = worker("echo $IDEMPOTENCY_KEY >> begun; exec sleep 2");
+    // The command runs for as long as its worker lives.
+    let mut first = worker("echo $IDEMPOTENCY_KEY >> begun; while kill -0 $PPID 2>/dev/null; do sleep 0.1; done");
     deliver(&gateway, "evt_1", "in_1").await;
     eventually("it has begun", 1, async || lines("begun").await).await;
     first.kill().await.expect("kill it");
+    age_leases(&pool, 20).await;
     let mut second = worker("cat > event; echo $IDEMPOTENCY_KEY >> done");
     eventually("the next worker does it", tried(&["lost", "ok"]), async || attempts(&pool).await).await;
     let read = |file: &str| std::fs::read(folder.join(file)).unwrap();

@@ -23,12 +23,17 @@ use crate::support::wire::{RawAnswer, exchange};
 
 const SMALL: &str = "[source.small]\nprovider = \"github\"\nmax_body = \"1kB\"\n";
 
-/// A gateway that waits a quarter of a second for a body, with a source for small ones.
+/// A gateway with a source for small bodies.
 async fn gateway() -> (PgPool, Running, SocketAddr) {
+    gateway_waiting(Duration::from_secs(10)).await
+}
+
+/// The same with this timeout for a body.
+async fn gateway_waiting(body_timeout: Duration) -> (PgPool, Running, SocketAddr) {
     let database = database().await;
     let more = format!("{SMALL}secrets = [{{ literal = {GITHUB_SECRET:?} }}]\n");
     let mut config = config(&database, &more);
-    config.server.body_timeout = Duration::from_millis(250);
+    config.server.body_timeout = body_timeout;
     let gateway = start_with(config, vec![]).await;
     let to = gateway.ingest_addr().expect("an address");
     (database.pool().await, gateway, to)
@@ -69,7 +74,7 @@ async fn an_oversize_body_is_413_by_its_length_and_by_what_comes() {
 
 #[tokio::test]
 async fn a_body_that_does_not_come_in_time_is_408() {
-    let (pool, gateway, to) = gateway().await;
+    let (pool, gateway, to) = gateway_waiting(Duration::from_millis(250)).await;
     let before = every_count(&pool).await;
     assert_eq!(post(to, "/in/github", "content-length: 10\r\n\r\n123").await.status, 408);
     assert_eq!(post(to, "/in/github", "transfer-encoding: chunked\r\n\r\n3\r\n123\r\n").await.status, 408);

@@ -140,8 +140,9 @@ async fn a_replay_is_paused_resumed_and_cancelled() {
     let (database, pool) = database_with_effects().await;
     let (handler, mut calls) = puppet(on("stripe", &["*"]).name("billing"));
     let gateway = start(&database, "", vec![handler]).await;
-    deliver_dead(&gateway, &mut calls, &["evt_1", "evt_2", "evt_3"], "in_1").await;
-    eventually("three dead jobs", 3, async || deaths(&pool).await.len()).await;
+    // Enough events that the replay does not end before it is cancelled, even on a busy machine.
+    deliver_dead(&gateway, &mut calls, &["evt_1", "evt_2", "evt_3", "evt_4", "evt_5", "evt_6", "evt_7"], "in_1").await;
+    eventually("seven dead jobs", 7, async || deaths(&pool).await.len()).await;
 
     let id = started(&gateway, json!({"filter": {"state": "dead"}, "rate": 1})).await;
     let act = async |act: &str| post(&gateway, &format!("/{id}/{act}"), &json!({}), None).await;

@@ -15,8 +15,8 @@ use uuid::Uuid;
 use crate::support::postgres::{database, pool_on};
 use crate::support::{Answer, post as request, send};
 
-/// Short, so that the tests can wait for its end.
-const LEASE: Duration = Duration::from_secs(3);
+/// Shorter than the default, but too long to end by itself during a test. See [`Service::let_the_lease_pass`].
+const LEASE: Duration = Duration::from_secs(30);
 
 type Calls = Arc<Mutex<Vec<Uuid>>>;
 
@@ -36,18 +36,15 @@ enum Plan {
     DeclineAfter,
     HangBefore,
     HangAfter,
-    SlowAfter,
-    TakeASecond,
+    /// Waits after the effect until the test sets another plan.
+    WaitAfter,
 }
 
 impl Service {
     fn new(pool: &PgPool, calls: &Calls, plan: &Arc<Mutex<Plan>>, memory: Duration) -> Self {
         let idempotency = Idempotency::new(pool.clone()).lease(LEASE).downstream_memory(memory);
         let (own, plan) = (calls.clone(), plan.clone());
-        let handler = move |effect: Effect| {
-            let plan = *plan.lock().expect("the plan");
-            handle(effect, own.clone(), plan)
-        };
+        let handler = move |effect: Effect| handle(effect, own.clone(), plan.clone());
         let router = Router::new().route("/charges", post(handler)).layer(idempotency.clone());
         Self { pool: pool.clone(), router, calls: calls.clone(), idempotency }
     }
@@ -71,6 +68,22 @@ impl Service {
         assert_eq!(self.send().await.problem(), ("running", true), "the lease blocks the key");
     }
 
+    /// Moves the times of all keys back by the length of the lease.
+    async fn let_the_lease_pass(&self) {
+        let earlier = "update idempotency.keys
+                          set lease_until = lease_until - make_interval(secs => $1),
+                              began_at = began_at - make_interval(secs => $1),
+                              due_at = due_at - make_interval(secs => $1)";
+        sqlx::query(earlier).bind(LEASE.as_secs_f64()).execute(&self.pool).await.expect("move the times");
+    }
+
+    /// Waits until the other system has been called.
+    async fn called(&self) {
+        while self.calls().is_empty() {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    }
+
     async fn keys(&self) -> i64 {
         sqlx::query_scalar("select count(*) from idempotency.keys").fetch_one(&self.pool).await.expect("count")
     }
@@ -80,7 +93,9 @@ impl Service {
     }
 }
 
-async fn handle(effect: Effect, calls: Calls, plan: Plan) -> Result<Response, Problem> {
+async fn handle(effect: Effect, calls: Calls, plan: Arc<Mutex<Plan>>) -> Result<Response, Problem> {
+    let current = move || *plan.lock().expect("the plan");
+    let plan = current();
     match plan {
         Plan::FailBefore => return Ok(StatusCode::BAD_GATEWAY.into_response()),
         Plan::HangBefore => tokio::time::sleep(Duration::from_secs(60)).await,
@@ -90,8 +105,11 @@ async fn handle(effect: Effect, calls: Calls, plan: Plan) -> Result<Response, Pr
     calls.lock().expect("the calls").push(key);
     match plan {
         Plan::HangAfter => tokio::time::sleep(Duration::from_secs(60)).await,
-        Plan::SlowAfter => tokio::time::sleep(LEASE + Duration::from_secs(2)).await,
-        Plan::TakeASecond => tokio::time::sleep(Duration::from_secs(1)).await,
+        Plan::WaitAfter => {
+            while current() == Plan::WaitAfter {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        }
         Plan::FailAfter => return Ok(StatusCode::BAD_GATEWAY.into_response()),
         Plan::DeclineAfter => return Ok((StatusCode::PAYMENT_REQUIRED, "declined").into_response()),
         _ => (),
@@ -109,7 +127,7 @@ async fn service(memory: Duration) -> (Service, Arc<Mutex<Plan>>) {
 async fn the_owner_dies_before_its_effect() {
     let (service, _) = service(Duration::ZERO).await;
     service.crash(Plan::HangBefore).await;
-    tokio::time::sleep(LEASE).await;
+    service.let_the_lease_pass().await;
     let retry = service.send().await;
     assert_eq!((retry.status, &retry.body["again"]), (StatusCode::CREATED, &Value::Bool(false)));
     assert!(service.send().await.replayed());
@@ -122,7 +140,7 @@ async fn purging_takes_abandoned_claims_and_leaves_uncertain_ones() {
         let (service, _) = service(Duration::ZERO).await;
         service.crash(plan).await;
         assert_eq!(purge(&service.pool).await.expect("purge"), 0, "the lease is not over");
-        tokio::time::sleep(LEASE).await;
+        service.let_the_lease_pass().await;
         purge(&service.pool).await.expect("purge");
         assert_eq!(service.keys().await, left, "{plan:?}");
     }
@@ -131,14 +149,14 @@ async fn purging_takes_abandoned_claims_and_leaves_uncertain_ones() {
 #[tokio::test]
 async fn a_caller_that_disconnects_finds_the_answer_later() {
     let (service, plan) = service(Duration::ZERO).await;
-    *plan.lock().unwrap() = Plan::TakeASecond;
+    *plan.lock().unwrap() = Plan::WaitAfter;
     let router = service.router.clone();
     let caller = tokio::spawn(async move { send(&router, request("/charges", "k", "{}")).await });
-    while service.calls().is_empty() {
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    service.called().await;
     caller.abort();
     assert!(caller.await.is_err());
+    assert_eq!(service.send().await.problem(), ("running", true));
+    *plan.lock().unwrap() = Plan::Succeed;
     let mut retry = service.send().await;
     while retry.status == StatusCode::CONFLICT {
         assert_eq!(retry.problem(), ("running", true));
@@ -153,7 +171,7 @@ async fn a_caller_that_disconnects_finds_the_answer_later() {
 async fn the_owner_dies_after_its_effect() {
     let (service, _) = service(Duration::ZERO).await;
     service.crash(Plan::HangAfter).await;
-    tokio::time::sleep(LEASE).await;
+    service.let_the_lease_pass().await;
     let retry = service.send().await;
     assert_eq!((retry.status, retry.problem()), (StatusCode::CONFLICT, ("uncertain", false)));
     assert_eq!(service.calls().len(), 1);
@@ -216,14 +234,16 @@ async fn a_failure_frees_the_key_before_the_effect_and_not_after_it() {
 #[tokio::test]
 async fn an_owner_whose_lease_is_over_stores_no_answer() {
     let pool = database(6).await;
-    let (calls, plan) = (Calls::default(), Arc::new(Mutex::new(Plan::SlowAfter)));
+    let (calls, plan) = (Calls::default(), Arc::new(Mutex::new(Plan::WaitAfter)));
     // Two processes of the service.
-    let [one, other] = [0; 2].map(|_| Service::new(&pool, &calls, &plan, Duration::from_secs(3600)));
+    let [one, other] = [plan.clone(), Arc::new(Mutex::new(Plan::Succeed))]
+        .map(|plan| Service::new(&pool, &calls, &plan, Duration::from_secs(3600)));
     let slow = tokio::spawn(async move { one.send().await });
-    tokio::time::sleep(LEASE + Duration::from_millis(700)).await;
-    *plan.lock().unwrap() = Plan::Succeed;
+    other.called().await;
+    other.let_the_lease_pass().await;
     let second = other.send().await;
     assert_eq!((second.status, &second.body["again"]), (StatusCode::CREATED, &Value::Bool(true)));
+    *plan.lock().unwrap() = Plan::Succeed;
     assert_eq!(slow.await.expect("the slow one").problem(), ("running", true));
     assert_eq!(other.send().await.body, second.body);
     let calls = other.calls();

@@ -9,7 +9,8 @@ use axum::routing::{get, post};
 use axum::{Json, Router, body::Body};
 use hookgate_idempotency::{Claim, Idempotency, Tenant};
 use serde_json::{Value, json};
-use sqlx::PgPool;
+use sqlx::{PgPool, Postgres, Transaction};
+use tokio::task::JoinSet;
 
 use crate::support::postgres::{database, new_database, pool_on};
 use crate::support::{post as request, post_as, send};
@@ -71,9 +72,25 @@ pub(crate) fn service(pool: &PgPool, idempotency: Idempotency) -> Router {
 }
 
 /// Waits until a handler has claimed its key and has paid.
-pub(crate) async fn paying(pool: &PgPool) {
+async fn paying(pool: &PgPool) {
     let waiting = "select count(*) from pg_stat_activity
                    where datname = current_database() and state = 'idle in transaction' and query like 'insert into payments%'";
+    while sqlx::query_scalar::<_, i64>(waiting).fetch_one(pool).await.expect("look") == 0 {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
+/// Blocks each handler after its claim, until this transaction ends.
+pub(crate) async fn hold_payments(pool: &PgPool) -> Transaction<'static, Postgres> {
+    let mut held = pool.begin().await.expect("begin");
+    sqlx::query("lock table payments").execute(&mut *held).await.expect("lock");
+    held
+}
+
+/// Waits until [`hold_payments`] blocks a handler.
+pub(crate) async fn blocked(pool: &PgPool) {
+    let waiting = "select count(*) from pg_stat_activity
+                   where datname = current_database() and wait_event_type = 'Lock' and query like 'insert into payments%'";
     while sqlx::query_scalar::<_, i64>(waiting).fetch_one(pool).await.expect("look") == 0 {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
@@ -123,18 +140,18 @@ async fn two_identical_requests_race() {
     table(&one).await;
     let services = [&one, &other].map(|pool| service(pool, Idempotency::new(pool.clone())));
 
-    let body = r#"{"cents":5,"takes":2000}"#;
-    let started = std::time::Instant::now();
-    let (a, b) = tokio::join!(send(&services[0], request("/payments", "k", body)), async {
-        let answer = send(&services[1], request("/payments", "k", body)).await;
-        (answer, started.elapsed())
-    },);
-    let mut answers = [a, b.0];
-    answers.sort_by_key(|answer| answer.status);
-    assert_eq!(answers[0].status, StatusCode::CREATED);
-    assert_eq!(answers[1].status, StatusCode::CONFLICT);
-    assert_eq!(answers[1].problem(), ("running", true));
-    assert_eq!(answers[1].header("retry-after"), Some("1"));
+    let held = hold_payments(&one).await;
+    let mut racing = JoinSet::new();
+    for router in services {
+        racing.spawn(async move { send(&router, request("/payments", "k", r#"{"cents":5}"#)).await });
+    }
+    let loser = tokio::time::timeout(Duration::from_secs(20), racing.join_next()).await.expect("one is refused");
+    let loser = loser.expect("two requests").expect("no panic");
+    assert_eq!(loser.status, StatusCode::CONFLICT);
+    assert_eq!(loser.problem(), ("running", true));
+    assert_eq!(loser.header("retry-after"), Some("1"));
+    held.rollback().await.expect("unlock");
+    assert_eq!(racing.join_all().await[0].status, StatusCode::CREATED);
     assert_eq!(payments(&one).await, 1);
 }
 

@@ -9,12 +9,12 @@ use tokio::task::JoinSet;
 
 use crate::support::postgres::{database, new_database, pool_on};
 use crate::support::{Answer, post, send};
-use crate::transaction::{paying, payments, service, table};
+use crate::transaction::{blocked, hold_payments, payments, service, table};
 
 const SLOW: &str = r#"{"takes":1000}"#;
 
-async fn patient(router: &Router) -> Answer {
-    let mut request = post("/payments", "k", SLOW);
+async fn patient(router: &Router, body: &str) -> Answer {
+    let mut request = post("/payments", "k", body);
     request.headers_mut().insert("prefer", HeaderValue::from_static("wait=9"));
     send(router, request).await
 }
@@ -24,7 +24,7 @@ async fn a_request_that_prefers_to_wait_gets_the_first_ones_answer() {
     let pool = database(5).await;
     table(&pool).await;
     let router = service(&pool, Idempotency::new(pool.clone()));
-    let (one, other) = tokio::join!(patient(&router), patient(&router));
+    let (one, other) = tokio::join!(patient(&router, SLOW), patient(&router, SLOW));
     assert_eq!((one.status, &one.body), (StatusCode::CREATED, &other.body));
     assert!(one.replayed() != other.replayed());
     assert_eq!(payments(&pool).await, 1);
@@ -36,18 +36,21 @@ async fn waiting_is_bounded_in_time_and_number() {
     table(&pool).await;
     let idempotency = Idempotency::new(pool.clone()).waiting(Duration::from_secs(1), 1);
     let router = service(&pool, idempotency);
+    let held = hold_payments(&pool).await;
     let first = tokio::spawn({
         let router = router.clone();
-        async move { send(&router, post("/payments", "k", r#"{"takes":3000}"#)).await }
+        async move { send(&router, post("/payments", "k", "{}")).await }
     });
-    paying(&pool).await;
+    blocked(&pool).await;
     let started = Instant::now();
-    let timed = async || (patient(&router).await.problem().1, started.elapsed());
-    let (one, other) = tokio::join!(timed(), timed());
+    let timed = async || (patient(&router, "{}").await.problem().1, started.elapsed());
+    let both = async { tokio::join!(timed(), timed()) };
+    let (one, other) = tokio::time::timeout(Duration::from_secs(8), both).await.expect("neither waits for 9 seconds");
     assert!(one.0 && other.0, "both may try again");
     let (short, long) = (one.1.min(other.1), one.1.max(other.1));
     assert!(short < Duration::from_millis(900), "no place to wait: {short:?}");
     assert!(long >= Duration::from_secs(1), "waited as long as is allowed: {long:?}");
+    held.rollback().await.expect("unlock");
     assert_eq!(first.await.expect("the first").status, StatusCode::CREATED);
 }
 
@@ -59,15 +62,17 @@ async fn a_hundred_agents_hammer_one_key_through_two_processes() {
     table(&pools[0]).await;
     let services = pools.clone().map(|pool| service(&pool, Idempotency::new(pool.clone())));
 
+    let own = pool_on(&options, 2).await;
+    let held = hold_payments(&own).await;
     let mut agents = JoinSet::new();
     for agent in 0..100 {
         let router = services[agent % 2].clone();
         agents.spawn(async move {
             loop {
                 let answer = if agent % 3 == 0 {
-                    patient(&router).await
+                    patient(&router, "{}").await
                 } else {
-                    send(&router, post("/payments", "k", SLOW)).await
+                    send(&router, post("/payments", "k", "{}")).await
                 };
                 if answer.status != StatusCode::CONFLICT {
                     return answer;
@@ -77,13 +82,14 @@ async fn a_hundred_agents_hammer_one_key_through_two_processes() {
             }
         });
     }
-    // Meanwhile both pools serve others.
+    blocked(&own).await;
+    // Meanwhile both pools serve others. If waiting requests held connections, none would be free for 9 seconds.
     tokio::time::sleep(Duration::from_millis(300)).await;
     for pool in &pools {
-        let started = Instant::now();
-        sqlx::query("select 1").execute(pool).await.expect("a free connection");
-        assert!(started.elapsed() < Duration::from_millis(500), "{:?}", started.elapsed());
+        let served = tokio::time::timeout(Duration::from_secs(5), sqlx::query("select 1").execute(pool)).await;
+        served.expect("a free connection").expect("select");
     }
+    held.rollback().await.expect("unlock");
     let answers = agents.join_all().await;
     assert_eq!(answers.iter().filter(|answer| !answer.replayed()).count(), 1);
     assert!(answers.iter().all(|answer| answer.status == StatusCode::CREATED && answer.body == answers[0].body));

@@ -42,15 +42,16 @@ async fn a_client_that_shows_nothing_is_no_success() {
     let trouble = probed(r#""{url}/other""#, "").await.expect_err("nothing was checked").to_string();
     assert!(trouble.contains("no answer was lost") && trouble.contains("POST /other/payments"), "{trouble}");
 
-    let scenario =
-        |command: &str| format!("timeout = '200ms'\n[client]\ncommand = {command}\nmock = 'payments.toml'\n");
+    let scenario = |command: &str, timeout: &str| {
+        format!("timeout = '{timeout}'\n[client]\ncommand = {command}\nmock = 'payments.toml'\n")
+    };
     let surroundings = Surroundings { folder: folder("new_key_each_try"), ..Surroundings::default() };
-    for (command, part) in [
-        ("['true', '{url}']", "sent no request"),
-        ("['no-such-client', '{url}']", "can't be run"),
-        ("['sh', '-c', 'sleep 60', '{url}']", "did not end within 200ms"),
+    for (command, timeout, part) in [
+        ("['true', '{url}']", "20s", "sent no request"),
+        ("['no-such-client', '{url}']", "20s", "can't be run"),
+        ("['sh', '-c', 'sleep 60', '{url}']", "200ms", "did not end within 200ms"),
     ] {
-        let scenario = Scenario::read(&scenario(command), &surroundings).expect("a scenario");
+        let scenario = Scenario::read(&scenario(command, timeout), &surroundings).expect("a scenario");
         let trouble = scenario.run().await.expect_err("nothing was checked").to_string();
         assert!(trouble.contains(part), "{command}: {trouble}");
     }

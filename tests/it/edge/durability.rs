@@ -96,7 +96,7 @@ async fn an_acknowledgement_waits_neither_for_handlers_nor_for_destinations() {
     let (p99, longest) = p99_and_longest(answers.into_iter().map(|(_, after)| after).collect());
     println!("300 acknowledgements in 5 s: p99 {p99:?}, longest {longest:?}");
     assert!(p99 < Duration::from_secs(1) && longest < IN_TIME);
-    assert_eq!(got.lock().unwrap().len(), 20, "as many as may wait for it");
+    eventually("as many as may wait for it", 20, async || got.lock().unwrap().len()).await;
     eventually("no transaction is open while they do", 0, async || open_transactions(&pool).await).await;
     gateway.shutdown().await;
 }

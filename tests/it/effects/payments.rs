@@ -1,7 +1,9 @@
 //! `examples/payments.rs`, killed at its most critical moments. Its bank is a server of this test.
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use axum::extract::State;
@@ -60,7 +62,7 @@ impl Payments {
         let shop =
             format!("[source.shop]\nprovider = 'standard-webhooks'\nsecrets = [{{ literal = {STANDARD_SECRET:?} }}]\n");
         std::fs::write(&file, toml(database, &shop)).expect("write the configuration");
-        let mut program = Command::new(example("payments"));
+        let mut program = Command::new(PROGRAM.as_path());
         program.args(["dev", "--config"]).arg(&file).env("BANK_URL", format!("http://{bank}/charges"));
         program.env("HOOKGATE__WORKER__LEASE", show_duration(SHORT_LEASE));
         program.env("HOOKGATE__SERVER__INGEST", format!("127.0.0.1:{port}"));
@@ -100,8 +102,11 @@ async fn tables() -> (TestDatabase, PgPool) {
     (database, pool)
 }
 
-/// A port that is free now.
+static PROGRAM: LazyLock<PathBuf> = LazyLock::new(|| example("payments"));
+
+/// A port that is free now. The example is built first, because another test could take the port during the build.
 async fn free_port() -> u16 {
+    LazyLock::force(&PROGRAM);
     TcpListener::bind("127.0.0.1:0").await.expect("a port").local_addr().expect("an address").port()
 }
 
@@ -126,7 +131,7 @@ async fn an_external_call_ends_and_the_process_dies_before_writing_it_down() {
     let (key, _answer) = next(&mut charges).await;
     // The bank has charged the card.
     payments.kill();
-    let _payments = Payments::start(&database, bank, free_port().await);
+    let _payments = Payments::start(&database, bank, 0);
     let (again, answer) = next(&mut charges).await;
     assert_eq!(again, key, "so the bank answers with the first charge");
     answer.send(json!({ "id": "ch_1" })).expect("the example waits");
@@ -149,7 +154,7 @@ async fn the_process_dies_right_after_the_commit_and_the_message_is_sent() {
     payments.kill();
     assert_eq!(count(&pool, "outbox").await, 1);
     held.rollback().await.unwrap();
-    let _payments = Payments::start(&database, bank, free_port().await);
+    let _payments = Payments::start(&database, bank, 0);
     eventually("paid and shipped once", (1, 1), async || paid_and_shipped(&pool).await).await;
     assert!(charges.is_empty());
 }
@@ -174,7 +179,7 @@ async fn a_compensation_runs_once_though_its_first_attempt_crashed() {
     assert_ne!(key, charge, "a refund is another request than its charge");
     // The bank has refunded it.
     payments.kill();
-    let _payments = Payments::start(&database, bank, free_port().await);
+    let _payments = Payments::start(&database, bank, 0);
     let (again, answer) = next(&mut charges).await;
     assert_eq!(again, key, "so the bank answers with the first refund");
     answer.send(json!({})).expect("the example waits");

@@ -94,6 +94,7 @@ async fn nothing_is_sent_before_the_time_that_a_429_names() {
         other.next().await;
     }
     eventually("one was sent, and five wait", 5, async || unfinished(&pool).await).await;
+    eventually("the 429 is recorded", true, async || jobs(&pool).await.iter().any(|job| job.state == "waiting")).await;
     let waiting = jobs(&pool).await;
     assert!(waiting.iter().any(|job| (1700.0..=1800.0).contains(&job.due_in)), "{waiting:?}");
     assert!(waiting.iter().all(|job| job.failures == 0), "{waiting:?}");

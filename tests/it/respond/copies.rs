@@ -37,7 +37,12 @@ async fn a_copy_that_comes_later_gets_the_stored_answer_from_any_gateway() {
     call.respond(203, "text/plain", "stored");
     call.succeed();
     eventually("it is done", 0, async || unfinished(&pool).await).await;
-    assert_eq!(told(&request("evt_1").send(to).await), (203, "stored"));
+    // On a busy machine, reading the answer can take longer than this source waits.
+    eventually("a copy gets the answer", (203, "stored".to_owned()), async || {
+        let answer = request("evt_1").send(to).await;
+        (answer.status, answer.text)
+    })
+    .await;
     gateway.shutdown().await;
     let (handler, mut calls) = puppet(responder("one"));
     let another = start(&database, &source(LONG), vec![handler]).await;

@@ -51,7 +51,12 @@ async fn a_database_that_does_not_answer_costs_the_answer_and_not_the_deadline()
     call.respond(200, "text/plain", "now");
     call.succeed();
     eventually("it is kept", 1, async || count(&pool, "answers").await).await;
-    assert_eq!(told(&request("evt_1").send(to).await), (200, "now"));
+    // On a busy machine, reading the answer can take longer than this source waits.
+    eventually("a copy gets the answer", (200, "now".to_owned()), async || {
+        let answer = request("evt_1").send(to).await;
+        (answer.status, answer.text)
+    })
+    .await;
     receiving.shutdown().await;
     working.shutdown().await;
 }

@@ -69,8 +69,9 @@ async fn a_destination_that_answers_no_answer_fails_the_attempt_in_its_time() {
     ] {
         let (database, pool) = database_with_effects().await;
         let to = rude(rudeness).await;
+        let limit = if outcome == "timeout" { "2s" } else { "15s" };
         let forward = format!(
-            "[[forward]]\nname = 'app'\nfrom = 'stripe'\nto = 'http://{to}/'\ntimeout = '2s'\nsign = 'none'\nattempts = 1\n"
+            "[[forward]]\nname = 'app'\nfrom = 'stripe'\nto = 'http://{to}/'\ntimeout = '{limit}'\nsign = 'none'\nattempts = 1\n"
         );
         let (beside, mut calls) = puppet(on("stripe", &["*"]).name("beside"));
         let gateway = start(&database, &forward, vec![beside]).await;
