@@ -34,7 +34,7 @@ const PUT_OFF_WAIT: Duration = Duration::from_millis(25);
 pub(crate) struct Claim {
     held: Held,
     token: Token,
-    /// While this exists, the sweep for forgotten claims leaves this one alone.
+    /// Marks the claim as in use, so that `hand_back::sweep` does not release it as a stray.
     _live: Hold,
     /// While this exists, no other suspect runs in this process.
     _suspect: Option<SuspectPlace>,
@@ -116,7 +116,7 @@ impl Claim {
         match self.sequence {
             Sequence::Received => None,
             Sequence::BeforeNewest => mark(false),
-            // Without a version, the next job's version has nothing to be compared with.
+            // A job without a version sets no mark, since later versions could not be compared with it.
             Sequence::Sorted => job.version.and_then(|_| mark(false)),
             Sequence::Newest => mark(job.run == 0),
         }
@@ -205,7 +205,7 @@ pub(super) async fn claim(
     if let Some(lease) = lease.filter(|_| !makings.is_empty())
         && !workers::lend(&mut tx, lease).await?
     {
-        // The same request was sent twice, and the other one was faster.
+        // The pull worker sent this claim request twice, and the other request stored its lease first.
         tx.rollback().await?;
         return Ok(Claimed::default());
     }
@@ -244,7 +244,7 @@ fn by_turns(claims: impl Iterator<Item = Claim>) -> Vec<Claim> {
     numbered.into_iter().map(|(_, claim)| claim).collect()
 }
 
-/// The places and queues of each handler, within its permits.
+/// Builds each handler's input for `pick`: its queues, and the places that its rate limit and breaker allow.
 fn grouped<'a>(worker: &Worker, asked: &'a [Asked], permits: &Permits, takes_suspect: bool) -> Vec<Group<'a>> {
     let groups = asked.iter().map(|asked| Group {
         places: permits.places(asked),
@@ -268,8 +268,8 @@ fn got(asked: &Asked, groups: &[Group<'_>], picked: &[Picked], permits: &Permits
     }
 }
 
-/// The queues that were certainly read. If all places were taken, the queues after the last one that gave a job may not
-/// have been.
+/// The queues that the claim query certainly scanned, for updating the low-water marks. The query stops once all places
+/// are filled. In that case, queues that gave no job are left out.
 fn read(asked: &Asked, got: &Got, picked: &[Picked]) -> Vec<Read> {
     let queues = asked.grabs.iter().zip(&got.taken).filter(|(_, taken)| **taken > 0 || !got.is_full);
     let in_line = |queue: Queue| picked.iter().filter(move |picked| picked.queue() == queue && !picked.is_fresh);
@@ -335,7 +335,7 @@ async fn start_lanes(
         let release = match jobs.front() {
             Some(_) if is_suspect && place.is_none() => Some(Release::After(SUSPECTS_WAIT)),
             Some(_) => None,
-            // A redrive or a snooze made the lane look ready.
+            // No job can run yet, although a redrive or a snooze marked the lane as ready.
             None => Some(ready_again(&mut *tx, &key, due_in).await?),
         };
         let next = jobs.front().filter(|_| release.is_none()).map(|first| (first.key(), rank));
@@ -352,7 +352,7 @@ async fn start_lanes(
                 first.started(started);
                 made.push(making);
             }
-            // An earlier job came back to the lane at this very moment. The next look finds it.
+            // The job did not start because an earlier job just returned to the lane. Release the lane.
             _ if step.release.is_none() => back.push(Step { release: Some(Release::Now), next: None, ..step }),
             _ => {}
         }

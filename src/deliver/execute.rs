@@ -157,7 +157,7 @@ async fn has_escaped(mut lent: Transaction<'static, Postgres>, token: Token) -> 
 }
 
 pub(crate) fn delivery(stored: Stored, job: &Job, handler: &Handler) -> Delivery {
-    // The row's own columns describe the first event of a batch, which may not be this one.
+    // The delivery's columns describe only a batch's first event. This job's event is read from `batch` below.
     let (mut event_id, mut event_type, mut ordering_key) = (stored.provider_id, stored.event_type, stored.ordering_key);
     let (mut version, mut element) = (stored.version, None);
     let mut indexes = Vec::new();

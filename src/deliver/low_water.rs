@@ -17,9 +17,9 @@ use crate::store::pick::Queue;
 
 /// A look from the front that takes no longer than this met few dead entries.
 const QUICK: Duration = Duration::from_millis(2);
-/// After a slower look from the front, the next one waits this many times as long as it took ...
+/// After a slow look from the front, the next such look waits for the slow look's duration times this factor.
 const REST: u32 = 20;
-/// ... but no longer than this: the server may have been slow for another reason, and work before the mark is waiting.
+/// Caps the wait set by `REST`: a look may be slow for other reasons, and jobs before the mark can't run meanwhile.
 const LONGEST_REST: Duration = Duration::from_secs(10);
 
 /// The marks of all queues that this worker claimed from.

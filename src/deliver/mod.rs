@@ -93,7 +93,7 @@ pub(crate) struct Settings {
 /// The shortest time between two looks for work, however soon something is due.
 const SHORTEST_REST: Duration = Duration::from_millis(5);
 
-/// The shortest time between looks while nothing more can be claimed.
+/// The shortest time between looks while no handler has room for another claim.
 const WHILE_FULL: Duration = Duration::from_millis(50);
 
 /// How long nothing is claimed after a claim failed.
@@ -231,7 +231,7 @@ impl Worker {
         self.running.close();
         if tokio::time::timeout(grace, self.running.wait()).await.is_err() {
             tracing::warn!(left = self.running.len(), "worker.grace_over: handlers that still run are stopped");
-            // An open transaction would keep its connection, and with it this process.
+            // Stop the handlers: an open transaction would hold its connection and keep the process from exiting.
             self.cut.cancel();
             // A handler that blocks its thread can't be cut off. Its job is rescued once this worker's heartbeats have
             // stopped.

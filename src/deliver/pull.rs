@@ -31,10 +31,10 @@ use crate::store::workers::{self, Lease};
 use crate::store::{JobKey, Token};
 use crate::telemetry::outage;
 
-/// The most bytes of events that a claim gets, unless its first event is larger. The other jobs go back.
+/// The limit on a claim's total payload size. Jobs beyond it are handed back, but the first job is always included.
 const MOST_BYTES: usize = 8 << 20;
 
-/// This process's worker, if it has one, for the requests of workers outside of it.
+/// Gives API requests from pull workers access to this process's `Worker`, if it has one.
 #[derive(Debug, Clone, Default)]
 pub struct Pulls(pub(crate) Option<Arc<Worker>>);
 
@@ -46,7 +46,7 @@ pub(crate) enum Refused {
     /// The claim's jobs have ended or were lost.
     #[error("the claim is over")]
     Over,
-    /// Another worker may have the job.
+    /// The claim on the job was lost, so another worker may be running the job.
     #[error("the lease is lost")]
     Lost,
     #[error(transparent)]
@@ -97,7 +97,7 @@ impl Worker {
     pub(crate) async fn lend(&self, handler: &str, claim: &str, most: usize, wait: Duration) -> Result<Given, Refused> {
         let (served, began) = (self.pulled(handler)?, Instant::now());
         let lease = Lease {
-            // The number is random: the same id may be chosen again after its claim is forgotten.
+            // `n` is random, so the token differs if a worker reuses the id of a claim that was deleted.
             token: Token { worker: pull::claimant(handler, claim), n: rand::random::<i64>() },
             claim: claim.to_owned(),
             handler: handler.to_owned(),

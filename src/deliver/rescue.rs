@@ -44,7 +44,7 @@ impl Contact {
     fn may_blame(&mut self, now: DateTime<Utc>, lease: Duration) -> bool {
         // Also `None` if the clock was set back: rescues don't wait until it has caught up.
         let since = |then: Option<DateTime<Utc>>| then.and_then(|then| (now - then).to_std().ok());
-        // The rescuer looks every quarter of a lease.
+        // Rescues run every quarter of a lease, so a gap this long means that this process had lost contact.
         if since(self.last).is_some_and(|silence| silence > lease.mul_f64(0.6)) {
             self.regained = Some(now);
         }

@@ -21,11 +21,11 @@ use crate::store::unserved::TOLERATED;
 const MOST_AHEAD: usize = 1000;
 /// How much work is prefetched, in estimated running time. Kept short, because another process could run those jobs.
 const AHEAD_FOR: Duration = Duration::from_millis(50);
-/// Number of runs whose time must be known before anything is claimed ahead.
+/// The number of runs to time before prefetching begins.
 const SHORT_RUNS: u64 = 50;
 
-/// The shortest interval at which a waiting job is made due as a breaker's probe. This is repeated because the chosen
-/// job may not be claimable.
+/// The minimum interval between cutting retry delays short to give a breaker a job to probe with. Once may not be
+/// enough, because the chosen job may not be claimable.
 const HASTEN_EVERY: Duration = Duration::from_secs(5);
 
 /// A handler that this worker runs, and the state that limits how many of its jobs the worker may claim and start.
@@ -269,13 +269,13 @@ pub(super) struct Asked {
 /// Result of a claim for one handler.
 #[derive(Debug, Default)]
 pub(super) struct Got {
-    /// Jobs or lanes taken, for each grab.
+    /// The number of jobs or lanes taken from each queue, in the order of `Asked::grabs`.
     pub(super) taken: Vec<i64>,
-    /// The claim may have ended because all its places were taken.
+    /// Whether all places were filled, so that the query may have stopped before it read every queue.
     pub(super) is_full: bool,
     /// Nothing can start before this time is over.
     pub(super) dry_for: Option<Duration>,
-    /// Some of the live work had waited for long.
+    /// Whether some first attempts had been due for a long time, which indicates a backlog.
     pub(super) is_behind: bool,
 }
 
@@ -302,8 +302,8 @@ impl Asked {
         self.sources.iter().any(|(id, _)| *id == subscription)
     }
 
-    /// The subscriptions in which a waiting job may be made due, so that the breaker has one to probe with. `None`:
-    /// that was done a moment ago.
+    /// The subscriptions in which to cut a job's retry delay short, so that the breaker has a job to probe with.
+    /// Returns `None` if this was already done within `HASTEN_EVERY`.
     pub(super) fn hastens(&self) -> Option<Vec<i32>> {
         let mut last = locked(&self.served.hastened);
         if last.is_some_and(|last| last.elapsed() < HASTEN_EVERY) {

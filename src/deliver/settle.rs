@@ -199,7 +199,7 @@ async fn lock_and_apply(tx: &mut Transaction<'static, Postgres>, step: &Step) ->
     })
 }
 
-/// Translates the decision into a step. Changes nothing.
+/// Builds the job update (`Step`) for the decision, without writing anything.
 fn step(worker: &Worker, ended: &Ended<'_>) -> Step {
     let Ended { claim, job, ran, decision, next } = ended;
     let epitaph = |text: &str| worker.data_keys.seal_text(job.delivery, text);
@@ -261,14 +261,14 @@ struct Entry {
 }
 
 impl Settler {
-    /// Starts the task that takes the steps. It ends when the last `Settler` is dropped.
+    /// Starts the task that writes the job updates. It ends when the last `Settler` is dropped.
     pub(super) fn start(pool: PgPool, patience: Duration) -> Self {
         let (sender, entries) = mpsc::unbounded_channel();
         tokio::spawn(take_all(pool, patience, entries));
         Self(sender)
     }
 
-    /// Takes a step, together with those of other jobs that ended meanwhile.
+    /// Commits a job update, in one batch with the updates of other jobs that ended meanwhile.
     pub(super) async fn settle(&self, step: Step) -> sqlx::Result<Went> {
         let (told, went) = oneshot::channel();
         // These fail only if the task is gone, and then nothing can be settled.
@@ -292,7 +292,7 @@ async fn take_all(pool: PgPool, patience: Duration, mut entries: mpsc::Unbounded
         kept.note(&taken);
         let moved = match taken {
             Ok(moved) => moved,
-            // Each step is then tried alone, so that a refused one does not fail the others.
+            // Postgres refused the batch. Retry each step alone, so that one bad step does not fail the others.
             Err(error) if error.as_database_error().is_some() => vec![None; batch.len()],
             Err(error) => {
                 let text = error.to_string();
@@ -312,7 +312,7 @@ async fn take_all(pool: PgPool, patience: Duration, mut entries: mpsc::Unbounded
     }
 }
 
-/// Transaction: one step, once its lane's lock is free.
+/// Applies one job update in its own transaction, waiting for the lane's lock if necessary.
 async fn take_alone(pool: PgPool, patience: Duration, Entry { step, told }: Entry) {
     let taken = answered(patience, async {
         let mut tx = begin(&pool).await?;

@@ -38,7 +38,7 @@ struct Class {
 #[derive(Debug, Clone, Copy, Default)]
 struct Leaf {
     pass: f64,
-    /// The last claim got as much as it asked for here, so there is most likely more.
+    /// Whether the last claim got all the jobs it asked of this queue, so that more are probably waiting.
     is_busy: bool,
 }
 
@@ -87,7 +87,7 @@ impl Shares {
         Self { classes: classes.map(f64::from), sources: HashMap::new(), now: 0.0 }
     }
 
-    /// The grabs for this many free places, in the order to try them. `sources` are subscriptions with their weights.
+    /// How many jobs to ask of each queue, in order, to fill `places`. `sources` are (subscription, weight) pairs.
     pub(super) fn ask(&mut self, sources: &[(i32, u16)], places: usize) -> Vec<Grab> {
         let weights: HashMap<i32, f64> = sources.iter().map(|(id, weight)| (*id, f64::from(*weight))).collect();
         self.sources.retain(|id, _| weights.contains_key(id));
@@ -108,7 +108,7 @@ impl Shares {
             for (class, kind) in source.line() {
                 let fair = match (source.classes[class].kinds[kind].is_busy, source.is_busy()) {
                     (true, _) => portions.get(&(id, class, kind)).copied().unwrap_or_default(),
-                    // An idle class shares its source's part with the other classes.
+                    // An idle queue of a busy source may take only its class's share of the source's places.
                     (false, true) => (fair * self.classes[class] / self.classes.iter().sum::<f64>()).ceil() as i64,
                     (false, false) => fair as i64,
                 };
@@ -137,7 +137,7 @@ impl Shares {
         portions
     }
 
-    /// Notes how much a claim got from each queue. `is_full`: the claim may have ended because all places were taken.
+    /// Records how many jobs each queue gave. `is_full`: all places were filled, so later queues may be unread.
     pub(super) fn got(&mut self, sources: &[(i32, u16)], grabs: &[Grab], got: &[i64], is_full: bool) {
         let weights: HashMap<i32, f64> = sources.iter().map(|(id, weight)| (*id, f64::from(*weight))).collect();
         let last = got.iter().rposition(|got| *got > 0);

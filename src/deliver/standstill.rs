@@ -22,7 +22,7 @@ const LEASES: u32 = 3;
 /// How often the log repeats the message.
 const REPEAT: Duration = Duration::from_secs(60);
 
-/// How far claimed jobs of a handler are.
+/// The stage that a claimed job has reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stage {
     /// Waiting for a place or for the payload.

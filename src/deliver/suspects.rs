@@ -33,7 +33,7 @@ impl Suspects {
         Arc::clone(&self.0).try_acquire_owned().ok().map(SuspectPlace)
     }
 
-    /// The number of rescues from which a job of this handler is a suspect.
+    /// The number of rescues after which a job of this handler becomes a suspect.
     pub(super) fn begin_at(&self, handler: &Handler) -> i32 {
         match handler.kind {
             Kind::Forward | Kind::Pull => i32::MAX,

@@ -183,7 +183,7 @@ async fn settle_surely(
         let had_transaction = transaction.is_some();
         let lane = job::decide_lane(transition, claim.is_latest(), handler.policy.on_failure);
         let decision = Decision { job: transition, lane };
-        // A successful run may have become a failure by now.
+        // Start the next job only after a success. A failed commit in an earlier round may have changed `transition`.
         let next = next.filter(|_| transition == job::Transition::Done);
         let ended = Ended { claim, job, ran: &ran, decision, next };
         match settle::settle(worker, &ended, transaction).await {
@@ -202,7 +202,7 @@ async fn settle_surely(
             }
             Err(Unsettled::Database(error)) => {
                 outage::failed("settle", &error);
-                // A job whose transaction escaped must not run again, however long it takes to record its end.
+                // Never give up if the handler ended its own transaction: such a job must not run again.
                 refusals +=
                     u32::from(Refusal::of(&error).is_some_and(Refusal::is_final) && ran.outcome != Outcome::Escaped);
                 // It is unknown whether the lent transaction committed. If it did not, its effects are gone and the

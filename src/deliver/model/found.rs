@@ -91,7 +91,7 @@ async fn a_job_that_was_redriven_while_its_claim_ran_another_has_a_fresh_budget(
         history.extend([Operation::Look(0), Operation::Settle(0, End::Panic)]);
     }
     history.extend([
-        // The first job is back, and is claimed together with the one that has one failure left.
+        // Requeue the first job, so that it is claimed together with the job that has one failure left.
         Operation::Replay { event: 0, force: false },
         Operation::Look(0),
         Operation::Lane(0, Act::Cancel),

@@ -205,7 +205,7 @@ impl Random {
             95..97 => Operation::TwoCopies(self.below(64)),
             97..98 => Operation::CopyAndReplay(self.below(64)),
             98..100 => Operation::TwoLooks,
-            // Usually there is no dead job to do this with.
+            // This operation usually does nothing, because it needs a dead job.
             _ => Operation::BesideRedrive(self.below(64)),
         }
     }

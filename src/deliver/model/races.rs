@@ -28,7 +28,7 @@ const GO_ON: &str = "rollback";
 
 /// How an operation ran while another one was stopped.
 enum Ran {
-    /// The first one did not stop, or there was nothing to run beside it.
+    /// There was no race: the first operation never blocked, or the second was not possible.
     Alone,
     WithoutWaiting,
     /// The operation waited for the first one.
@@ -57,7 +57,7 @@ impl World<'_> {
         if !is_done && let Some(other) = self.start(beside).await? {
             if self.until_it_waits(&other, 2).await? {
                 let seen = self.finish(other).await?;
-                // Judged before the first one, so the slots are still as they were.
+                // Check this result before the stopped operation's, while the slot indexes are still valid.
                 self.judge(seen, &Beside { locked: [held].into(), others: false }).await?;
                 ran = Ran::WithoutWaiting;
             } else {
@@ -119,7 +119,7 @@ impl World<'_> {
 
     pub(super) async fn beside_settle(&mut self, slot: usize, end: End, beside: &Operation) -> Result<bool, Violation> {
         let Some((process, at)) = self.find(slot) else { return Ok(false) };
-        // Two transactions that wait at the same place continue in no fixed order.
+        // Two settles that block at the same point would resume in any order, so race with a rescue instead.
         let beside = if matches!(beside, Operation::Settle(..)) { &Operation::Rescue } else { beside };
         let work = self.processes[process].slots[at].work.clone();
         if *beside == Operation::Rescue {
@@ -244,7 +244,7 @@ impl World<'_> {
         Ok(true)
     }
 
-    /// The number by which replays refer to this event.
+    /// The event's index among the recorded events, which is how `Operation::Replay` selects an event.
     fn nth_recorded(&self, event: usize) -> usize {
         let before = self.reference.events.iter().take(event);
         before.filter(|event| event.standing == EventStage::Recorded).count()
@@ -306,8 +306,8 @@ impl World<'_> {
             if answers.iter().any(|(_, answer)| answer.as_ref().is_ok_and(|r| r.status == Status::Requeued)));
         let Seen::Replayed { event, plan, done } = replayed else { return Ok(false) };
         let planned = plan.iter().filter(|(_, act)| *act == reference::Act::Redrive).count();
-        // A replay refunds a failure only if the job was not due yet, which means that the replay came before the
-        // duplicate.
+        // Use the failure count to find out which ran first. A replay subtracts a failure only if the job was not due
+        // yet, so only if the replay ran before the duplicate.
         let failures: i64 =
             sqlx::query_scalar("select coalesce(sum(failures), 0)::bigint from hookgate.jobs where delivery = $1")
                 .bind(self.reference.events[event].delivery)

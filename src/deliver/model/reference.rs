@@ -199,7 +199,7 @@ enum Transition {
     Done,
     Retry(When),
     Outside(When),
-    /// Due at once, in a lane that halts.
+    /// The lane halts. The job stays queued, with no retry delay.
     Halt,
     Aside,
     Hold,

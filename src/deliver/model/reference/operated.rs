@@ -64,7 +64,7 @@ impl Reference {
         self.hit("held → ready, approved");
     }
 
-    /// An operator replays an event whose jobs may have had their effect.
+    /// Approves the handler's held jobs for this event, as a replay does. Returns whether there were any.
     pub(super) fn approve_all(&mut self, event: usize, handler: Handler) -> bool {
         let held: Vec<JobId> =
             self.held().into_iter().filter(|id| (id.event, id.handler) == (event, handler)).collect();

@@ -18,7 +18,7 @@ impl World<'_> {
         if !done.map_err(text)?.changed {
             return Err(format!("pause: nothing changed by {pauses}"));
         }
-        // The operators' API pokes then, and the workers read the registry.
+        // As in production: the operator API pokes the workers, which then read the registry.
         self.stage.wakes[0].poke();
         for process in &mut self.processes {
             process.read_registry().await?;

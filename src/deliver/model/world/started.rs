@@ -27,7 +27,7 @@ impl World<'_> {
             }
             Operation::Settle(slot, end) => self.find(*slot).map(|(process, slot)| {
                 let slot_of = &self.processes[process].slots[slot];
-                // After a write, an escaping handler would commit it by itself, and no rule covers that.
+                // Escaping after a write would commit the write. The reference has no rule for that, so fail instead.
                 let end = if *end == End::Escape && slot_of.work.wrote { End::Permanent } else { *end };
                 let _ = slot_of.commands.send(Command::End(end));
                 Doing::Settle { process, slot, end }
@@ -110,7 +110,7 @@ impl World<'_> {
             }
             Doing::Replay { event, plan, task } => {
                 let done = task.await.map_err(text)?.map_err(text)?;
-                // The operators' API pokes then, too.
+                // Poke the workers, as the operator API does after a replay.
                 self.stage.wakes[0].poke();
                 Seen::Replayed { event, plan, done }
             }

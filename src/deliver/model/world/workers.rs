@@ -49,7 +49,7 @@ impl World<'_> {
         if !wrote {
             return Err("a handler was refused its transaction".to_owned());
         }
-        // If its claim is lost, its settle is fenced and rolls this back.
+        // If the task has lost its claim, its settle will be refused and this write rolled back.
         at.work.wrote = true;
         Ok(true)
     }
