@@ -4,8 +4,8 @@ use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
 use super::JobKey;
 
-/// Whether the attempt `a` was cut off, or got a status that can follow an effect. A cancelled attempt has a worker only if it was
-/// running. An attempt fails with 2xx if its result can't be stored. The other statuses are those of the forward's `is_unclear`.
+/// SQL condition: the attempt `a` may have had an effect. It was interrupted, or its HTTP status is inconclusive (see
+/// the forward's `is_unclear`; a failed 2xx means an unstorable result). `worker` shows that a cancelled job had begun.
 pub(super) const UNCLEAR: &str = "(a.outcome in ('lost', 'timeout', 'panic', 'held')
       or a.outcome = 'cancelled' and a.worker is not null
       or a.outcome in ('failed', 'permanent') and (a.status not between 300 and 499 or a.status in (302, 303, 408)) is true)";

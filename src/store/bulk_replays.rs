@@ -48,7 +48,7 @@ pub(crate) struct NewBulkReplay<'a> {
     pub(crate) last: Uuid,
 }
 
-/// Stores a bulk replay. Returns `None` if there is one under the same key, or an open one for the same request.
+/// Stores a bulk replay. Returns `None` if its key is taken, or an identical replay is running or paused.
 pub(crate) async fn insert(conn: &mut PgConnection, new: &NewBulkReplay<'_>) -> sqlx::Result<Option<BulkReplay>> {
     let sql = format!(
         "insert into hookgate.bulk_replays (asked_by, reason, request, key, rate, expected, cursor, last)
@@ -67,7 +67,7 @@ pub(crate) async fn insert(conn: &mut PgConnection, new: &NewBulkReplay<'_>) -> 
         .await
 }
 
-/// The bulk replay under this key or, if there is none, the open one for this request.
+/// The bulk replay with this key or, if there is none, the running or paused replay with an identical request.
 pub(crate) async fn same(
     conn: &mut PgConnection,
     key: Option<&str>,
@@ -81,7 +81,7 @@ pub(crate) async fn same(
     sqlx::query_as(AssertSqlSafe(sql)).bind(key).bind(request).fetch_optional(conn).await
 }
 
-/// One bulk replay.
+/// Reads the bulk replay with this id.
 pub(crate) async fn one(conn: &mut PgConnection, id: i64) -> sqlx::Result<Option<BulkReplay>> {
     let sql = format!("select {COLUMNS} from hookgate.bulk_replays where id = $1");
     sqlx::query_as(AssertSqlSafe(sql)).bind(id).fetch_optional(conn).await
@@ -96,7 +96,7 @@ pub(crate) async fn list(conn: &mut PgConnection, below: i64, limit: i64) -> sql
 /// Changes the state of a bulk replay that is in one of the states `from`. Returns the state before, or `None` if it was in
 /// no such state.
 pub(crate) async fn change(conn: &mut PgConnection, id: i64, from: &[&str], to: &str) -> sqlx::Result<Option<String>> {
-    // The row is locked first, so that the state before is the one that was replaced.
+    // Lock the row first, so that the returned state is the one that this update replaced.
     sqlx::query_scalar(
         "with old as (select id, state from hookgate.bulk_replays where id = $1 and state = any($2) for update)
          update hookgate.bulk_replays r

@@ -18,7 +18,7 @@ pub(crate) const CORRECTIONS: [&str; 5] = [
        from (select name, greatest(opened_at, closed_at, counting_since) - now() as ahead from hookgate.breakers
               where greatest(opened_at, closed_at, counting_since) > now() order by name for no key update) w
       where b.name = w.name",
-    // A ready job was due when it was made. A waiting job waits since its last start or its first failure.
+    // A ready job can't be due in the future. A waiting job's delay counts from its last start or its first failure.
     "update hookgate.jobs j
         set due = case when w.ahead > '0' then j.due - w.ahead else now() end,
             snoozed_until = case when w.ahead > '0' then j.snoozed_until - w.ahead else j.snoozed_until end,

@@ -24,7 +24,7 @@ pub(crate) async fn is_taken(conn: &mut PgConnection, handler: &str, topic: &str
     .await
 }
 
-/// Steps that only this handler may have to undo: those of unfinished jobs, and those whose compensation is not done.
+/// Counts the steps that this handler may still have to undo: those of unfinished jobs, and queued compensations.
 pub(crate) async fn awaited(conn: &mut PgConnection, handler: &str) -> sqlx::Result<i64> {
     sqlx::query_scalar(
         "select (select count(*) from hookgate.compensations c
@@ -97,8 +97,8 @@ pub(crate) async fn insert(
     Ok(done.rows_affected() == 1)
 }
 
-/// Locks jobs that ended badly within a day and whose compensations were not published. A worker may have finished a step after it
-/// lost its claim, or a gateway of an earlier release ended the job.
+/// Locks jobs that died in the last 24 hours and still have unpublished compensations. That happens if a worker
+/// finished a step after it lost its claim, or if a gateway of an earlier release ended the job.
 pub(crate) async fn left_behind(conn: &mut PgConnection, limit: i64) -> sqlx::Result<Vec<JobKey>> {
     sqlx::query_as(
         "select d.delivery, d.event, d.subscription, d.run from hookgate.dead d

@@ -59,7 +59,7 @@ pub(crate) struct Copy {
     pub(crate) act: Act,
 }
 
-/// Each delivery once: the events of a batch all have the same one.
+/// Sorts the ids and removes duplicates, which occur because all events of a batch share one delivery.
 fn each_once(deliveries: &[Uuid]) -> Vec<Uuid> {
     let mut each = deliveries.to_vec();
     each.sort_unstable();

@@ -115,8 +115,8 @@ pub(crate) async fn size(conn: &mut PgConnection, id: Uuid, retention: &str) -> 
     }
 }
 
-/// Whether exactly this table is missing, which means that its day was purged. A missing other table says nothing about
-/// the payload.
+/// Whether the error says that `table` does not exist, which means that its day was purged. An error about any other
+/// missing table does not count.
 fn is_gone(table: &str, error: &sqlx::Error) -> bool {
     Refusal::of(error) == Some(Refusal::NoTable)
         && error.as_database_error().is_some_and(|refusal| refusal.message().contains(table))

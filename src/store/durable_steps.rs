@@ -63,7 +63,7 @@ pub(crate) async fn begin(
     .await
 }
 
-/// The result of a call that has ended. A newer delivery that needs it keeps the row for longer.
+/// The result of a finished call. Also links the row to the newest delivery that uses it, which delays its expiry.
 pub(crate) async fn result(
     conn: &mut PgConnection,
     keys: &DataKeys,

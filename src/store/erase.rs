@@ -22,7 +22,7 @@ pub(crate) struct Covered {
     pub(crate) busy: bool,
 }
 
-/// Without headers and bodies.
+/// The columns of `deliveries` that the search reads. Headers and bodies are left out.
 const COLUMNS: &str = "id, source, received_at, event_type, ordering_key, batch, erased_at";
 
 /// Whether the delivery `d` has unfinished work. A compensation still in the outbox counts, since it holds content of
@@ -30,7 +30,7 @@ const COLUMNS: &str = "id, source, received_at, event_type, ordering_key, batch,
 const IS_BUSY: &str = "(exists (select from hookgate.jobs j where j.delivery = d.id)
       or exists (select from hookgate.compensations c join hookgate.outbox o on o.id = c.message where c.delivery = d.id))";
 
-/// The covered deliveries `d` among the next $3 of the range $1 to $2. The scope is $4 to $9.
+/// SQL that examines the first $3 deliveries in the id range $1 to $2, and selects as `d` those in the scope $4 to $9.
 fn chosen() -> String {
     format!("from ({}) d, {} f where d.erased_at is null and {}", oldest_first(COLUMNS), given(4), covers("f"))
 }
@@ -178,7 +178,7 @@ pub(crate) async fn refusals(
     bound!(sqlx::query_scalar(AssertSqlSafe(sql)), scope).bind(after).bind(limit).fetch_all(conn).await
 }
 
-/// Deletes messages that are not recorded as deliveries yet, and that the scope covers. `outbox` is the source that they would have.
+/// Deletes the messages in the scope that are not deliveries yet. `outbox` is the name of the source for messages.
 pub(crate) async fn messages(conn: &mut PgConnection, scope: &Scope, outbox: &str) -> sqlx::Result<u64> {
     let sql = format!(
         "delete from hookgate.outbox

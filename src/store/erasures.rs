@@ -70,7 +70,7 @@ pub(crate) async fn same(conn: &mut PgConnection, request: &Value) -> sqlx::Resu
     sqlx::query_as(AssertSqlSafe(sql)).bind(request).fetch_optional(conn).await
 }
 
-/// An erasure.
+/// Reads the erasure with this id.
 pub(crate) async fn one(conn: &mut PgConnection, id: i64) -> sqlx::Result<Option<Erasure>> {
     let sql = format!("select {COLUMNS} from hookgate.erasures where id = $1");
     sqlx::query_as(AssertSqlSafe(sql)).bind(id).fetch_optional(conn).await

@@ -130,7 +130,7 @@ impl Day {
         alone(conn, format!("drop table if exists hookgate.{}", name(parent, self.class, self.day))).await
     }
 
-    /// Whether a legal hold may be on deliveries of this day, by its time alone.
+    /// Whether the time range of an active legal hold overlaps this day. The hold's other filters are ignored.
     pub(crate) async fn may_be_held(&self, conn: &mut PgConnection) -> sqlx::Result<bool> {
         let (first, end) = self.ids();
         sqlx::query_scalar(

@@ -3,7 +3,7 @@
 use sqlx::{AssertSqlSafe, PgConnection};
 use uuid::Uuid;
 
-/// The tables, each with the newest delivery that needs the row.
+/// The tables to purge. In each, the column `delivery` names the newest delivery that needs the row.
 pub(crate) const TABLES: [&str; 4] = ["durable_steps", "once", "compensations", "holds"];
 
 /// Deletes up to `limit` rows of one of [`TABLES`] whose delivery is older than `end`, and returns how many. Rows of unfinished

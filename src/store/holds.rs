@@ -82,7 +82,7 @@ pub(crate) async fn find(conn: &mut PgConnection, id: i64) -> sqlx::Result<Optio
     sqlx::query_as(AssertSqlSafe(sql)).bind(id).fetch_optional(conn).await
 }
 
-/// The open holds of a subscription's jobs for an event that were tried, and may have had their effect.
+/// The undecided holds for this event and subscription that exist because an attempt may have had an effect.
 pub(crate) async fn tried(
     conn: &mut PgConnection,
     delivery: Uuid,

@@ -167,8 +167,8 @@ pub(crate) async fn reported(conn: &mut PgConnection, id: i64) -> sqlx::Result<(
     Ok(())
 }
 
-/// Notes when sources received their last event. The longest gap of each fades over a month, so that an outage does not
-/// count for ever.
+/// Stores when each source received its last event, and its longest gap between events. The stored gap decays over a
+/// month, so that one outage does not count for ever.
 pub(crate) async fn hear(conn: &mut PgConnection, heard: &[Heard]) -> sqlx::Result<()> {
     let (names, times): (Vec<&str>, Vec<DateTime<Utc>>) =
         heard.iter().filter_map(|one| Some((one.source.as_str(), one.at?))).unzip();

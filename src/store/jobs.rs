@@ -30,7 +30,7 @@ pub(crate) struct Job {
     /// Time since its first failure. In a lane: time since it became the failing head.
     pub(crate) failing_ms: Option<i64>,
     pub(crate) out_of_order: bool,
-    /// Whether another event with the same version was there.
+    /// Whether another event had the same version, so that only arrival order says which is newer.
     pub(crate) ambiguous: bool,
     pub(crate) version: Option<i64>,
     /// Whether its time has come, by the database's clock.

@@ -23,7 +23,7 @@ pub(crate) struct LegalHold {
 
 const COLUMNS: &str = "id, made_at, made_by, reason, filter, released_at, released_by";
 
-/// How many holds there ever were, and how many of them are released. Equal values mean that the same deliveries are held.
+/// The numbers of holds ever made and released. While both stay unchanged, the same deliveries are held.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, FromRow)]
 pub(crate) struct HoldCounts {
     pub(crate) made: i64,
@@ -76,7 +76,7 @@ pub(crate) async fn release(conn: &mut PgConnection, id: i64, released_by: &str)
     Ok(done.rows_affected() == 1)
 }
 
-/// A legal hold.
+/// Reads the legal hold with this id.
 pub(crate) async fn one(conn: &mut PgConnection, id: i64) -> sqlx::Result<Option<LegalHold>> {
     let sql = format!("select {COLUMNS} from hookgate.legal_holds where id = $1");
     sqlx::query_as(AssertSqlSafe(sql)).bind(id).fetch_optional(conn).await
@@ -88,7 +88,7 @@ pub(crate) async fn list(conn: &mut PgConnection, below: i64, limit: i64) -> sql
     sqlx::query_as(AssertSqlSafe(sql)).bind(below).bind(limit).fetch_all(conn).await
 }
 
-/// The holds so far.
+/// Counts the legal holds that were ever made, and those that were released.
 pub(crate) async fn standing(conn: &mut PgConnection) -> sqlx::Result<HoldCounts> {
     sqlx::query_as("select count(*) as made, count(released_at) as released from hookgate.legal_holds")
         .fetch_one(conn)

@@ -15,7 +15,7 @@ pub(crate) struct Leased {
     /// The number of its claim.
     pub(crate) claim: i64,
     pub(crate) started_at: DateTime<Utc>,
-    /// These three are as in [`super::lanes::ClaimedLane`].
+    /// This field and the next two are as in [`super::lanes::ClaimedLane`].
     pub(crate) latest: bool,
     pub(crate) in_order_to: Option<i64>,
     pub(crate) sorted: bool,

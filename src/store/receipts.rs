@@ -167,7 +167,7 @@ pub(crate) async fn note_conflict(conn: &mut PgConnection, receipt: &NewReceipt)
     .await?
     .rows_affected();
     if inserted == 1 {
-        // Bounded: if a provider's ids are not unique, every event is a conflict.
+        // Limit the count: if a provider reuses one id for all events, the key has a conflict for each of them.
         let bodies = sqlx::query_scalar(
             "select count(*) from (select from hookgate.conflicts where source = $1 and key = $2 limit 1025) counted",
         )

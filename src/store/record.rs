@@ -41,9 +41,9 @@ struct ItemColumns {
     fingerprint: Vec<[u8; 16]>,
     /// Whether the same content may come again under another id. Only batches with such an event pay for that check.
     repeatable: Vec<bool>,
-    /// Whether handlers don't get the event if its content did come before.
+    /// Whether to withhold the event from handlers if its content was received before.
     parked: Vec<bool>,
-    /// Whether handlers don't get the event because its type contradicts its body.
+    /// Whether the event is withheld from handlers because its type contradicts its body.
     mistyped: Vec<bool>,
 }
 

@@ -133,8 +133,8 @@ pub(crate) async fn lock_jobs(conn: &mut PgConnection, jobs: &[JobKey]) -> sqlx:
     Ok(())
 }
 
-/// The commands among these deliveries for which the handler may have had an effect, in any run. Only a forward's attempts show
-/// whether a call was refused, so every attempt of another handler counts.
+/// The commands among these deliveries for which the handler may have had an effect, in any run. Only forwards record
+/// whether the destination refused a call, so for other kinds of handlers every attempt counts.
 pub(crate) async fn tried_commands(
     conn: &mut PgConnection,
     deliveries: &[Uuid],

@@ -32,13 +32,13 @@ pub(crate) struct HandlerRow {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Routing {
-    /// Where the ordering key is. If empty, the source's place applies.
+    /// Where to find the ordering key in a request. If empty, the source's setting applies.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) ordering_key: Vec<String>,
-    /// Where the version is. If empty, the source's place applies.
+    /// Where to find the version in a request. If empty, the source's setting applies.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) version: Vec<String>,
-    /// How long an idle lane waits before it starts. SQL reads this too.
+    /// How long an idle lane delays a new job, so that events that arrive out of order can be sorted. Also read by SQL.
     #[serde(skip_serializing_if = "is_zero")]
     pub(crate) reorder_ms: i32,
     /// Whether a lane stops at a failure. SQL reads this too, because any process may have to record the death of a job

@@ -24,7 +24,7 @@ pub(crate) struct Standing {
     pub(crate) delivery: Uuid,
     pub(crate) event: i32,
     pub(crate) subscription: i32,
-    /// The event in the job's key.
+    /// The event index in the job's key. For a job with several events, this is the first of them.
     pub(crate) job: i32,
     /// If several states apply, the first in the order of [`WorkState`].
     #[sqlx(rename = "standing")]
@@ -114,7 +114,7 @@ impl<'a> Queued<'a> {
     }
 }
 
-/// Jobs in one statement. Its join of jobs and lanes may be planned as a nested loop.
+/// The most jobs per statement. Kept small, because Postgres may join the jobs and lanes with a nested loop.
 const AT_ONCE: usize = 250;
 
 /// Queues distinct jobs in the given order, except those that are queued already. Returns how many it queued. The caller

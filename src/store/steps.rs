@@ -27,7 +27,7 @@ fn logged_and_not(statement: String) -> [String; 2] {
     [statement, unlogged]
 }
 
-/// Removes the parts between each two marks.
+/// Removes each section of the statement that is enclosed in a pair of `mark`s.
 fn without(statement: &str, mark: &str) -> String {
     statement.split(mark).step_by(2).collect()
 }
@@ -72,8 +72,8 @@ pub(crate) enum Waiting {
     InPlace(Duration),
     /// It waits for its retry outside its lane, which continues.
     Outside(Duration),
-    /// It waits in place for something it needs. This is no failure. With `ends`, the time limit for giving it up
-    /// starts now.
+    /// The job keeps its position and waits for something it needs, without counting a failure. If `ends` is set, the
+    /// wait counts toward the time limit after which the job is given up.
     Deferred { wait: Duration, ends: bool },
     /// Snoozed: it keeps its place while later jobs pass it. This is no failure.
     Aside(Duration),
@@ -180,9 +180,9 @@ pub(crate) struct Started {
     pub(crate) failing_ms: Option<i64>,
 }
 
-/// Takes these steps, at most one per claim. `None` means that nothing was changed for this step: its claim was lost,
-/// or its lane is locked or was just changed by another session. [`super::lanes::lock_held`] waits for the lock and
-/// tells these cases apart.
+/// Applies these steps, at most one per claim. A step's result is `None` if it changed nothing: the claim was lost, or
+/// another session has locked or just changed the lane. [`super::lanes::lock_held`] waits for the lock and tells these
+/// cases apart.
 pub(crate) async fn take(conn: &mut PgConnection, steps: &[&Step], logged: bool) -> sqlx::Result<Vec<Option<Moved>>> {
     let rows: Vec<Row<'_>> = steps.iter().enumerate().map(|(n, step)| Row(n, step)).collect();
     let rows = serde_json::to_string(&rows).map_err(|error| sqlx::Error::Encode(error.into()))?;

@@ -95,7 +95,7 @@ pub(crate) async fn leased_until(conn: &mut PgConnection, id: Uuid) -> sqlx::Res
     Ok(until.bind(id).fetch_optional(conn).await?.flatten())
 }
 
-/// Lets a lease end this long from now. Returns its end, or `None` if the lease is over or the claim has no jobs left.
+/// Sets the lease to expire `length` from now, and returns that time. `None` if it has expired or has no jobs left.
 pub(crate) async fn extend(conn: &mut PgConnection, id: Uuid, length: Duration) -> sqlx::Result<Option<DateTime<Utc>>> {
     sqlx::query_scalar(
         "update hookgate.workers w

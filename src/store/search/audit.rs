@@ -34,7 +34,7 @@ pub(crate) struct Filter {
 }
 
 impl Filter {
-    /// Whether every line matches. Then a page is full as long as there are lines.
+    /// Whether no filter is set. In that case, only the last page of results can be short.
     pub(crate) fn is_open(&self) -> bool {
         *self == Self::default()
     }

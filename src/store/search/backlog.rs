@@ -32,8 +32,8 @@ pub(crate) async fn jobs(conn: &mut PgConnection) -> sqlx::Result<Vec<Waiting>> 
     .await
 }
 
-/// The oldest delivery of each handler among those of the `examined` oldest unfinished jobs. The primary key has them in
-/// this order, so a long backlog costs no more.
+/// Reads the `examined` oldest unfinished jobs, and returns each handler's oldest delivery among them. The scan follows
+/// the primary key, so its cost does not grow with the backlog.
 pub(crate) async fn oldest(conn: &mut PgConnection, examined: i64) -> sqlx::Result<Vec<(String, Uuid)>> {
     sqlx::query_as(
         "select distinct on (h.name) h.name, o.delivery

@@ -60,7 +60,7 @@ pub(crate) struct Filter {
     pub(crate) provider_id: Option<String>,
     /// The provider's id, the ordering key, a part of the event type, or text in a body.
     pub(crate) search: Option<String>,
-    /// Keeps the deliveries that may belong to this operation. These include all messages, whose headers may be sealed.
+    /// Selects deliveries that may belong to this operation. All messages match, since their headers may be sealed.
     pub(crate) operation: Option<String>,
     pub(crate) conflicts_only: bool,
     pub(crate) retrying: Option<bool>,
@@ -68,7 +68,7 @@ pub(crate) struct Filter {
 }
 
 impl Filter {
-    /// Whether every row matches. Then a page is full as long as there are rows.
+    /// Whether no filter is set. In that case, only the last page of results can be short.
     pub(crate) fn is_open(&self) -> bool {
         *self == Self::default()
     }
@@ -224,8 +224,8 @@ pub(crate) async fn among(
         .await
 }
 
-/// The deliveries that an id can mean: our own id, or those that receipts and conflicts of any source have under `key`.
-/// Takes one primary key lookup per source and table.
+/// Finds deliveries by hookgate's id (`own`), or by a provider's id (its receipt `key`) in any source's receipts and
+/// conflicts. Takes one primary key lookup per source and table.
 pub(crate) async fn meant_by(conn: &mut PgConnection, own: Option<Uuid>, key: &[u8; 16]) -> sqlx::Result<Vec<Uuid>> {
     sqlx::query_scalar(
         "select id from hookgate.deliveries where id = $1

@@ -156,7 +156,7 @@ pub(crate) async fn nth(
     sqlx::query_scalar(AssertSqlSafe(sql)).bind(after).bind(examine).fetch_optional(conn).await
 }
 
-/// A lane.
+/// Reads the lane with this key.
 pub(crate) async fn one(conn: &mut PgConnection, keys: &DataKeys, lane: &LaneKey) -> sqlx::Result<Option<LaneRow>> {
     let sql = format!("{SELECT} from hookgate.lanes l {FROM} where l.lane = $1");
     let lane = sqlx::query_as(AssertSqlSafe(sql)).bind(lane.as_slice());

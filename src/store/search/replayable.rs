@@ -163,11 +163,11 @@ pub(crate) async fn next(
     bound!(sqlx::query_as(AssertSqlSafe(sql)), range, examined, chosen).bind(limit).fetch_all(conn).await
 }
 
-/// Without headers and bodies.
+/// The columns of `deliveries` that the search reads. Headers and bodies are left out.
 const COLUMNS: &str =
     "id, retention, source, received_at, event_type, ordering_key, events, batch, filtered, conflict_with, erased_at";
 
-/// Counts among the next deliveries.
+/// One row of the result of `count`: the deliveries for one subscription and state, or the total.
 #[derive(Debug, Clone, PartialEq, FromRow)]
 pub(crate) struct Count {
     /// `None` in the row for all handlers together.
