@@ -198,7 +198,7 @@ impl Arrival {
         self.events.iter().any(|event| !event.filtered.is_empty())
     }
 
-    /// The subscriptions whose conditions filtered out an event, event by event, for the events that `is_meant` selects.
+    /// For each event that `is_meant` selects by index, yields the subscriptions whose conditions filtered it out.
     pub(crate) fn kept_from(&self, is_meant: impl Fn(i32) -> bool) -> impl Iterator<Item = i32> {
         self.events.iter().filter(move |event| is_meant(event.index)).flat_map(|event| event.filtered.iter().copied())
     }

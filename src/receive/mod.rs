@@ -219,7 +219,7 @@ impl Ingest {
             self.uses.note(&source.name, *mark, self.clock.now());
         }
         match judged {
-            // Only authentic requests raise the alarm, since anybody can send the header.
+            // A forwarding loop. Checked only after verification, since anybody can forge the hop count header.
             Ok(Accepted::Delivery { .. }) if hops::so_far(call.headers.iter()) >= hops::MOST => {
                 self.circles.raise(&source.name);
                 self.refused(call, reply::in_a_circle(), "circle", body.len())
@@ -315,7 +315,7 @@ impl Ingest {
     fn refused(&self, call: &Call<'_>, response: Response, why: &'static str, read: usize) -> Answered {
         let names = call.headers.iter().map(|(name, _)| name);
         let client = Some(call.origin.client);
-        // A release finds the refusal by this time.
+        // Use the quarantine's timestamp, because `Refusals::released` looks the refusal up by it.
         let at = call.kept_at.get().copied().unwrap_or_else(|| self.clock.now());
         self.refusals.note(Some(&call.source.name), why, client, at, read as u64, names);
         (response, why)

@@ -75,7 +75,7 @@ impl Quarantine {
         (Self { queue: sender, room: Arc::new(Semaphore::new(QUEUE_BYTES)) }, Writer { queue, pool, keys, limits })
     }
 
-    /// Queues a refused request, if its source is to be kept and there is room.
+    /// Queues a refused request, if its source uses the quarantine and the size, rate and queue limits allow it.
     pub(super) fn keep(&self, source: &Source, headers: &Headers, body: usize, refused: impl FnOnce() -> Refused) {
         let Some(pace) = &source.quarantine else { return };
         let size = body + headers.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>();

@@ -40,7 +40,7 @@ impl Pace {
     }
 }
 
-/// The rate's whole number is allowed at once, then one request after each interval.
+/// A rate of N per period allows a burst of N requests, then one request every period / N.
 impl From<Rate> for Pace {
     fn from(rate: Rate) -> Self {
         Self::new(rate.per / rate.jobs.max(1), rate.jobs)

@@ -40,7 +40,7 @@ impl LiveSecrets {
         let next = Live::of(&self.configured, paired);
         let mut live = self.live.write().unwrap_or_else(PoisonError::into_inner);
         let changed = **live != next;
-        // If nothing changed, the same `Arc` stays, which shows that a refused request need not be verified again.
+        // Keep the `Arc` if nothing changed: callers compare it to decide whether to verify a request again.
         if changed {
             *live = Arc::new(next);
         }

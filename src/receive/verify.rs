@@ -131,7 +131,7 @@ impl Source {
         let mut provider = source.provider;
         if provider.takes_commands() {
             methods.extend(["GET", "HEAD"]);
-            // Commands have their own check of the key, which says what is wrong.
+            // Skip the generic id check. Commands validate their idempotency key separately, with a specific error.
             provider.delivery_id = &[];
         }
         let subpaths = source.subpaths || provider.takes_commands();

@@ -29,7 +29,7 @@ impl From<&SubscriptionRow> for Taker {
 }
 
 impl Taker {
-    /// The job for one event of a delivery, which has this ordering key and version. It waits for no earlier events.
+    /// Builds the job for one event of a delivery, with this ordering key and version and no reordering delay.
     pub(crate) fn job(
         self,
         (delivery, event): (Uuid, i32),

@@ -20,7 +20,7 @@ use crate::sealing::{DataKeys, KeyId, Sealed};
 const VERSION: u8 = 1;
 const SEALED: u8 = 2;
 
-/// The facts that neither the log entry's own fields nor the plan at the time of recording provide.
+/// The arrival's metadata in a log entry. Omits values that `Entry` has, or that the `Plan` provides later.
 #[derive(Serialize, Deserialize)]
 struct Facts<'a> {
     id: Uuid,

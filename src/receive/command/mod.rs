@@ -43,11 +43,11 @@ use calls::Calls;
 pub(crate) use pointer::Pointer;
 use state::{CommandStatus, Found};
 
-/// Most requests that wait for a result at a time.
+/// The most requests that may wait for a command's result at the same time.
 const WAITERS: usize = 32;
-/// Most connections that look for the state of commands. The recorder needs the others.
+/// The most connections used to query the state of commands. The rest of the pool is left for recording.
 const LOOKS: usize = 1;
-/// How long a request waits for its turn to look.
+/// How long a request waits for one of the `LOOKS` connections.
 const TURN: Duration = Duration::from_secs(2);
 /// The longest name of a task or a step, in bytes.
 const LONGEST_NAME: usize = 255;
@@ -241,7 +241,7 @@ fn command(call: &Call<'_>, tenant: &str, body: &[u8]) -> Result<Command, Proble
     let key = contract::key(&call.parts.headers)?;
     let query = call.target.split_once('?').map(|(_, query)| format!("?{query}")).unwrap_or_default();
     let request = hookgate_providers::Request { method: "POST", url: "", headers: &call.headers, body };
-    // Without the source's name and URL key, which may change between two tries.
+    // The fingerprint leaves out the source's name and URL key, which may change before the caller retries.
     let (mut parts, ()) = http::Request::new(()).into_parts();
     parts.method = call.parts.method.clone();
     parts.uri =

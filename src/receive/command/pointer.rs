@@ -23,7 +23,7 @@ pub(crate) struct Pointer {
 }
 
 impl Pointer {
-    /// The dedup key. Neither a tenant's name nor a key's segment has a slash, so two commands never have the same.
+    /// The dedup key. It is unambiguous, because neither the tenant nor the encoded key can contain a slash.
     pub(crate) fn identity(&self) -> String {
         format!("{}/{}/{}", self.tenant, self.operation, self.segment())
     }

@@ -17,7 +17,7 @@ use crate::store::search::Stamp;
 pub(super) enum Found {
     /// No such command was received, or its receipt is deleted.
     Unknown,
-    /// It was carried out or given up, and only its receipt is left.
+    /// The command has ended and its delivery was deleted. Only its receipt is left.
     Gone,
     Known(CommandStatus),
 }

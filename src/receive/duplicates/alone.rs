@@ -51,7 +51,6 @@ pub(super) async fn settle(writer: &Arc<Writer>, mut pending: Pending) {
     }
 }
 
-/// The arguments of a look-up.
 #[derive(Clone, Copy)]
 struct Parts<'a> {
     writer: &'a Writer,

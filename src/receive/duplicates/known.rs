@@ -16,7 +16,7 @@ use crate::store::record::NewReceipt;
 /// A delivery's id, and the index of one of its events.
 pub(super) type EventId = (Uuid, i32);
 
-/// The result for one event. The greatest of an arrival's results, in this order, becomes the status of the whole.
+/// The result for one event. A request with several events reports the result that is declared last here.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Found {
     Copy(EventId),
@@ -31,7 +31,7 @@ impl Found {
         if act == Act::Requeued { Self::Requeued(event) } else { Self::Copy(event) }
     }
 
-    /// The answer for an arrival. If it has no events, an earlier try has stored it, so it counts as new.
+    /// The outcome to report. `found` is `None` for an empty batch that an earlier try stored, which counts as new.
     pub(super) fn recorded(found: Option<Self>, arrival: &Arrival, source: &PlannedSource, plan: &Plan) -> Recorded {
         let ((delivery, event), status) = match found.unwrap_or(Self::New((arrival.id, 0))) {
             Self::New(id) => (id, arrival.status(source, plan)),
@@ -46,9 +46,9 @@ impl Found {
 /// How the events of an arrival compare with the stored receipts.
 #[derive(Debug, Default)]
 pub(super) struct Known<'a> {
-    /// Some receipts belong to this arrival: from a try whose answer was lost, or because they were the new part of a batch.
+    /// Whether this arrival wrote some receipts itself: in an unconfirmed commit, or for a batch's new events.
     pub(super) own: bool,
-    /// Each copied event once, by delivery and event: the order in which jobs are locked.
+    /// The receipts of the duplicated events, each once. Sorted by delivery and event, which is the jobs' lock order.
     pub(super) copies: Vec<&'a Receipt>,
     pub(super) conflicts: Vec<(&'a NewReceipt, &'a Receipt)>,
     /// A receipt that has expired.
@@ -84,7 +84,7 @@ impl<'a> Known<'a> {
         self.past.is_none() && self.conflicts.is_empty()
     }
 
-    /// The result for the receipts that belong to this arrival, if there are any.
+    /// `Found::New` if this arrival itself wrote any of the receipts.
     pub(super) fn own(&self, arrival: &Arrival) -> Option<Found> {
         self.own.then_some(Found::New((arrival.id, 0)))
     }

@@ -32,7 +32,7 @@ enum Settled {
     Recorded(Recorded),
     /// The arrival copies events whose jobs are dead or waiting.
     ToRevive,
-    /// The arrival has more than copies, so it is settled alone.
+    /// The arrival needs its own transaction, for example because of a conflict or an expired receipt.
     Alone,
 }
 
@@ -70,7 +70,6 @@ pub(super) async fn settle(writer: &Writer, mut arrivals: Vec<Pending>, step: St
     }
 }
 
-/// The arguments of a look-up.
 #[derive(Clone, Copy)]
 struct Batch<'a> {
     writer: &'a Writer,

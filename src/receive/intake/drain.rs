@@ -70,7 +70,7 @@ impl Drain {
         }
     }
 
-    /// Everything is recorded: deletes the entries that are left, or waits for new ones.
+    /// Runs when all entries are recorded. Deletes those that are still in the log, or waits for new ones.
     async fn rest(&self, after: Option<Position>) -> Option<Position> {
         if let Some(through) = after
             && self.log.forget(through, Vec::new()).await.is_ok()
@@ -190,8 +190,8 @@ impl Drain {
             }
         }
         let (through, set_aside) = (done.last()?.position, apart.len() as u64);
-        // After a failure, deleting waits until everything is recorded: each failure may force the log to be read from end to
-        // end.
+        // After a failed delete, postpone deleting until all entries are recorded, unless some must be set aside. Each
+        // failure may force a scan of the whole log.
         let forgotten = after.is_none() || set_aside > 0;
         let forgotten = forgotten
             && match self.log.forget(through, apart).await {

@@ -214,7 +214,7 @@ impl Store {
         Ok(tx.commit()?)
     }
 
-    /// Removes the file if all its entries were to be deleted, and creates a new one.
+    /// Replaces the file with an empty one. Fails if it has entries after `through`, or entries that were set aside.
     fn begin_anew(&mut self, Position(through): Position) -> Outcome<()> {
         self.database = None;
         let positions = self.behind(Some(through));

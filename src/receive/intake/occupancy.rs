@@ -84,14 +84,14 @@ impl Held {
 
     /// Whether a request of this source goes through the log.
     pub(super) fn diverts(&self, source: &str) -> bool {
-        // Copied, so that this lock is released before the next is taken: writers of `away` hold the other lock first.
+        // Release `away` before calling `self.lock()`. Writers lock in the opposite order, which could deadlock.
         let away = *self.away.borrow();
         away || self.lock().sources.contains_key(source)
     }
 
     /// Completes when the database is known to be unreachable.
     pub(super) async fn known_away(&self) {
-        // The sender is ours, so the wait can't fail.
+        // `self` owns the channel's sender, so the wait can't fail.
         let _ = self.away.subscribe().wait_for(|away| *away).await;
     }
 
