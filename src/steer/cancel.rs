@@ -56,7 +56,7 @@ pub(crate) struct Cancelled {
     pub(crate) more: bool,
 }
 
-/// Cancels the chosen jobs, or counts them on a dry run. Transaction: one a batch, with its audit line.
+/// Cancels the chosen jobs, or counts them on a dry run. Transaction: one per batch, with its audit line.
 ///
 /// Running jobs are left alone and counted, unless `running` is set. In that case their claim ends, and what their
 /// handler wrote through `cx.tx()` is rolled back. Other effects of the handler remain.
@@ -102,15 +102,14 @@ async fn select(pool: &PgPool, chosen: &Chosen) -> Result<Selection, SteerError>
     Ok(Selection { subscriptions, delivery, event, run, running })
 }
 
-/// Transaction: limits the planner's settings to this query. The jobs are checked again after they are locked.
+/// Selects the next jobs to cancel, without locking them. The transaction only scopes the planner settings.
 async fn pick(pool: &PgPool, wanted: &Selection, after: JobKey) -> sqlx::Result<Vec<Picked>> {
     let mut tx = begin(pool).await?;
     session::plan_by_index(&mut tx).await?;
     store::pick(&mut tx, wanted, after, BATCH).await
 }
 
-/// Cancels the selected jobs in batches. Transaction: one a batch; the cancelled jobs and the audit line commit
-/// together.
+/// Cancels the selected jobs in batches. Transaction: each batch commits together with its audit line.
 pub(super) async fn end(pool: &PgPool, wanted: &Selection, order: Order<'_>) -> sqlx::Result<Cancelled> {
     let Order { text, actor, asked, retired } = order;
     let mut done = Cancelled::default();

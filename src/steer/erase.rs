@@ -28,7 +28,7 @@ use crate::store::search::replayable::{self, Range};
 use crate::store::{LaneKey, compensations, deliveries, legal_holds, refusals, registry};
 use crate::telemetry::outage;
 
-/// How long to wait between two turns while an erasure runs, and while none does.
+/// The pause between turns while an erasure is running. Otherwise the pause is `IDLE`.
 const TICK: Duration = Duration::from_millis(50);
 const IDLE: Duration = Duration::from_secs(1);
 /// The time limit of a turn.
@@ -182,7 +182,7 @@ async fn step(pool: &PgPool, keys: &DataKeys, due: &Due, to: Uuid, ids: &[Uuid])
     locked.retain(|delivery| delivery.erased_at.is_none());
     let standing = content::standing(&mut tx, &locked.iter().map(|delivery| delivery.id).collect::<Vec<_>>()).await?;
     let stays = |id: Uuid| standing.iter().any(|one| one.id == id && (one.held || one.busy));
-    // A delivery and its compensations are erased together: nobody could find these later by the delivery's key.
+    // Erase a delivery and its compensations together or not at all: afterwards, its key no longer leads to them.
     let is_free =
         |id: Uuid| !stays(id) && !undoing.iter().any(|&(of, by)| (of == id && stays(by)) || (by == id && stays(of)));
     let free: Vec<Uuid> = standing.iter().map(|one| one.id).filter(|id| is_free(*id)).collect();

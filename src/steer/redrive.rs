@@ -43,7 +43,7 @@ pub(crate) struct Redriven {
     pub(crate) more: bool,
 }
 
-/// Hands the queued and dead jobs of one handler over to another. Transaction: one a batch; the ended jobs, the new
+/// Hands the queued and dead jobs of one handler over to another. Transaction: one per batch; the ended jobs, the new
 /// jobs and the audit line commit together.
 pub(crate) async fn redrive(
     pool: &PgPool,
@@ -91,7 +91,7 @@ pub(crate) async fn redrive(
     Ok(done)
 }
 
-/// Transaction: limits the planner's settings to this query. The jobs are checked again after they are locked.
+/// Selects the next jobs to hand over, without locking them. The transaction only scopes the planner settings.
 async fn pick(pool: &PgPool, subscriptions: &[i32], after: JobKey, limit: i64) -> sqlx::Result<Vec<Movable>> {
     let mut tx = begin(pool).await?;
     session::plan_by_index(&mut tx).await?;

@@ -143,7 +143,7 @@ async fn within(
         let chosen = choose(&on_source, request, bulk.is_some())?;
         let standings: Vec<_> = standings.iter().filter(|standing| standing.delivery == locked.id).collect();
 
-        // If a handler has its own places for ordering key and version, their values are only in the stored request.
+        // If a handler sets its own `ordering_key` or `version`, the values must be read from the stored request.
         let looked_into = chosen.iter().any(|subscription| subscription.routing.placement().is_some());
         let stored = if looked_into {
             deliveries::load(&mut *tx, keys, locked.id, Some(&locked.retention)).await?
@@ -201,7 +201,7 @@ fn plan<'a>(
                 continue;
             }
             let standing = by_place.get(&(event, subscription.id)).copied();
-            // This was decided when the event arrived. The current condition applies to new events only.
+            // Use the filter result stored when the event arrived. A changed condition applies to new events only.
             if standing.is_none() && !asks_for_filtered && is_filtered(locked, event, subscription.id) {
                 done.skipped.push((subscription.handler.clone(), FILTERED));
                 continue;

@@ -15,13 +15,13 @@ use crate::store::unserved;
 /// The result of a retirement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Retired {
-    /// Whether it was not retired before.
+    /// `false` if the handler was already retired.
     pub(crate) changed: bool,
     pub(crate) jobs: Cancelled,
 }
 
 /// Retires a handler, then cancels its queued jobs. Transaction: the retirement, the new generation and the audit line
-/// commit together; then one a batch of jobs.
+/// commit together. Each batch of jobs is then cancelled in its own transaction.
 ///
 /// The registry's lock waits for recorders and replays that planned with this handler, so their jobs are cancelled too.
 /// Running jobs may finish. If one fails and is queued again, [`sweep`] cancels it.

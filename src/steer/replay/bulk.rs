@@ -24,14 +24,14 @@ use crate::store::{registry, session};
 use crate::telemetry::outage;
 use crate::wake::Wake;
 
-/// How long to wait between two turns while a replay runs, and while none does.
+/// The pause between turns while a replay is running. Otherwise the pause is `IDLE`.
 const TICK: Duration = Duration::from_millis(100);
 const IDLE: Duration = Duration::from_secs(1);
 /// The time limit of a turn.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// Deliveries that a replay may run in one turn, so that other replays get theirs.
 const A_TURN: i64 = 1_000;
-/// Events in one transaction. Their lanes are locked until it commits, and live events of the same keys wait so long.
+/// The most events per transaction. Their lanes stay locked until the commit, which delays new events in those lanes.
 const A_BATCH: i32 = 50;
 /// Deliveries that a search examines.
 const EXAMINED: i64 = 5_000;
@@ -74,7 +74,7 @@ pub(crate) struct Wanted {
     pub(crate) force: bool,
 }
 
-/// A name in the request that nothing has.
+/// A name in the request that does not exist, and the field that contains it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Unknown {
     pub(crate) field: &'static str,
@@ -91,7 +91,7 @@ impl Wanted {
         self.handlers.clone().or_else(|| Some(vec![self.filter.handler.clone()?]))
     }
 
-    /// The states of a handler's work in which a replay of one delivery runs it.
+    /// The states of a handler's work that this request replays. The rules match those for a single delivery.
     fn replayed(&self) -> Vec<&'static str> {
         let names = self.handlers().is_some();
         let filtered = (names || self.force).then_some("filtered");
@@ -203,7 +203,7 @@ pub(crate) enum Act {
 }
 
 impl Act {
-    /// The states that it applies to, the new one, and the action in the audit trail.
+    /// Returns the states that allow this command, the resulting state, and the action's name in the audit trail.
     fn change(self) -> (&'static [&'static str], &'static str, &'static str) {
         match self {
             Self::Pause => (&["running"], "paused", "replay.pause"),
