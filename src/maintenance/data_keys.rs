@@ -82,7 +82,7 @@ pub(crate) async fn keep(keys: Arc<DataKeys>, pool: PgPool) {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Rewrapped {
     pub(crate) sealed: usize,
-    /// Numbers of data keys.
+    /// The numbers that identify the deleted data keys.
     pub(crate) forgotten: Vec<i32>,
     /// Keys and secrets that could not be opened, and why. Their rows stay as they are.
     pub(crate) unreadable: Vec<(String, Unopened)>,

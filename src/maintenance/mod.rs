@@ -38,7 +38,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const LANES_A_STEP: u64 = 1000;
 const REFUSALS_A_STEP: u64 = 1000;
 const JOBS_A_STEP: i64 = 1000;
-/// Steps per tick at most, so that the other maintenance steps get their turn.
+/// The most batches of idle lanes to delete per tick, so that the other maintenance steps get their turn.
 const LANE_STEPS: u32 = 20;
 
 /// The settings of maintenance.
@@ -128,7 +128,7 @@ async fn noted<T>(step: &'static str, result: impl Future<Output = sqlx::Result<
     outage::noted(step, &answered(PATIENCE, result).await);
 }
 
-/// Transaction: the jobs stay dead until the messages that undo their steps are published.
+/// Publishes missed compensations of dead jobs. Transaction: locks the jobs, so that none is redriven meanwhile.
 async fn undo_steps(pool: &PgPool) -> sqlx::Result<()> {
     let mut tx = begin(pool).await?;
     let jobs = compensations::left_behind(&mut tx, JOBS_A_STEP).await?;

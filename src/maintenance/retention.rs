@@ -72,8 +72,8 @@ pub(super) async fn drop_days(
     Ok(())
 }
 
-/// Starts again if a step fails because another gateway did it first. That step is then found done. Without this, two
-/// gateways could each leave the day to the other.
+/// Runs `let_go`, and retries if a step fails because another gateway did it first. The retry skips finished steps.
+/// Without it, two gateways could both give up and leave the day half dropped.
 async fn let_go_among_others(pool: &PgPool, day: &Day, held: &mut Held) -> sqlx::Result<Fate> {
     for _ in 0..STEPS {
         let fate = let_go(pool, day, held).await;
@@ -161,13 +161,13 @@ async fn bury(pool: &PgPool, day: &Day) -> sqlx::Result<u64> {
 /// Rows that are kept as long as receipts.
 #[derive(Debug, Clone, Copy)]
 enum Rows {
-    /// The calls of tasks.
+    /// Rows of `calls`: the command requests that named a task.
     Calls,
     /// The results of handlers' steps, or the business keys that they processed: one of [`guards::TABLES`].
     Guards(&'static str),
 }
 
-/// Deletes the calls of tasks that are older than receipts are kept.
+/// Deletes rows of `calls` that are older than `horizon`, the retention time of receipts.
 pub(super) async fn purge_calls(pool: &PgPool, horizon: Duration) -> sqlx::Result<()> {
     purge(pool, horizon, Rows::Calls).await
 }
