@@ -29,7 +29,7 @@ const RESTED: Duration = Duration::from_secs(1);
 /// A connection that does not answer a health check within this time is closed. The limit leaves time for an abandoned
 /// query to finish first.
 const SILENT: Duration = Duration::from_secs(5);
-/// The same limit for a connection that was idle and has nothing to finish.
+/// The health check's timeout for an idle connection. It is shorter, because there is no query to finish first.
 const SILENT_AT_REST: Duration = Duration::from_secs(1);
 
 /// The engine's connections: one claims, one settles, and one reads payloads and waits for locked lanes.
@@ -51,13 +51,13 @@ impl Pools {
     pub(crate) fn new(options: &PgConnectOptions, settings: &config::Database) -> Self {
         let to = |limits: &connections::Limits| limits.of_sessions(options, settings.pooler);
         let pool = |connections, patience| pool(connections, Duration::from_secs(patience));
-        // Never closed for age or idleness: if the server is short of connections, a closed one might not be replaced.
+        // Ingest connections never expire: a server that is short of connections might refuse their replacements.
         let kept = pool(settings.ingest_connections, 2).idle_timeout(None).max_lifetime(None);
-        // A handler's own timeout limits how long it waits.
+        // Acquiring may take up to a day, because the handler's own timeout already limits the wait.
         let mut lent = pool(settings.worker_connections, 24 * 3600);
         if !settings.pooler {
-            // Handlers use these connections. A setting that one of them changes with SET must not affect the next one,
-            // nor our statements.
+            // Reset each returned session, so that one handler's SET affects neither the next handler nor our
+            // statements.
             lent = lent.after_release(|connection, _| {
                 Box::pin(async move { Ok(answered(SILENT, forget(connection)).await.unwrap_or(false)) })
             });
@@ -199,7 +199,7 @@ mod tests {
             assert!(!may_write(&mut pool.acquire().await.unwrap()).await.unwrap());
         }
         alter("reset default_transaction_read_only").await;
-        // An isolation level that somebody set for another program does not apply to us either.
+        // Our sessions must also ignore a default isolation level that was set for another program.
         alter("set default_transaction_isolation = 'repeatable read'").await;
         for pool in [&pools.ingest, &pools.worker, &pools.operator] {
             // The pool has only one connection, so this is a new one.

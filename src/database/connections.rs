@@ -97,7 +97,7 @@ impl Limits {
     }
 }
 
-/// Time to wait for the server before also looking for a returned connection.
+/// How long `acquire` waits for a new connection before it also checks whether one was returned to the pool.
 const CONNECTING: Duration = Duration::from_millis(50);
 
 /// Gets a connection of this pool. While the server refuses new connections, sqlx keeps trying to open one, even if
@@ -149,7 +149,7 @@ impl Kept {
         }
     }
 
-    /// Returns the connection if there is nothing more to do, because others may wait for it.
+    /// If the caller is idle, returns the connection to the pool, where other tasks may be waiting for it.
     pub(crate) fn rest(&mut self, is_idle: bool) {
         if is_idle {
             self.conn = None;
@@ -184,7 +184,7 @@ async fn begin_as(
 ) -> sqlx::Result<Transaction<'static, Postgres>> {
     let conn = acquire(pool).await?;
     let mut begin = Limits::of_lent(pool).map_or_else(|| begin.to_owned(), |limits| limits.begin(begin));
-    // These come last, because they may set the same limits.
+    // The caller's statements come last, so that they can override the pool's limits.
     begin.extend(statements.into_iter().flat_map(|statements| ["; ", statements]));
     let begun = tokio::spawn(Transaction::begin(conn, Some(AssertSqlSafe(begin).into_sql_str())));
     begun.await.unwrap_or(Err(sqlx::Error::WorkerCrashed))
