@@ -12,7 +12,7 @@ use super::{Operator, cursor};
 use crate::store::search::audit::{self, AuditRow, Filter};
 use crate::store::search::like;
 
-/// How many lines a filtered search examines for one page.
+/// The most audit entries that a filtered search scans for one page.
 const EXAMINED: i64 = 10_000;
 
 pub(super) const SEARCH: &[Parameter] = &[
@@ -39,7 +39,7 @@ pub(super) async fn list(
         before: parameters.time("before")?,
     };
     let mut reading = operator.read().await?;
-    // Find the end of the examined range first. If the page comes out short, the next one begins exactly there.
+    // A filtered search scans at most `EXAMINED` rows. If the page is not full, the next starts where the scan ended.
     let (end, examined) = match filter.is_open() {
         true => (None, limit + 1),
         false => (audit::nth(&mut reading, below, EXAMINED).await?, EXAMINED),

@@ -34,9 +34,9 @@ pub(super) async fn list(State(operator): State<Arc<Operator>>) -> Result<Json<P
 #[serde(deny_unknown_fields)]
 #[schemars(rename = "BreakerRequest")]
 pub(super) struct Asked {
-    /// As GET /api/v1/breakers has it. Scheme, host and port mean all forwards there.
+    /// A name from GET /api/v1/breakers, or an origin (scheme, host and port) to select all forwards to that origin.
     name: String,
-    /// From 1s to 30d; 10m by default. Closing takes none.
+    /// How long the breaker stays open: 1s to 30d, 10m by default. Omit it when closing a breaker.
     r#for: Option<String>,
 }
 
@@ -45,7 +45,7 @@ impl Asking for Asked {
 }
 
 impl Asked {
-    /// The breakers that the request names, and its `for` as written.
+    /// Returns the breakers that the request selects, and the unparsed duration from its `for` field.
     fn meant(self) -> Result<(Meant, Option<String>), ApiError> {
         let meant = Meant::by(self.name);
         if meant.name().is_empty() || meant.name().len() > names::LONGEST || meant.name().contains('\0') {

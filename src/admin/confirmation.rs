@@ -2,10 +2,10 @@
 
 use super::error::ApiError;
 
-/// A larger replay, erasure or release must be confirmed.
+/// The most items that a replay, erasure or release may affect without the operator confirming their number.
 pub(super) const UNCONFIRMED: i64 = 1_000;
 
-/// Whether `count` confirms an action on `expected` rows. It may be off by a tenth, because the gateway keeps working.
+/// Whether the operator's `count` is within 10% of `expected`. The margin allows for rows that changed meanwhile.
 pub(super) fn is_confirmed(expected: i64, count: Option<i64>) -> bool {
     count.is_some_and(|count| count.abs_diff(expected) <= expected.unsigned_abs() / 10)
 }

@@ -1,5 +1,5 @@
-//! Searches deliveries for a value in their JSON, or for their operation. They are read in bounded batches,
-//! and a page ends after a short time.
+//! Searches deliveries by a value in their JSON body or by operation id. Bodies are read in batches of limited size,
+//! and each page has a time limit.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -17,7 +17,7 @@ use crate::headers;
 use crate::store::deliveries::{self, Stored};
 use crate::store::search::deliveries::{self as search, Filter, Range, Summary};
 
-/// How long a page searches. It may then be short or empty, and the next one continues.
+/// The time limit for one page. When it expires, the matches so far are returned and the next page resumes the search.
 const TIME: Duration = Duration::from_secs(2);
 /// The most deliveries whose bodies are read at once.
 const BATCH: i64 = 200;
@@ -70,7 +70,7 @@ impl Wanted {
         }
     }
 
-    /// A text is compared without its quotes, and any other value as it is written.
+    /// Whether `json` has the wanted value at the pointer. Strings are compared unquoted, other values as JSON text.
     fn is_at(&self, json: &[u8]) -> bool {
         let (Some(value), wanted) = (element(json, &self.pointer), &self.equals) else { return false };
         let text = || serde_json::from_str::<String>(value).ok();

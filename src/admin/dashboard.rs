@@ -117,7 +117,7 @@ fn tag(plain: &[u8]) -> String {
     hex::encode(&Sha256::digest(plain)[..8])
 }
 
-/// The page, if the client wants one. `curl` and programs get the list of the API's paths instead.
+/// Returns the dashboard's HTML page if the client accepts HTML. Other clients get the list of API paths instead.
 pub(super) fn page(headers: &HeaderMap) -> Option<Response> {
     let wants_page = headers.get(header::ACCEPT)?.to_str().ok()?.contains("text/html");
     READY.get(PAGE).filter(|_| wants_page).map(|file| file.answer(headers))

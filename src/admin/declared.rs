@@ -12,7 +12,7 @@ use super::cursor::Page;
 use super::error::ApiError;
 use crate::store::search::declared::{self, HandlerRow, WorkerRow};
 
-/// A handler as it is shown.
+/// A handler in an API response.
 #[derive(Debug, Serialize, JsonSchema)]
 #[schemars(rename = "Handler")]
 pub(super) struct ShownHandler {

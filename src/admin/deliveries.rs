@@ -133,14 +133,14 @@ fn range(parameters: &Parameters) -> Result<Range, ApiError> {
     Ok(range)
 }
 
-/// The newest matches. It examines a bounded number of deliveries, so it may end before it is full.
+/// A page of the newest matching deliveries. The scan is limited, so the page may be short although more match.
 async fn page(
     reading: &mut PgConnection,
     mut range: Range,
     filter: &Filter,
     limit: i64,
 ) -> Result<Page<Summary>, ApiError> {
-    // Find the end of the examined range first. If the page comes out short, the next one begins exactly there.
+    // A filtered search scans at most `most` rows. If the page is not full, the next starts where the scan ended.
     let most = if filter.search.is_some() { EXAMINED_BODIES } else { EXAMINED };
     let end = if filter.is_open() { None } else { search::nth_newest(reading, range, most).await? };
     let examined = if filter.is_open() { limit + 1 } else { most };
@@ -165,7 +165,7 @@ pub(super) struct Shown {
     summary: Summary,
     method: String,
     target: String,
-    /// Which of the source's live secrets matched, from 0.
+    /// The index (from 0) of the source's secret that verified the request.
     secret_index: i16,
     /// Whether a receipt deduplicates this delivery. Without a provider's id, a copy can't be recognized.
     deduplicated: bool,

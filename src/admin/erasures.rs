@@ -36,7 +36,7 @@ use crate::store::search::like;
 #[serde(deny_unknown_fields, default)]
 #[schemars(rename = "ErasureRequest")]
 pub(super) struct Asked {
-    /// The deliveries: at least one member is needed, and neither `handler` nor `state`.
+    /// Selects the deliveries. Set at least one field; `handler` and `state` are not allowed.
     filter: Filter,
     /// Also erase deliveries with waiting jobs, and cancel these jobs.
     unfinished: bool,
@@ -56,7 +56,7 @@ impl Asking for Asked {
 pub(super) enum Started {
     /// The deliveries were only counted.
     Planned(erase::Plan),
-    /// The same erasure was running.
+    /// An identical erasure is already running, so no new one was started.
     Same(Erasure),
     New(Erasure),
 }

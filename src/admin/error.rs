@@ -38,7 +38,7 @@ pub(crate) enum ApiError {
     TooLarge,
     #[error("conflicts with the current state: {0}")]
     Conflict(String),
-    /// The sentences of `hookgate check`, one a line.
+    /// A reload was refused. Holds the errors that `hookgate check` would print, one per line.
     #[error("the configuration was not reloaded: {0}")]
     NotReloaded(String),
     #[error("the database failed")]
@@ -111,7 +111,7 @@ pub(super) struct ProblemShown {
     r#type: Kind,
     title: &'static str,
     status: u16,
-    /// The problem, with the names in the request.
+    /// A description of the problem, using the names that the client sent.
     detail: String,
     /// Advice on how to solve the problem.
     action: &'static str,
@@ -314,7 +314,7 @@ fn is_our_mistake(error: &sqlx::Error) -> bool {
         || Refusal::of(error).is_some_and(Refusal::is_final)
 }
 
-/// Makes a sentence. A member's name at its start, as in `filter.source: …` or `rate must …`, keeps its spelling.
+/// Capitalizes `text` and adds a full stop. A leading field name (`filter.source: …`, `rate must …`) stays lowercase.
 fn sentence(text: &str) -> String {
     let (word, rest) = text.split_once(' ').unwrap_or_default();
     if word.contains(['.', '_', ':']) || rest.starts_with("must ") {

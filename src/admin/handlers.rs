@@ -83,8 +83,8 @@ pub(super) struct Handover {
     moved: i64,
     /// New jobs of the new handler.
     made: i64,
-    /// Jobs that stay. The new handler does not take their event type, or their payload is gone. Or a person has not approved them,
-    /// or they have made calls that are not undone.
+    /// Jobs that were not moved, for one of these reasons: the new handler does not take the event type, the payload is
+    /// gone, the job has not been approved, or the job made external calls that were not undone.
     left: i64,
     /// Jobs of the old handler that are running. They stay.
     running: i64,

@@ -142,7 +142,7 @@ async fn look(operator: &Operator) -> sqlx::Result<Vec<Check>> {
     Ok(checks)
 }
 
-/// The check of the intake log, and whether the log has room for requests that the database does not take.
+/// Returns the intake log's readiness check, and whether the log has room to buffer more requests.
 fn spooling(log: &Look) -> (Check, bool) {
     let Look { deliveries, set_aside, .. } = log;
     let detail = format!("{deliveries} deliveries wait for the database, {set_aside} were set aside");

@@ -43,7 +43,7 @@ pub(super) async fn list(
 #[serde(deny_unknown_fields)]
 #[schemars(rename = "DecisionRequest")]
 pub(super) struct Asked {
-    /// Why, at most 500 characters. It is stored with the decision.
+    /// The reason to store with the decision, at most 500 characters.
     reason: String,
 }
 

@@ -46,7 +46,7 @@ pub(super) async fn list(
     let below = parameters.get("cursor").map(cursor::job).transpose()?.unwrap_or(LAST);
     let mut reading = operator.read().await?;
     let filter = filter(&mut reading, &parameters).await?;
-    // Find the end of the examined range first. If the page comes out short, the next one begins exactly there.
+    // A filtered search scans at most `EXAMINED` rows. If the page is not full, the next starts where the scan ended.
     let (end, examined) = match filter.is_open() {
         true => (None, limit + 1),
         false => (search::nth_newest(&mut reading, below, EXAMINED).await?, EXAMINED),

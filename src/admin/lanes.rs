@@ -28,7 +28,7 @@ use crate::store::search::lanes::{self as search, Filter, LaneRow, STATES};
 const EXAMINED: i64 = 5000;
 const NO_LANE: &str = "there is no such lane; one without work is forgotten after a while";
 
-/// A lane as it is shown.
+/// A lane in an API response.
 #[derive(Debug, Serialize, JsonSchema)]
 #[schemars(rename = "Lane")]
 pub(super) struct Shown {
@@ -54,9 +54,9 @@ pub(super) struct Shown {
     head: Option<Head>,
     /// The number of its dead jobs.
     gaps: i64,
-    /// The number of jobs that left it to retry outside.
+    /// The number of failed jobs that were taken out of the lane and are retried out of order.
     outside: i64,
-    /// With `order = "latest"`: the delivery of a job that is newer than `version`, and dead.
+    /// With `order = "latest"`: the id of a delivery that is newer than `version` but whose job is dead.
     unapplied: Option<Uuid>,
 }
 

@@ -29,7 +29,7 @@ use crate::store::legal_holds::{self as store, LegalHold};
 #[serde(deny_unknown_fields, default)]
 #[schemars(rename = "LegalHoldRequest")]
 pub(super) struct Asked {
-    /// The deliveries: at least one member is needed, and neither `handler` nor `state`.
+    /// Selects the deliveries. Set at least one field; `handler` and `state` are not allowed.
     filter: Filter,
     /// Why they must be kept, at most 500 characters.
     reason: Option<String>,

@@ -33,7 +33,7 @@ pub(super) const COOKIE: &str = "hookgate_session";
 /// The header in which a state-changing request sends the session's CSRF token. No other site can read or set it.
 pub(super) const CSRF: &str = "hookgate-csrf";
 
-/// The caller, as the caller may know it.
+/// The caller's own name, role and CSRF token.
 #[derive(Debug, Serialize, JsonSchema)]
 pub(super) struct Session {
     name: String,

@@ -165,7 +165,7 @@ pub fn router(operator: Arc<Operator>) -> Router {
         .with_state(operator)
 }
 
-/// The list of the API's paths. The same address has the dashboard for browsers, so caches must tell them apart.
+/// Responds with the list of API paths. Browsers get the dashboard at the same URL, so caches must keep the two apart.
 fn listed(index: &str) -> Response {
     ([(header::VARY, "accept")], index.to_owned()).into_response()
 }

@@ -83,18 +83,18 @@ pub(super) struct Description<'s> {
 }
 
 impl Description<'_> {
-    /// The path has a value of this form.
+    /// Documents the next path parameter with this schema.
     pub(super) fn segment(&mut self, schema: Value) {
         self.segments.push(schema);
     }
 
-    /// The request may have an `Idempotency-Key`.
+    /// Documents the optional `Idempotency-Key` header.
     pub(super) fn idempotency_key(&mut self, says: &str) {
         let schema = json!({"type": "string", "minLength": 1, "maxLength": 255});
         self.headers.push(json!({"name": "Idempotency-Key", "in": "header", "description": says, "schema": schema}));
     }
 
-    /// The request has a JSON body of this type.
+    /// Documents a JSON request body of type `T`.
     pub(super) fn reads<T: JsonSchema>(&mut self, example: &str, is_optional: bool) {
         let schema = self.schemas.read.subschema_for::<T>();
         let example: Value = serde_json::from_str(example).unwrap_or_default();
@@ -102,7 +102,7 @@ impl Description<'_> {
         self.body = Some(json!({"required": !is_optional, "content": content}));
     }
 
-    /// The answer has this status, and content of this media type and schema.
+    /// Documents a response with this status, media type and schema.
     pub(super) fn answers(&mut self, status: StatusCode, says: &str, content: Option<(&str, Value)>) {
         let mut answer = json!({ "description": says });
         if let Some((media, schema)) = content {
@@ -111,7 +111,7 @@ impl Description<'_> {
         self.answers.insert(status.as_str().to_owned(), answer);
     }
 
-    /// The answer has this status, and is JSON of this type.
+    /// Documents a response with this status and a JSON body of type `T`.
     pub(super) fn answers_json<T: JsonSchema>(&mut self, status: StatusCode) {
         let schema = self.schema::<T>();
         let says = status.canonical_reason().unwrap_or_default();
@@ -122,7 +122,7 @@ impl Description<'_> {
         self.schemas.written.subschema_for::<T>()
     }
 
-    /// The handler can answer with a problem.
+    /// Documents that the handler can return an error response.
     pub(super) fn fails(&mut self) {
         self.may_fail = true;
     }
@@ -226,7 +226,7 @@ fn operation(route: &Route, schemas: &mut Schemas) -> Value {
     operation
 }
 
-/// The statuses with which a route can answer a problem.
+/// The error statuses that a route can return.
 fn problems(route: &Route, may_fail: bool) -> Vec<StatusCode> {
     // Without tokens, requests of other sites are refused on every path.
     let mut statuses = vec![StatusCode::FORBIDDEN];

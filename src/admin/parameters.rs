@@ -158,7 +158,7 @@ impl Parameters {
     }
 }
 
-/// A bound for a range of ids. A UUID is the bound itself; a time means the first id of its millisecond.
+/// Parses one end of an id range. A UUID is used as it is; a time becomes the lowest id of that millisecond.
 pub(super) fn bound(name: &str, text: &str) -> Result<Uuid, ApiError> {
     if let Ok(id) = Uuid::from_str(text) {
         return Ok(id);
@@ -171,7 +171,7 @@ pub(super) fn bound(name: &str, text: &str) -> Result<Uuid, ApiError> {
     Ok(first_id(moment))
 }
 
-/// In a query string '+' means a space. This accepts a time whose offset was not escaped.
+/// Parses a time. Accepts a space for the offset's `+`, because an unescaped `+` in a query decodes to a space.
 fn moment(text: &str) -> Option<DateTime<Utc>> {
     DateTime::parse_from_rfc3339(&text.replace(' ', "+")).ok().map(|moment| moment.to_utc())
 }

@@ -11,7 +11,7 @@ use super::openapi::{Description, Reads};
 pub(super) trait Segment: Sized {
     /// The JSON schema of its text.
     fn schema() -> Value;
-    /// The error says what the path needs.
+    /// Parses the segment. The error describes the expected format.
     fn read(text: &str) -> Result<Self, ApiError>;
 }
 

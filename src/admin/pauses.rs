@@ -24,12 +24,12 @@ const REASON: usize = 500;
 #[serde(deny_unknown_fields)]
 #[schemars(rename = "PauseRequest")]
 pub(super) struct Asked {
-    /// Everything. It goes without the two names.
+    /// Selects every handler on every source. Can't be combined with `source` or `handler`.
     #[serde(default)]
     all: bool,
     source: Option<String>,
     handler: Option<String>,
-    /// At most 500 characters. A resume takes none.
+    /// The reason for the pause, at most 500 characters. Omit it when resuming.
     reason: Option<String>,
 }
 
@@ -64,8 +64,8 @@ pub(super) async fn pause(
 ) -> Result<Json<Answer>, ApiError> {
     let reason = reason(asked.reason.as_deref())?;
     let done = steer::pause(&operator.pool, scope(&asked)?, reason, &caller.name).await?;
-    // No job was queued, but the workers are woken to read the pause. Lanes that they claimed before it then stop at
-    // the next job.
+    // Wake the workers so that they see the pause, although no job was queued. Lanes that they have already claimed
+    // then stop before the next job.
     (operator.work_queued)();
     Ok(Json(done.into()))
 }

@@ -28,7 +28,7 @@ use crate::job::Outcome;
 use crate::store::JobKey;
 use crate::store::search::Stamp;
 
-/// The most jobs of a claim.
+/// The most jobs that a worker can claim in one request.
 const MOST: usize = 100;
 /// The longest time that a claim waits for a job.
 const LONGEST_WAIT: Duration = Duration::from_secs(60);
@@ -41,9 +41,9 @@ const LONGEST_ID: usize = 200;
 #[serde(deny_unknown_fields)]
 #[schemars(rename = "ClaimRequest")]
 pub(super) struct Claim {
-    /// An id of your own for this claim. Sent again, it returns the same jobs.
+    /// An id that you choose for this claim. Repeating the request with the same id returns the same jobs.
     claim: String,
-    /// From 1 to 100.
+    /// The most jobs to claim, from 1 to 100.
     #[serde(default = "one")]
     max: usize,
 }
@@ -68,7 +68,7 @@ pub(super) struct Claimed {
 #[derive(Serialize, JsonSchema)]
 #[schemars(rename = "ClaimedJob")]
 struct Job {
-    /// Names the job in reports.
+    /// The id to send back when you report on this job.
     job: String,
     /// The number of this attempt, from 1.
     attempt: i32,

@@ -1,5 +1,5 @@
-//! `/refusals/…`: refused requests that are kept, why they are refused, and their release. `crate::receive::release`
-//! does the work.
+//! `/refusals/…`: lists quarantined requests, explains why they were refused, and releases them.
+//! `crate::receive::release` does the work.
 
 use std::sync::Arc;
 
@@ -55,7 +55,7 @@ pub(super) async fn list(
     Ok(Json(Page { items, next }))
 }
 
-/// A kept request with its details.
+/// A quarantined request with its details.
 #[derive(Debug, Serialize, JsonSchema)]
 #[schemars(rename = "KeptRefusal")]
 pub(super) struct Shown {
@@ -65,7 +65,7 @@ pub(super) struct Shown {
     target: String,
     headers: Vec<HeaderLine>,
     body: BodyShown,
-    /// `None`: this process does not receive for its source.
+    /// Null if this process does not receive webhooks for the request's source.
     explanation: Option<Explanation>,
 }
 
@@ -138,7 +138,7 @@ pub(super) async fn show(
 #[serde(deny_unknown_fields, default)]
 #[schemars(rename = "ReleaseRequest")]
 pub(super) struct Asked {
-    /// The requests: at least one member is needed.
+    /// Selects the requests to release. Set at least one field.
     filter: Wanted,
     /// The number of requests, as a confirmation. It is needed above 1,000, and may be off by a tenth.
     count: Option<i64>,
@@ -190,7 +190,7 @@ pub(super) struct Done {
     released: usize,
     refused: usize,
     items: Vec<Item>,
-    /// If it is set, more requests are left, and the next call continues with it.
+    /// Set if more requests remain. Pass it as `cursor` in the next call.
     next: Option<String>,
 }
 

@@ -41,7 +41,7 @@ pub(super) const MOST_IDS: usize = 1_000;
 #[serde(deny_unknown_fields, default)]
 #[schemars(rename = "BulkReplayRequest")]
 pub(super) struct Asked {
-    /// The deliveries: at least one member is needed.
+    /// Selects the deliveries. Set at least one field.
     filter: Filter,
     /// Which work is done again.
     only: Only,
@@ -176,7 +176,7 @@ impl Reads for IdempotencyKey {
 pub(super) enum Started {
     /// The deliveries were only counted.
     Planned(Plan),
-    /// The same replay was there.
+    /// An identical replay already exists, so no new one was started.
     Same(BulkReplay),
     New(BulkReplay),
 }

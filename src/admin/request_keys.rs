@@ -80,7 +80,7 @@ async fn end(operator: &Operator, id: Uuid, answer: &http::response::Parts, body
     conn.done().await
 }
 
-/// The answer to a request whose key is taken.
+/// The response to a request whose `Idempotency-Key` was used before.
 fn repeated(earlier: Earlier, fingerprint: [u8; 16]) -> Result<Response, Problem> {
     if earlier.fingerprint != fingerprint {
         return Err(Problem::KeyReused);

@@ -20,7 +20,7 @@ use super::{Operator, request_keys};
 /// The path prefix of all API routes.
 pub(super) const API: &str = "/api/v1";
 
-/// A line of the table.
+/// An entry of the route table (`route_table.rs`).
 #[derive(Debug, Clone)]
 pub(super) struct Route {
     pub(super) method: &'static str,
@@ -30,7 +30,7 @@ pub(super) struct Route {
     /// The lowest role that may call it. `None`: no token is needed.
     pub(super) role: Option<Role>,
     pub(super) parameters: &'static [Parameter],
-    /// Describes it by the types of its handler.
+    /// Builds the route's OpenAPI description from its handler's types.
     pub(super) describe: fn(&mut Description<'_>),
 }
 

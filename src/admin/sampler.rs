@@ -35,11 +35,11 @@ pub async fn sample_forever(operator: Arc<Operator>, shutdown: CancellationToken
     }
 }
 
-/// Remembers the series it has shown, because a gauge whose rows are gone must fall to zero.
+/// Updates the gauges. Remembers which series it has set, so that it can reset a series whose rows are gone to zero.
 #[derive(Debug, Default)]
 struct Sampler {
     shown: HashSet<Series>,
-    /// The holder of an overlong snapshot that was logged last.
+    /// The database session last logged for holding a snapshot too long. Prevents repeating the warning.
     told: Option<String>,
 }
 

@@ -112,7 +112,7 @@ fn plain(url: &Url) -> String {
     format!("{}://{host}{port}{}", url.scheme(), url.path())
 }
 
-/// A source as it is shown.
+/// A source in an API response.
 #[derive(Debug, Serialize, JsonSchema)]
 #[schemars(rename = "Source")]
 pub(super) struct Shown {
@@ -138,7 +138,7 @@ struct SecretUse {
     secret_index: i32,
     /// Its name in the configuration.
     name: Option<String>,
-    /// Null if it never did since this is recorded.
+    /// When the secret last verified a request. Null if no use has been recorded.
     last_used_at: Option<Stamp>,
 }
 
@@ -174,7 +174,7 @@ pub(super) struct Detail {
 struct ShownSecret {
     #[serde(flatten)]
     row: SecretRow,
-    /// How this process knows the key that sealed the secret: `current`, `old` or `unknown`.
+    /// Which of this process's sealing keys encrypted the secret: `current`, `old` or `unknown`.
     sealed_with: &'static str,
 }
 
@@ -234,7 +234,7 @@ fn shown(configured: &Configured, row: SourceRow, uses: &[UseRow]) -> Shown {
 #[serde(deny_unknown_fields)]
 #[schemars(rename = "PairRequest")]
 pub(super) struct Asked {
-    /// From 1s to 1d; 10m by default.
+    /// How long the pairing window stays open: 1s to 1d, 10m by default.
     r#for: Option<String>,
 }
 

@@ -21,7 +21,7 @@ pub(super) struct Moment {
 #[derive(Debug, PartialEq, Serialize, JsonSchema)]
 #[serde(tag = "what", rename_all = "snake_case")]
 enum What {
-    /// The request came, and the source's secret of this number verified it.
+    /// The request arrived and was verified by the source's secret with this index.
     Received {
         source: String,
         secret_index: i16,
@@ -62,7 +62,7 @@ enum What {
         event: i32,
         run: i32,
     },
-    /// A person approved or rejected the held job, or its time was over.
+    /// A person approved or rejected the held job, or the hold expired.
     Decided {
         handler: String,
         event: i32,

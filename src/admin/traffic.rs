@@ -28,13 +28,13 @@ const STEP: Duration = Duration::from_secs(60);
 const SHORTEST: Duration = Duration::from_secs(1);
 const LONGEST: Duration = Duration::from_secs(86_400);
 
-/// The counts of a part of the range. A step that lies on the border of two pages is in both, each with its part.
+/// A page of counts per time interval. If an interval spans two pages, add up its counts from both.
 #[derive(Debug, Serialize, JsonSchema)]
 pub(super) struct Traffic {
     step_seconds: u64,
     sources: Vec<ReceivedRow>,
     handlers: Vec<HandledRow>,
-    /// Leads to earlier deliveries of the range.
+    /// The cursor of the next page, which counts earlier deliveries.
     next: Option<String>,
 }
 
@@ -90,7 +90,7 @@ pub(super) struct Backlog {
     overdue_seconds: Option<f64>,
 }
 
-/// Handlers without such jobs are left out.
+/// Lists each handler's unfinished and dead jobs as counts. Handlers that have none are left out.
 pub(super) async fn backlog(State(operator): State<Arc<Operator>>) -> Result<Json<Page<Backlog>>, ApiError> {
     let mut reading = operator.read().await?;
     let mut found: BTreeMap<String, Backlog> = BTreeMap::new();

@@ -71,7 +71,7 @@ impl<T: JsonSchema> Answers for Accepted<T> {
     }
 }
 
-/// An answer with status 201: the thing exists now.
+/// A response with status 201: the resource was created.
 #[derive(Debug)]
 pub(in crate::admin) struct Created<T>(pub(in crate::admin) T);
 
