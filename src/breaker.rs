@@ -57,8 +57,8 @@ pub(crate) enum Report {
     Unclear,
 }
 
-/// Decides what a forward's attempt shows about its destination. A 4xx is the event's fault, and 429 is a limit. A
-/// final 508 means that the event went round in a circle, so the gateway that answered works.
+/// Judges a destination's health from a forward's attempt. A 4xx is blamed on the event, except 429 (rate limit). A
+/// permanent 508 means that the event is in a forwarding loop; the gateway that detected the loop is healthy.
 pub(crate) fn judge(outcome: &Outcome, status: Option<u16>) -> Report {
     match (status, outcome) {
         (Some(503), Outcome::Failed { retry_after }) => {

@@ -20,7 +20,7 @@ use crate::store::breakers::{self as store, Named};
 use crate::telemetry::outage;
 use crate::wake::Wake;
 
-/// How old the last read may be. Changes by other gateways are seen after this time.
+/// How long cached breaker rows are used before they are read again. Other gateways' changes show after this delay.
 const STALE: Duration = Duration::from_secs(1);
 
 /// How long a read or write of a breaker's row may take.
@@ -29,11 +29,11 @@ const PATIENCE: Duration = Duration::from_secs(2);
 /// Whether a destination or dependency may be called.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Availability {
-    /// Yes.
+    /// Calls are allowed.
     Closed,
-    /// Not before this time is over.
+    /// No calls are allowed for this long.
     Open(Duration),
-    /// Only by the claim that becomes the probe.
+    /// The open period is over: one claim may make a trial call (the probe).
     Due,
 }
 
@@ -44,8 +44,8 @@ pub(crate) struct Breakers {
     /// Replaced when the configuration is reloaded.
     policy: ArcSwap<Policy>,
     wake: Arc<Wake>,
-    /// Cancelled when this worker cuts off the handlers that still run. A call that is dropped after that shows nothing
-    /// about its destination.
+    /// Cancelled when this worker aborts its remaining handlers at shutdown. Calls dropped after that do not count as
+    /// failures of their destination.
     cut: CancellationToken,
     turn: Semaphore,
     seen: Mutex<Seen>,
