@@ -13,7 +13,7 @@ use super::exit::Failure;
 
 /// Time between two requests to the API.
 pub(super) const LOOK: Duration = Duration::from_millis(500);
-/// A delivery gets its id before its commit, so one may appear this much later than a newer one.
+/// How far consecutive searches overlap. Ids are assigned before commit, so a delivery can appear after a newer one.
 const LATE: TimeDelta = TimeDelta::seconds(10);
 const PAGE: &str = "200";
 

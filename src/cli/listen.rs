@@ -110,8 +110,8 @@ struct Listener {
 }
 
 impl Listener {
-    /// Posts a delivery. Returns the status that the program answered, or `None` if it ended the connection, and the time that it
-    /// took in milliseconds. Waits while nothing listens there.
+    /// Posts a delivery to the local program, waiting until the program accepts connections. Returns the response
+    /// status (`None` if the program closed the connection) and the duration in milliseconds.
     async fn pass_on(&self, delivery: &Value) -> Result<(Option<u16>, f64), Failure> {
         let id = text(delivery, "id");
         let shown = self.api.get(&format!("deliveries/{id}"), &[]).await?;

@@ -5,7 +5,7 @@ use super::exit::{Exit, Failure};
 use crate::admin::openapi;
 
 pub(super) fn run(invocation: &Invocation) -> Result<Exit, Failure> {
-    // It is JSON with and without `--json`.
+    // The output is JSON even without `--json`.
     let text = format!("{:#}\n", openapi());
     let written = invocation.screen.bytes(text.as_bytes());
     written.map(|()| Exit::Done).map_err(|error| Failure::no(format!("the description can't be written: {error}")))

@@ -67,7 +67,7 @@ fn table(items: &[Value]) -> Table {
     table
 }
 
-/// Advice for a refusal. Most reasons concern the signature, and then a captured request shows more.
+/// Advice for a refusal. Most are signature errors, which `hookgate explain` can diagnose from a captured request.
 pub(super) fn help(refusal: &Value) -> String {
     let source = text(refusal, "source");
     match text(refusal, "reason").as_str() {

@@ -80,7 +80,7 @@ async fn held(client: &Client, id: Uuid, done: &Value) -> Result<Vec<String>, Fa
         .iter()
         .flat_map(|key| done[*key].as_array().into_iter().flatten().filter_map(Value::as_str))
         .collect();
-    // The replay leaves a job that is queued already alone, but its lane may be stopped too.
+    // Check all of the delivery's jobs: one that was queued before this replay may be in a stopped lane too.
     let jobs = client.get(&format!("deliveries/{id}/jobs"), &[]).await?;
     let stopped: BTreeSet<String> = jobs["items"].as_array().into_iter().flatten().filter_map(lanes::advice).collect();
     let mut held: Vec<String> = stopped.into_iter().collect();
@@ -115,7 +115,7 @@ fn paused(pause: &Value, source: &str, queued: &[&str]) -> Option<String> {
     is_about.then(|| format!("It does not start yet: {what}. `hookgate resume {scope}` starts it."))
 }
 
-/// A forward's breaker is named `HOST#FORWARD`.
+/// Returns a warning if this breaker blocks one of the `queued` forwards. Their breakers are named `HOST#FORWARD`.
 fn left_alone(breaker: &Value, queued: &[&str]) -> Option<String> {
     let name = breaker["name"].as_str()?;
     let (_, forward) = name.rsplit_once('#')?;

@@ -60,11 +60,11 @@ pub(super) async fn until_told(
     log(&config)?;
     // Signals are handled from here on, so that one that comes during the start is not lost.
     let (stop, hangups) = (Stop::listen()?, reloads()?);
-    // A token of which only the hash is known can't be used here.
+    // Printing events needs a token for the operator API. A token configured only as a hash can't be sent.
     let tokens = || config.operator.tokens.iter().map(|token| token.secret.expose());
     let token = tokens().find(|token| TokenHash::parse(token).is_none()).map(str::to_owned);
     let may_ask = token.is_some() || tokens().next().is_none();
-    // Taken before the start, because times of receipt are estimates of the database's clock and lag a little.
+    // Only later events are printed. Read the time before starting, because deliveries' timestamps can lag slightly.
     let begun = chrono::Utc::now();
     let running = builder.config(config).reload_with(read).start().await.map_err(refused)?;
     announce(invocation, &running);

@@ -1,4 +1,4 @@
-//! `status`: whether webhooks flow, in one look, and the commands that show more.
+//! `status`: summarizes whether webhooks are being processed, and suggests commands that show details.
 
 use std::time::Duration;
 

@@ -148,7 +148,7 @@ fn clock(item: &Value, key: &str) -> String {
     at.format("%H:%M:%SZ").to_string()
 }
 
-/// The reason why a delivery makes no work, and the command that helps.
+/// Explains why a delivery created no jobs, with a command to run it where one applies. Otherwise empty.
 fn fate(delivery: &Value) -> String {
     match text(delivery, "state").as_str() {
         "unhandled" => "; no handler takes this event".to_owned(),
@@ -160,8 +160,8 @@ fn fate(delivery: &Value) -> String {
     }
 }
 
-/// Why a delivery is parked. If its type contradicts its body, `conflict_with` is its own id, unless that body came
-/// before. Then it is the earlier delivery's id, which looks the same as a reused id.
+/// Explains why a delivery was parked (stored without jobs). If `conflict_with` is the delivery's own id, its event
+/// type contradicts its body. Any other id has two possible causes, so the text names both.
 fn why_parked(delivery: &Value) -> &'static str {
     if !delivery["repeats"].is_null() {
         "its signed content came before under another id"

@@ -22,7 +22,7 @@ const INTAKE: &str = "./hookgate-data/demo-intake";
 const DESCRIBED: &str = "partner";
 const DESCRIBED_EVENT: &str = "parcel.delivered";
 
-/// The source that gets a copy and a forgery.
+/// The source to which the demo also sends a duplicate and a forged request.
 pub(super) const COPIED: &str = "github";
 /// The handler that fails once. It takes only events of [`BILLED`].
 pub(super) const FAILS_ONCE: &str = "billing";

@@ -42,7 +42,7 @@ pub(super) fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Failure>
     let source = source(&config, &args.source)?;
     let retired =
         args.old_secret_env.iter().map(|variable| old_secret(invocation, variable)).collect::<Result<Vec<_>, _>>()?;
-    // A problem that `check` finds in the secrets may be the reason.
+    // Show what `hookgate check` finds wrong with this source's secrets, since that may explain the refusal.
     let about = format!("`source.{}.secrets`", source.name);
     let doubts = config.contradictions().into_iter().map(|problem| problem.sentence);
     captured.notes.extend(doubts.filter(|sentence| sentence.starts_with(&about)));

@@ -54,7 +54,7 @@ pub(super) fn notes(provider: &Provider) -> Vec<String> {
     notes
 }
 
-/// Whether hookgate fetches the key, unless it is given one.
+/// Whether hookgate downloads the provider's public key when none is configured.
 fn fetches(scheme: &Scheme) -> bool {
     match scheme {
         Scheme::Sns | Scheme::PayPal | Scheme::Ebay => true,
@@ -64,7 +64,7 @@ fn fetches(scheme: &Scheme) -> bool {
     }
 }
 
-/// The form of the secret, if it is more than a text to copy.
+/// Describes the secret's required format, or returns `None` if the user can simply paste it.
 fn secret_form(scheme: &Scheme) -> Option<&'static str> {
     match scheme {
         Scheme::Signed(Signed { algorithm: Algorithm::PublicKey(_), .. }) => Some(

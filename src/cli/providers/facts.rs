@@ -210,7 +210,7 @@ mod tests {
         for provider in ALL {
             for (label, text) in facts(provider) {
                 assert!(label.len() <= LONGEST_LABEL, "{}: {label} is cut", provider.name);
-                // Debug output is no sentence: a new kind of handshake needs its own words here.
+                // Catches a new kind of handshake that has no description yet and falls back to `Debug` output.
                 assert!(!text.contains("Json(") && !text.contains("Header("), "{}: {text}", provider.name);
             }
             assert_eq!(value(provider)["name"], provider.name);

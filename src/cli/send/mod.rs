@@ -62,8 +62,8 @@ pub(super) struct Answer {
 }
 
 impl Answer {
-    /// The gateway's status for the request. If the provider expects another body, the HTTP status says whether it was
-    /// accepted.
+    /// The `status` field of the response body. If the body has none, as with a provider-specific reply, returns
+    /// `accepted` or `refused` according to the HTTP status.
     pub(super) fn word(&self) -> String {
         let body: Value = serde_json::from_str(&self.body).unwrap_or_default();
         match body.get("status").and_then(Value::as_str) {
@@ -115,8 +115,8 @@ impl Plan<'_> {
         let (mut shown, mut as_told) = (Vec::new(), true);
         let (mut id, mut request) = self.request()?;
         for n in 0..self.args.times {
-            // With one id, the same request is sent again. A new request would have another time in its body, and be a
-            // conflict.
+            // With a fixed id, resend the same bytes. A rebuilt body would contain a new timestamp, so the gateway
+            // would see a conflict instead of a duplicate.
             if n > 0 && !self.args.same_id && self.args.id.is_none() {
                 (id, request) = self.request()?;
             }
@@ -268,7 +268,7 @@ fn choose<'c>(config: &'c Config, args: &Args) -> Result<&'c Source, Failure> {
 fn list(invocation: &Invocation, args: &Args) -> Result<Exit, Failure> {
     let mut provider = args.provider.as_str();
     if provider != "hmac" && hookgate_providers::find(provider).is_none() {
-        // This may be the name of a source. If the configuration is refused, that can't be checked.
+        // No provider has this name, so try it as a source's name. Skip this if the configuration can't be loaded.
         let config = invocation.config(Mode::Dev).ok();
         let source = config.as_ref().and_then(|config| config.sources.get(provider));
         provider = source.map_or(provider, |source| source.provider.name);
@@ -295,7 +295,7 @@ fn list(invocation: &Invocation, args: &Args) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
-/// Whether the provider's requests can't be signed with any secret that it shows.
+/// Whether `send` can't sign as this provider: signing needs a private key, or the signature is inside the body.
 fn cannot_be_made(provider: &Provider) -> bool {
     let in_body = |key: &Key| matches!(provider.check_resigning(key), Err(SignError::InBody));
     unsignable::private_key(&provider.scheme).is_some() || Key::new("any").is_ok_and(|key| in_body(&key))
