@@ -56,7 +56,7 @@ pub struct Condition {
     all: Option<Vec<Condition>>,
 }
 
-/// The value that a condition looks at. The methods add what it must be.
+/// A header or JSON value to test. Call a method such as `equals` to complete the condition.
 #[derive(Debug, Clone)]
 #[must_use = "a condition needs something to ask for"]
 pub struct About(Condition);
@@ -95,7 +95,7 @@ impl Condition {
         Self { all: Some(conditions.into_iter().collect()), ..Self::default() }
     }
 
-    /// Adds the patterns that `widened` finds to the event patterns, here and in nested conditions.
+    /// Expands the event patterns of this condition and all nested ones with the function `widened`.
     pub(crate) fn widen(&mut self, widened: &dyn Fn(&[String]) -> Vec<String>) {
         if let Some(patterns) = &mut self.event {
             let all = widened(patterns.each());
