@@ -11,7 +11,7 @@ use super::{Config, ConfigError, Forward, Secret, Signing, Source, StaticHeader,
 /// Sections that a reload applies. `handler_defaults` takes effect in the handlers that inherit it.
 const APPLIED: [&str; 9] =
     ["source", "forward", "pull", "handler_defaults", "operator", "breaker", "outbound", "retention", "registry"];
-/// Settings of `[server]` that a reload applies. They are part of how a source receives.
+/// Settings of `[server]` that a reload can change, because they are applied per source.
 const APPLIED_OF_SERVER: [&str; 2] = ["public_url", "max_body"];
 
 /// A source's list of secrets.
@@ -22,9 +22,9 @@ const SECRETS: &str = "secrets";
 pub(crate) struct Changes {
     /// A line for each change, such as `+ forward mail` or `~ source stripe: rate`. Never holds a value.
     pub(crate) lines: Vec<String>,
-    /// The sources that receive in another way than before, by name.
+    /// The names of the sources that are new or affected by a changed setting.
     pub(crate) sources: BTreeSet<String>,
-    /// The forwards and pull handlers that work in another way than before, by name.
+    /// The names of the forwards and pull handlers that are new or affected by a changed setting.
     pub(crate) forwards: BTreeSet<String>,
 }
 
@@ -77,7 +77,7 @@ impl Config {
     }
 }
 
-/// A part of the configuration as it is shown, and its secret values by the key that holds them.
+/// A part of the configuration, ready to compare: its JSON without secrets, and its secret values by setting name.
 type Seen = (Value, Hidden);
 type Hidden = BTreeMap<&'static str, Vec<Vec<u8>>>;
 
@@ -188,7 +188,7 @@ fn forward_secrets(forward: &Forward) -> Hidden {
         Signing::StandardWebhooks { secret } => hidden.extend(value("secret", secret)),
         Signing::Provider { provider, secret, .. } => {
             hidden.extend(value("secret", secret));
-            // The rules of provider "hmac" are written in the source that the forward takes from.
+            // Compare the signing rules too: for provider "hmac", editing the source changes how the forward signs.
             hidden.insert("sign", vec![format!("{provider:?}").into_bytes()]);
         }
         Signing::None => {}

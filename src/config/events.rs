@@ -50,7 +50,7 @@ pub(crate) fn providers_of<'c>(config: &'c Config, from: &Pattern) -> Vec<&'c Pr
 /// A reason to doubt a pattern.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Doubt {
-    /// The pattern is nearly this one.
+    /// The pattern looks like a misspelling of this name.
     Misspelt(String),
     /// The pattern matches nothing, but this longer one would match.
     TooShort(String),
@@ -133,7 +133,7 @@ fn misspelt(names: &[String], pattern: &str, is_complete: bool, matches: &dyn Fn
     let same = candidates.iter().find(|known| plain(known) == plain(head)).copied();
     let near = nearest(head, &candidates).filter(|known| distance(head, known) <= if is_complete { 2 } else { 1 });
     let meant = same.or(near)?;
-    // If the object alone matches nothing, suggest all its events.
+    // If the corrected name is only a prefix of event types, such as `invoice`, suggest `invoice.*`.
     let rest = if star.is_empty() && !matches(meant) { ".*" } else { star };
     Some(format!("{meant}{rest}"))
 }

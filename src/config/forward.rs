@@ -36,7 +36,7 @@ pub use transport::{Connection, ForwardTls, Http2};
 
 /// A built-in handler that posts received events to a URL.
 #[derive(Clone, Serialize)]
-// `shown.rs` masks a secret URL before it calls the derived function.
+// `Serialize` is implemented in `shown.rs`, which masks a secret URL and then calls the derived code.
 #[serde(remote = "Self")]
 pub struct Forward {
     /// The handler's name.

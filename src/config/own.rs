@@ -1,6 +1,6 @@
 //! The built-in source `hookgate`, whose events the gateway makes itself.
 
-/// Its name. Only a handler that names it gets its events: patterns such as `*` do not match it.
+/// The built-in source's name. A handler must name it exactly to get its events: patterns such as `*` do not match it.
 pub(crate) const SOURCE: &str = "hookgate";
 
 /// The provider whose request format these events use.

@@ -10,7 +10,7 @@ use super::{Rate, duration, places};
 /// they stopped when hookgate answered 2xx.
 pub(crate) const GIVE_UP_AFTER: Duration = Duration::from_secs(3 * 86_400);
 
-/// The number of attempts if only the time is limited.
+/// The value of `attempts` that means "no limit": only `give_up_after` ends the retries.
 pub(crate) const UNBOUNDED: u32 = u32::MAX;
 
 /// `[handler_defaults]`: how a handler runs if it does not set these options itself.
@@ -30,12 +30,12 @@ pub struct HandlerPolicy {
     pub rate: Option<Rate>,
     /// Most attempts started at once after a quiet time. `None`: as many as the rate allows in a second.
     pub burst: Option<u32>,
-    /// Delay bound after the first failure; the delay itself is drawn evenly below the bound.
+    /// The longest delay after the first failure. The actual delay is random, between zero and this limit.
     #[serde(with = "duration")]
     pub backoff_base: Duration,
-    /// The factor by which each further failure multiplies the bound.
+    /// The factor by which the longest delay grows with each further failure.
     pub backoff_factor: u32,
-    /// The largest value of the bound. It also limits a destination's Retry-After.
+    /// The longest delay after any number of failures. It also limits a destination's Retry-After.
     #[serde(with = "duration")]
     pub backoff_cap: Duration,
     /// The waits between attempts, instead of the back-off. The last one repeats while `attempts` allows more.
@@ -99,7 +99,7 @@ pub(super) fn written(
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Order {
-    /// They do not wait.
+    /// Jobs run independently, in any order.
     None,
     /// Jobs run one at a time, in received order.
     Lane,

@@ -142,11 +142,11 @@ pub struct Worker {
     /// How long jobs of one lane may follow each other before other lanes get their turn.
     #[serde(with = "duration")]
     pub lane_turn: Duration,
-    /// How new events, retries and replays share a handler's places.
+    /// How a handler's concurrency is divided between new events, retries and replays.
     pub shares: Shares,
 }
 
-/// `worker.shares`: how a handler's places are divided. A class without work leaves its share to the others.
+/// `worker.shares`: how a handler's concurrency is divided. A class without jobs leaves its share to the others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a table such as { live = 6, retry = 3, replay = 1 }")]
 pub struct Shares {

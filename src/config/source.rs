@@ -35,7 +35,7 @@ pub struct Source {
     pub public_url: Option<String>,
     /// The tenant that the events belong to. `None`: no tenant.
     pub tenant: Option<Name>,
-    /// The source's share of a handler's places, relative to the other sources of that handler.
+    /// The source's share of a handler's concurrency, relative to the other sources of that handler.
     pub weight: u16,
     /// The form in which a compressed body is signed. `None`: the provider's.
     pub signed: Option<SignedForm>,
@@ -100,14 +100,14 @@ pub enum OnConflict {
 }
 
 impl OnConflict {
-    /// The default policy. An id from a custom location may name a ticket or an order instead of an event. Parking
-    /// would hold back real events there, so such conflicts are processed where that is safe.
+    /// The default `on_conflict`. A custom `delivery_id` may identify an order or a ticket, so distinct events can
+    /// share it. Parking would block those events, so such sources default to `Process` where that is safe.
     fn default_for(provider: &Provider, guard: ReplayGuard) -> Self {
         let is_own_id = provider.id_names == IdNames::Event("") && !provider.delivery_id.is_empty();
         // If the body is not signed, an attacker can send another body with a captured signature.
         let is_token = |warning: &Warning| matches!(warning, Warning::SecretInRequest | Warning::SecretInUrl);
         let trusts_body = provider.covers.body || provider.warnings().iter().any(is_token);
-        // A processed conflict skips the checks for repeated content and contradicted types, so an unsigned id would evade them.
+        // `Process` skips the replay and event type checks. An attacker could evade them by changing an unsigned id.
         let is_guarded = !provider.covers.id && (matches!(guard, ReplayGuard::Park) || !provider.type_signs.is_empty());
         if is_own_id && trusts_body && !is_guarded { Self::Process } else { Self::Park }
     }

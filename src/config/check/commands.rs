@@ -1,4 +1,4 @@
-//! Checks the sources of first-party callers, and that no forward of theirs can have its effect twice.
+//! Checks sources with `provider = "api"`, and that retrying one of their forwards can't repeat its effect.
 
 use super::Findings;
 use crate::config::forward::Method;

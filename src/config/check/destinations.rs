@@ -60,8 +60,8 @@ fn address(url: &Url) -> Option<IpAddr> {
     url.host_str()?.trim_start_matches('[').trim_end_matches(']').parse().ok()
 }
 
-/// The settings that show that a forward leads to this gateway. Some loops don't show in the settings: through a load
-/// balancer's name, or another gateway that sends events back. The hop count ends those.
+/// Names the settings whose address matches the forward's URL, meaning that the gateway would forward to itself. Loops
+/// through a load balancer or another gateway are not found here; the hop limit stops them at run time.
 fn own(forward: &Forward, config: &Config) -> Vec<String> {
     let server = &config.server;
     let listeners = [("server.ingest", server.ingest), ("server.operator", server.operator)];

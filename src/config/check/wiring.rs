@@ -108,7 +108,7 @@ fn addresses(config: &Config, found: &mut Findings) {
     }
 }
 
-/// Checks each `public_url`. Providers that sign the URL sign exactly this text at its beginning.
+/// Checks that each `public_url` is a valid base URL. It is the prefix of the URL that some providers sign.
 fn public_urls(config: &Config, found: &mut Findings) {
     let of_sources = config.sources.values().map(|source| (format!("source.{}", source.name), &source.public_url));
     for (section, public_url) in [("server".to_owned(), &config.server.public_url)].into_iter().chain(of_sources) {

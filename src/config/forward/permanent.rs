@@ -39,7 +39,7 @@ impl<'de> Deserialize<'de> for Permanent {
     }
 }
 
-/// A status, or a class of a hundred.
+/// A single status such as 404, or a whole class such as 4xx.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Statuses {
     One(u16),

@@ -1,4 +1,4 @@
-//! How a second try of a request is kept from having a second effect at the destination.
+//! Settings that keep a forward's retry from repeating an effect at the destination.
 
 use std::time::Duration;
 

@@ -83,7 +83,7 @@ impl Wanted<'_> {
             (Sign::Provider, secret) => {
                 let taken: Vec<&Source> =
                     sources.values().filter(|source| self.from.matches(source.name.as_str())).collect();
-                // A refused source is missing here. Its own error already says what to change.
+                // The source may be missing only because it is invalid, which has already been reported.
                 if taken.is_empty() && complaints.any() {
                     return None;
                 }
