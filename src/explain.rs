@@ -13,7 +13,7 @@ pub(crate) struct Asked<'a> {
     pub(crate) provider: &'a Provider,
     pub(crate) request: Request<'a>,
     pub(crate) secrets: &'a [Secret],
-    /// Secrets that were live once.
+    /// Former secrets, to check whether the sender still signs with one.
     pub(crate) retired: &'a [Secret],
     pub(crate) max_body: usize,
     /// Unix seconds.
@@ -37,7 +37,7 @@ pub(crate) struct Reason {
     /// The kind of reason, for scripts.
     pub(crate) code: &'static str,
     pub(crate) sentence: String,
-    /// Whether the signature is valid once this fault is undone.
+    /// Whether this reason is proven: the signature verifies once the fault is corrected.
     #[serde(rename = "certain")]
     pub(crate) is_certain: bool,
 }
@@ -114,7 +114,7 @@ pub(crate) fn answer(asked: &Asked<'_>) -> Answer {
     Answer::Refused(refusal, reasons)
 }
 
-/// The reason for a sender that the configuration describes: the description may be wrong although the secret is right.
+/// For provider "hmac": suggests that `[source.NAME.hmac]` is wrong rather than the secret, with a fix if one is found.
 fn description(asked: &Asked<'_>) -> Reason {
     let fitting = layouts::fitting(asked);
     let is_certain = fitting.is_some();

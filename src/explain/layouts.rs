@@ -1,5 +1,5 @@
-//! Guesses how an unknown sender signs: tries the usual layouts on a request that the source's own description does not
-//! fit.
+//! Guesses how a sender signs, by trying common HMAC formats on a request that fails with the source's
+//! `[source.NAME.hmac]` settings.
 
 use std::time::Instant;
 
@@ -17,7 +17,7 @@ const LONGEST_PREFIX: usize = 16;
 /// Separators between the signed parts.
 const BETWEEN: [&str; 3] = [".", ":", ""];
 
-/// The description with which the signature is valid, as settings for `[source.NAME.hmac]`.
+/// Returns settings for `[source.NAME.hmac]` under which the signature verifies, if any are found.
 pub(crate) fn fitting(asked: &Asked<'_>) -> Option<String> {
     let begun = Instant::now();
     let headers: Vec<(&str, &str)> = (asked.request.headers.iter())
