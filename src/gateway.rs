@@ -236,7 +236,7 @@ impl Program {
     }
 }
 
-/// Warns about a handler's patterns that match no event. Lets the provider's own name for an event match all its types.
+/// Warns about patterns that match no known event. Expands patterns such as `pull_request` to match `pull_request.*`.
 fn of_provider(handler: &mut Handler, config: &Config) {
     // An invalid pattern is refused by the handler's own check.
     let Ok(from) = handler.from.parse::<Pattern>() else { return };

@@ -13,7 +13,7 @@ use crate::receive::arrival::receipt_key;
 use crate::receive::release::Receiving;
 use crate::{Error, serve, telemetry};
 
-/// The state of receiving that operators can see. Empty if this process does not receive.
+/// The ingest state that the operator API shows. Empty if this process has no ingest role.
 #[derive(Debug, Default)]
 pub(super) struct Seen {
     pub(super) refusals: Arc<Refusals>,

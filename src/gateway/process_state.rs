@@ -18,7 +18,7 @@ use crate::wake::Wake;
 pub(super) struct Reloadable {
     pub(super) retention: Arc<ArcSwap<Retention>>,
     pub(super) settings: Arc<ArcSwap<admin::Settings>>,
-    /// Used if this process receives.
+    /// Used only if this process has the ingest role.
     pub(super) endpoints: Arc<Endpoints>,
 }
 

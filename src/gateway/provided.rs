@@ -16,7 +16,7 @@ pub(super) struct Provided {
 }
 
 impl Provided {
-    /// The configuration as it applies to this program. Refuses one that contradicts it.
+    /// Adapts the configuration to the pool and server that the program provides. Fails if a setting conflicts.
     pub(super) fn complete(&self, mut config: Config) -> Result<Config, Error> {
         if let Some(pool) = &self.pool {
             if config.database.url.is_some() {
