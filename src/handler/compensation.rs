@@ -61,7 +61,7 @@ pub(super) struct Undo {
     operation: String,
 }
 
-/// The event. The result is written as it is stored.
+/// The JSON body of a compensation message. `result` is the step's stored JSON, unchanged.
 #[derive(Serialize)]
 struct Event<'a> {
     step: &'a str,
@@ -75,7 +75,7 @@ impl Undo {
         Self { job: cx.job(), topic: topic(&handler), handler, payload, operation: cx.delivery().operation() }
     }
 
-    /// For a job that shares a step and names no compensation. Its row has an empty topic and is never published.
+    /// A placeholder, never published, for a job that uses a shared step but has no compensation of its own.
     pub(super) fn left_to_others(cx: &Context) -> Self {
         Self { topic: String::new(), ..Self::new(cx, String::new(), "null".to_owned()) }
     }
@@ -92,8 +92,8 @@ impl Undo {
         &self.topic
     }
 
-    /// The message. Its id depends on the step alone, so each step is undone once. Its ordering key is that of the job, so that one
-    /// handler undoes the job's steps one at a time.
+    /// Builds the compensation message. Its id depends only on the step, so each step is undone once. All messages of a
+    /// job share an ordering key, so a handler undoes the job's steps one at a time.
     pub(super) fn message(&self, step: Wanted<'_>, result: &[u8]) -> Result<Message, serde_json::Error> {
         let event = Event {
             step: step.name,

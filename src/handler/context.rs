@@ -42,9 +42,9 @@ pub struct Context {
     writes: bool,
     /// The names of the steps that this run has reached.
     steps: Mutex<BTreeSet<String>>,
-    /// Whether it has reached one with a compensation.
+    /// Whether this run has reached a step that has a compensation.
     undoable: AtomicBool,
-    /// How many messages it has published, by topic.
+    /// How many messages this run has published, by topic.
     published: BTreeMap<String, u32>,
     status: Option<u16>,
     answer: Option<Answer>,
@@ -52,7 +52,7 @@ pub struct Context {
     span: Option<SpanContext>,
 }
 
-/// The facts that the delivery stage has about the attempt it starts.
+/// The values from which a worker builds an attempt's `Context`.
 pub(crate) struct ContextParts {
     /// `None` if there is no database. Then [`Context::tx`] returns an error.
     pub(crate) pool: Option<PgPool>,
@@ -71,7 +71,7 @@ pub(crate) struct ContextParts {
     pub(crate) breakers: Option<Arc<Breakers>>,
     /// Whether the handler answers the request.
     pub(crate) responds: bool,
-    /// Where its steps are recorded.
+    /// Where the handler's durable steps are recorded.
     pub(crate) journal: Journal,
 }
 
@@ -128,7 +128,7 @@ impl Context {
         self.patiently(begin_with(pool, &mark)).await
     }
 
-    /// Does some work that needs one of the connections for handlers. If none comes free in time, the job is postponed.
+    /// Runs `work`, which needs a pooled connection. If no connection is free in time, the job is postponed.
     pub(super) async fn patiently<T>(&self, work: impl Future<Output = sqlx::Result<T>>) -> Result<T, HandlerError> {
         let Ok(done) = tokio::time::timeout(self.left().mul_f64(TX_PATIENCE), work).await else {
             outage::failed("transaction", &sqlx::Error::PoolTimedOut);
@@ -166,7 +166,7 @@ impl Context {
         Ok(once::claim(self.tx().await?, key, delivery).await?)
     }
 
-    /// Notes that the run has reached a step. Returns an error if it must not run.
+    /// Registers a step. Fails if its name is invalid or already used in this run, or if `cx.tx()` was called before.
     pub(super) fn enter(&self, name: &str) -> Result<(), HandlerError> {
         step::check_name(name)?;
         let refused = |why: String| Err(HandlerError::because(why).permanent());
@@ -377,7 +377,7 @@ fn answer(status: u16, content_type: &str, body: Bytes) -> Result<Answer, String
     Ok(Answer { status, headers: [(CONTENT_TYPE, content_type)].into_iter().collect(), body })
 }
 
-/// The idempotency key. It depends only on what the work *means*, never on the run or attempt.
+/// Derives the idempotency key. The run and attempt numbers are left out, so retries and replays get the same key.
 pub(super) fn downstream_key(delivery: &Delivery, handler: &str, intent: u32) -> Uuid {
     keys::of_job(delivery.id, delivery.event, handler, intent)
 }

@@ -37,7 +37,7 @@ impl Kind {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Approval {
     None,
-    /// All but the commands of first-party callers.
+    /// All jobs except those for commands (requests to a source with `provider = "api"`).
     ButCommands,
     All,
 }
@@ -90,7 +90,7 @@ impl Handler {
             Approval::ButCommands => !cx.delivery().is_command(),
             Approval::All => true,
         };
-        // Boxed, since few handlers need it: see `deliver/work.rs`.
+        // Boxed to keep every job's future small, since few handlers need approval.
         if needs_approval && Box::pin(cx.approved()).await?.is_none() {
             return Err(HandlerError::unapproved());
         }

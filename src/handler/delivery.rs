@@ -35,7 +35,7 @@ pub struct Delivery {
 }
 
 impl Delivery {
-    /// Whether it is the request of a first-party caller.
+    /// Whether this delivery is a command: a request to a source with `provider = "api"`.
     pub(crate) fn is_command(&self) -> bool {
         self.provider.takes_commands()
     }

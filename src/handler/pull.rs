@@ -22,7 +22,7 @@ pub(crate) fn configured(pull: &config::Pull) -> Handler {
     Handler { breaker, ..named.complete(Kind::Pull, Arc::new(Elsewhere)) }
 }
 
-/// Stands for the code that runs in the workers.
+/// A placeholder: a pull handler's code runs in external workers.
 struct Elsewhere;
 
 impl Run for Elsewhere {

@@ -10,7 +10,7 @@ use super::journal::StepState;
 use crate::store::durable_steps::{Begun, Wanted};
 use crate::store::outbox::Message;
 
-/// The virtual age of a forgotten key, in seconds: a century.
+/// A simulated delay, in seconds, after which every idempotency key has expired: a century.
 const LONG_AGO: f64 = 100.0 * 365.0 * 86_400.0;
 
 /// The records of all runs of a test.
@@ -32,7 +32,7 @@ struct Records {
     calls: BTreeSet<(String, Uuid)>,
     /// The names of the steps whose calls took effect, whether or not their results were stored.
     made: HashMap<Uuid, String>,
-    /// A step whose call took effect, and was made again after its key was forgotten.
+    /// The name of a step whose call took effect twice, because its idempotency key had expired.
     repeated: Option<String>,
     committed: Written,
     /// The records of the transaction that is open.
@@ -59,12 +59,12 @@ impl Rehearsal {
         Self { crashes_at: Some(boundary), ..Self::default() }
     }
 
-    /// Lets the retry come after other systems have forgotten their keys.
+    /// Simulates a retry so late that external systems no longer remember the idempotency keys.
     pub(crate) fn forgetting(self) -> Self {
         Self { age: LONG_AGO, ..self }
     }
 
-    /// Lets the run that seemed to have crashed continue.
+    /// Resumes the run that is suspended at its simulated crash.
     pub(crate) fn resume(&self) {
         self.resumed.notify_one();
     }
@@ -97,7 +97,7 @@ impl Rehearsal {
         StepState::Begun(if is_uncertain { Begun { starts: 2, age: self.age } } else { Begun { starts: 1, age: 0.0 } })
     }
 
-    /// Notes that the call is made again, though its key no longer protects it.
+    /// Records that a step's call is repeated after its idempotency key expired.
     pub(super) fn start_over(&self, key: Uuid) {
         let mut records = self.records();
         records.repeated = records.made.get(&key).cloned();

@@ -160,7 +160,7 @@ impl<T: Serialize + DeserializeOwned + Send> Step<'_, T> {
         cx.enter(&name)?;
         let undo = match undo {
             Some((handler, payload)) => Some(undoable(cx, &name, handler, payload).await?),
-            // Another job may have a compensation for the shared step. It must wait for this job's end.
+            // Register this job on the shared step, so that another job can't undo the step while this one needs it.
             None if intent.is_some() => {
                 cx.set_undoable();
                 Some(Undo::left_to_others(cx))
@@ -192,7 +192,7 @@ impl<T: Serialize + DeserializeOwned + Send> Step<'_, T> {
             }
         };
         let mut is_forgotten = is_forgotten(begun, key_ttl);
-        // The database of a handler's test may have no table of approvals.
+        // Skip the approval check in handler tests, whose database may lack hookgate's tables.
         let asks = verify.is_none() && matches!(cx.journal(), Journal::Stored { .. });
         // If a person approved the job after the call began, make the call again.
         if is_forgotten && asks && cx.approved().await?.is_some_and(|ago| ago < begun.age) {
@@ -219,7 +219,7 @@ impl<T: Serialize + DeserializeOwned + Send> Step<'_, T> {
             }
             Err(error) => {
                 if intent.is_some() {
-                    // If this fails, the other jobs wait until this attempt would have timed out.
+                    // If the release fails, jobs that share the step wait until this attempt's deadline.
                     let _ = cx.patiently(cx.journal().release(wanted)).await;
                 }
                 Err(error)

@@ -56,7 +56,7 @@ impl Excerpt {
         if self.read >= LONGEST_READ { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     }
 
-    /// Notes that nothing more comes.
+    /// Marks the body as completely read.
     pub(super) fn end(&mut self) {
         self.ended = true;
     }

@@ -77,7 +77,7 @@ fn heard(error: &legacy::Error) -> Vec<u8> {
         connected.get_extras(&mut extensions);
     }
     let heard = extensions.get::<Heard>().map(Heard::bytes).unwrap_or_default();
-    // The excerpt is for people. Frames of HTTP/2 are not readable, and belong to many requests.
+    // Omit HTTP/2 frames from the excerpt: they are binary, and may belong to other requests.
     let is_http1 =
         error.source().and_then(|error| error.downcast_ref::<hyper::Error>()).is_some_and(hyper::Error::is_parse);
     if is_http2(&heard) && !is_http1 { Vec::new() } else { heard }

@@ -261,8 +261,8 @@ impl Forward {
         HandlerError::because(diagnosis::attempt_error(error, &self.called, self.anonymous, &secrets))
     }
 
-    /// Decides the outcome by the status. Reading the body must neither change that nor use up the time that is needed to report
-    /// it.
+    /// Decides the attempt's outcome from the response status. An error's body is read only to explain the error, and
+    /// for at most half of the time `left`, so that the attempt does not time out.
     async fn judge(
         &self,
         response: Response<Incoming>,
@@ -327,7 +327,7 @@ impl Run for Forward {
     }
 }
 
-/// Reads what is needed of a response's body. Its end, its size and its errors don't matter: the status has decided.
+/// Reads the start of a response body. Errors and timeouts are ignored, because the status decides the outcome.
 async fn excerpt(response: Response<Incoming>, limit: Duration) -> Excerpt {
     let mut excerpt = Excerpt::default();
     let mut body = response.into_body();

@@ -18,7 +18,7 @@ pub(super) struct Pace {
     until: Option<Instant>,
     /// The number of pauses since the last accepted request.
     pauses: u32,
-    /// When this was last logged.
+    /// When a pause was last logged.
     told: Option<Instant>,
 }
 

@@ -1,4 +1,4 @@
-//! Keeps a second try from having a second effect, where the destination does not know the idempotency key.
+//! Keeps a retry from repeating an effect at a destination that ignores `Idempotency-Key`.
 //!
 //! - `method = "PUT"`: the key is in the URL, so a second request replaces what the first one created.
 //! - `lookup`: before a second try, the destination is asked whether the first one had its effect.
@@ -28,16 +28,16 @@ pub(super) fn method(repeats: &Repeats) -> Method {
     }
 }
 
-/// The URL as the client takes it.
+/// Parses a URL into the type that the HTTP client needs.
 pub(super) fn address(url: &str) -> Result<Uri, HandlerError> {
     url.parse().map_err(|_| HandlerError::because("`to` is no URL with this key").permanent())
 }
 
 impl Forward {
-    /// Whether an earlier try had its effect. If it had, the destination's answer becomes the result.
+    /// Asks the `lookup` URL whether an earlier attempt took effect. If so, the response becomes the job's result.
     pub(super) async fn was_done(&self, cx: &mut Context) -> Result<bool, HandlerError> {
         let Some(lookup) = self.repeats.lookup.as_ref().filter(|_| is_second(cx)) else { return Ok(false) };
-        // Read first, so that a slow answer to the lookup does not count as waiting time.
+        // Read earlier attempts before the lookup, so that the lookup's duration does not count toward `lookup_wait`.
         let earlier = cx.earlier().await?;
         let key = cx.idempotency_key().to_owned();
         let mut headers = self.headers.clone();
@@ -93,7 +93,7 @@ impl Forward {
         if !self.holds_repeats(cx) || cx.attempt() == 1 {
             return Ok(());
         }
-        // With `hold`, a request that was sent and not answered ends as `held`. So a failure without a status sent nothing.
+        // Earlier failures without a status are safe to retry: a sent but unanswered request is recorded as `held`.
         let earlier = cx.earlier().await?;
         let has_gaps = !earlier.is_approved && earlier.logged + 1 < i64::from(cx.attempt());
         if earlier.is_unclear || has_gaps {
@@ -116,7 +116,7 @@ impl Forward {
         if self.holds_repeats(cx) { left.mul_f64(PART) } else { left.saturating_mul(2) }
     }
 
-    /// Holds the job if this failure may have come after its effect.
+    /// Holds the job for approval if the request may have taken effect despite the error.
     pub(super) fn held_if_unclear(&self, error: HandlerError, is_unclear: bool, cx: &Context) -> HandlerError {
         let is_held = is_unclear && self.holds_repeats(cx);
         if is_held { HandlerError::held_unanswered(question(&error.describe())) } else { error }

@@ -29,7 +29,7 @@ fn is_head(bytes: &[u8]) -> bool {
 pub(super) struct Heard(Arc<Mutex<Vec<u8>>>);
 
 impl Heard {
-    /// The bytes: at most one more than an excerpt has, which shows that there was more.
+    /// The recorded bytes. One byte more than an excerpt's limit is kept, so that truncation can be detected.
     pub(super) fn bytes(&self) -> Vec<u8> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -69,7 +69,7 @@ impl Wire {
         Self { io, speaks, heard: Heard::default(), lost: false, ended: false }
     }
 
-    /// Reports a failed write as done while something can still be read.
+    /// Hides a write error while the read side is open, so that hyper still reads an early response.
     fn written<T>(&mut self, written: Poll<io::Result<T>>, all: T) -> Poll<io::Result<T>> {
         match written {
             Poll::Ready(Err(_)) if !self.ended => {
