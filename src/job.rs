@@ -137,7 +137,7 @@ pub(crate) struct History {
     pub(crate) failing: Option<Duration>,
     /// Whether the job stands in a lane.
     pub(crate) in_lane: bool,
-    /// Whether only the newest job of that lane counts.
+    /// Whether the handler has `order = "latest"`, so that newer jobs in the lane replace older ones.
     pub(crate) latest: bool,
 }
 
@@ -204,24 +204,24 @@ pub(crate) enum Transition {
     Done,
     /// running → waiting; in a lane, the lane waits with it.
     Retry {
-        /// From now.
+        /// The delay before the retry.
         wait: Duration,
     },
     /// running → waiting outside its lane, which goes on without it; marked out of order.
     RetryOutside {
-        /// From now.
+        /// The delay before the retry.
         wait: Duration,
     },
     /// running → waiting, due at once: its lane halts until an operator lets it continue.
     Halt,
     /// running → waiting, keeping its place; the lane passes over it until it is due.
     StepAside {
-        /// From now.
+        /// The delay before the job is due again.
         wait: Duration,
     },
     /// running → waiting; in a lane, the lane waits with it. Never counts as a failure.
     Defer {
-        /// From now.
+        /// The delay before the job is due again.
         wait: Duration,
         /// Whether this deferral starts the `give_up_after` timer, unless it is already running.
         ends: bool,
@@ -254,7 +254,7 @@ pub(crate) fn decide(outcome: &Outcome, history: History, policy: &Policy, jitte
             if is_allowed { Transition::StepAside { wait } } else { after_failure(None, history, policy, jitter) }
         }
         Outcome::Deferred { wait } if policy.ends_deferral => {
-            // With `give_up_after` off, only attempts are limited, and a deferral uses none: the default limit applies.
+            // Deferrals use no attempts, so they need a time limit even if `give_up_after` is not set.
             let after = policy.give_up_after.unwrap_or(GIVE_UP_AFTER);
             given_up(after, *wait, history).unwrap_or(Transition::Defer { wait: *wait, ends: true })
         }
@@ -308,7 +308,7 @@ fn after_failure(asked: Option<Duration>, history: History, policy: &Policy, jit
     if let Some(dead) = policy.give_up_after.and_then(|after| given_up(after, wait, history)) {
         return dead;
     }
-    // If only the newest job counts, it stays in the lane, so that a newer one can replace it.
+    // With `order = "latest"`, the failed job stays in its lane, so that a newer job can replace it.
     if !history.in_lane || history.latest {
         return Transition::Retry { wait };
     }
