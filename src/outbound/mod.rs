@@ -17,7 +17,7 @@ use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 pub use network::Network;
 use place::Place;
 
-/// The party that decides which address a destination has.
+/// The party that controls which IP address a destination resolves to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Word {
     /// The operator: the destination is a written address, or a name that exists only in the operator's network.
@@ -159,7 +159,7 @@ mod tests {
     #[test]
     fn private_addresses_are_for_the_operators_word_and_special_ones_for_his_list() {
         let list = ["10.0.0.0/8".parse().unwrap(), "169.254.169.254".parse().unwrap()];
-        // The address, and whether it is allowed for: an operator's name, an owner's name, an owner's name with the list.
+        // Whether each address is allowed for: `Word::Operator`, `Word::Owner`, and `Word::Owner` with an allow list.
         let table = [
             ("1.1.1.1", [true, true, true]),
             ("10.1.2.3", [true, false, true]),
