@@ -40,9 +40,9 @@ pub(crate) struct Subscription {
     pub(crate) id: i32,
     pub(crate) handler: String,
     pub(crate) ordered: bool,
-    /// Its source's share of the handler's places.
+    /// The source's share of the handler's concurrency.
     pub(crate) weight: u16,
-    /// Whether it takes whole requests, however many events they contain.
+    /// Whether the handler gets one job per request, even if the request is a batch of events.
     pub(crate) whole: bool,
     /// Only the newest version of an ordering key needs to be handled.
     pub(crate) latest: bool,

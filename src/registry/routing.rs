@@ -54,8 +54,8 @@ impl Received<'_> {
         (0..placements.len()).map(|n| by_event.iter().map(|placed| placed[n].clone()).collect()).collect()
     }
 
-    /// Like [`Received::place`], for one event, one placement and a provider's name. A provider that the source itself
-    /// defines is not in the catalogue. Its document is the request's body, as with the default provider.
+    /// Like [`Received::place`], for one event and one placement. A custom provider can't be found by name, so the
+    /// default provider is used: both read the request's body as the JSON document.
     pub(crate) fn place_one(&self, provider: &str, pointer: Option<&str>, placement: &Placement) -> Placed {
         let provider = find(provider).copied().unwrap_or(Provider::DEFAULT);
         self.place(&provider, &[pointer], &[placement]).pop().and_then(|mut placed| placed.pop()).unwrap_or_default()
