@@ -13,7 +13,7 @@ use sqlx::FromRow;
 
 use super::{Cipher, Sealed, SealingKeys, Unopened};
 
-/// Binds a sealed data key to its table. No source can have this name.
+/// The associated data used to encrypt data keys. It is no valid source name, so it can't match a source's secret.
 const ROW: &str = "a data key";
 
 /// A data key, as it is stored.
