@@ -1,5 +1,5 @@
-//! Limits the number of connections, in total and for each peer. When all places are taken, a new connection replaces the one
-//! that has been without a request for longest. So idle connections can't keep others out.
+//! Limits the number of connections, in total and for each peer. At the limit, a new connection evicts the one that has
+//! been idle longest, so idle connections can't block new clients.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 use super::Peer;
 use crate::config::Network;
 
-/// The places for connections of one listener.
+/// The connection slots of one listener.
 #[derive(Debug)]
 pub(super) struct Places {
     most: usize,
@@ -35,16 +35,16 @@ struct Waiting {
     away: CancellationToken,
 }
 
-/// All places are taken by connections with requests.
+/// Why a connection was refused: a limit is reached, and no idle connection can be evicted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Crowded {
-    /// This peer's own connections have all the places that one peer may have.
+    /// The limit for one peer is reached.
     OfPeer,
     InAll,
 }
 
 impl Crowded {
-    /// The word for metrics.
+    /// The label used in metrics.
     pub(super) fn as_str(self) -> &'static str {
         match self {
             Self::OfPeer => "crowded_peer",
@@ -53,14 +53,14 @@ impl Crowded {
     }
 }
 
-/// The place of one connection.
+/// The slot that one connection occupies.
 #[derive(Debug)]
 pub(super) struct Place {
     places: Arc<Places>,
     held: Waiting,
 }
 
-/// Marks a place as replaceable while this value exists.
+/// While this guard exists, the connection counts as idle and may be evicted.
 #[derive(Debug)]
 pub(super) struct InLine<'p> {
     place: &'p Place,
@@ -96,7 +96,7 @@ impl Places {
 }
 
 impl Inner {
-    /// Closes the connection that has waited longest among the matching ones. `false` if none of them waits.
+    /// Evicts the longest-idle connection that matches `of`. Returns `false` if there is none.
     fn send_away(&mut self, of: impl Fn(&Waiting) -> bool) -> bool {
         let Some(number) = self.waiting.iter().find(|(_, waiting)| of(waiting)).map(|(number, _)| *number) else {
             return false;
@@ -134,7 +134,7 @@ impl Place {
         InLine { place: self, number }
     }
 
-    /// Completes when another connection has taken this place.
+    /// Completes when this connection is evicted to make room for another.
     pub(super) async fn sent_away(&self) {
         self.held.away.cancelled().await;
     }
