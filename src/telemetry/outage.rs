@@ -18,8 +18,8 @@ const SUMMARY: Duration = Duration::from_secs(60);
 /// answers reads.
 const QUIET: Duration = Duration::from_secs(5);
 
-/// The step that takes the connections lent to handlers. The other steps have pools of their own, which are empty only
-/// if the server accepts no connections.
+/// The name of the step that opens handlers' transactions. A pool timeout there can mean that handlers hold every
+/// connection. In other steps, a pool timeout counts as a database outage.
 const LENT: &str = "transaction";
 
 /// The current outages. They are global because all gateways in a process share one log.

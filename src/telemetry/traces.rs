@@ -113,7 +113,7 @@ pub(crate) fn number(key: &str, value: impl Into<i64>) -> Value {
 
 enum Item {
     Span(Box<Span>, SystemTime),
-    /// Dropped when all spans before it are sent.
+    /// The sender is dropped once all earlier spans are sent, which wakes the caller of `flush`.
     Flush(oneshot::Sender<()>),
 }
 
@@ -146,8 +146,8 @@ impl Tracer {
         SpanContext { trace_id, span_id: id as u64, is_sampled }
     }
 
-    /// Whether the trace of a delivery is collected. Every process decides alike, by the last 32 bits of the id. Only these
-    /// are random for each id.
+    /// Whether a delivery's trace is sampled. The decision uses the id's last 32 bits, the only ones that are random
+    /// for each id, so all processes agree.
     fn samples(&self, id: u128) -> bool {
         f64::from(id as u32) < self.sample * 2f64.powi(32)
     }

@@ -158,7 +158,7 @@ fn encode(span: &Span, ended: SystemTime) -> Value {
         encoded["parentSpanId"] = format!("{:016x}", parent.span_id).into();
     }
     if let Some(error) = span.error {
-        // 2 is an error.
+        // In OTLP, status code 2 means an error.
         encoded["status"] = json!({ "code": 2, "message": error });
     }
     encoded
