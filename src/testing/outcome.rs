@@ -9,7 +9,7 @@ use crate::job::{self, HELD};
 pub enum Outcome {
     /// The handler returned `Ok`.
     Ok,
-    /// The handler failed in a way that may pass.
+    /// The handler failed, and a retry may succeed.
     Failed {
         /// The wait the handler or the destination asked for.
         retry_after: Option<Duration>,

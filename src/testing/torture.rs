@@ -16,9 +16,9 @@ use crate::handler::{Context, ContextParts, Delivery, Handler, HandlerError, Jou
 use crate::job::Outcome;
 use crate::store::{JobKey, Token, handler_tx};
 
-/// Attempts of one event. A second one must succeed, since nothing crashes any more.
+/// The most attempts per event. Only the first is made to crash, so the second must succeed.
 const ATTEMPTS: u32 = 2;
-/// The longest time an attempt stalls. Then it is dropped, because its rival may be waiting for a mutex that it holds.
+/// How long a stalled attempt is kept before it is dropped: the second attempt may need a mutex that it holds.
 const STALL: Duration = Duration::from_secs(10);
 
 /// Why a handler did not pass [`torture`].
@@ -170,7 +170,7 @@ impl Victim<'_> {
         let rehearsal = Arc::new(Rehearsal::crashing_at(boundary));
         let mut cx = Context::new(self.parts(&rehearsal, 0, 1, Token { worker: Uuid::now_v7(), n: 1 }));
         let mut stalled = Box::pin(async move {
-            // The result of a fenced attempt does not count.
+            // Ignore the result: in production this attempt would have lost its claim.
             let _ = tokio::time::timeout(self.handler.timeout, self.handler.runner.run(&mut cx)).await;
             match cx.into_transaction() {
                 Some(transaction) => transaction.rollback().await,
