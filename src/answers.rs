@@ -68,7 +68,7 @@ impl Waited {
     }
 }
 
-/// Sent to a waiting request: an answer, or `None` if there will be none.
+/// The value sent to a waiting request: the handler's answer, or `None` if no answer will come.
 type Told = Option<Arc<Answer>>;
 
 struct Waiting {

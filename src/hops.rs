@@ -16,8 +16,8 @@ pub(crate) const MOST: u32 = 5;
 /// The header with a message's position in its chain of messages. Other deliveries don't have it.
 pub(crate) const MESSAGES: &str = "hookgate-messages";
 
-/// Most messages in a row, each published by the handler of the one before. Long workflows stay below it. A loop that doubles its
-/// messages makes 65,000.
+/// The longest chain of messages in which each one's handler publishes the next. This is enough for long workflows, and
+/// stops a loop that doubles its messages at about 65,000.
 pub(crate) const MOST_MESSAGES: u32 = 16;
 
 /// The count in a request's headers; 0 if it was not forwarded by a gateway. If the header is repeated, the highest value counts.

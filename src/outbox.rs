@@ -29,9 +29,9 @@ use crate::wake::Wake;
 
 /// How often to look for messages that another process published, or left behind when it ended.
 const POLL: Duration = Duration::from_secs(1);
-/// The time limit of a turn.
+/// The time limit for one turn, which records one batch of messages.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// The most messages of one turn, and about how many bytes.
+/// The most messages in one batch. The next constant is a batch's approximate size limit.
 const A_TURN: i64 = 200;
 const BYTES_A_TURN: i64 = 4 << 20;
 
@@ -43,7 +43,7 @@ pub(crate) async fn run(pool: PgPool, data_keys: Arc<DataKeys>, wake: Arc<Wake>,
         let turn = answered(PATIENCE, relay.turn(&mut plan)).await;
         outage::noted("outbox", &turn);
         if !matches!(turn, Ok(Turn::More)) {
-            // A message of this process ends the wait at once.
+            // Wake early if a handler in this process publishes a message.
             let _ = tokio::time::timeout(POLL, relay.wake.published()).await;
         }
     }

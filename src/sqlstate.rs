@@ -49,7 +49,7 @@ impl Refusal {
     pub(crate) fn of(error: &sqlx::Error) -> Option<Self> {
         let refusal = error.as_database_error()?;
         Some(match &*refusal.code().unwrap_or_default() {
-            // check_violation. Only a missing partition names no constraint.
+            // Postgres reports a missing partition as a check_violation without a constraint name.
             "23514" if refusal.constraint().is_none() => Self::NoPartition,
             code => Self::of_code(code),
         })

@@ -25,8 +25,8 @@ const SILENCE: Duration = Duration::from_secs(5);
 const PATIENCE: Duration = Duration::from_secs(3);
 const RETRY: Duration = Duration::from_secs(2);
 
-/// Signals "there may be work" within this process and to the others. A poke is kept until it is received, so a poke
-/// between a look and the following rest is not lost.
+/// Signals "there may be work" to this process and others. A signal is kept until it is received, so a worker can't
+/// miss one between finding no jobs and going to sleep.
 #[derive(Debug, Default)]
 pub(crate) struct Wake {
     local: Notify,
@@ -41,7 +41,7 @@ impl Wake {
         self.outward.notify_one();
     }
 
-    /// Signals only this process: a place became free, or another process sent a notification.
+    /// Wakes only this process's worker: a concurrency slot became free, or another process sent a notification.
     pub(crate) fn poke_local(&self) {
         self.local.notify_one();
     }
@@ -84,8 +84,8 @@ pub(crate) async fn listen(pools: Pools, wake: Arc<Wake>) {
 }
 
 async fn hear(pools: &Pools, wake: &Wake) -> sqlx::Result<()> {
-    // Uses a pool of its own: a dropped listener sends a goodbye and waits for the reply. If the database's host
-    // vanished silently, that wait never ends, and would cost the workers a connection each time.
+    // Use a separate pool. A dropped listener sends UNLISTEN and waits for the reply, forever if the database's host
+    // has vanished. In the workers' pool, that would leak a connection each time.
     let own = PgPoolOptions::new().max_connections(1).connect_lazy_with((*pools.worker.connect_options()).clone());
     let mut listener = answered(PATIENCE, listener(&own)).await?;
     // Work may have been announced while this process was not listening.
