@@ -30,7 +30,7 @@ pub(super) async fn reload(
 ) -> Result<Json<Reloaded>, ApiError> {
     let changes = (operator.reload)(caller.name.to_string()).await.map_err(|error| match error.is_configuration() {
         true => ApiError::NotReloaded(error.to_string()),
-        // Report any other failure as an unavailable database. The real cause has already been logged.
+        // Otherwise the database did not take the change. The cause has already been logged.
         false => ApiError::Database(sqlx::Error::PoolTimedOut),
     })?;
     Ok(Json(Reloaded { changes }))

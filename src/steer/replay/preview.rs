@@ -26,14 +26,14 @@ pub(crate) struct Plan {
     /// When the first and the last of them were received.
     pub(crate) oldest: Option<Stamp>,
     pub(crate) newest: Option<Stamp>,
-    /// How often a handler is done with one of the chosen deliveries. Without `force`, these are left alone.
+    /// The number of selected deliveries that are done, summed over all handlers. Only `force` runs them again.
     pub(crate) done: i64,
     /// How long queueing takes at this rate.
     pub(crate) seconds: i64,
     pub(crate) handlers: Vec<Part>,
 }
 
-/// The chosen deliveries on which a handler's work is in one state.
+/// The number of selected deliveries for one handler and one state.
 #[derive(Debug, PartialEq, Eq, Serialize, JsonSchema)]
 #[schemars(rename = "ReplayPart")]
 pub(crate) struct Part {
