@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use sqlx::PgConnection;
 
-use super::live::{Hold, Number};
 use super::low_water::Read;
+use super::own_claims::{Hold, Number};
 use super::permit::Permits;
 use super::served::{Asked, Got};
 use super::suspects::SuspectPlace;

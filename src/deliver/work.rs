@@ -228,13 +228,13 @@ async fn settle_surely(
     }
 }
 
-/// Waits between tries: each wait is twice as long as the one before, up to two seconds.
+/// Waits between tries: each wait is twice as long as the one before, up to 1.6 seconds.
 #[derive(Debug, Default)]
 struct Pause(u32);
 
 impl Pause {
     async fn rest(&mut self) {
-        let wait = Duration::from_millis(50 << self.0.min(5)).min(Duration::from_secs(2));
+        let wait = Duration::from_millis(50 << self.0.min(5));
         self.0 += 1;
         tokio::time::sleep(wait).await;
     }

@@ -127,8 +127,8 @@ impl Running {
         self.operator_router.clone()
     }
 
-    /// Waits until a part of the gateway ends by itself. That is a crash, and the log says why. Call [`Running::shutdown`] then, and
-    /// start again.
+    /// Waits until one of the gateway's main tasks exits unexpectedly. The log says why. When this method returns, call
+    /// [`Running::shutdown`] and start a new gateway.
     ///
     /// ```no_run
     /// # async fn run(gateway: hookgate::Running, asked_to_stop: impl Future<Output = ()>) {

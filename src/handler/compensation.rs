@@ -30,8 +30,8 @@ pub struct Compensation<P, R> {
 
 /// Starts a handler for compensations. [`Step::compensate`](super::Step::compensate) names it.
 ///
-/// It undoes a job's steps one at a time, last step first. Like any handler it may run several times, so pass its
-/// [`Context::idempotency_key`] on.
+/// The handler undoes a job's steps one at a time, last step first. It may run more than once for a step, so send
+/// [`Context::idempotency_key`] with each external call.
 ///
 /// ```
 /// # use hookgate::{Compensation, Context, HandlerError, compensation};
