@@ -18,7 +18,7 @@ use crate::deliver::settle::{self, Decision, Ended, Settled};
 use crate::job::{LaneStep, Outcome, Transition};
 use crate::steer::lanes::Act;
 
-/// A job that died as poison did not wake the snoozed jobs of its lane.
+/// Regression test: when a job was marked dead as poison, the snoozed jobs in its lane were not woken.
 #[tokio::test]
 async fn whoever_stands_aside_comes_back_when_another_job_of_its_lane_ends_as_poison() {
     let mut stage = Stage::set(postgres::database().await.options()).await.expect("a stage");
@@ -30,13 +30,14 @@ async fn whoever_stands_aside_comes_back_when_another_job_of_its_lane_ends_as_po
     history::run_operations(&mut stage, 1, &history).await.expect("as the reference says");
 }
 
-/// If suspects that had to wait took all places of a look, the worker rested until the poll, even with other jobs due.
+/// Regression test: if a claim query returned only suspects that had to wait, the worker slept until the next poll,
+/// although other jobs were due.
 #[tokio::test]
 async fn a_look_that_only_put_suspects_off_looks_again_for_what_stands_behind_them() {
     let mut stage = Stage::set(postgres::database().await.options()).await.expect("a stage");
     let new = |key| Sending::New { key, takers: Takers::Ordered };
     let mut history = vec![
-        // This job waits outside its lane, and takes a place later on.
+        // This job is retried outside its lane, and will occupy a concurrency slot later.
         Operation::Receive(vec![new(2)]),
         Operation::Look(0),
         Operation::Settle(0, End::Long),
@@ -46,10 +47,10 @@ async fn a_look_that_only_put_suspects_off_looks_again_for_what_stands_behind_th
         history.extend([Operation::Look(0), Operation::Crash(0), Operation::Rescue]);
     }
     history.extend([
-        // Two suspects: one runs, the other waits for it.
+        // Both remaining jobs are now suspects, so only one of them starts.
         Operation::PassTime,
         Operation::Look(0),
-        // The waiting suspect is first in line for the last place again, and another job is behind it.
+        // The waiting suspect is again first in the queue for the last free slot, ahead of a new job.
         Operation::PassTime,
         Operation::Receive(vec![new(2)]),
         Operation::Look(0),
@@ -57,7 +58,8 @@ async fn a_look_that_only_put_suspects_off_looks_again_for_what_stands_behind_th
     history::run_operations(&mut stage, 1, &history).await.expect("as the reference says");
 }
 
-/// If a snoozed job was due again behind a waiting head, its lane was claimed twenty times a second.
+/// Regression test: a lane was claimed twenty times a second if its first job was waiting for a retry and a later job's
+/// snooze had expired.
 #[tokio::test]
 async fn a_lane_rests_as_long_as_its_head_whoever_is_back_behind_it() {
     let mut stage = Stage::set(postgres::database().await.options()).await.expect("a stage");
@@ -72,15 +74,15 @@ async fn a_lane_rests_as_long_as_its_head_whoever_is_back_behind_it() {
         Operation::PassTime,
         Operation::Look(0),
         Operation::Settle(0, End::Short),
-        // A snoozed job may have waited for this event, so the lane is looked at.
+        // A new event makes the lane due, because a snoozed job may be waiting for that event.
         Operation::Receive(vec![new]),
         Operation::Look(0),
     ];
     history::run_operations(&mut stage, 1, &history).await.expect("as the reference says");
 }
 
-/// A claim used its jobs' failure counts from the time of the claim. A job that an operator cancelled and redrove
-/// meanwhile died at its first failure.
+/// Regression test: a worker used the failure counts that it had read when claiming the lane. If an operator then
+/// cancelled and requeued a job, the stale count made the job dead after a single failure.
 #[tokio::test]
 async fn a_job_that_was_redriven_while_its_claim_ran_another_has_a_fresh_budget() {
     let mut stage = Stage::set(postgres::database().await.options()).await.expect("a stage");
@@ -131,8 +133,8 @@ async fn settle_first(worker: &Worker, mut claim: Claim) -> Settled {
     settle::settle(worker, &ended, None).await.expect("an answer")
 }
 
-/// A settle that had waited for its own claim's rescue kept the lane locked for a moment. The next look skipped the
-/// lane, and rested until the poll.
+/// Regression test: a worker waited for a lane's lock to store a result, lost its claim meanwhile, and then kept the
+/// lock briefly. The next claim query skipped the locked lane, and the worker slept until the next poll.
 #[tokio::test]
 async fn a_settle_that_lost_its_claim_while_it_waited_leaves_nothing_locked() {
     let mut stage = Stage::set(postgres::database().await.options()).await.expect("a stage");
@@ -145,7 +147,7 @@ async fn a_settle_that_lost_its_claim_while_it_waited_leaves_nothing_locked() {
     let settling = tokio::spawn(async move {
         let settled = settle_first(&worker, claim).await;
         assert!(matches!(settled, Settled::Fenced), "{settled:?}");
-        // Counts on another thread while this one is blocked, so that nothing else runs here first.
+        // Block the runtime's thread and count on another thread, so that no deferred rollback can run first.
         std::thread::spawn(|| lanes_free(options)).join()
     });
     while world.stage.waiting().await.expect("a count") == 0 {}
@@ -153,8 +155,8 @@ async fn a_settle_that_lost_its_claim_while_it_waited_leaves_nothing_locked() {
     assert_eq!(settling.await.expect("no panic").expect("a count"), 1);
 }
 
-/// A settle sees its lane's jobs as they were when it began to wait for the lock. It would have started the next job
-/// although an earlier one had come back.
+/// Regression test: the statement that stores a result took its snapshot before waiting for the lane's lock. It could
+/// therefore start the next job even though an earlier job had been requeued during the wait.
 #[tokio::test]
 async fn a_job_that_came_back_while_the_one_after_it_was_to_be_started_is_not_overtaken() {
     let mut stage = Stage::set(postgres::database().await.options()).await.expect("a stage");

@@ -1,4 +1,4 @@
-//! Runs histories, and shortens one that fails as far as possible.
+//! Runs histories (sequences of operations), and shrinks a failing history as far as possible.
 
 use std::fmt;
 use std::time::{Duration, Instant};
@@ -11,7 +11,7 @@ use super::reference::{Policy, Violation};
 use super::stage::Stage;
 use super::world::World;
 
-/// The least number of operations with an effect in a history.
+/// The minimum length of a history, counting only operations that could be executed.
 const SHORTEST: usize = 30;
 /// The time limit for shortening a failing history.
 const SHRINKING: Duration = Duration::from_secs(20);
@@ -46,12 +46,12 @@ pub(super) async fn run(stage: &mut Stage, seed: u64) -> Result<Ledger, Box<Fail
     }
 }
 
-/// Whether workers poll. In some histories they don't, and look only when an operation says so.
+/// Whether workers poll in this history. Without polling, a worker searches for jobs only after a wake-up.
 fn polls(seed: u64) -> bool {
     !seed.is_multiple_of(3)
 }
 
-/// The lanes' policy after a failure. In three of five histories they block.
+/// The lanes' failure policy. Three out of five histories use `Block`.
 fn policy(seed: u64) -> Policy {
     match seed % 5 {
         3 => Policy::Skip,
@@ -60,7 +60,8 @@ fn policy(seed: u64) -> Policy {
     }
 }
 
-/// Whether a history continues until no work is left. Only some do: that takes longer than all operations before.
+/// Whether to finish all remaining jobs at the end of this history. Only a quarter of histories do so, because it takes
+/// longer than the history itself.
 fn comes_to_its_end(seed: u64) -> bool {
     (seed / 24).is_multiple_of(4)
 }
@@ -108,8 +109,8 @@ fn ledger(mut world: World<'_>, happened: usize) -> Ledger {
     ledger
 }
 
-/// Removes operations while the rest still breaks the same rule: halves first, single ones last. Each try has a fresh
-/// stage, since the one that failed may hold locks.
+/// Shrinks a failing history by removing operations, as long as the same rule is still broken. Tries large chunks first
+/// and single operations last. Each try uses a new `Stage`, because a failed run may still hold locks.
 async fn shrink(options: PgConnectOptions, seed: u64, all: Vec<Operation>, found: Violation) -> Failure {
     let began = Instant::now();
     let (mut operations, mut violation) = (all.clone(), found.clone());

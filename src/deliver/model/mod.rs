@@ -1,12 +1,12 @@
 //! The model-based test of jobs, lanes and leases. It runs random histories on the production code and a real Postgres,
 //! and compares each step with a short reference implementation.
 //!
-//! [`operation`] draws the operations. [`world`] and [`races`] carry them out with the production code. [`reference`]
-//! says what the result must be. `docs/RELIABILITY.md` lists what is covered, and `tests/mutants/run` checks that the
-//! model notices bugs there.
+//! [`operation`] generates random operations. [`world`] and [`races`] execute them with the production code.
+//! [`reference`] computes the expected results. `docs/RELIABILITY.md` lists what is covered, and `tests/mutants/run`
+//! checks that the model detects deliberately added bugs.
 //!
-//! `HOOKGATE_MODEL_HISTORIES` and `HOOKGATE_MODEL_SECONDS` set how long it runs, and `HOOKGATE_MODEL_SEED` sets the
-//! first seed. To repeat a failure, run its seed with one history.
+//! `HOOKGATE_MODEL_HISTORIES` and `HOOKGATE_MODEL_SECONDS` set the test's length, and `HOOKGATE_MODEL_SEED` sets the
+//! first seed. To reproduce a failure, set the failing seed and run one history.
 
 mod count;
 mod found;
@@ -63,7 +63,7 @@ fn random_histories_come_out_as_the_reference_says() {
     });
     let ledger = run.ledger.into_inner().expect("no thread panicked");
     let failure = run.failure.into_inner().expect("no thread panicked");
-    // Written to stderr directly, since the test harness captures normal output: the counts are the purpose of a run.
+    // Write directly to stderr, which the test harness does not capture, so that a passing run also shows its counts.
     let violations = failure.as_ref().map_or(0, |_| 1);
     let told = writeln!(
         std::io::stderr(),

@@ -1,7 +1,7 @@
-//! The operations of a history, and the random choice of them.
+//! Defines the operations of a history, and generates them at random.
 //!
-//! Each choice is a number, taken modulo the number of options. So a history stays valid when operations are removed
-//! from it, and a failing one can be made short.
+//! An operation selects its target, such as a job, by an index modulo the number of candidates. So a history stays
+//! valid when operations are removed, which makes it possible to shrink a failing history.
 
 use super::reference::Key;
 use crate::steer::lanes::Act;
@@ -11,23 +11,23 @@ use crate::steer::lanes::Act;
 pub(super) enum Operation {
     /// Several requests reach the gateway together, and share a T1.
     Receive(Vec<Sending>),
-    /// A request reaches a gateway whose database can't be written to: it must not be acknowledged.
+    /// A request reaches a gateway whose database is read-only. The request must not be acknowledged.
     ReceiveReadOnly(Sending),
     /// A worker looks for work and starts it.
     Look(usize),
-    /// A worker claims work whose payload it can't read. It gives the claim back, to be tried at once or later.
+    /// A worker claims a job but can't read the payload, so it requeues the job. `later` adds a retry delay.
     LookInVain { process: usize, later: bool },
     /// A running handler writes in the transaction that was lent to it.
     Write(usize),
-    /// A running handler ends, and its worker settles, whether or not the claim still holds.
+    /// A handler returns, and its worker tries to store the result, even if the claim has been lost.
     Settle(usize, End),
     /// A worker sends no heartbeat for a lease, but may continue to work.
     Silence(usize),
     /// Maintenance looks for silent workers.
     Rescue,
-    /// A worker sends a heartbeat, and gives back the claims that none of its tasks knows.
+    /// A worker sends a heartbeat, and releases any claims that none of its tasks is running.
     Beat(usize),
-    /// A worker's process dies with all running jobs. A new one takes its place.
+    /// A worker's process crashes, killing its running jobs. A new process replaces it.
     Crash(usize),
     /// A task of a worker dies, and the worker continues.
     LoseTask(usize),
@@ -43,9 +43,9 @@ pub(super) enum Operation {
     BesideT1 { held: Vec<Sending>, beside: Box<Operation> },
     /// An operation that runs while a settle is not committed yet.
     BesideSettle { slot: usize, end: End, beside: Box<Operation> },
-    /// A settle by a worker whose rescue is not committed yet.
+    /// A worker stores a result while an uncommitted transaction is revoking the worker's claim.
     BesideRescue { slot: usize, end: End },
-    /// A settle in a lane to which a redrive, not committed yet, returns a job.
+    /// A worker stores a result while an uncommitted redrive is returning a dead job to the same lane.
     BesideRedrive(usize),
     /// An operator pauses a lane, resumes it, skips its head, or cancels what is queued in it.
     Lane(Key, Act),
@@ -114,7 +114,7 @@ pub(super) enum End {
     /// Ends the transaction that was lent to it.
     Escape,
     Snooze,
-    /// May have had its effect, and asks a person.
+    /// Reports that the attempt may have taken effect, so a retry needs a person's approval.
     Hold,
 }
 
@@ -255,7 +255,8 @@ impl Random {
         }
     }
 
-    /// Between one and three requests. At most one of them is not new, since repeated events are looked up in no fixed order.
+    /// Generates one to three requests. At most one repeats an earlier event, because the gateway processes repeats in
+    /// no fixed order.
     fn sendings(&mut self) -> Vec<Sending> {
         let mut sendings = self.new_ones();
         if self.one_in(2) {

@@ -1,4 +1,4 @@
-//! A worker, driven step by step: a handler runs only as far as the history says.
+//! A worker that the test drives step by step. Its handlers wait for commands from the history.
 
 use std::panic::resume_unwind;
 use std::sync::Arc;
@@ -45,7 +45,7 @@ pub(super) struct Started {
 /// The channel on which handlers report their start.
 struct Stage(UnboundedSender<Started>);
 
-/// A task of a worker, with the work that it has according to the reference.
+/// A worker's running task, together with the claim and jobs that the reference model expects the task to have.
 pub(super) struct Slot {
     pub(super) work: Work,
     pub(super) task: JoinHandle<()>,
@@ -100,12 +100,12 @@ impl Process {
         self.worker.id
     }
 
-    /// The first step of a look. After it, the worker knows what is paused.
+    /// Refreshes the worker's registry and its list of paused subscriptions, as happens before every claim.
     pub(super) async fn read_registry(&mut self) -> Result<&Plan, Violation> {
         self.worker.current(&mut self.plan).await.map_err(|error| error.to_string())
     }
 
-    /// Looks for work as a worker does, in a task of its own. `None`: no place is free.
+    /// Spawns a task that claims work, as a real worker would. Returns `None` if no concurrency slot is free.
     pub(super) async fn look(&mut self) -> Result<Option<JoinHandle<sqlx::Result<Looked>>>, Violation> {
         let worker = Arc::clone(&self.worker);
         let plan = self.read_registry().await?;
@@ -166,8 +166,8 @@ fn handlers(policy: Policy) -> Vec<Handler> {
         handler.policy.attempts = Meant::ATTEMPTS as u32;
         handler.policy.give_up_after = None;
         handler.policy.rescues = Meant::RESCUES as u32;
-        // Jobs wait only as long as the handler asks for. With these limits, a short wait blocks the lane and a long
-        // one does not.
+        // Disable backoff, so that only the handler sets retry delays. With these limits, `End::Short` blocks the lane
+        // and `End::Long` does not.
         handler.policy.backoff_base = wait;
         handler.policy.backoff_cap = 20 * DAY;
         handler.policy.block_for = 5 * DAY;

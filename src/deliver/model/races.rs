@@ -1,5 +1,5 @@
-//! Runs two transactions at once, in a fixed order. The first is stopped before its commit, by a lock or because the
-//! history itself holds it open. The other runs until it is done or waits for a lock. Then the first one continues.
+//! Races two transactions in a fixed order. The test holds the first transaction open, either directly or by blocking
+//! it with a lock. The second transaction runs until it finishes or waits for a lock. Then the first continues.
 
 use std::time::Duration;
 
@@ -13,8 +13,8 @@ use crate::steer::lanes::Act;
 use crate::store::record::{self, Batch};
 use sqlx::PgConnection;
 
-/// Blocks transactions that record the end of one of these attempts, until the blocker is rolled back. They have locked
-/// their lane or job by then. A table lock would block them too early.
+/// Inserts uncommitted attempt rows for all running jobs. Until the rollback, any transaction that records one of these
+/// attempts blocks, having already locked its lane or job. A table lock would block that transaction too early.
 const STOP_AT_ATTEMPTS: &str = "begin;
     insert into hookgate.attempts (retention, delivery, event, subscription, run, attempt, outcome, started_at, ended_at)
     select retention, delivery, event, subscription, run, attempt, 'ok', now(), now() from hookgate.jobs where state = 'running'";
@@ -50,7 +50,7 @@ impl World<'_> {
         }
     }
 
-    /// Runs `beside` while `stopped` is held up and has `held` locked. Then lets both finish.
+    /// Runs `beside` while the operation `stopped` is blocked and holds the lock on `held`. Then lets both finish.
     async fn run_beside(&mut self, stopped: Doing, held: Held, beside: &Operation) -> Result<Ran, Violation> {
         let is_done = self.until_it_waits(&stopped, 1).await?;
         let (mut going_on, mut ran) = (vec![stopped], Ran::Alone);
@@ -144,8 +144,8 @@ impl World<'_> {
         Ok(true)
     }
 
-    /// Starts a rescue of the worker that has this work, and stops it where it records the attempt. `None`: the claim
-    /// is lost, or another worker would be rescued, too.
+    /// Starts crash recovery for the worker that owns `work`, and blocks the recovery at the point of recording the
+    /// attempt. Returns `None` if the claim is already lost, or if recovery would also affect another worker.
     async fn stop_a_rescue(&mut self, work: &Work) -> Result<Option<Doing>, Violation> {
         let lapsed = self.lapsed.clone();
         let others =
@@ -306,8 +306,8 @@ impl World<'_> {
             if answers.iter().any(|(_, answer)| answer.as_ref().is_ok_and(|r| r.status == Status::Requeued)));
         let Seen::Replayed { event, plan, done } = replayed else { return Ok(false) };
         let planned = plan.iter().filter(|(_, act)| *act == reference::Act::Redrive).count();
-        // Use the failure count to find out which ran first. A replay subtracts a failure only if the job was not due
-        // yet, so only if the replay ran before the duplicate.
+        // Use the failure count to find out whether the replay or the duplicate ran first. Both make a waiting job due,
+        // but a replay also subtracts a failure if the job was not due yet.
         let failures: i64 =
             sqlx::query_scalar("select coalesce(sum(failures), 0)::bigint from hookgate.jobs where delivery = $1")
                 .bind(self.reference.events[event].delivery)
@@ -320,7 +320,7 @@ impl World<'_> {
         let copy_came_first = if tells { failures == known } else { requeued || planned == 0 };
         if copy_came_first {
             self.judge(copied, &Beside::default()).await?;
-            // The replay planned either before or after the copy's commit.
+            // The replay may have read the jobs before or after the duplicate committed.
             let plan = if done.redriven.len() == planned { plan } else { self.reference.plan(event, false) };
             self.judge(Seen::Replayed { event, plan, done }, &Beside::default()).await?;
         } else {

@@ -1,6 +1,6 @@
-//! The reference: how jobs, lanes and leases must behave, in plain values that one thread changes.
+//! The reference model: a single-threaded, in-memory specification of how jobs, lanes and leases must behave.
 //!
-//! It stores no number that it can compute: a lane's `pending` is the number of jobs in it.
+//! Derived values are computed, never stored. For example, a lane's `pending` is found by counting its jobs.
 
 mod operated;
 mod received;
@@ -40,7 +40,7 @@ impl Handler {
     pub(super) const ALL: [Self; 2] = [Self::Ordered, Self::Free];
     /// How many failures make a job dead.
     pub(super) const ATTEMPTS: i32 = 3;
-    /// How many vanished workers make a job poison.
+    /// The number of worker crashes after which a job is marked dead as poison.
     pub(super) const RESCUES: i32 = 3;
     /// How often a job may be snoozed before a snooze counts as a failure.
     pub(super) const SNOOZES: i32 = 2;
@@ -81,7 +81,7 @@ pub(super) enum State {
     Ready,
     Running,
     Waiting,
-    /// It waits for a person.
+    /// The job waits for a person's approval.
     Held,
 }
 
@@ -179,9 +179,9 @@ pub(super) struct Work {
     pub(super) held: Held,
     pub(super) job: JobId,
     pub(super) rest: VecDeque<JobId>,
-    /// Whether it was a suspect when it was claimed.
+    /// Whether the job was a suspect when it was claimed.
     pub(super) suspect: bool,
-    /// Whether its handler wrote in the transaction that was lent to it.
+    /// Whether the handler has written through `cx.tx()`.
     pub(super) wrote: bool,
 }
 
@@ -233,9 +233,9 @@ pub(super) struct Reference {
     pub(super) attempts: BTreeMap<(JobId, i32), Attempt>,
     /// Jobs whose effect in the database is committed.
     pub(super) effects: BTreeSet<JobId>,
-    /// The highest sequence that each lane ever gave out. Kept after the lane's row is deleted.
+    /// The highest sequence number ever assigned in each lane. Kept even after the lane's row is deleted.
     highest: BTreeMap<Key, i64>,
-    /// How often each job was snoozed. A snooze that another job's end cut short does not count.
+    /// How many times each job was snoozed. A snooze does not count if it ended early because another job finished.
     snoozes: BTreeMap<JobId, i32>,
     pub(super) ledger: Ledger,
 }
@@ -264,7 +264,8 @@ impl Reference {
         line.into_iter().map(|(id, _)| *id).collect()
     }
 
-    /// The jobs of a lane that a claim may run now: up to the first one that waits. A suspect runs alone.
+    /// The jobs of a lane that a claim may run now, stopping before the first job that is not due. A suspect is claimed
+    /// alone.
     pub(super) fn runnable(&self, key: Key) -> VecDeque<JobId> {
         let line = self.line(key);
         let suspect = line.iter().position(|id| self.is_suspect(*id)).unwrap_or(Handler::LANE_CLAIM);
@@ -272,7 +273,7 @@ impl Reference {
         line.into_iter().take(limit).take_while(|id| self.jobs[id].due == When::Now).collect()
     }
 
-    /// Whether one more vanished worker would make the job poison. A process runs only one such job at a time.
+    /// Whether one more worker crash would mark the job dead as poison. A process runs only one such job at a time.
     fn is_suspect(&self, id: JobId) -> bool {
         self.jobs.get(&id).is_some_and(|job| job.rescues + 1 >= Handler::RESCUES)
     }

@@ -55,14 +55,15 @@ const FEW_PARTITIONS: &str = "
         end loop;
     end $$";
 
-/// Settings that save work and leave statements and locks the same. Statements are not planned again, and nothing here
-/// has to survive a crash of the server.
+/// Speeds up the test without changing statements or locks. Query plans are reused, and commits are asynchronous
+/// because no data has to survive a server crash.
 const CHEAP: [(&str, &str); 2] = [("plan_cache_mode", "force_generic_plan"), ("synchronous_commit", "off")];
 
 pub(super) struct Stage {
     options: PgConnectOptions,
     pub(super) pool: PgPool,
-    /// Each process's engine connections. There are as many as in production, so fewer than running jobs.
+    /// Each process's pool for the worker's own queries. As in production, there can be more running jobs than
+    /// connections.
     pub(super) engines: [PgPool; 2],
     pub(super) gateway: Recorder,
     /// A gateway whose database can't be written to.
@@ -264,8 +265,8 @@ impl Stage {
         .map_err(|error| error.to_string())
     }
 
-    /// Returns the lanes whose suspect waits half a second for another one. Extends that wait, so that it ends only
-    /// when the history lets time pass.
+    /// Returns the lanes that were delayed by half a second because another suspect was running. Extends those delays
+    /// by an hour, so that they expire only when the history advances time.
     pub(super) async fn settle_half_seconds(&mut self) -> Result<Vec<Key>, Violation> {
         let lanes: Vec<String> = sqlx::query_scalar(
             "update hookgate.lanes l set due = due + interval '1 hour'

@@ -31,7 +31,7 @@ use crate::store;
 /// Longer than any operation takes on the slowest machine.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// More rounds than any history needs until no work is left.
+/// The maximum number of rounds for finishing a history's remaining jobs. A correct run needs fewer.
 const MOST_ROUNDS: usize = 200;
 
 pub(super) struct World<'s> {
@@ -40,11 +40,11 @@ pub(super) struct World<'s> {
     pub(super) reference: Reference,
     /// Workers that sent no heartbeat for a lease.
     pub(super) lapsed: BTreeSet<Uuid>,
-    /// Processes that were poked and have not looked since.
+    /// Whether each process has been woken since its last search for work.
     pub(super) heard: [bool; 2],
     /// Processes that the last operation must have poked.
     owed: [bool; 2],
-    /// Whether workers also look without a poke.
+    /// Whether workers also search for work without being woken.
     polls: bool,
     /// The history is being finished: rows are compared only at the end.
     ending: bool,
@@ -75,7 +75,7 @@ pub(super) enum Doing {
     Lane { key: Key, act: lanes::Act, task: JoinHandle<Result<i64, LaneError>> },
 }
 
-/// Result of such an operation.
+/// The result of a finished operation.
 pub(super) enum Seen {
     Received(Vec<(Message, Result<Recorded, NotDurable>)>),
     Looked { process: usize, places: [usize; 2], found: Vec<(Slot, Started)>, rests: bool },
@@ -90,7 +90,7 @@ pub(super) enum Seen {
 pub(super) struct Beside {
     /// Lanes and jobs that another transaction had locked all the time.
     pub(super) locked: BTreeSet<Held>,
-    /// Another worker looked, too, so this look may have missed some work.
+    /// Whether another worker was claiming concurrently, so that this worker may have skipped some jobs.
     pub(super) others: bool,
 }
 
@@ -136,7 +136,8 @@ impl<'s> World<'s> {
             if std::mem::take(&mut self.owed[n]) && !poked[n] {
                 return Err(format!("wake-up: work was committed, and process {n} was not told"));
             }
-            // A poke in the gateway's process reaches the other one by LISTEN, which is not tested here.
+            // Assume that waking process 0 also wakes process 1. Production uses LISTEN for this, which is not tested
+            // here.
             self.heard[n] |= poked[n] || poked[0];
         }
         Ok(())
@@ -188,7 +189,7 @@ impl<'s> World<'s> {
     /// Runs the history until no work is left.
     pub(super) async fn end(&mut self) -> Result<(), Violation> {
         (self.polls, self.ending) = (false, true);
-        // Each job that ends frees a place, and pokes its worker.
+        // Each finished job frees a concurrency slot and wakes its worker.
         let mut rounds = 0;
         while self.heard != [false; 2] || self.find(0).is_some() {
             rounds += 1;
@@ -241,7 +242,7 @@ impl<'s> World<'s> {
         Ok(())
     }
 
-    /// Every acknowledged event is done once, dead, or still to be done.
+    /// Checks that each job of an acknowledged event succeeded exactly once, is dead, or is still unfinished.
     fn nothing_lost(&mut self) -> Result<(), Violation> {
         for (n, event) in self.reference.events.iter().enumerate() {
             for handler in event.handlers().filter(|_| event.standing == EventStage::Recorded) {

@@ -3,7 +3,7 @@
 use super::{Attempt, Handler, JobId, Key, LaneState, Reference, State, When};
 use crate::steer::lanes::{Act, LaneError};
 
-/// The reason for a job's death when an operator took it out of its lane. A redelivery does not revive such a job.
+/// The reason stored with a dead job that an operator removed from its lane. A redelivery does not requeue such a job.
 pub(super) const CANCELLED: &str = "cancelled";
 
 impl Reference {
@@ -54,7 +54,7 @@ impl Reference {
         self.jobs.iter().filter(|(_, job)| job.state == State::Held).map(|(id, _)| *id).collect()
     }
 
-    /// A person approves a held job. It has all its retries again.
+    /// Approves a held job and resets its failure count.
     pub(crate) fn approve(&mut self, id: JobId) {
         let Some(job) = self.jobs.get_mut(&id) else { return };
         (job.state, job.due, job.failures) = (State::Ready, When::Now, 0);

@@ -8,7 +8,7 @@ use super::operated::CANCELLED;
 use super::{Act, Dead, EventStage, Handler, Job, JobId, Key, Lane, LaneState, Reference, State, Violation, When};
 
 impl Reference {
-    /// Applies a committed T1 with these events, in this order. `seq` returns the sequences that the database gave.
+    /// Records these events in order, as a committed T1 does. `seq` returns a job's sequence number from the database.
     pub(crate) fn record(
         &mut self,
         events: &[(usize, Uuid)],
@@ -54,8 +54,8 @@ impl Reference {
         Ok(())
     }
 
-    /// Applies a redelivery. Dead jobs are queued again, except those that an operator cancelled, and waiting jobs are
-    /// due now. Returns whether any job was queued, and whether any had waited.
+    /// Applies a redelivery: requeues dead jobs, unless an operator cancelled them, and makes waiting jobs due now.
+    /// Returns whether any dead job was requeued, and whether any waiting job was made due.
     pub(crate) fn copy(&mut self, event: usize) -> (bool, bool) {
         self.lock(event, &[]);
         let redriven = self.redrive(event, |_, dead| dead.reason != CANCELLED, "dead → ready, by a redelivery");
@@ -66,7 +66,7 @@ impl Reference {
         (redriven, hastened)
     }
 
-    /// Locking a lane that was purged creates it again, idle.
+    /// Models a side effect of locking lanes: a purged lane is recreated in the idle state.
     fn lock(&mut self, event: usize, more: &[Key]) {
         let lost = self.dead.iter().filter(|(id, _)| id.event == event).filter_map(|(_, dead)| dead.lane);
         for key in lost.chain(more.iter().copied()).collect::<Vec<_>>() {

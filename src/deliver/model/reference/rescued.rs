@@ -42,7 +42,7 @@ impl Reference {
         }
     }
 
-    /// Records the attempt as lost: its end was not seen.
+    /// Records the attempt as lost, meaning that its outcome is unknown.
     fn lose(&mut self, id: Option<JobId>) {
         if let Some(id) = id
             && let Some(job) = self.jobs.get(&id)

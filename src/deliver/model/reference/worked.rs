@@ -81,7 +81,7 @@ impl Reference {
         Ok(attempt)
     }
 
-    /// A look claimed a lane, but could start nothing in it. The lane is due later.
+    /// Delays a lane that was claimed but had no job that could start.
     pub(crate) fn put_off(&mut self, key: Key, why: &'static str) {
         if let Some(lane) = self.lanes.get_mut(&key) {
             lane.due = When::Later;
@@ -89,7 +89,7 @@ impl Reference {
         self.hit(why);
     }
 
-    /// A look claimed a second suspect outside lanes, and put it back in the same transaction.
+    /// Requeues a suspect without a lane that was claimed while another suspect was running.
     pub(crate) fn passed_over(&mut self, id: JobId) {
         if let Some(job) = self.jobs.get_mut(&id) {
             (job.state, job.aside) = (State::Ready, None);
@@ -122,7 +122,7 @@ impl Reference {
         }
     }
 
-    /// Applies the end of a handler. If the claim was lost, nothing changes.
+    /// Applies a handler's result. If the claim was lost, nothing changes.
     pub(crate) fn settle(&mut self, work: &mut Work, end: End) -> Result<Went, Violation> {
         let id = work.job;
         if !self.holds(work) {
@@ -197,7 +197,7 @@ impl Reference {
         Ok(Went::Ended)
     }
 
-    /// Whether the job may start. It may not while an earlier one of its lane could run.
+    /// Whether the job may start without overtaking an earlier job in its lane.
     fn may_start(&self, id: JobId) -> bool {
         let Some(job) = self.jobs.get(&id) else { return false };
         let first = job.lane.and_then(|key| self.line(key).first().copied());
@@ -212,7 +212,8 @@ impl Reference {
         }
     }
 
-    /// A job of the lane ended. The snoozed jobs of the lane are due now, and the rest of their snooze is not counted.
+    /// Updates a lane after one of its jobs finished. Snoozed jobs wake up, and their interrupted snoozes do not count
+    /// toward the limit.
     pub(super) fn ended_in(&mut self, key: Key, seq: Option<i64>) {
         let Some(lane) = self.lanes.get_mut(&key) else { return };
         lane.done_seq = lane.done_seq.max(seq.unwrap_or(0));

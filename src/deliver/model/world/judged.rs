@@ -113,7 +113,7 @@ impl World<'_> {
             Seen::Rescued => {
                 let lapsed = self.lapsed.clone();
                 self.reference.rescue(|worker| lapsed.contains(&worker), &beside.locked);
-                // A rescue pokes nobody. The poll finds the jobs that it put back.
+                // Crash recovery wakes no worker, so simulate the poll that finds the requeued jobs.
                 self.heard = [true; 2];
                 Ok(())
             }
@@ -164,7 +164,8 @@ impl World<'_> {
         }
     }
 
-    /// Checks what a look claimed and did not start: lanes in which no job may run, and second suspects.
+    /// Checks work that was claimed but not started: lanes without a runnable job, and suspects that had to wait for
+    /// another suspect.
     pub(super) async fn judge_put_off(&mut self, vain: Vec<Key>, suspected: bool) -> Result<(), Violation> {
         let suspects = if suspected { self.reference.suspects() } else { Vec::new() };
         let put_off = if suspects.is_empty() { Vec::new() } else { self.stage.settle_half_seconds().await? };

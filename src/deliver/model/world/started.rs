@@ -27,7 +27,8 @@ impl World<'_> {
             }
             Operation::Settle(slot, end) => self.find(*slot).map(|(process, slot)| {
                 let slot_of = &self.processes[process].slots[slot];
-                // Escaping after a write would commit the write. The reference has no rule for that, so fail instead.
+                // `End::Escape` would commit the handler's earlier write. The reference does not model that, so use a
+                // permanent failure instead.
                 let end = if *end == End::Escape && slot_of.work.wrote { End::Permanent } else { *end };
                 let _ = slot_of.commands.send(Command::End(end));
                 Doing::Settle { process, slot, end }
@@ -142,14 +143,14 @@ impl World<'_> {
         PLACES - taken.count()
     }
 
-    /// Chooses one of the running tasks. `number` may be larger than their count.
+    /// Selects a running task by `number`, modulo the number of running tasks.
     pub(crate) fn find(&self, number: usize) -> Option<(usize, usize)> {
         let slots = |process: usize| (0..self.processes[process].slots.len()).map(move |slot| (process, slot));
         let all: Vec<_> = slots(0).chain(slots(1)).collect();
         (!all.is_empty()).then(|| all[number % all.len()])
     }
 
-    /// Chooses one of the recorded events. `number` may be larger than their count.
+    /// Selects a recorded event by `number`, modulo the number of recorded events.
     pub(crate) fn recorded(&self, number: usize) -> Option<usize> {
         let events = self.reference.events.iter().zip(0..);
         let recorded: Vec<usize> = events.filter(|(e, _)| e.standing == EventStage::Recorded).map(|(_, n)| n).collect();

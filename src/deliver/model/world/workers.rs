@@ -83,7 +83,7 @@ impl World<'_> {
         Ok(())
     }
 
-    /// All tasks of the process end, and the database is not told.
+    /// Simulates a crash: aborts all tasks of the process without releasing their claims.
     pub(super) async fn crash(&mut self, process: usize) -> Result<(), Violation> {
         for slot in std::mem::take(&mut self.processes[process].slots) {
             slot.task.abort();
@@ -120,7 +120,7 @@ impl World<'_> {
             self.reference.hand_back(held, token, reference::Back::Interrupted);
         }
         workers::leave(&mut self.stage.observer, worker.id).await.map_err(text)?;
-        // The worker sends no more heartbeats, so a rescue finds claims that it forgot.
+        // The stopped worker sends no more heartbeats, so crash recovery will revoke any claims left behind.
         self.silence(worker.id).await?;
         self.replace(process).await
     }
