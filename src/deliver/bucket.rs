@@ -1,4 +1,4 @@
-//! The token bucket behind rate limits. Starting a job takes one token. Pure.
+//! The token bucket that implements rate limits. Starting a job takes one token. This module does no I/O.
 
 use std::time::Duration;
 
@@ -12,8 +12,8 @@ pub(super) struct Limit {
 }
 
 impl Limit {
-    /// Without a burst, the bucket holds one second's worth, but at least one token: otherwise nothing could ever
-    /// start.
+    /// If `burst` is not set, the bucket holds one second's worth of tokens. The capacity is always at least one token,
+    /// because otherwise no job could ever start.
     pub(super) fn new(rate: Rate, burst: Option<u32>) -> Self {
         let per_second = f64::from(rate.jobs) / rate.per.as_secs_f64();
         Self { per_second, burst: burst.map_or(per_second, f64::from).max(1.0) }
@@ -33,7 +33,7 @@ pub(super) struct Bucket {
 }
 
 impl Bucket {
-    /// The bucket after `passed`, if it held `tokens` before.
+    /// Refills a bucket that held `tokens`, adding the tokens earned during `passed`.
     pub(super) fn filled(tokens: f64, passed: Duration, limit: Limit) -> Self {
         let tokens = (tokens + passed.as_secs_f64() * limit.per_second).clamp(0.0, limit.burst);
         Self { tokens, limit }
@@ -103,7 +103,7 @@ mod tests {
     }
 
     proptest! {
-        /// Whenever the bucket is checked, no more jobs start than the burst and the tokens added since.
+        /// The number of started jobs never exceeds the burst plus the tokens refilled so far.
         #[test]
         fn no_sequence_of_looks_starts_more_than_the_rate(gaps in prop::collection::vec(0u64..2_000, 1..200), jobs in 1u32..500) {
             let limit = Limit::new(Rate { jobs, per: Duration::from_secs(60) }, Some(7));

@@ -23,7 +23,7 @@ use crate::store::workers::{self, Lease};
 use crate::store::{Held, JobKey, LaneKey, Token};
 use heads::{Heads, heads, ready_again, runnable};
 
-/// How long a lane whose head is a suspect waits while another suspect runs in this process.
+/// The delay for a lane whose first job is suspected of crashing workers, if this process already runs a suspect.
 const SUSPECTS_WAIT: Duration = Duration::from_millis(500);
 
 /// Delay before the next look if no picked job could be started.
@@ -40,7 +40,7 @@ pub(crate) struct Claim {
     _suspect: Option<SuspectPlace>,
     subscription: i32,
     sequence: Sequence,
-    /// In the order in which they run. The first one is already started.
+    /// The claimed jobs, in execution order. The first job is already marked as started.
     jobs: VecDeque<Job>,
     /// Whether this claim is the probe of its destination's breaker.
     is_probe: bool,
@@ -53,9 +53,9 @@ enum Sequence {
     Received,
     /// In the order received. These jobs were queued before their handler changed to `order = "latest"`.
     BeforeNewest,
-    /// By the provider's versions, for jobs that arrived close together.
+    /// Jobs that arrived close together are sorted by the provider's version.
     Sorted,
-    /// Only the newest.
+    /// Only the newest job runs.
     Newest,
 }
 
@@ -71,7 +71,7 @@ impl Sequence {
 }
 
 impl Claim {
-    /// The claim under which a worker outside of the gateway runs this job.
+    /// Rebuilds the claim under which a pull worker runs this job.
     pub(super) fn leased(worker: &Worker, leased: &Leased, token: Token) -> Self {
         let Leased { job, latest, in_order_to, sorted, .. } = leased;
         let held = job.lane.as_deref().and_then(key_of).map_or(Held::Job(job.key()), Held::Lane);
@@ -108,9 +108,9 @@ impl Claim {
         self.sequence == Sequence::Newest
     }
 
-    /// The version mark that the lane stores once this job was handled. A forced replay may be older than the current
-    /// mark, and then leaves it unchanged. Any other job must be newer than the mark, even if the mark moved after the
-    /// claim.
+    /// The version mark to store on the lane once this job has been handled. With `order = "latest"`, the job must be
+    /// newer than the lane's mark, even if that mark changed after the claim. Forced replays are exempt: an older
+    /// replay leaves the mark unchanged.
     pub(crate) fn mark(&self, job: &Job) -> Option<Mark> {
         let mark = |must_raise| Some(Mark { version: job.version, seq: job.seq?, must_raise });
         match self.sequence {
@@ -128,12 +128,12 @@ impl Claim {
     }
 }
 
-/// Result of a look for work: the claims, and a result for each handler that asked.
+/// The result of one search for work: the new claims, and a summary for each handler in the search.
 #[derive(Default)]
 pub(super) struct Claimed {
     pub(super) claims: Vec<Claim>,
     pub(super) got: Vec<Got>,
-    /// When to look again if no picked job could be started: there may be other jobs behind them.
+    /// The delay before the next search, if this search started no job but may have missed runnable jobs.
     pub(super) again_in: Option<Duration>,
 }
 
@@ -146,10 +146,13 @@ struct Making {
     jobs: VecDeque<Job>,
 }
 
-/// Fills the reserved places within the handlers' rates and breakers, and starts the first job of each claim. A lane's
-/// claim has up to `lane_claim` jobs. At most one suspect is claimed, and only while no other one runs in this process.
-/// With a lease, the claims are those of a worker outside of the gateway. Nothing is claimed if the lease exists.
-/// Transaction: the claims with their lease, the started jobs, their rate tokens and the breakers' probes commit together.
+/// Claims work for the handlers' reserved concurrency slots, as far as rate limits and breakers allow. Marks the first
+/// job of each claim as started. A lane's claim has up to `lane_claim` jobs. At most one suspect is claimed, and only
+/// while no other suspect runs in this process.
+///
+/// If `lease` is given, the claims belong to a pull worker. If that lease is already stored, nothing is claimed.
+///
+/// Transaction: the claims, the lease, the started jobs, their rate tokens and the breakers' probes commit together.
 pub(super) async fn claim(
     worker: &Worker,
     asked: &[Asked],
@@ -164,7 +167,7 @@ pub(super) async fn claim(
     let groups = grouped(worker, asked, &permits, suspect.is_some());
     let (from, began) = (|queue| worker.low_water.of(queue, now), Instant::now());
     let mut picked = pick::pick(&mut tx, &groups, from).await?;
-    // A live job may be picked twice: as one that just arrived, and from its queue.
+    // The query may return a live job twice: once among the new arrivals, and once from the job's queue.
     let mut seen = HashSet::new();
     picked.retain(|picked| seen.insert((picked.lane.clone(), picked.job())));
     let took = began.elapsed();
@@ -194,8 +197,8 @@ pub(super) async fn claim(
     permits.take(&mut tx, asked, &started, token, &worker.breakers).await?;
     let mut is_hastened = false;
     for (asked, _) in asked.iter().zip(&started).filter(|(asked, started)| asked.probes().is_some() && **started == 0) {
-        // The breaker waits for a probe, but no job is due. The destination may work again long before one is, so a
-        // waiting job is made due now.
+        // The breaker needs a probe, but no job is due. The destination may recover long before the next retry, so make
+        // a waiting job due now.
         if permits.places(asked) > 0
             && let Some(subscriptions) = asked.hastens()
         {
@@ -231,7 +234,7 @@ pub(super) async fn claim(
     Ok(Claimed { claims: made, got, again_in })
 }
 
-/// Interleaves the claims of different sources, so that a source with a few does not wait behind one with hundreds.
+/// Interleaves claims by source, so that a source with few claims does not wait behind a source with hundreds.
 fn by_turns(claims: impl Iterator<Item = Claim>) -> Vec<Claim> {
     let mut turns: HashMap<i32, usize> = HashMap::new();
     let numbered = claims.map(|claim| {
@@ -268,8 +271,8 @@ fn got(asked: &Asked, groups: &[Group<'_>], picked: &[Picked], permits: &Permits
     }
 }
 
-/// The queues that the claim query certainly scanned, for updating the low-water marks. The query stops once all places
-/// are filled. In that case, queues that gave no job are left out.
+/// Lists the queues that the claim query certainly scanned, so that their low-water marks can be updated. If the query
+/// filled all slots, it may have stopped early, so queues that returned no job are left out.
 fn read(asked: &Asked, got: &Got, picked: &[Picked]) -> Vec<Read> {
     let queues = asked.grabs.iter().zip(&got.taken).filter(|(_, taken)| **taken > 0 || !got.is_full);
     let in_line = |queue: Queue| picked.iter().filter(move |picked| picked.queue() == queue && !picked.is_fresh);
@@ -283,8 +286,8 @@ fn is_cut(asked: &Asked, got: &Got) -> bool {
     most || got.is_full && got.taken.iter().any(|taken| *taken > 0)
 }
 
-/// Makes claims for jobs outside lanes, which the query has already marked as started. If another suspect is running, a
-/// suspect is requeued and its start is undone.
+/// Builds claims for jobs that have no lane. The query has already marked these jobs as started. Only one suspect may
+/// run at a time, so any further suspect is requeued without counting an attempt.
 async fn start_alone(
     tx: &mut PgConnection,
     claimed: Vec<Job>,
@@ -310,7 +313,7 @@ async fn start_alone(
     Ok(made)
 }
 
-/// Starts the first job of each lane that has a runnable one, and releases the other lanes.
+/// Starts the first job of each lane, and releases the lanes whose first job can't run now.
 async fn start_lanes(
     tx: &mut PgConnection,
     claimed: Vec<ClaimedLane>,
@@ -363,7 +366,7 @@ async fn start_lanes(
     Ok(made)
 }
 
-/// A lane's key has 16 bytes; the table checks this.
+/// Converts a lane's key to an array. A table constraint ensures that stored keys have 16 bytes.
 pub(crate) fn key_of(lane: &[u8]) -> Option<LaneKey> {
     lane.try_into().ok()
 }

@@ -25,7 +25,7 @@ const PLACES: usize = 10;
 const KEYS: u64 = 10_000;
 const CROWD: u64 = 100_000;
 
-/// Each run of the test handler passes through this, so that tests can count and limit the runs.
+/// Lets tests count and limit the runs of the test handler.
 #[derive(Clone)]
 struct Turnstile {
     allowed: Arc<Semaphore>,
@@ -75,8 +75,8 @@ fn handler(turnstile: &Turnstile, takes: Duration) -> Handler {
     handler
 }
 
-/// Sleeps with microsecond precision. The runtime's timers wake at whole milliseconds, so work in between would count
-/// as one millisecond or two.
+/// Sleeps with microsecond precision. Tokio's timers round up to whole milliseconds, which would distort the measured
+/// time between jobs.
 async fn rest(takes: Duration) {
     if !takes.is_zero() {
         tokio::task::spawn_blocking(move || std::thread::sleep(takes)).await.expect("no panic");
@@ -112,8 +112,8 @@ async fn run(pool: &PgPool, sql: &str) {
     pool.execute(AssertSqlSafe(sql.to_owned())).await.unwrap_or_else(|error| panic!("{sql}: {error}"));
 }
 
-/// Fills the queue with keys that have one job each, due one after another. If `blocked` is not zero, adds a key with
-/// this many jobs, whose first one waits for an hour.
+/// Fills the queue with `keys` lanes of one job each, due one after another. If `blocked` is not zero, adds a lane with
+/// that many jobs. The first job of that lane is due in an hour.
 async fn fill(pool: &PgPool, keys: u64, blocked: u64) {
     run(pool, "truncate hookgate.jobs, hookgate.lanes, hookgate.attempts").await;
     run(
@@ -141,7 +141,7 @@ async fn fill(pool: &PgPool, keys: u64, blocked: u64) {
     run(pool, "vacuum analyze hookgate.lanes").await;
 }
 
-/// Jobs a second, measured until this many are done.
+/// Runs `jobs` jobs, and returns the throughput in jobs per second.
 async fn rate(pool: &PgPool, jobs: u64, takes: Duration) -> f64 {
     let turnstile = Turnstile::open();
     let worker = worker(pool, &turnstile, takes).await;
@@ -226,8 +226,8 @@ async fn a_blocked_key_and_a_hundred_thousand_others_cost_a_claim_nearly_nothing
     server.stop().await.expect("stop Postgres");
 }
 
-/// Two servers process equal backlogs in turns. On one of them a held snapshot keeps dead rows from being removed.
-/// Other load on the machine affects both alike.
+/// Two Postgres servers have equal backlogs. On one server, an open snapshot prevents the removal of dead rows. The
+/// test alternates between the servers, so that other load on the machine affects both equally.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "figures, for a release build on a quiet machine"]
 async fn a_snapshot_that_is_held_while_a_hundred_thousand_jobs_are_done_slows_them_by_a_tenth_at_most() {
@@ -292,7 +292,7 @@ impl Crowded {
     }
 }
 
-/// The lower bound for ordered and durable work: run a job, commit, then run the next one.
+/// Measures the baseline for ordered, durable work, in jobs per second: a plain loop that commits after each job.
 async fn one_after_another(pool: &PgPool, jobs: u64, takes: Duration) -> f64 {
     run(pool, "create table if not exists done (job bigint)").await;
     let mut conn = pool.acquire().await.expect("a connection");

@@ -29,7 +29,7 @@ use crate::store::{Token, handler_tx};
 /// The cap on a handler's timeout, so that adding it to the current time can't overflow.
 const LONGEST: Duration = Duration::from_secs(365 * 24 * 3600);
 
-/// Result of an attempt. An open transaction holds the handler's effects.
+/// The result of an attempt. If `transaction` is set, it holds the handler's uncommitted writes.
 #[derive(Debug)]
 pub(crate) struct Ran {
     pub(crate) outcome: Outcome,
@@ -127,8 +127,8 @@ pub(crate) async fn execute(worker: &Worker, handler: &Handler, claim: &Claim, j
     if outcome == Outcome::Ok {
         return Ran { transaction: lent, status, answer, has_published, ..ran(outcome, error) };
     }
-    // After a failure, dropping the transaction rolls back the handler's writes. If the handler ended the lent
-    // transaction itself, its writes may be committed, so this is checked first.
+    // After a failure, dropping the transaction rolls back the handler's writes. First check whether the handler ended
+    // the transaction itself, because the writes may then be committed already.
     if let Some(lent) = lent
         && Box::pin(has_escaped(lent, claim.token())).await
     {
@@ -138,7 +138,7 @@ pub(crate) async fn execute(worker: &Worker, handler: &Handler, claim: &Claim, j
     Ran { status, ..ran(outcome, error) }
 }
 
-/// Why the handler can't take this job: it takes one event, and the job has several.
+/// Returns an error message if the job covers several events but the handler accepts only one event per call.
 pub(super) fn is_too_much(delivery: &Delivery, handler: &Handler) -> Option<String> {
     let count = delivery.indexes.len();
     (handler.kind != Kind::Forward && count > 1)
@@ -148,9 +148,10 @@ pub(super) fn is_too_much(delivery: &Delivery, handler: &Handler) -> Option<Stri
 /// The error recorded when a handler ends the transaction it was given.
 pub(crate) const ESCAPED: &str = "the handler ended the transaction that was lent to it";
 
-/// Whether the handler committed its writes before it failed, so that a retry would repeat them. If the check fails,
-/// the transaction was aborted, not committed. If the check times out, a statement of the cancelled handler is still
-/// running.
+/// Whether the failed handler ended its transaction itself, in which case a retry could repeat committed writes.
+///
+/// Returns `false` if the check fails, which means that the transaction was aborted. Also returns `false` on a timeout,
+/// which means that a statement of the cancelled handler is still running.
 async fn has_escaped(mut lent: Transaction<'static, Postgres>, token: Token) -> bool {
     let asked = tokio::time::timeout(Duration::from_secs(1), handler_tx::is_marked(&mut lent, token)).await;
     matches!(asked, Ok(Ok(false)))

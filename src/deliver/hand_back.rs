@@ -15,11 +15,11 @@ use crate::telemetry::outage;
 /// Whether the claim's job had begun to run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Back {
-    /// The started job did not run, so its attempt number is taken back. It is not tried again before this time is
-    /// over.
+    /// The job was marked as started, but never ran, so the attempt is not counted. The duration is the delay before
+    /// the job may be claimed again.
     NotStarted(Duration),
-    /// The job may have run in part, and was interrupted through no fault of its own. The attempt counts as lost,
-    /// neither as a failure nor as a rescue. The text is the reason.
+    /// The job was interrupted through no fault of its own, and may have partly run. The attempt is recorded as lost,
+    /// with this text as the reason. The job's failure and rescue counts do not change.
     Interrupted(&'static str),
 }
 
@@ -50,8 +50,8 @@ impl Back {
     }
 }
 
-/// Gives a claim back, whichever job runs under it. Transaction: the claim's end and the undone start commit together.
-/// `false`: the claim was already lost.
+/// Releases a claim and requeues its running job, if there is one. Returns `false` if the claim was already lost.
+/// Transaction: the released claim and the requeued job commit together.
 pub(crate) async fn hand_back(pool: &PgPool, held: Held, token: Token, back: Back) -> sqlx::Result<bool> {
     let mut tx = begin(pool).await?;
     let (is_held, running) = match held {
@@ -73,22 +73,24 @@ pub(crate) async fn hand_back(pool: &PgPool, held: Held, token: Token, back: Bac
     Ok(true)
 }
 
-/// Gives a claim back, and tries only once. If that fails, the next [`sweep`] does it.
+/// Tries once to release a claim. After a failure, the next [`sweep`] releases the claim.
 pub(super) async fn give_back(worker: &Worker, held: Held, token: Token, back: Back) {
     if let Err(error) = answered(worker.patience(), hand_back(&worker.pool, held, token, back)).await {
         outage::failed("hand_back", &error);
     }
 }
 
-/// Releases stray claims: the database assigns them to this worker, but no task is running them. Other processes don't
-/// rescue them while this worker lives. Claims are matched by token, so one that ended meanwhile is left alone.
+/// Releases stray claims: claims that the database assigns to this worker, but that no task is running. Other processes
+/// don't rescue them while this worker is alive. Each release checks the token, so it has no effect if the claim has
+/// ended in the meantime.
 pub(super) async fn sweep(worker: &Worker, pool: &PgPool) -> sqlx::Result<()> {
     const WHY: &str = "its worker lost sight of it";
     let held = {
         let mut conn = single(pool).await?;
         workers::held_by(&mut conn, worker.id).await?
     };
-    // `live` is checked after the database was read: each claim is in `live` before it is committed.
+    // Check `live` after reading the database. Claims enter `live` before they commit, so a new claim can't be mistaken
+    // for a stray.
     for (held, n) in held.into_iter().filter(|(held, n)| !worker.live.has(*n, held)) {
         let token = Token { worker: worker.id, n };
         if hand_back(pool, held, token, Back::Interrupted(WHY)).await? {

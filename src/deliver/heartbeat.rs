@@ -35,7 +35,7 @@ impl Pulse {
     }
 }
 
-/// Registers the worker. This counts as a heartbeat, so that there is one before the first claim.
+/// Registers the worker. Registration counts as a heartbeat, so the worker has a valid lease before its first claim.
 pub(crate) async fn introduce(worker: &Worker, pool: &PgPool) -> sqlx::Result<()> {
     let spoken = Instant::now();
     let mut conn = single(pool).await?;
@@ -45,7 +45,7 @@ pub(crate) async fn introduce(worker: &Worker, pool: &PgPool) -> sqlx::Result<()
     Ok(())
 }
 
-/// Sends heartbeats until dropped. After each one, releases claims that no task is running.
+/// Sends heartbeats until the future is dropped. After each successful heartbeat, releases claims that no task runs.
 pub(crate) async fn beat(worker: &Worker, pool: &PgPool) {
     let mut interval = tokio::time::interval(worker.settings.heartbeat);
     interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);

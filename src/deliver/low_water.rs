@@ -1,11 +1,12 @@
-//! Remembers where in each queue the next look for work begins to read: at the earliest entry that the last look found.
+//! Keeps a low-water mark for each queue. A search for work can start at this mark, which is the earliest entry that
+//! the previous search found.
 //!
 //! Each claimed job leaves a dead entry at the front of the index of due work. While an older snapshot is open,
-//! Postgres can't remove dead entries, and each look from the front reads through all of them.
+//! Postgres can't remove dead entries, so each scan from the front has to read all of them.
 //!
 //! Work may also appear before the mark: a rescued job keeps its position, a commit was late, or a lane was briefly
-//! locked. So looks start at the front whenever that is quick. Slow scans from the front are spaced out: every few
-//! seconds with half a million dead entries, and at least every ten seconds.
+//! locked. So the mark is used only while scans from the front are slow. Even then, such a scan is repeated after at
+//! most ten seconds. With half a million dead entries, the interval is a few seconds.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -15,11 +16,12 @@ use chrono::{DateTime, Utc};
 
 use crate::store::pick::Queue;
 
-/// A look from the front that takes no longer than this met few dead entries.
+/// If a scan from the front of a queue takes no longer than this, the next scan also starts at the front.
 const QUICK: Duration = Duration::from_millis(2);
-/// After a slow look from the front, the next such look waits for the slow look's duration times this factor.
+/// After a slow scan from the front of a queue, the next such scan is delayed by this multiple of the scan's duration.
 const REST: u32 = 20;
-/// Caps the wait set by `REST`: a look may be slow for other reasons, and jobs before the mark can't run meanwhile.
+/// Caps the delay set by `REST`. A scan may be slow even without dead entries, and jobs before the mark can't run
+/// during the delay.
 const LONGEST_REST: Duration = Duration::from_secs(10);
 
 /// The marks of all queues that this worker claimed from.
@@ -41,12 +43,12 @@ pub(super) struct Read {
 }
 
 impl LowWater {
-    /// Where a look may begin now. `None`: it must begin at the front.
+    /// The due time at which a scan of this queue may start. `None`: the scan must start at the front.
     pub(super) fn of(&self, queue: Queue, now: Instant) -> Option<DateTime<Utc>> {
         self.marks().get(&queue).filter(|mark| now < mark.front_at).map(|mark| mark.first)
     }
 
-    /// Updates the marks after a look that began at `now`. If the look skipped the front of a queue, returns the time
+    /// Updates the marks after a scan that began at `now`. If the scan skipped the front of a queue, returns the time
     /// until the next scan from the front.
     pub(super) fn learn(&self, read: &[Read], now: Instant, took: Duration) -> Option<Duration> {
         let mut marks = self.marks();

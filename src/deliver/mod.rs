@@ -3,9 +3,9 @@
 //! Promise: within a lane, jobs run one at a time in received order. A handler's effects and its job's completion
 //! commit together or not at all. A worker that lost its claim changes nothing.
 //!
-//! A worker sends a heartbeat every `heartbeat`. After `lease` without one, any process may rescue its claims. A worker
-//! whose heartbeats fail stops starting jobs before its lease is over, so that a network partition costs a retry, not a
-//! double run.
+//! A worker sends heartbeats at the interval `heartbeat`. If none arrives for the duration `lease`, any process may
+//! revoke the worker's claims. A worker whose heartbeats fail stops starting jobs before its lease expires. A network
+//! partition therefore causes a retry, not a double run.
 
 mod bucket;
 pub(crate) mod claim;
@@ -90,10 +90,10 @@ pub(crate) struct Settings {
     pub(crate) breaker: breaker::Policy,
 }
 
-/// The shortest time between two looks for work, however soon something is due.
+/// The minimum sleep between two searches for work, even if a job is due sooner.
 const SHORTEST_REST: Duration = Duration::from_millis(5);
 
-/// The shortest time between looks while no handler has room for another claim.
+/// The minimum time between searches for work while no handler has room for another claim.
 const WHILE_FULL: Duration = Duration::from_millis(50);
 
 /// How long nothing is claimed after a claim failed.
@@ -103,7 +103,7 @@ const AFTER_FAILURE: Duration = Duration::from_secs(1);
 enum Looked {
     Claimed,
     Nothing {
-        /// Time until something is known to be due, if that is sooner than the next poll.
+        /// The time until work is expected, if known. The worker never waits longer than the poll interval.
         again_in: Option<Duration>,
     },
 }
@@ -112,7 +112,7 @@ fn sooner(a: Option<Duration>, b: Option<Duration>) -> Option<Duration> {
     a.into_iter().chain(b).min()
 }
 
-/// The parts of its gateway that a worker shares.
+/// The state that a worker shares with the rest of its gateway.
 pub(crate) struct Shared {
     pub(crate) state: Arc<State>,
     /// Signals that there may be work.
@@ -132,7 +132,8 @@ pub(crate) struct Shared {
 pub(crate) struct Worker {
     /// New at each process start, so that claims of an earlier process are never mistaken for ours.
     pub(crate) id: Uuid,
-    /// The engine's own connections. To avoid deadlocks, no task waits for one while holding another.
+    /// The connections for the worker's own queries. To avoid deadlocks, a task that holds one of these connections
+    /// never waits for a second.
     pub(crate) pool: PgPool,
     /// The connections that are lent to handlers.
     lent: PgPool,
@@ -161,10 +162,10 @@ pub(crate) struct Worker {
     pub(crate) crashed: OnceLock<String>,
     looks: AtomicUsize,
     tracer: Option<Tracer>,
-    /// Wakes the waiting requests of pull handlers' workers when there may be work.
+    /// Wakes pull workers' pending claim requests when there may be work.
     changed: Notify,
-    /// The registry as last read for the requests of pull handlers' workers. The lock is held during a look, so only
-    /// one such request looks for jobs at a time.
+    /// The cached registry for pull workers' claim requests. A request holds the lock while it searches for jobs, so
+    /// only one request searches at a time.
     pulling: Mutex<Option<Plan>>,
 }
 
@@ -211,7 +212,7 @@ impl Worker {
     }
 
     /// Claims and runs jobs until `stop` is cancelled. Claimed jobs that have not started are then handed back at once.
-    /// Running jobs have `grace` to end. After that they are cut off, and handed back as interrupted.
+    /// Running jobs get the time `grace` to finish. After that they are cancelled and requeued as interrupted.
     pub(crate) async fn run(self: Arc<Self>, grace: Duration) {
         let mut plan: Option<Plan> = None;
         while !self.stop.is_cancelled() {
@@ -256,8 +257,8 @@ impl Worker {
                 () = self.stop.cancelled() => return,
                 () = &mut rested => return,
             }
-            // Every finished job sends a poke. While all handlers are full, nothing can be claimed, so pokes are
-            // ignored until `WHILE_FULL` has passed. A look then picks up operators' changes.
+            // Every finished job wakes this loop. While all handlers are full, nothing can be claimed, so wake-ups are
+            // ignored for the duration `WHILE_FULL`. After that, the worker polls anyway to notice operators' changes.
             if began.elapsed() >= WHILE_FULL || !self.serving().served.iter().all(|served| served.is_full()) {
                 return;
             }
@@ -269,7 +270,7 @@ impl Worker {
         patience::patience(self.settings.lease)
     }
 
-    /// Looks for work once, for every handler that has free places and is not held back by a breaker or a rate.
+    /// Searches for work once, for every handler that has free slots and is not blocked by a breaker or a rate limit.
     async fn look(self: &Arc<Self>, plan: &mut Option<Plan>) -> sqlx::Result<Looked> {
         if !self.pulse.is_fresh(self.settings.lease) {
             return Ok(Looked::Nothing { again_in: None });
@@ -277,7 +278,7 @@ impl Worker {
         let plan = answered(self.patience(), self.current(plan)).await?;
         self.breakers.refresh().await;
         let (mut asked, mut again_in) = (Vec::new(), None);
-        // Rotate the first handler, so that the same one does not always win a shared resource.
+        // Rotate the order of handlers, so that the same handler does not always get a shared resource first.
         let served = &self.serving().served;
         let (before, from) = served.split_at(self.looks.fetch_add(1, Ordering::Relaxed) % served.len().max(1));
         for served in from.iter().chain(before) {
@@ -322,14 +323,15 @@ impl Worker {
             () = work::work(&self, &served, &mut claim) => {}
             () = self.cut.cancelled() => Box::pin(give_back(&self, held, token, Back::Interrupted(WHY))).await,
         }
-        // The claim is dropped before the poke: it may hold the place for a suspect, which the next look may need.
+        // Drop the claim before waking the worker. The claim may hold the only slot for a suspect, and the next claim
+        // may need that slot.
         drop((hand, claim));
         // There is room for another claim, and the lane may have more jobs.
         self.wake.poke_local();
     }
 
-    /// The registry and the paused subscriptions, each read again if it changed. A new source may bring new
-    /// subscriptions of our handlers.
+    /// Reloads the registry and the list of paused subscriptions if they have changed, and returns the registry. A
+    /// reload is needed because a new source may add subscriptions for this worker's handlers.
     async fn current<'a>(&self, plan: &'a mut Option<Plan>) -> sqlx::Result<&'a Plan> {
         let generation = {
             let mut conn = single(&self.pool).await?;

@@ -1,5 +1,5 @@
-//! Tracks the claims that this process is working on. Any other claim of this worker in the database is a stray: the
-//! response to its COMMIT was lost, or its task ended without releasing it.
+//! Tracks the claims that this process is working on. If the database assigns any other claim to this worker, that
+//! claim is a stray. Strays arise when the response to a COMMIT is lost, or a task exits without releasing its claim.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -16,22 +16,22 @@ pub(crate) struct Live {
 
 #[derive(Debug, Default)]
 struct Use {
-    /// A look for work is under way, and its claims are not known yet.
+    /// Whether the claim transaction is still running, so that the claimed lanes and jobs are not known yet.
     looks: bool,
     held: Vec<Held>,
 }
 
 impl Live {
-    /// Allocates the number for all claims of one look. The number is registered before the commit, so the sweep can't
-    /// mistake these claims for strays.
+    /// Allocates the number that all claims of one transaction share. The number is registered before the commit, so
+    /// the sweep can't mistake these claims for strays.
     pub(crate) fn number(self: &Arc<Self>) -> Number {
         let n = self.next.fetch_add(1, Ordering::Relaxed);
         self.locked().insert(n, Use { looks: true, held: Vec::new() });
         Number { n, live: Arc::clone(self) }
     }
 
-    /// Whether a task holds this lane or job under claim number `n`, or a running look may have claimed it. Once false,
-    /// always false.
+    /// Whether a task holds this lane or job under claim number `n`, or the claim transaction `n` is still running.
+    /// Once the result is false, it stays false.
     pub(crate) fn has(&self, n: i64, held: &Held) -> bool {
         self.locked().get(&n).is_some_and(|it| it.looks || it.held.contains(held))
     }
@@ -51,7 +51,7 @@ impl Live {
     }
 }
 
-/// The claim number of a look that is under way.
+/// The number of a claim transaction that is still running.
 #[derive(Debug)]
 pub(crate) struct Number {
     n: i64,
@@ -63,7 +63,7 @@ impl Number {
         self.n
     }
 
-    /// Keeps this claim in use after the look has ended.
+    /// Keeps the claim on `held` marked as in use after this `Number` is dropped.
     pub(crate) fn hold(&self, held: Held) -> Hold {
         self.live.locked().entry(self.n).or_default().held.push(held);
         Hold { n: self.n, held, live: Arc::clone(&self.live) }

@@ -1,8 +1,8 @@
 //! Caches which subscriptions are paused, so that this worker starts none of their jobs.
 //!
-//! The claim's own query leaves paused subscriptions out. But a lane may have been claimed before the pause, and each
-//! settle starts the lane's next job. That is the busiest statement, and pauses change rarely, so it does not query
-//! them. Instead, the worker keeps this list, and reads it again when the registry's counters change.
+//! The claim query skips paused subscriptions. But a lane may have been claimed before the pause, and the statement
+//! that stores a job's result also starts the lane's next job. That statement runs very often and pauses rarely change,
+//! so the worker checks this cache instead. The cache is reloaded when the registry's counters change.
 
 use std::collections::HashSet;
 use std::sync::{PoisonError, RwLock};
@@ -18,7 +18,8 @@ struct Known {
 }
 
 impl Paused {
-    /// Whether the list was read at these counters. A new generation may have added subscriptions that start paused.
+    /// Whether the cache is up to date with the registry's generation and pause counter. The generation matters because
+    /// new subscriptions may be paused from the start.
     pub(super) fn is_of(&self, dates: (i64, i64)) -> bool {
         self.0.read().unwrap_or_else(PoisonError::into_inner).at == Some(dates)
     }

@@ -20,8 +20,8 @@ use crate::store::deliveries::{self, Stored};
 use crate::store::jobs::Job;
 use crate::store::partitions;
 
-/// The largest body that is read ahead, in bytes. With many claims the limit is lower: `TOGETHER` divided by their
-/// number.
+/// The largest body that is read ahead, in bytes. The limit drops to `TOGETHER` divided by the number of claims if that
+/// is smaller.
 const SMALL: usize = 32 * 1024;
 const TOGETHER: usize = 16 * 1024 * 1024;
 
@@ -44,7 +44,7 @@ impl Memory {
         Self { all, free: Arc::new(Semaphore::new(all as usize)) }
     }
 
-    /// Waits until there is room for this many bytes, or until all memory is free if they need more than that.
+    /// Waits for memory and reserves `bytes` of it. A request larger than the whole budget reserves the whole budget.
     async fn room(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         let room = u32::try_from(bytes / 1024 + 1).unwrap_or(u32::MAX).min(self.all);
         Arc::clone(&self.free).acquire_many_owned(room).await.ok()
@@ -63,15 +63,15 @@ struct Wanted {
 }
 
 impl Reader {
-    /// Starts the reading task. It ends when the last `Reader` is dropped. `claims` has one task per claim.
+    /// Starts the reading task, which exits when the last `Reader` is dropped. `claims` is used to count active claims.
     pub(super) fn start(pool: &PgPool, keys: Arc<DataKeys>, patience: Duration, claims: TaskTracker) -> Self {
         let (sender, wanted) = mpsc::unbounded_channel();
         tokio::spawn(read_all(Kept::new(pool), keys, patience, claims, wanted));
         Self(sender)
     }
 
-    /// Requests a job's payload. The channel closes without one if the payload is large or can't be read. The job then
-    /// calls [`load`], which returns the reason.
+    /// Requests a job's payload. If the payload is large or can't be read, the channel closes without a value. The
+    /// caller then uses [`load`], which returns the payload or the error.
     pub(super) fn ask(&self, job: &Job) -> oneshot::Receiver<Stored> {
         let (told, payload) = oneshot::channel();
         let wanted = Wanted { delivery: job.delivery, retention: job.retention.clone(), told };
@@ -125,8 +125,8 @@ fn tell(wanted: Vec<Wanted>, small: Vec<Stored>) {
     }
 }
 
-/// Reads a job's payload, and reserves memory for it. Returns `Err` only if the state of the database prevented the
-/// read: then the handler can't run, and the job is not to blame. Holds no connection while it waits for memory.
+/// Reads a job's payload, and reserves memory if the payload is large. Holds no connection while waiting for memory. An
+/// outer `Err` means that the payload itself is not at fault, so the error does not count against the job.
 pub(super) async fn load(worker: &Worker, job: &Job) -> sqlx::Result<(Payload, Option<OwnedSemaphorePermit>)> {
     let measured = async { deliveries::size(&mut *single(&worker.pool).await?, job.delivery, &job.retention).await };
     let size = answered(worker.patience(), measured).await?.unwrap_or_default().unsigned_abs() as usize;
@@ -139,7 +139,7 @@ pub(super) async fn load(worker: &Worker, job: &Job) -> sqlx::Result<(Payload, O
         Ok(stored) => {
             Ok((stored.ok_or_else(|| (Outcome::Permanent, "the payload is past its retention".to_owned())), room))
         }
-        // The payload would stay unreadable for ever. So this counts as a failure of the job, with retries and a limit.
+        // The payload will never become readable. Count a failed attempt, so that the job's retry limit applies.
         Err(error) if is_of_the_payload(&error) => {
             Ok((Err((Outcome::Failed { retry_after: None }, format!("the payload can't be read: {error}"))), None))
         }

@@ -1,8 +1,8 @@
 //! Applies rate limits and circuit breakers to a claim. Both are stored in rows that all gateways share. The claim's
 //! transaction locks these rows, and updates them for the jobs that it started.
 //!
-//! They are locked before lanes and jobs, in the order of names. Rows that another gateway has locked are skipped, so a
-//! gateway that hangs in its claim blocks no other.
+//! The rows are locked in name order, before any lanes and jobs. Rows that another gateway has locked are skipped, so a
+//! gateway that hangs during a claim does not block other gateways' transactions.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -19,7 +19,7 @@ use crate::store::{Token, buckets};
 /// How long to wait when another gateway has locked the row.
 const ELSEWHERE: Duration = Duration::from_millis(20);
 
-/// Time to report a probe, added to the handler's timeout. After that, another claim may probe.
+/// A probe must report its result within the handler's timeout plus this margin. Otherwise another claim may probe.
 const PROBE_MARGIN: Duration = Duration::from_secs(5);
 
 /// The locked rows that limit a claim.
@@ -29,7 +29,7 @@ pub(super) struct Permits {
 }
 
 impl Permits {
-    /// Locks the rows that limit these claims. Without a rate or a breaker to probe, nothing is locked.
+    /// Locks the rows of these handlers' rate limits, and of any breakers that the handlers are about to probe.
     pub(super) async fn lock(tx: &mut PgConnection, asked: &[Asked], token: Token) -> sqlx::Result<Self> {
         let limited: Vec<_> = asked.iter().filter_map(|a| Some((&*a.handler().name, a.limit()?))).collect();
         let mut filled = HashMap::new();

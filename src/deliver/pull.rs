@@ -1,10 +1,11 @@
-//! Serves workers outside of the gateway. They claim jobs of a pull handler, run them, and report how these ended.
+//! Serves pull workers: external processes that claim a pull handler's jobs, run them, and report the results.
 //!
 //! Promise: repeating a claim request returns the same jobs. A report for a job that the worker has lost changes
 //! nothing.
 //!
-//! The database stores each such claim as a separate worker, with a lease instead of heartbeats. So the claim outlives
-//! the gateway that made it, and any gateway accepts its reports. Crash recovery revokes it when the lease expires.
+//! The database stores each pull worker's claim as a separate worker, with a lease instead of heartbeats. So a claim
+//! survives a gateway restart, and any gateway can accept the results. Crash recovery revokes the claim when the lease
+//! expires.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -106,7 +107,7 @@ impl Worker {
         let mut turn = None;
         loop {
             served.attend();
-            // Listens before the look, so that no change after it is missed.
+            // Subscribe before searching for jobs, so that no later notification is missed.
             let mut changed = pin!(self.changed.notified());
             changed.as_mut().enable();
             let until = self.soon(async |conn| workers::leased_until(conn, lease.token.worker).await).await?;
@@ -144,7 +145,7 @@ impl Worker {
         lease: &Lease,
         most: usize,
     ) -> sqlx::Result<Option<Option<Duration>>> {
-        // Run one look at a time: the gateway's own jobs need the engine's connections.
+        // Run one search at a time, to leave database connections free for the gateway's own jobs.
         let mut plan = self.pulling.lock().await;
         let plan = self.current(&mut plan).await?;
         self.breakers.refresh().await;
@@ -158,8 +159,8 @@ impl Worker {
         Ok(if claimed.claims.is_empty() { Some(super::sooner(got.dry_for, claimed.again_in)) } else { None })
     }
 
-    /// The jobs of a claim, with their events. If a job's payload is damaged, its attempt ends here. Jobs whose payload
-    /// can't be read now, or would make the answer too large, are handed back.
+    /// Loads a claim's jobs and their events. If a job's payload is damaged, the attempt is recorded as failed. A job
+    /// is requeued if its payload is temporarily unreadable or would make the response too large.
     async fn given(&self, served: &Served, lease: &Lease, until: DateTime<Utc>) -> Result<Given, Refused> {
         let (handler, worker) = (&served.handler, lease.token.worker);
         let held = self.soon(async |conn| pulled::all(conn, worker).await).await?;
@@ -213,7 +214,7 @@ impl Worker {
         Ok(Given { until: Some(until).filter(|_| !jobs.is_empty()), jobs })
     }
 
-    /// Ends a job as its worker reports. The same report may come again after a lost answer.
+    /// Stores the result that a pull worker reports. The worker may safely repeat the report if the response was lost.
     pub(crate) async fn report(
         &self,
         handler: &str,

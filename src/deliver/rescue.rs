@@ -1,7 +1,7 @@
-//! Rescue: takes back the claims of workers whose heartbeats stopped, and returns their jobs to the queue.
+//! Crash recovery (rescue): revokes the claims of workers whose heartbeats have stopped, and requeues their jobs.
 //!
-//! Any gateway may do this. The token is cleared under the row's lock, so a worker that comes back finds its claim
-//! gone. A row that is being settled at this moment is locked and skipped, so the settle wins.
+//! Any gateway may do this. A claim's token is cleared under the row lock, so a worker that resumes later can't store a
+//! result. If the worker is storing a result at that moment, the row is locked and crash recovery skips it.
 
 use std::time::Duration;
 
@@ -19,10 +19,11 @@ use crate::store::steps::{Fate, Release, Step, Waiting};
 use crate::store::{Held, JobKey, LaneKey, Token, compensations, lanes, partitions, workers};
 use crate::telemetry::{self, outage};
 
-/// The most claims of each kind that one transaction takes back.
+/// The maximum number of lanes, and separately of single jobs, that one transaction recovers.
 const BATCH: i64 = 100;
 
-/// When this rescuer reached the database. Uses the database's clock, which continues while this process is suspended.
+/// Tracks when this process was able to reach the database. The times come from the database's clock, which keeps
+/// running while this process is suspended.
 #[derive(Debug, Default)]
 pub(crate) struct Contact {
     first: Option<DateTime<Utc>>,
@@ -31,18 +32,18 @@ pub(crate) struct Contact {
 }
 
 impl Contact {
-    /// Whether expired leases of pull workers may be revoked. They get one lease of grace after this process starts,
-    /// because they could not report while no gateway ran.
+    /// Whether pull workers' expired leases may be revoked. After this process starts, there is a grace period of
+    /// `lease`, because pull workers could not report results while no gateway was running.
     fn may_end_leases(&mut self, now: DateTime<Utc>, lease: Duration) -> bool {
         let first = *self.first.get_or_insert(now);
         (now - first).to_std().ok().is_none_or(|since| since > lease)
     }
 
-    /// Notes that the database answered, and returns whether silent workers may be rescued. After this process regains
-    /// contact, they get one lease of grace. They may have been disconnected or suspended too, and still have results
-    /// to store.
+    /// Records that the database responded, and returns whether workers without heartbeats may be treated as dead.
+    /// After this process regains contact, there is a grace period of `lease`. Other workers may have been disconnected
+    /// or suspended too, and may still have results to store.
     fn may_blame(&mut self, now: DateTime<Utc>, lease: Duration) -> bool {
-        // Also `None` if the clock was set back: rescues don't wait until it has caught up.
+        // `since` also returns `None` if the clock was set back, so recovery does not wait for the clock to catch up.
         let since = |then: Option<DateTime<Utc>>| then.and_then(|then| (now - then).to_std().ok());
         // Rescues run every quarter of a lease, so a gap this long means that this process had lost contact.
         if since(self.last).is_some_and(|silence| silence > lease.mul_f64(0.6)) {
@@ -53,7 +54,7 @@ impl Contact {
     }
 }
 
-/// Looks once for silent workers. Returns how many claims were taken back.
+/// Runs one round of crash recovery. Returns the number of revoked claims.
 pub(crate) async fn rescue(pool: &PgPool, lease: Duration, rescues: u32, contact: &mut Contact) -> sqlx::Result<usize> {
     let look = async {
         let mut conn = single(pool).await?;
@@ -69,7 +70,7 @@ pub(crate) async fn rescue(pool: &PgPool, lease: Duration, rescues: u32, contact
     }
     let mut taken = 0;
     for worker in silent {
-        // If one worker's claims can't be rescued, those of the next worker still are.
+        // If recovery fails for one worker, continue with the next.
         match rescue_all_from(pool, worker, lease, rescues).await {
             Ok(now) => taken += now,
             Err(error) => outage::failed("rescue", &error),
@@ -100,8 +101,8 @@ async fn rescue_all_from(pool: &PgPool, worker: Uuid, lease: Duration, rescues: 
     Ok(taken)
 }
 
-/// Transaction: the claims' ends, their jobs' return and their attempts' records commit together. If Postgres refuses
-/// that, each claim is taken back under a savepoint of its own, so that a bad row blocks only its own rescue.
+/// Transaction: the revoked claims, the requeued jobs and the attempt records commit together. If Postgres refuses the
+/// batch, each claim is retried under its own savepoint, so that one bad row does not block the others.
 async fn rescue_from(pool: &PgPool, worker: Uuid, rescues: u32) -> sqlx::Result<usize> {
     let mut tx = begin(pool).await?;
     let steps = orphaned(&mut tx, worker, rescues).await?;

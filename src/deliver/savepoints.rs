@@ -28,8 +28,8 @@ pub(super) async fn apply(tx: &mut PgConnection, steps: &[&Step]) -> sqlx::Resul
     }
 }
 
-/// Stores the handler's answer, under a savepoint. If Postgres refuses the answer, it is left out and not relayed: the
-/// job's effects matter more.
+/// Stores the handler's answer under a savepoint. If Postgres refuses the write, the answer is neither stored nor sent
+/// to the sender. The transaction continues, because committing the job's effects matters more.
 pub(super) async fn keep(tx: &mut PgConnection, keys: &DataKeys, key: JobKey, answer: &Answer) -> sqlx::Result<bool> {
     let mut savepoint = tx.begin().await?;
     match answers::insert(&mut savepoint, keys, key, answer).await {
@@ -42,7 +42,7 @@ pub(super) async fn keep(tx: &mut PgConnection, keys: &DataKeys, key: JobKey, an
     }
 }
 
-/// The row of an attempt whose end was not seen.
+/// Builds the record of an attempt whose outcome is unknown.
 pub(super) fn lost(why: &str) -> Attempt {
     Attempt { ending: Ending::Lost, started_at: None, status: None, error: Some(why.to_owned()) }
 }

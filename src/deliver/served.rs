@@ -24,8 +24,8 @@ const AHEAD_FOR: Duration = Duration::from_millis(50);
 /// The number of runs to time before prefetching begins.
 const SHORT_RUNS: u64 = 50;
 
-/// The minimum interval between cutting retry delays short to give a breaker a job to probe with. Once may not be
-/// enough, because the chosen job may not be claimable.
+/// If a breaker needs a probe and no job is due, a waiting job is made due. This is repeated at most once per interval;
+/// a repeat may be needed because the chosen job may not be claimable.
 const HASTEN_EVERY: Duration = Duration::from_secs(5);
 
 /// A handler that this worker runs, and the state that limits how many of its jobs the worker may claim and start.
@@ -41,19 +41,19 @@ pub(super) struct Served {
     pace: Pace,
     pub(super) stages: Stages,
     shares: Mutex<Shares>,
-    /// The time before which the handler's rate or breaker allows no start.
+    /// Until this time, the handler's rate limit or breaker prevents jobs from starting.
     dry_until: Mutex<Option<Instant>>,
-    /// Whether the last look found a backlog of first attempts. If so, every second look reserves half of the slots for
-    /// new arrivals, so that they need not wait for the whole backlog.
+    /// Whether the last claim query found a backlog of first attempts. If so, every second query reserves half of the
+    /// slots for new jobs, which then need not wait for the whole backlog.
     is_behind: AtomicBool,
     favours_fresh: AtomicBool,
     /// When a job was last made due for a breaker's probe.
     hastened: Mutex<Option<Instant>>,
-    /// Lets only one waiting request of a pull handler's workers look for jobs at a time.
+    /// Ensures that only one of the pull workers' waiting requests polls for jobs at a time.
     pub(super) turn: tokio::sync::Mutex<()>,
     /// When a worker of a pull handler last asked for jobs.
     asked_at: Mutex<Option<Instant>>,
-    /// A reload removed or replaced this handler, so nothing more starts under these settings.
+    /// Set when a reload removes or replaces this handler. No more jobs start with the old settings.
     is_over: AtomicBool,
 }
 
@@ -68,14 +68,14 @@ impl Pace {
     fn note(&self, took: Duration) {
         let took = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
         let before = self.nanoseconds.load(Ordering::Relaxed);
-        // If two updates come at once, one may be lost: this is an estimate. A longer run moves the estimate by half
-        // the difference, a shorter one by a sixteenth.
+        // A concurrent update may be lost, which is acceptable for an estimate. A slower run raises the estimate by
+        // half of the difference. A faster run lowers the estimate by a sixteenth of the difference.
         let after = if took > before { took / 2 + before / 2 } else { before - (before - took) / 16 };
         self.nanoseconds.store(after, Ordering::Relaxed);
         self.runs.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// How many jobs these places can run within [`AHEAD_FOR`].
+    /// How many jobs this number of concurrency slots can run within [`AHEAD_FOR`].
     fn ahead(&self, places: usize) -> usize {
         if self.runs.load(Ordering::Relaxed) < SHORT_RUNS {
             return 0;
@@ -90,7 +90,7 @@ impl Pace {
 #[derive(Debug)]
 pub(super) enum Asking {
     This(Asked),
-    /// Nothing for now. The time after which to ask again, if it is known.
+    /// The handler can't claim jobs now. Contains the delay before trying again, if known.
     NotNow(Option<Duration>),
 }
 
@@ -142,13 +142,13 @@ impl Served {
         self.is_over.store(true, Ordering::Release);
     }
 
-    /// Whether jobs that were claimed for this handler must go back instead of starting.
+    /// Whether a reload removed or replaced this handler, so that its claimed jobs must be requeued instead of started.
     pub(super) fn is_over(&self) -> bool {
         self.is_over.load(Ordering::Acquire)
     }
 
-    /// Reserves room for as many claims as the handler can use soon, and divides it among its queues. Nothing for a pull
-    /// handler, whose workers ask for themselves.
+    /// Reserves capacity for as many claims as the handler can run soon, and divides that capacity among the handler's
+    /// queues. Reserves nothing for a pull handler, because pull workers request jobs themselves.
     pub(super) fn ask(self: &Arc<Self>, plan: &Plan, breakers: &Breakers) -> Asking {
         if self.is_pulled() {
             return Asking::NotNow(None);
@@ -161,7 +161,7 @@ impl Served {
         )
     }
 
-    /// Asks for up to `most` jobs, which a worker outside of the gateway runs.
+    /// Reserves capacity for up to `most` jobs on behalf of a pull worker.
     pub(super) fn ask_remotely(self: &Arc<Self>, most: usize, plan: &Plan, breakers: &Breakers) -> Asking {
         let hand = Arc::new(Semaphore::new(most));
         self.ask_for(&hand, |is_probe| if is_probe { most.min(1) } else { most }, plan, breakers)
@@ -177,7 +177,7 @@ impl Served {
         *locked(&self.asked_at) = Some(Instant::now());
     }
 
-    /// Whether there is somebody to run the handler's jobs: this process, or a worker that asked for some a moment ago.
+    /// Whether the handler has a worker: either this process, or a pull worker that requested jobs recently.
     pub(super) fn is_attended(&self) -> bool {
         !self.is_pulled() || locked(&self.asked_at).is_some_and(|at| at.elapsed() < TOLERATED)
     }
@@ -212,8 +212,8 @@ impl Served {
         Asking::This(Asked { served: Arc::clone(self), hand, sources, grabs, fresh, is_probe })
     }
 
-    /// How many jobs to prefetch. Zero with a rate limit: claiming takes a token, so the job must be able to start at
-    /// once.
+    /// How many jobs to prefetch. Handlers with a rate limit prefetch nothing: the rate token is spent when a job is
+    /// claimed, so the job must start at once.
     fn ahead(&self) -> usize {
         match self.handler.limit() {
             Some(_) => 0,
@@ -226,15 +226,15 @@ impl Served {
         self.is_pulled() || self.free(self.ahead()) == 0
     }
 
-    /// How many more claims fit. Zero until more than half of the prefetch capacity is free, because claiming many jobs
-    /// costs little more than claiming one.
+    /// How many more claims the handler can accept. Returns zero until more than half of the prefetch capacity is free.
+    /// This batches claims, since claiming many jobs costs little more than claiming one.
     fn free(&self, ahead: usize) -> usize {
         let unused = self.most_ahead - ahead;
         let free = self.hand.available_permits().saturating_sub(unused);
         if free <= ahead / 2 { 0 } else { free }
     }
 
-    /// Waits for a place to run in. `None` if none is free within this time, or the worker stops first.
+    /// Waits for a concurrency slot. Returns `None` if the timeout `within` expires or the worker stops first.
     pub(super) async fn place(&self, within: Duration, stop: &CancellationToken) -> Option<OwnedSemaphorePermit> {
         tokio::select! {
             biased;
@@ -254,14 +254,14 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Room that is reserved for claims, and the queues to fill it from. Unused room is free again when this is dropped.
+/// Capacity reserved for a handler's claims, and the queues to claim from. Dropping this frees unused capacity.
 #[derive(Debug)]
 pub(super) struct Asked {
     served: Arc<Served>,
     hand: OwnedSemaphorePermit,
     sources: Vec<(i32, u16)>,
     pub(super) grabs: Vec<Grab>,
-    /// Places kept for live work that just arrived.
+    /// The number of slots reserved for first attempts of newly arrived jobs.
     pub(super) fresh: i64,
     is_probe: bool,
 }
@@ -313,14 +313,14 @@ impl Asked {
         Some(self.sources.iter().map(|(id, _)| *id).collect())
     }
 
-    /// Notes the result of the claim, so that the next one is fair.
+    /// Records the result of a claim query, so that the next query divides the slots fairly.
     pub(super) fn got(&self, got: &Got) {
         locked(&self.served.shares).got(&self.sources, &self.grabs, &got.taken, got.is_full);
         self.served.is_behind.store(got.is_behind, Ordering::Relaxed);
         *locked(&self.served.dry_until) = got.dry_for.and_then(|wait| Instant::now().checked_add(wait));
     }
 
-    /// Splits off the room for one claim.
+    /// Takes the permit for one claim out of the reserved capacity.
     pub(super) fn take_one(&mut self) -> Option<(Arc<Served>, OwnedSemaphorePermit)> {
         Some((Arc::clone(&self.served), self.hand.split(1)?))
     }

@@ -1,5 +1,5 @@
-//! The list of a worker's handlers, which a configuration reload replaces atomically. `served.rs` has the state of
-//! each.
+//! The list of a worker's handlers. A configuration reload replaces the list atomically. For the state of a single
+//! handler, see `served.rs`.
 //!
 //! After a reload, running jobs finish with the old settings. Claimed jobs that have not started return to the queue,
 //! and are claimed again with the new settings.
@@ -37,7 +37,7 @@ impl Worker {
         self.introduction_of(self.attended(), serving.release, serving.config_hash.clone())
     }
 
-    /// The handlers whose jobs are run.
+    /// The names of the handlers that this process serves. A pull handler counts only if a worker polled it recently.
     pub(super) fn attended(&self) -> Vec<String> {
         let serving = self.serving();
         let attended = serving.served.iter().filter(|served| served.is_attended());

@@ -1,8 +1,8 @@
-//! Settle, **T3**: commits the end of a job, its attempt's record and the start of the lane's next job together. The
-//! claim's token must still match.
+//! Settle, **T3**: stores a job's result, records the attempt and starts the lane's next job, all in one transaction.
+//! Nothing is stored unless the claim's token still matches.
 //!
-//! All jobs that end while one commit is in flight share the next commit, through [`Settler`]. A job has a transaction
-//! of its own if its handler opened one, or answers the sender.
+//! [`Settler`] batches results: all jobs that finish during one commit share the next commit. A job commits separately
+//! if its handler opened a transaction, or if there is an answer, an approval request or a compensation to store.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,10 +22,11 @@ use crate::store::jobs::Job;
 use crate::store::steps::{self, Attempt, ERROR_LIMIT, Ending, Fate, Moved, Rank, Release, Step, Waiting};
 use crate::store::{Held, JobKey, compensations, handler_tx, holds, lanes, storable};
 
-/// How long a settle may be suspended while it holds a lane's lock: ingest and rescue wait for that lock.
+/// How long a transaction may sit idle while storing a result. It holds a lane's lock, which can block ingest and crash
+/// recovery.
 pub(crate) const IDLE_AT_MOST: Duration = Duration::from_secs(5);
 
-/// The most steps of one commit. Larger commits are not faster per step.
+/// The maximum number of job updates in one commit. Larger batches do not improve throughput.
 const MOST_STEPS: usize = 250;
 
 /// Result of a settle.
@@ -37,8 +38,8 @@ pub(crate) enum Settled {
     Released,
     /// The claim was lost; nothing was changed.
     Fenced,
-    /// The claim still holds, but none of its jobs runs. Either an earlier try committed and its answer was lost, or
-    /// the next job may not start.
+    /// The claim is still valid, but has no running job. Either an earlier try committed and Postgres' confirmation was
+    /// lost, or the next job could not be started.
     Unknown,
 }
 
@@ -52,7 +53,7 @@ pub(crate) struct Decision {
 /// Why nothing was settled.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Unsettled {
-    /// The transaction is not the one that was lent, so the handler's effects can't be undone.
+    /// The handler ended the transaction it was given, so its writes can no longer be rolled back.
     #[error("{ESCAPED}")]
     Escaped,
     /// The database refused or did not answer.
@@ -71,8 +72,8 @@ pub(crate) struct Ended<'a> {
     pub(crate) next: Option<&'a Job>,
 }
 
-/// Carries out the decision, in the handler's transaction if it opened one. If the database does not answer in time,
-/// that counts as a lost connection.
+/// Stores the decision about a job and its lane. Uses the handler's transaction, if there is one. A database timeout is
+/// treated as a lost connection.
 pub(crate) async fn settle(
     worker: &Worker,
     ended: &Ended<'_>,
@@ -113,7 +114,7 @@ pub(crate) async fn settle(
         }
         // The claim ended here, or an operator paused the lane.
         (Went::On(Moved { paused: true, .. }), _) | (Went::On(_), None) => Settled::Released,
-        // The next job was cancelled meanwhile, or an earlier one came back. The claim holds, but runs nothing.
+        // The next job was cancelled, or an earlier job was requeued. The claim is still valid, but has no running job.
         (Went::On(_), Some(_)) => Settled::Unknown,
     })
 }
@@ -167,7 +168,8 @@ async fn apply_and_commit(
 ) -> sqlx::Result<(Went, bool)> {
     let went = lock_and_apply(&mut tx, step).await?;
     let Went::On(_) = went else {
-        // Rolls back at once. A dropped transaction ends only later, and other workers skip its locked lane until then.
+        // Roll back explicitly. Dropping `tx` would delay the rollback, and other workers would skip the locked lane in
+        // the meantime.
         return tx.rollback().await.map(|()| (went, false));
     };
     let kept = match (more, &step.job) {
@@ -271,7 +273,7 @@ impl Settler {
     /// Commits a job update, in one batch with the updates of other jobs that ended meanwhile.
     pub(super) async fn settle(&self, step: Step) -> sqlx::Result<Went> {
         let (told, went) = oneshot::channel();
-        // These fail only if the task is gone, and then nothing can be settled.
+        // Sending and receiving fail only if the writer task has exited, in which case no result can be stored.
         self.0.send(Entry { step, told }).map_err(|_| sqlx::Error::WorkerCrashed)?;
         went.await.unwrap_or(Err(sqlx::Error::WorkerCrashed))
     }

@@ -1,10 +1,13 @@
-//! Divides a handler's free slots on three levels. Sources get slots by weight. Within a source, live work, retries and
-//! replays get their shares. Each share is split evenly between lanes and unordered jobs. Pure.
+//! Divides a handler's free slots on three levels. First, sources get slots by weight. Each source's slots are then
+//! shared among first attempts, retries and replays. Finally, each share is split evenly between lanes and unordered
+//! jobs. This module does no I/O.
 //!
-//! This is stride scheduling. Each queue has a pass, which grows by one over its weight with each job served, and the
-//! lowest pass is served next. Over time, each queue gets its part while it has work. A queue that had no work is owed
-//! nothing: it joins at the pass that the others have reached. A claim can't know beforehand which queues have work. So
-//! it asks all of them, in the order in which they are due, and each takes the places that the ones before it left.
+//! The algorithm is stride scheduling. Each queue has a counter, the *pass*, which grows by `1 / weight` with each job
+//! served. The queue with the lowest pass is served next, so over time every busy queue gets its share. An idle queue
+//! earns no credit: when work arrives, its pass catches up with the other queues.
+//!
+//! The worker can't know in advance which queues have work. So the claim query tries all queues in order of pass, and
+//! each queue can fill only the slots that are still free.
 
 use std::collections::HashMap;
 
@@ -13,7 +16,7 @@ use crate::store::pick::{Grab, Queue};
 const CLASSES: usize = 3;
 const KINDS: usize = 2;
 
-/// A handler's queues, and how far each has been served.
+/// The scheduling state of a handler's queues.
 #[derive(Debug)]
 pub(super) struct Shares {
     classes: [f64; CLASSES],
@@ -38,7 +41,7 @@ struct Class {
 #[derive(Debug, Clone, Copy, Default)]
 struct Leaf {
     pass: f64,
-    /// Whether the last claim got all the jobs it asked of this queue, so that more are probably waiting.
+    /// Whether this queue supplied as many jobs as the last claim could take, so that more are probably waiting.
     is_busy: bool,
 }
 
@@ -70,7 +73,7 @@ impl Source {
     }
 }
 
-/// Sort key: the lowest pass first. If two are equal, the one that had no work lately comes first.
+/// A queue's sort key. The lowest pass comes first. On a tie, an idle queue comes before a busy queue.
 type Place = (f64, bool);
 
 fn place(pass: f64, is_busy: bool, now: f64) -> Place {
@@ -87,7 +90,8 @@ impl Shares {
         Self { classes: classes.map(f64::from), sources: HashMap::new(), now: 0.0 }
     }
 
-    /// How many jobs to ask of each queue, in order, to fill `places`. `sources` are (subscription, weight) pairs.
+    /// Decides in which order to read the queues, and how many jobs to request from each, to fill `places` slots.
+    /// `sources` contains (subscription, weight) pairs.
     pub(super) fn ask(&mut self, sources: &[(i32, u16)], places: usize) -> Vec<Grab> {
         let weights: HashMap<i32, f64> = sources.iter().map(|(id, weight)| (*id, f64::from(*weight))).collect();
         self.sources.retain(|id, _| weights.contains_key(id));
@@ -119,7 +123,7 @@ impl Shares {
         grabs
     }
 
-    /// Divides the places, one after another, among the queues that had work lately.
+    /// Assigns the slots, one at a time, to the queues that had work recently.
     fn portions(&self, weights: &HashMap<i32, f64>, places: usize) -> HashMap<(i32, usize, usize), i64> {
         let mut portions = HashMap::new();
         let busy = self.sources.iter().filter(|(_, source)| source.is_busy());
@@ -137,7 +141,8 @@ impl Shares {
         portions
     }
 
-    /// Records how many jobs each queue gave. `is_full`: all places were filled, so later queues may be unread.
+    /// Records how many jobs were claimed from each queue. `is_full` means that all slots were filled, so the query may
+    /// not have reached the later queues.
     pub(super) fn got(&mut self, sources: &[(i32, u16)], grabs: &[Grab], got: &[i64], is_full: bool) {
         let weights: HashMap<i32, f64> = sources.iter().map(|(id, weight)| (*id, f64::from(*weight))).collect();
         let last = got.iter().rposition(|got| *got > 0);
@@ -169,8 +174,8 @@ impl Shares {
     }
 }
 
-/// The pass at which a queue without recent work joins: the lowest pass of the busy queues. If none is busy, it is the
-/// highest pass of all, so that no queue is owed anything.
+/// The pass that an idle queue catches up to when work arrives: the lowest pass among the busy queues. If all queues
+/// are idle, the highest pass is used, so that no queue keeps any credit.
 fn reached(before: f64, all: impl Iterator<Item = Place> + Clone) -> f64 {
     let behind = all.clone().filter(|(_, is_busy)| *is_busy).map(|(pass, _)| pass).min_by(f64::total_cmp);
     let now = behind.or_else(|| all.map(|(pass, _)| pass).max_by(f64::total_cmp));

@@ -1,5 +1,5 @@
-//! Detects that jobs are due but none makes progress. Reports what they wait for in the log, in a metric and in
-//! `/readyz`.
+//! Detects a stalled worker: jobs are due, but none makes progress. The stall is reported in the log, in a metric and
+//! in `/readyz`.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -16,8 +16,8 @@ use crate::database::single;
 use crate::store::unserved;
 use crate::telemetry;
 
-/// A worker is stuck if jobs are due and none was claimed or ended for this many leases. With the default lease, that
-/// is a minute.
+/// A worker is stalled if jobs are due but no job was claimed or finished for this multiple of `worker.lease`. By
+/// default, that is one minute.
 const LEASES: u32 = 3;
 /// How often the log repeats the message.
 const REPEAT: Duration = Duration::from_secs(60);
@@ -25,7 +25,7 @@ const REPEAT: Duration = Duration::from_secs(60);
 /// The stage that a claimed job has reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stage {
-    /// Waiting for a place or for the payload.
+    /// Waiting for a concurrency slot or for the payload.
     Starting,
     Running,
     Settling,
@@ -62,7 +62,7 @@ impl Stages {
     }
 }
 
-/// Counts a job in its stage until it is dropped.
+/// A guard that counts a job as being in a stage until the guard is dropped.
 #[derive(Debug)]
 pub(super) struct InStage<'a>(&'a AtomicUsize);
 
@@ -133,7 +133,8 @@ pub(crate) async fn watch(worker: Arc<Worker>, pool: PgPool) {
     }
 }
 
-/// Says why this worker's handlers have jobs that were due for at least `long`. `None`: no such job could run.
+/// Explains why jobs have been overdue for at least `long`. Returns `None` if no such job exists, or if the wait is
+/// expected, for example because of a rate limit.
 async fn waits(worker: &Worker, pool: &PgPool, long: Duration) -> Option<String> {
     let serving = worker.serving();
     let stuck = serving.served.iter().filter(|served| {

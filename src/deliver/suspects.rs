@@ -13,7 +13,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::handler::{Handler, Kind};
 
-/// The single place for a suspect in this process.
+/// The single slot in which this process may run a suspect.
 #[derive(Debug)]
 pub(crate) struct Suspects(Arc<Semaphore>);
 
@@ -23,12 +23,12 @@ impl Default for Suspects {
     }
 }
 
-/// The right to run a suspect. Dropping it frees the place, however the run ends.
+/// A permit to run a suspect. Dropping the permit frees the slot, however the run ends.
 #[derive(Debug)]
 pub(crate) struct SuspectPlace(#[expect(dead_code, reason = "held for its drop")] OwnedSemaphorePermit);
 
 impl Suspects {
-    /// Takes the place, if no suspect runs in this process.
+    /// Acquires the slot, unless a suspect is already running in this process.
     pub(crate) fn place(&self) -> Option<SuspectPlace> {
         Arc::clone(&self.0).try_acquire_owned().ok().map(SuspectPlace)
     }

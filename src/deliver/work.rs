@@ -1,7 +1,6 @@
 //! Runs the jobs of a claim one after another. Each is settled before the next starts.
 //!
-//! Futures that few jobs need are boxed. Each claim's future is moved when its task begins, and would otherwise reserve
-//! room for all of them.
+//! Rarely needed futures are boxed to keep each claim's future small, because spawning a task copies that future.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -24,20 +23,20 @@ use crate::store::jobs::Job;
 use crate::store::partitions::stamped_at;
 use crate::telemetry::{self, outage};
 
-/// How often a settle that the database refuses is tried again. The cause may be temporary, such as a locked table or a
-/// missing right.
+/// How many times to try storing a result that the database refuses. The cause may be temporary, such as a locked table
+/// or a missing privilege.
 const REFUSALS: u32 = 6;
 
-/// How long a claimed job waits for a place before it is handed back, so that another process may run it.
+/// How long a claimed job waits for a concurrency slot before being requeued, so that another process can run the job.
 const PLACE_WAIT: Duration = Duration::from_secs(1);
 
-/// How long a job waits when the state of the database prevented reading its payload.
+/// The retry delay when a database problem prevented reading a job's payload.
 const UNREADABLE: Duration = Duration::from_secs(1);
 /// How long a job waits when its payload is sealed with a key that this gateway lacks: an operator has to act.
 const KEY_MISSING: Duration = Duration::from_secs(30);
 
-/// Runs the claim's jobs. Stops when a job fails, all are done, the lane's turn is over, the worker stops, an operator
-/// pauses the subscription, or the claim is lost.
+/// Runs the claim's jobs until all are done or one fails. Stops early if the time slice `lane_turn` expires, the worker
+/// shuts down, an operator pauses the subscription, or the claim is lost.
 pub(crate) async fn work(worker: &Worker, served: &Served, claim: &mut Claim) {
     let (handler, began) = (&served.handler, Instant::now());
     let Some(mut job) = claim.jobs().pop_front() else { return };
@@ -72,7 +71,7 @@ pub(crate) async fn work(worker: &Worker, served: &Served, claim: &mut Claim) {
         served.ran(started.elapsed());
         drop(running);
         let settling = served.stages.enter(Stage::Settling);
-        // If the handler left a transaction open, its place stays taken until that is settled.
+        // If the handler opened a transaction, keep the concurrency slot until the job's result is stored.
         let place = place.filter(|_| ran.transaction.is_some());
         drop(room);
         if let Some(name) = &handler.breaker {
@@ -110,8 +109,8 @@ pub(crate) async fn work(worker: &Worker, served: &Served, claim: &mut Claim) {
                 return Box::pin(give_back(worker, claim.held(), claim.token(), Back::NotStarted(Duration::ZERO)))
                     .await;
             }
-            // The database refused to record even the failure. The claim is forgotten here, so the next sweep hands it
-            // back.
+            // The database refused to record even the failure. Drop the claim; the next sweep for stray claims requeues
+            // the job.
             None => return,
         }
     }
@@ -134,14 +133,14 @@ async fn not_started(worker: &Worker, handler: &Handler, claim: &Claim, job: &Jo
     }
 }
 
-/// Whether this process still holds the claim for certain. It may not if the process was suspended after the claim, or
-/// if its heartbeats fail while everything else works.
+/// Whether this process certainly still holds its claims. They may have been revoked if the process was suspended or
+/// its heartbeats failed, even if other queries succeeded.
 fn is_surely_ours(worker: &Worker) -> bool {
     worker.pulse.is_fresh(worker.settings.lease)
 }
 
-/// Whether the breaker opened after the claim was made, and this claim is not its probe. The job is handed back without
-/// a delay: it is not claimed again before the breaker closes.
+/// Whether the job must wait because the breaker opened after the claim was made. A probe is exempt. The caller can
+/// requeue the job without a delay, because the open breaker prevents new claims.
 fn is_held_up(worker: &Worker, handler: &Handler, claim: &Claim) -> bool {
     let name = handler.breaker.as_ref().filter(|_| !claim.is_probe());
     name.is_some_and(|name| worker.breakers.standing(name) != Availability::Closed)
@@ -162,11 +161,11 @@ pub(super) fn history(worker: &Worker, handler: &Handler, claim: &Claim, job: &J
     }
 }
 
-/// Settles a job, however long the database takes. While this process sends heartbeats, no other process settles the
-/// job. If the claim was lost, its token no longer matches, so nothing is settled twice.
+/// Stores a job's result, retrying for as long as the database is unavailable. No other process takes over the job
+/// while this process sends heartbeats. If the claim is lost, the token check prevents a second result.
 ///
-/// If the database keeps refusing, the attempt becomes a failure with the refusal as its error. Returns `None` if that
-/// is refused, too.
+/// If the database keeps refusing the result, the attempt is recorded as failed, with the database's error. Returns
+/// `None` if the failure can't be recorded either.
 async fn settle_surely(
     worker: &Worker,
     handler: &Handler,
@@ -205,8 +204,9 @@ async fn settle_surely(
                 // Never give up if the handler ended its own transaction: such a job must not run again.
                 refusals +=
                     u32::from(Refusal::of(&error).is_some_and(Refusal::is_final) && ran.outcome != Outcome::Escaped);
-                // It is unknown whether the lent transaction committed. If it did not, its effects are gone and the
-                // attempt failed. If it did, the job is gone, and the next try finds that out.
+                // The handler's transaction may or may not have committed, so try to record a failure. After a
+                // rollback, that is the correct result. After a commit, the job is already finished and the next try
+                // changes nothing.
                 if had_transaction || (refusals == REFUSALS && ran.outcome != Outcome::Escaped) {
                     let asks = handler.approval == Approval::ButCommands;
                     ran.fail(format!("the job's transaction did not commit: {error}"), asks);

@@ -64,8 +64,8 @@ pub(super) fn runnable(jobs: Vec<Job>, is_suspect: impl Fn(&Job) -> bool) -> imp
     jobs.into_iter().take_while(|job| job.is_due).take(limit)
 }
 
-/// Decides when to claim a lane again that has no runnable job: when its next job is due. An empty lane is released at
-/// once; its counter shows whether a job arrived meanwhile.
+/// Decides when a lane without a runnable job may be claimed again: normally when its next job is due. An empty lane is
+/// released without delay, because the lane's job counter shows whether a job has arrived in the meantime.
 pub(super) async fn ready_again(tx: &mut PgConnection, key: &LaneKey, due_in: Option<f64>) -> sqlx::Result<Release> {
     let due_in = match due_in {
         None => jobs::earliest_due(tx, key).await?,

@@ -2,7 +2,7 @@ use std::collections::BTreeMap;
 
 use super::*;
 
-/// Waiting work by queue. Claims take from it in the order asked, as in the database.
+/// The number of waiting jobs in each queue. Like the real query, `claim` reads the queues in the requested order.
 type Work = BTreeMap<(i32, i16, bool), i64>;
 
 const LIVE: [u32; 3] = [6, 3, 1];
@@ -15,7 +15,7 @@ fn key(queue: Queue) -> (i32, i16, bool) {
     (queue.subscription, queue.class, queue.in_lanes)
 }
 
-/// Makes one claim. Returns what it took.
+/// Simulates one claim query. Returns the number of jobs taken from each queue.
 fn claim(shares: &mut Shares, sources: &[(i32, u16)], places: i64, work: &mut Work) -> Work {
     let grabs = shares.ask(sources, places as usize);
     let mut left = places;
@@ -37,7 +37,7 @@ fn claim(shares: &mut Shares, sources: &[(i32, u16)], places: i64, work: &mut Wo
     taken
 }
 
-/// Makes claims of these sizes, over and over, until this much was taken.
+/// Claims repeatedly, cycling through `sizes`, until a total of `until` jobs has been claimed.
 fn taken(sources: &[(i32, u16)], sizes: &[i64], until: i64, work: &mut Work) -> Work {
     let mut shares = Shares::new(LIVE);
     let mut taken = Work::new();
