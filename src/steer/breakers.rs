@@ -1,6 +1,6 @@
 //! Lets operators open and close breakers by hand.
 //!
-//! Promise: each order is written to the audit trail, in the same transaction.
+//! Promise: each change commits together with its audit record.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::database::begin;
 use crate::store::audit::audit;
 use crate::store::breakers;
 
-/// An order about breakers, and who gave it.
+/// The breakers that an operator wants to open or close, and the operator's name.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Order<'a> {
     pub(crate) meant: &'a Meant,
@@ -26,8 +26,9 @@ pub(crate) struct Order<'a> {
 }
 
 impl Order<'_> {
-    /// The names of the breakers that the command applies to, in lock order. A forward's name selects its breaker. A
-    /// host selects the breakers of all forwards to it: those configured here, and any others that have a row.
+    /// The names of the breakers that the command applies to, in lock order. A forward's name selects that forward's
+    /// breaker. A host selects the breakers of all forwards to that host, whether they are configured in this gateway
+    /// or only stored in the database.
     async fn names(&self, tx: &mut PgConnection) -> sqlx::Result<BTreeSet<String>> {
         let name = self.meant.name();
         let is_of = |breaker: &&String| breaker.rsplit_once('#').is_some_and(|(_, forward)| forward == name);
@@ -52,8 +53,8 @@ pub(crate) struct Opened {
     pub(crate) until: Option<DateTime<Utc>>,
 }
 
-/// Opens the breakers for this long, whether or not they have a row. Transaction: the rows and the audit line commit
-/// together.
+/// Opens the breakers for the duration `length`, creating any missing rows. Transaction: the rows and the audit record
+/// commit together.
 pub(crate) async fn open(pool: &PgPool, order: Order<'_>, length: Duration) -> sqlx::Result<Opened> {
     let mut tx = begin(pool).await?;
     let names = order.names(&mut tx).await?;

@@ -41,7 +41,7 @@ pub(super) struct Order<'a> {
     pub(super) actor: &'a str,
     /// The operator's request, for the audit trail.
     pub(super) asked: &'a Value,
-    /// Cancel only while this handler is retired. If it is declared again, it keeps its remaining jobs.
+    /// If set, cancellation stops as soon as this handler is no longer retired. Its remaining jobs are then kept.
     pub(super) retired: Option<&'a str>,
 }
 
@@ -52,14 +52,14 @@ pub(crate) struct Cancelled {
     pub(crate) cancelled: i64,
     /// The number of selected jobs that are running and were left alone.
     pub(crate) running: i64,
-    /// Whether to call again, because one call cancels a limited number.
+    /// Whether this call reached its limit, so that more jobs may remain to be cancelled.
     pub(crate) more: bool,
 }
 
 /// Cancels the chosen jobs, or counts them on a dry run. Transaction: one per batch, with its audit line.
 ///
-/// Running jobs are left alone and counted, unless `running` is set. In that case their claim ends, and what their
-/// handler wrote through `cx.tx()` is rolled back. Other effects of the handler remain.
+/// By default, running jobs are counted but not cancelled. If `chosen.running` is set, their claims are revoked and
+/// their writes through `cx.tx()` are rolled back. Other side effects are not undone.
 pub(crate) async fn cancel(
     pool: &PgPool,
     chosen: &Chosen,

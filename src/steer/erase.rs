@@ -1,7 +1,7 @@
 //! Erases the content of deliveries on an operator's order, in small batches.
 //!
-//! Promise: each covered delivery is examined, even if gateways crash or several of them work at once. The cursor moves in the transaction
-//! that erases. Deliveries under a legal hold are never touched.
+//! Promise: every selected delivery is examined, even if gateways crash or work on the same erasure concurrently. One
+//! transaction erases a batch and advances the cursor. Deliveries under a legal hold are never changed.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -28,16 +28,16 @@ use crate::store::search::replayable::{self, Range};
 use crate::store::{LaneKey, compensations, deliveries, legal_holds, refusals, registry};
 use crate::telemetry::outage;
 
-/// The pause between turns while an erasure is running. Otherwise the pause is `IDLE`.
+/// The delay between rounds of work while an erasure is running. Otherwise the delay is `IDLE`.
 const TICK: Duration = Duration::from_millis(50);
 const IDLE: Duration = Duration::from_secs(1);
-/// The time limit of a turn.
+/// The timeout for one round over all running erasures.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// Deliveries per transaction. Their rows are locked for some milliseconds.
 const BATCH: i64 = 100;
-/// Deliveries that a search examines.
+/// The maximum number of deliveries that one search examines.
 const EXAMINED: i64 = 5_000;
-/// How long counting may take in all.
+/// The total time limit for counting the deliveries of a preview.
 const COUNTING: Duration = Duration::from_secs(20);
 
 /// The preview of an erasure.
@@ -75,8 +75,8 @@ pub(crate) async fn plan(conn: &mut PgConnection, scope: &Scope, unfinished: boo
     }
 }
 
-/// Starts an erasure. Transaction: the erasure and its audit line commit together. The audit trail is kept for good, so it does not get the
-/// ordering key, which may name a person.
+/// Starts an erasure. The audit record omits the ordering key, because the key may identify a person and audit records
+/// are never deleted. Transaction: the erasure and its audit record commit together.
 pub(crate) async fn start(pool: &PgPool, scope: &Scope, new: &NewErasure<'_>) -> sqlx::Result<Erasure> {
     let mut request = new.request.clone();
     if let Some(key) = request.pointer_mut("/filter/ordering_key").filter(|key| !key.is_null()) {
@@ -114,7 +114,7 @@ pub(crate) async fn run(pool: PgPool, keys: Arc<DataKeys>) {
     }
 }
 
-/// Gives each running erasure a turn. Returns whether there is any. An erasure that fails does not stop the others.
+/// Advances each running erasure once, even if another erasure fails. Returns whether any erasure was running.
 async fn turn(pool: &PgPool, keys: &DataKeys) -> sqlx::Result<bool> {
     let running = store::running(&mut *single(pool).await?).await?;
     let mut failed = None;
@@ -126,8 +126,7 @@ async fn turn(pool: &PgPool, keys: &DataKeys) -> sqlx::Result<bool> {
     failed.map_or(Ok(!running.is_empty()), Err)
 }
 
-/// Erases the next deliveries. After the last one, it deletes the covered refused requests and messages, and ends the
-/// erasure.
+/// Erases the next batch of deliveries. If no deliveries remain, calls `rest` to finish the erasure.
 async fn carry_on(pool: &PgPool, keys: &DataKeys, due: &Due) -> sqlx::Result<()> {
     let range = Range { after: due.cursor, last: due.scope.last };
     let (covered, end) = search(pool, &due.scope, range).await?;
@@ -144,16 +143,19 @@ async fn carry_on(pool: &PgPool, keys: &DataKeys, due: &Due) -> sqlx::Result<()>
     rest(pool, keys, due).await
 }
 
-/// The next deliveries, and the last one that was examined. `None`: the range was examined to its end. Transaction: reads only.
+/// Returns the next matching deliveries, and the id of the last delivery examined. That id is `None` if the search
+/// reached the end of the range. Transaction: reads only.
 async fn search(pool: &PgPool, scope: &Scope, range: Range) -> sqlx::Result<(Vec<Covered>, Option<Uuid>)> {
     let mut tx = begin(pool).await?;
     let end = replayable::nth(&mut tx, range, EXAMINED).await?;
     Ok((content::next(&mut tx, range, EXAMINED, scope, BATCH).await?, end))
 }
 
-/// Cancels the unfinished jobs of deliveries to erase, with two exceptions whose deliveries are kept. Running jobs
-/// continue, because a cancelled run could still store step results after the erasure. Jobs with steps that may need
-/// undoing continue too: once erased they could not be replayed, and the steps' effects would remain.
+/// Cancels unfinished jobs so that their deliveries can be erased.
+///
+/// Two kinds of jobs are not cancelled, and their deliveries are kept. A running job could still store step results
+/// after the erasure. A job whose durable steps may need undoing could not be replayed after the erasure, so the steps'
+/// effects would remain.
 async fn cancel_jobs(pool: &PgPool, covered: &[Covered], actor: &str) -> sqlx::Result<()> {
     let busy: Vec<Uuid> = covered.iter().filter(|one| one.busy && !one.held).map(|one| one.id).collect();
     let undoable = compensations::unfinished(&mut *single(pool).await?, &busy).await?;
@@ -182,7 +184,8 @@ async fn step(pool: &PgPool, keys: &DataKeys, due: &Due, to: Uuid, ids: &[Uuid])
     locked.retain(|delivery| delivery.erased_at.is_none());
     let standing = content::standing(&mut tx, &locked.iter().map(|delivery| delivery.id).collect::<Vec<_>>()).await?;
     let stays = |id: Uuid| standing.iter().any(|one| one.id == id && (one.held || one.busy));
-    // Erase a delivery and its compensations together or not at all: afterwards, its key no longer leads to them.
+    // Erase a delivery and its compensations together or not at all. Once the delivery is erased, its compensations can
+    // no longer be found by its ordering key.
     let is_free =
         |id: Uuid| !stays(id) && !undoing.iter().any(|&(of, by)| (of == id && stays(by)) || (by == id && stays(of)));
     let free: Vec<Uuid> = standing.iter().map(|one| one.id).filter(|id| is_free(*id)).collect();
@@ -229,8 +232,9 @@ async fn lanes(
     Ok(lanes)
 }
 
-/// Deletes the refused requests that the filter covers and, with `unfinished`, the messages that are not recorded yet. Then it ends the
-/// erasure. Transaction: one for each batch of refused requests, with its count.
+/// Finishes an erasure. First deletes the refused requests that match the filter. If `due.unfinished` is set, also
+/// deletes matching outbox messages that have not become deliveries yet. Transaction: each batch of refused requests
+/// commits together with the progress counter.
 async fn rest(pool: &PgPool, keys: &DataKeys, due: &Due) -> sqlx::Result<()> {
     let mut after = Uuid::nil();
     loop {

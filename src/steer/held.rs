@@ -1,7 +1,7 @@
-//! Decides about held jobs: a person approves or rejects them, or their time is over.
+//! Resolves jobs that wait for approval: a person approves or rejects the job, or the approval deadline passes.
 //!
-//! Promise: each hold has one decision, however many people decide at once. The decision, what follows for the job and the audit
-//! line commit together.
+//! Promise: if several people decide at once, only one decision takes effect. The decision, the job's new state and the
+//! audit record commit together.
 
 use serde_json::json;
 use sqlx::{PgConnection, PgPool};
@@ -22,9 +22,9 @@ const A_LOOK: i64 = 100;
 pub(crate) enum Decision {
     /// The job runs.
     Approve,
-    /// The job is dead. A replay queues it again, and it is held again.
+    /// The job is marked dead. If it is replayed, it needs approval again.
     Reject,
-    /// Nobody decided in time. The job is dead, too.
+    /// Nobody decided in time, so the job is marked dead.
     Expire,
 }
 
@@ -81,8 +81,8 @@ pub(crate) async fn decide(
     Ok(())
 }
 
-/// For an operator's replay: approves the subscription's jobs for this event that are held because a try may have had
-/// its effect. Returns whether there were any. The caller has locked their lanes.
+/// Approves this subscription's jobs for a replayed event, if they were held because an attempt may have taken effect.
+/// Returns whether any job was approved. The caller must have locked the jobs' lanes.
 pub(super) async fn approve_tried(
     tx: &mut PgConnection,
     (delivery, event, subscription): (Uuid, i32, i32),
@@ -95,7 +95,7 @@ pub(super) async fn approve_tried(
     Ok(any)
 }
 
-/// Rejects jobs about which nobody decided in time.
+/// Rejects jobs whose approval deadline has passed.
 pub(crate) async fn expire(pool: &PgPool) -> sqlx::Result<()> {
     let expired = store::expired(&mut *single(pool).await?, A_LOOK).await?;
     for id in expired {

@@ -1,8 +1,8 @@
 //! Operator commands for a lane: pause, resume, skip its head, cancel its queued jobs.
 //!
-//! Promise: nothing is lost or interrupted. A running job finishes normally. Skipped and cancelled jobs move to `dead`,
-//! and a redrive returns them to their place. A lane that was stopped continues only on command. Each command is
-//! written to the audit trail.
+//! Promise: no job is lost or interrupted. A running job finishes normally. Skipped and cancelled jobs move to the
+//! table `dead`, and a redrive restores their position in the lane. Only an operator can resume a stopped lane. Each
+//! command is written to the audit trail.
 
 use serde_json::json;
 use sqlx::{PgConnection, PgPool};
@@ -19,7 +19,7 @@ pub(crate) enum Act {
     Pause,
     /// Continue after a pause or a halt.
     Resume,
-    /// Move the first job to `dead`. If that job halted the lane, continue.
+    /// Move the first job to `dead`. If that job halted the lane, resume the lane.
     Skip,
     /// Move all queued jobs to `dead`.
     Cancel,
@@ -70,7 +70,7 @@ pub(crate) enum LaneError {
     Database(#[from] sqlx::Error),
 }
 
-/// Decides by the lane's state.
+/// Decides what a command does, given the lane's current state.
 fn decide(act: Act, standing: &LockedLane) -> Result<Step, LaneError> {
     let state = standing.state.as_str();
     Ok(match (act, state) {

@@ -8,7 +8,7 @@ use crate::store::audit::audit;
 use crate::store::legal_holds::{self as store, LegalHold};
 use crate::store::scope::Scope;
 
-/// Makes a hold. Transaction: the hold and its audit line commit together.
+/// Creates a legal hold. Transaction: the hold and its audit record commit together.
 pub(crate) async fn add(
     pool: &PgPool,
     scope: &Scope,
@@ -24,8 +24,8 @@ pub(crate) async fn add(
     Ok(hold)
 }
 
-/// Ends a hold. Returns `None` if there never was one of this number. Ending it twice changes nothing. Transaction: the change and its
-/// audit line commit together.
+/// Releases a legal hold. Releasing it again changes nothing. Returns `None` if no hold has this id. Transaction: the
+/// change and its audit record commit together.
 pub(crate) async fn release(pool: &PgPool, id: i64, actor: &str) -> sqlx::Result<Option<LegalHold>> {
     let mut tx = begin(pool).await?;
     if store::release(&mut tx, id, actor).await? {

@@ -1,6 +1,6 @@
-//! **Steer**: operator commands for the running engine. Replay deliveries, stop and continue lanes, handlers and sources,
-//! cancel jobs, decide about held ones, retire a handler, hand its jobs over to another, open and close breakers, erase
-//! content, keep it under a legal hold.
+//! **Steer**: operator commands for a running gateway. Operators can replay deliveries, erase them or put them under a
+//! legal hold. They can cancel, approve or reject jobs, and move jobs between handlers. Other commands pause and resume
+//! work, retire handlers, and open or close breakers.
 //!
 //! Promise: every change commits together with its line in the audit trail. Commands for many jobs work in batches of
 //! limited size. If jobs are left, the result says so, and the command can be repeated.
@@ -28,7 +28,8 @@ pub(crate) use retire::{Retired, retire, sweep};
 /// Jobs per transaction.
 const BATCH: i64 = 500;
 
-/// Transactions per call. The limit lets a call return within seconds; the caller repeats it if jobs are left.
+/// The maximum number of transactions per call, so that a call returns within seconds. If jobs remain, the caller
+/// repeats the call.
 const BATCHES: usize = 40;
 
 /// Why nothing was done.

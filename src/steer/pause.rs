@@ -1,8 +1,9 @@
 //! Pause and resume. A paused handler starts no jobs, but its events are still recorded.
 //!
-//! A pause covers everything, a source, a handler, or a handler on one source. The same transaction updates
-//! `subscriptions.paused` from all pauses, and claims read that column. So after the commit no gateway claims a paused
-//! job. Running jobs finish. Further jobs of a claimed lane stop as soon as the worker has read the pause.
+//! A pause covers everything, a source, a handler, or a handler on one source. The transaction that stores a pause also
+//! recomputes `subscriptions.paused`. Claims check that column, so no gateway claims a paused job after the commit.
+//! Running jobs finish. A worker that has already claimed a lane stops starting its jobs once the worker sees the
+//! pause.
 
 use serde_json::json;
 use sqlx::PgPool;

@@ -1,7 +1,7 @@
-//! Hands the jobs of one handler over to another, for example after it was renamed or removed.
+//! Moves jobs from one handler to another, for example after the old handler was renamed or removed.
 //!
-//! Promise: an event becomes at most one job of the new handler, even if this is repeated or the new handler got the
-//! event by itself. The old job ends in the transaction that creates the new one.
+//! Promise: the new handler gets at most one job per event, even if the command is repeated or that handler already
+//! received the event. One transaction ends the old job and creates the new job.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -24,22 +24,25 @@ use crate::store::replays;
 use crate::store::{JobKey, durable_steps, lanes, session};
 use crate::telemetry;
 
-/// Jobs per transaction. Smaller than for other commands, because each job also needs its delivery and a new job.
+/// Jobs per transaction. The batch is smaller than for other commands, because moving a job also locks its delivery and
+/// inserts a new job.
 const BATCH: i64 = 100;
 
 /// The result of a redrive.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Redriven {
-    /// Jobs of the old handler that ended. On a dry run, the number of jobs that would be examined.
+    /// The number of jobs moved from the old handler. On a dry run, the number of jobs that would be examined.
     pub(crate) moved: i64,
-    /// New jobs. There are fewer if the new handler had an event already or takes several events as one job.
+    /// The number of jobs created. This may be less than `moved` if the new handler already had an event, or combines
+    /// several events into one job.
     pub(crate) made: i64,
-    /// Jobs that stay. The new handler does not take their event type, or their payload is gone. Or a person has not approved them,
-    /// or they may have had an effect under the old handler's idempotency key.
+    /// The number of jobs that could not be moved. A job stays if the new handler does not accept its event type, its
+    /// payload is gone, or it lacks a required approval. It also stays if it may have taken effect under the old
+    /// handler's idempotency key.
     pub(crate) left: i64,
-    /// Jobs of the old handler that are running, and stay.
+    /// The number of jobs that were not moved because they are running.
     pub(crate) running: i64,
-    /// Whether to call again, because one call moves a limited number.
+    /// Whether this call reached its limit, so that more jobs may remain to be moved.
     pub(crate) more: bool,
 }
 
@@ -98,8 +101,8 @@ async fn pick(pool: &PgPool, subscriptions: &[i32], after: JobKey, limit: i64) -
     store::pick(&mut tx, subscriptions, after, limit).await
 }
 
-/// The old handler's subscriptions that have jobs, and the new handler's subscriptions by source. Fails if the new
-/// handler lacks a source with such jobs.
+/// Returns the old handler's subscriptions that have jobs to move, and the new handler's subscriptions by source. Fails
+/// unless the new handler subscribes to the sources of all those jobs.
 async fn both(pool: &PgPool, from: &str, to: &str) -> Result<(Vec<Place>, HashMap<i32, SubscriptionRow>), SteerError> {
     if from == to {
         return Err(SteerError::Itself(to.to_owned()));
@@ -141,8 +144,8 @@ struct Move<'a> {
 }
 
 impl Batch<'_> {
-    /// Returns how many old jobs ended and how many new ones were created. Lock order: deliveries, as in a replay, then
-    /// dead → lanes → jobs. The lanes of both handlers are locked at once.
+    /// Moves a batch of jobs. Returns how many old jobs were ended and how many new jobs were created. The lock order
+    /// is the same as in a replay: deliveries, dead jobs, lanes, jobs. Both handlers' lanes are locked together.
     async fn move_all(&self, tx: &mut PgConnection, picked: &[Movable]) -> sqlx::Result<(i64, i64)> {
         let ids: Vec<Uuid> = picked.iter().map(|job| job.delivery).collect();
         let locked = deliveries::lock(&mut *tx, &ids).await?;
@@ -170,8 +173,8 @@ impl Batch<'_> {
         Ok((ended.len() as i64, made))
     }
 
-    /// Leaves out the commands that may have had their effect, and the jobs with steps. The idempotency key contains the handler's
-    /// name, so the new handler would repeat their calls under another key.
+    /// Filters out commands that may have taken effect, and jobs that have durable steps. Idempotency keys depend on
+    /// the handler's name, so the new handler would repeat the external calls with different keys.
     async fn without_effects<'m>(
         &self,
         tx: &mut PgConnection,
@@ -188,7 +191,7 @@ impl Batch<'_> {
         Ok(moves)
     }
 
-    /// Loads the requests for new subscriptions that set their own `ordering_key` or `version`.
+    /// Loads the stored requests from which the new handler must extract its own `ordering_key` or `version`.
     async fn bodies(
         &self,
         tx: &mut PgConnection,
@@ -254,7 +257,8 @@ impl Move<'_> {
     }
 }
 
-/// One job for each event that the new handler has not had. If it takes whole requests, one job per delivery.
+/// Builds a job for each event that the new handler has not received yet. If the handler processes whole requests, the
+/// events of each delivery are merged into one job.
 fn merged<'a>(moves: impl Iterator<Item = &'a Move<'a>>, standing: &HashSet<(Uuid, i32, i32)>) -> Vec<NewJob> {
     let mut jobs: BTreeMap<(Uuid, i32), NewJob> = BTreeMap::new();
     let mut seen = standing.clone();

@@ -1,8 +1,11 @@
 //! Replay of one delivery: runs unfinished work again, and finished work only with `force`.
 //!
-//! Promise: without `force`, a replay never repeats an effect. An unfinished or dead job is queued again as the same
-//! job. A handler that never got the event gets its first job. A finished job is left alone; with `force` it gets a new
-//! run, which is recorded as a replay. A command that one handler has had goes to another only if the request names that handler.
+//! Promise: without `force`, a replay never repeats an effect. An unfinished or dead job is requeued as the same job. A
+//! handler that never received the event gets a new job. A finished job runs again only with `force`, and that run is
+//! recorded as a replay.
+//!
+//! If a handler has already received a command (`provider = "api"`), other handlers get that command only if the replay
+//! request names them.
 
 mod apply;
 pub(crate) mod bulk;
@@ -59,7 +62,7 @@ pub(crate) enum Only {
 pub(crate) struct Replayed {
     /// The number of the replay, if finished jobs run again.
     pub(crate) run: Option<i32>,
-    /// First jobs, and forced runs.
+    /// The handlers that got a new job, either for a first run or for a forced rerun.
     pub(crate) queued: Vec<String>,
     /// Dead jobs that were queued again.
     pub(crate) redriven: Vec<String>,
@@ -82,14 +85,15 @@ pub(crate) enum ReplayError {
     Database(#[from] sqlx::Error),
 }
 
-/// The reason for leaving out a handler whose condition had filtered the event out. It runs only with `force` or if the
-/// request names it.
+/// The reason shown when a replay skips a handler whose condition filtered the event out. Such a handler runs only with
+/// `force`, or if the request names the handler.
 const FILTERED: &str = "filtered: its condition did not hold; name the handler to run it all the same";
 
-/// The reason for leaving out a handler that is new to a command. It may be the earlier handler under a new name.
+/// The reason shown when a replay skips a handler because another handler already received the command. The two may be
+/// the same handler, renamed.
 const TAKEN: &str = "another handler had this command; name the handler to run it under a new idempotency key";
 
-/// One handler's work on one event of the delivery, or on all events that one job takes together.
+/// One handler's work on one event, or on several events of a delivery if they share a job.
 struct Part<'a> {
     subscription: &'a SubscriptionRow,
     standing: Option<&'a Standing>,
@@ -113,8 +117,9 @@ pub(crate) async fn one(
     Ok(done)
 }
 
-/// Replays deliveries within the caller's transaction, oldest first. `bulk` is set for a bulk replay. Dead jobs then run
-/// in the class of replays, and missing deliveries and handlers are left out instead of refused.
+/// Replays deliveries within the caller's transaction, oldest first. In a bulk replay (`bulk` is set), requeued dead
+/// jobs use the replays' share of concurrency. A bulk replay also skips missing deliveries and handlers, instead of
+/// returning an error.
 async fn within(
     tx: &mut PgConnection,
     keys: &DataKeys,
@@ -123,10 +128,10 @@ async fn within(
     bulk: Option<Only>,
     actor: &str,
 ) -> Result<Replayed, ReplayError> {
-    // A retirement of a handler waits for this transaction, so it also cancels the jobs queued here.
+    // This lock makes a concurrent handler retirement wait, so that the retirement also cancels the jobs queued here.
     registry::hold(&mut *tx).await?;
     session::plan_by_index(&mut *tx).await?;
-    // Two simultaneous replays run one after the other: the second finds the jobs of the first.
+    // This lock serializes concurrent replays of a delivery, so the second replay sees the jobs that the first created.
     let locked = deliveries::lock(&mut *tx, ids).await?;
     if bulk.is_none()
         && let Some(at) = locked.first().ok_or(ReplayError::NotFound)?.erased_at
@@ -175,8 +180,8 @@ impl Replayed {
     }
 }
 
-/// Plans each handler's work on each event that belongs to this delivery. A handler that takes whole requests has one
-/// part for each existing job, and one for the events it never got.
+/// Builds a `Part` for each handler and each event of this delivery. A handler that processes whole requests instead
+/// gets one `Part` per existing job, plus one for all events that it never received.
 fn plan<'a>(
     locked: &Locked,
     stored: Option<&Stored>,

@@ -23,10 +23,11 @@ pub(crate) struct Retired {
 /// Retires a handler, then cancels its queued jobs. Transaction: the retirement, the new generation and the audit line
 /// commit together. Each batch of jobs is then cancelled in its own transaction.
 ///
-/// The registry's lock waits for recorders and replays that planned with this handler, so their jobs are cancelled too.
-/// Running jobs may finish. If one fails and is queued again, [`sweep`] cancels it.
+/// Locking the registry waits for ingest and replay transactions that are creating jobs for this handler, so those jobs
+/// are cancelled too. Running jobs may finish. If a running job fails and is requeued, [`sweep`] cancels it.
 ///
-/// A handler that may still have to undo steps is retired only with `force`: their effects would remain.
+/// If the handler may still have to compensate durable steps, `force` is required, because those steps would never be
+/// undone.
 pub(crate) async fn retire(pool: &PgPool, handler: &str, actor: &str, force: bool) -> Result<Retired, SteerError> {
     let mut tx = begin(pool).await?;
     must_exist(&mut tx, Some(handler), None).await?;
@@ -45,7 +46,7 @@ pub(crate) async fn retire(pool: &PgPool, handler: &str, actor: &str, force: boo
     Ok(Retired { changed, jobs: end_all(pool, handler, actor).await? })
 }
 
-/// Cancels jobs that were queued for retired handlers after all, for example when a run failed.
+/// Cancels jobs that are still queued for retired handlers, such as the retry of a job that was running at retirement.
 pub(crate) async fn sweep(pool: &PgPool) -> sqlx::Result<()> {
     let handlers = unserved::retired_with_jobs(&mut *single(pool).await?).await?;
     for handler in handlers {

@@ -1,4 +1,4 @@
-//! Writes a replay's changes: queues, redrives and hastens the jobs of locked deliveries.
+//! Applies a replay to locked deliveries: creates jobs, requeues dead jobs, and makes waiting jobs due now.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,16 +11,16 @@ use crate::store::dead::{self, Asking};
 use crate::store::replays::{self, Queued, WorkState};
 use crate::store::{lanes, waiting};
 
-/// The action for a part, depending on its state.
+/// The action that a replay takes for one handler and event, depending on the job's state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Act {
     Redrive,
     Hasten,
-    /// It is finished, and the replay is not forced.
+    /// Do nothing: the job is finished, and the replay is not forced.
     Leave,
-    /// It never ran, so it gets its first job.
+    /// Create the first job: the handler never received the event.
     Begin,
-    /// It is finished, and runs again as a replay at its place in its lane.
+    /// Run a finished job again, at its original position in the lane.
     Repeat {
         seq: Option<i64>,
     },
@@ -51,8 +51,8 @@ impl Part<'_> {
     }
 }
 
-/// Applies the parts in their order. Locks every lane before it touches the first job, because other sessions hold these
-/// lanes while they wait for a job.
+/// Applies the planned `parts` in order. Locks all lanes before changing any job. Otherwise this could deadlock with a
+/// transaction that holds a lane's lock and waits for a job's lock.
 pub(super) async fn apply(
     tx: &mut PgConnection,
     parts: &[Part<'_>],
@@ -107,8 +107,8 @@ pub(super) async fn apply(
     let hastened = waiting::hasten(&mut *tx, &events, Some(&Vec::from_iter(subscriptions)), asking).await?;
     for (job, handler) in unfinished {
         let key = (job.delivery, job.event, job.subscription);
-        // Replaying a single delivery also approves a job that is held because a try may have had its effect. A bulk
-        // replay approves nothing.
+        // If a job awaits approval because an attempt may have taken effect, replaying its single delivery approves the
+        // job. A bulk replay approves nothing.
         let approved = bulk.is_none() && held::approve_tried(&mut *tx, key, actor).await?;
         if hastened.contains(&key) || approved {
             done.hastened.push(handler);

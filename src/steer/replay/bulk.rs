@@ -1,7 +1,7 @@
 //! Replay of many deliveries, in small batches.
 //!
-//! Promise: each delivery is replayed once, oldest first, even if gateways crash or several of them try. The cursor
-//! moves in the transaction that queues the delivery's jobs.
+//! Promise: each delivery is replayed once, oldest first, even if gateways crash or work on the same replay
+//! concurrently. One transaction queues a delivery's jobs and advances the replay's cursor.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,16 +24,16 @@ use crate::store::{registry, session};
 use crate::telemetry::outage;
 use crate::wake::Wake;
 
-/// The pause between turns while a replay is running. Otherwise the pause is `IDLE`.
+/// The delay between rounds of work while a replay is running. Otherwise the delay is `IDLE`.
 const TICK: Duration = Duration::from_millis(100);
 const IDLE: Duration = Duration::from_secs(1);
-/// The time limit of a turn.
+/// The timeout for one round over all running replays.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Deliveries that a replay may run in one turn, so that other replays get theirs.
+/// The maximum number of deliveries per replay and round, so that a large replay does not starve the others.
 const A_TURN: i64 = 1_000;
 /// The most events per transaction. Their lanes stay locked until the commit, which delays new events in those lanes.
 const A_BATCH: i32 = 50;
-/// Deliveries that a search examines.
+/// The maximum number of deliveries that one search examines.
 const EXAMINED: i64 = 5_000;
 
 /// The deliveries to replay. Names are those of the API.
@@ -57,7 +57,7 @@ pub(crate) struct Filter {
     pub(crate) ids: Option<Vec<Uuid>>,
 }
 
-/// Reads ids with an error that names the wrong one.
+/// Parses a list of delivery ids. The error message quotes the invalid id.
 fn ids<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Vec<Uuid>>, D::Error> {
     let id = |text: String| {
         Uuid::parse_str(&text).map_err(|_| D::Error::custom(format!("'{}' is no delivery id", text.escape_debug())))
@@ -86,7 +86,7 @@ impl Wanted {
         json!(self)
     }
 
-    /// The handlers to run. If the filter names a handler, only that handler runs, unless the request names others.
+    /// The handlers to run: `handlers` if set, or else the handler named in the filter. `None` means all handlers.
     fn handlers(&self) -> Option<Vec<String>> {
         self.handlers.clone().or_else(|| Some(vec![self.filter.handler.clone()?]))
     }
@@ -95,7 +95,7 @@ impl Wanted {
     fn replayed(&self) -> Vec<&'static str> {
         let names = self.handlers().is_some();
         let filtered = (names || self.force).then_some("filtered");
-        // A conflict may be a forged or repeated request, so it is released only if the request asks for conflicts.
+        // A conflicting delivery may be forged or repeated, so replay it only if the filter selects it by state or id.
         let asks = self.filter.state.as_deref() == Some("conflict") || self.filter.ids.is_some();
         let taken = names.then_some("taken");
         let missing = ["unhandled"].into_iter().chain(taken).chain(filtered).chain(asks.then_some("conflict"));
@@ -125,7 +125,7 @@ impl Wanted {
         Ok(self.handlers.iter().flatten().find(runs).and_then(|name| unknown("handlers", name)))
     }
 
-    /// Translates names into ids. A name that does not exist any more chooses nothing.
+    /// Resolves the request's names to ids. A name that no longer exists matches nothing.
     pub(super) async fn chosen(&self, conn: &mut PgConnection) -> sqlx::Result<Chosen> {
         let snapshot = registry::snapshot(&mut *conn).await?;
         let source =
@@ -173,8 +173,8 @@ pub(crate) struct Start<'a> {
     pub(crate) expected: i64,
 }
 
-/// Starts a replay. Returns `None` if the same one is there already. Transaction: the replay and its audit line commit
-/// together.
+/// Starts a replay, or returns `None` if the same replay already exists. Transaction: the replay and its audit record
+/// commit together.
 pub(crate) async fn start(
     pool: &PgPool,
     wanted: &Wanted,
@@ -213,8 +213,8 @@ impl Act {
     }
 }
 
-/// Pauses, resumes or cancels a replay. Returns the replay, and whether it is now as the command wants it. Jobs that
-/// are queued already stay queued. Transaction: the change and its audit line commit together.
+/// Pauses, resumes or cancels a replay. Jobs that are already queued are not affected. Returns the replay, and whether
+/// it is now in the requested state. Transaction: the change and its audit record commit together.
 pub(crate) async fn act(pool: &PgPool, id: i64, act: Act, actor: &str) -> sqlx::Result<Option<(BulkReplay, bool)>> {
     let (from, to, action) = act.change();
     let mut tx = begin(pool).await?;
@@ -239,8 +239,8 @@ pub(crate) async fn run(pool: PgPool, keys: Arc<DataKeys>, wake: Arc<Wake>) {
     }
 }
 
-/// Gives each running replay a turn. Returns whether this gateway carries out any. A replay that fails does not stop
-/// the others.
+/// Advances each running replay once, even if another replay fails. Returns whether this gateway is working on any
+/// replay.
 async fn turn(pool: &PgPool, keys: &DataKeys, wake: &Wake) -> sqlx::Result<bool> {
     let running = store::running(&mut *single(pool).await?).await?;
     let (mut is_busy, mut failed) = (false, None);
@@ -253,8 +253,8 @@ async fn turn(pool: &PgPool, keys: &DataKeys, wake: &Wake) -> sqlx::Result<bool>
     failed.map_or(Ok(is_busy), Err)
 }
 
-/// Replays the next deliveries that the rate allows. Returns `false` if another gateway is doing it, or the replay was
-/// stopped.
+/// Replays as many further deliveries as the rate limit allows. Returns `false` if another gateway advanced the cursor
+/// first, or the replay was stopped.
 async fn carry_on(pool: &PgPool, keys: &DataKeys, wake: &Wake, due: &Due) -> sqlx::Result<bool> {
     let limit = due.allowed.min(A_TURN);
     if limit == 0 {
@@ -282,7 +282,7 @@ async fn carry_on(pool: &PgPool, keys: &DataKeys, wake: &Wake, due: &Due) -> sql
     Ok(true)
 }
 
-/// Splits deliveries into batches of at most [`A_BATCH`] events. A delivery with more is a batch of its own.
+/// Splits deliveries into batches of at most [`A_BATCH`] events. A larger delivery gets its own batch.
 fn batches(deliveries: &[(Uuid, i32)]) -> Vec<Vec<Uuid>> {
     let (mut batches, mut room) = (Vec::<Vec<Uuid>>::new(), 0);
     for &(id, events) in deliveries {
@@ -298,8 +298,8 @@ fn batches(deliveries: &[(Uuid, i32)]) -> Vec<Vec<Uuid>> {
     batches
 }
 
-/// The next deliveries, and the last one that was examined. `None`: the range was examined to its end. Transaction:
-/// reads only.
+/// Returns the next matching deliveries, and the id of the last delivery examined. That id is `None` if the search
+/// reached the end of the range. Transaction: reads only.
 async fn search(
     pool: &PgPool,
     wanted: &Wanted,
@@ -309,7 +309,7 @@ async fn search(
     let mut tx = begin(pool).await?;
     let chosen = wanted.chosen(&mut tx).await?;
     session::plan_by_index(&mut tx).await?;
-    // Often all of the next deliveries match, and no others need to be examined.
+    // Fast path: the next `limit` deliveries often all match, which makes a wider search unnecessary.
     let nearest = replayable::next(&mut tx, range, limit, &chosen, limit).await?;
     if nearest.len() as i64 == limit {
         let end = nearest.last().map(|(id, _)| *id);

@@ -12,9 +12,9 @@ use crate::store::registry;
 use crate::store::search::Stamp;
 use crate::store::search::replayable::{self, Range};
 
-/// How long counting may take in all. Each statement has its own limit, too.
+/// The total time limit for counting. Each statement also has its own timeout.
 const PATIENCE: Duration = Duration::from_secs(20);
-/// Deliveries that one statement counts.
+/// The maximum number of deliveries that one statement counts.
 const A_STATEMENT: i64 = 5_000;
 
 /// The preview of a bulk replay.
