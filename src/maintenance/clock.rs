@@ -8,7 +8,7 @@ use sqlx::PgPool;
 use crate::database::{partitions, single};
 use crate::store::{clock_corrections, partitions as days};
 
-/// Smaller changes of the clock are ignored, because they delay nothing for long.
+/// Clock jumps up to this size are ignored, because they delay jobs only briefly.
 const STEP: Duration = Duration::from_secs(5);
 
 const SLOW: Duration = Duration::from_secs(1);
@@ -17,7 +17,7 @@ const SLOW: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub(super) struct Followed(Option<(DateTime<Utc>, Instant)>);
 
-/// How the clock was set since the last look.
+/// The direction in which the clock has jumped since the last check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Set {
     Not,
@@ -26,8 +26,8 @@ enum Set {
 }
 
 impl Followed {
-    /// The first look has nothing to compare with. It assumes `Back`, because the clock may have been set while no
-    /// gateway ran.
+    /// Detects a clock jump. Without an earlier reading, assumes `Back`, because the clock may have been changed while
+    /// no gateway was running.
     fn set(&self, now: DateTime<Utc>, at: Instant) -> Set {
         let Some((then, asked)) = self.0 else { return Set::Back };
         let expected = then + (at - asked);
@@ -41,8 +41,8 @@ impl Followed {
     }
 }
 
-/// Checks the clock once, and repairs the effects of a jump. Today's partitions may be missing, and jobs and lanes
-/// written while the clock was ahead would be due too late.
+/// Checks the clock once, and repairs the effects of a jump. After any jump, creates missing partitions. After a
+/// backward jump, also corrects jobs and lanes whose due times are now too far in the future.
 pub(super) async fn follow(pool: &PgPool, followed: &mut Followed) -> sqlx::Result<()> {
     let mut conn = single(pool).await?;
     let asked = Instant::now();
@@ -69,7 +69,7 @@ pub(super) async fn follow(pool: &PgPool, followed: &mut Followed) -> sqlx::Resu
                 rows,
                 "clock.set_back: the database's clock was ahead; jobs and lanes that waited for that time are due now"
             );
-            // A claim may have read a wrong time before it was corrected, so the next look corrects again.
+            // A concurrent claim may have read an uncorrected time, so repeat the corrections at the next check.
             followed.0 = None;
             return Ok(());
         }

@@ -1,4 +1,4 @@
-//! Makes a new data key each day, and seals the keys again when the sealing key changes.
+//! Creates a new data key each day, and re-encrypts the data keys when the sealing key changes.
 //!
 //! A leaked data key opens only one day's payloads.
 
@@ -33,8 +33,8 @@ pub(crate) enum Unusable {
     Database(#[from] sqlx::Error),
 }
 
-/// Opens every data key whose payloads may still be stored, and chooses one for sealing. Fails if a key does not
-/// open: a gateway without the right sealing key would leave jobs with such payloads waiting for ever.
+/// Decrypts every data key whose payloads may still be stored, and chooses the key for new payloads. Fails if a key
+/// can't be decrypted, because the jobs that need that key would wait for ever.
 pub(crate) async fn start(keys: &DataKeys, pool: &PgPool, kept_for: Duration) -> Result<(), Unusable> {
     for row in store::made(&mut *single(pool).await?, Some(kept_for + 2 * DAY)).await? {
         keys.learn(&row).map_err(|why| Unusable::Unreadable { number: row.number, why })?;
@@ -42,11 +42,11 @@ pub(crate) async fn start(keys: &DataKeys, pool: &PgPool, kept_for: Duration) ->
     Ok(renew(keys, pool).await?)
 }
 
-/// Chooses the newest data key for sealing, or creates a new one if that is a day old. If two gateways each create
-/// one at the same time, that does no harm.
+/// Selects the data key for new payloads: the newest key if it is less than a day old, or else a new key. It is
+/// harmless if two gateways each create a key at the same time.
 ///
-/// A failover can lose the newest key's row. Only a process that uses the key can restore the row, so this does it
-/// first.
+/// First restores the row of the key in use, in case a failover lost that row. Only a process that still has the key in
+/// memory can do so.
 async fn renew(keys: &DataKeys, pool: &PgPool) -> sqlx::Result<()> {
     if !keys.seals() {
         return Ok(());
@@ -69,7 +69,7 @@ pub(crate) async fn keep(keys: Arc<DataKeys>, pool: PgPool) {
     if !keys.seals() {
         return;
     }
-    // [`start`] has checked just now.
+    // Skip the immediate first tick, because [`start`] has just checked the key.
     let mut tick = tokio::time::interval_at(Instant::now() + LOOK, LOOK);
     loop {
         tick.tick().await;
@@ -88,8 +88,8 @@ pub(crate) struct Rewrapped {
     pub(crate) unreadable: Vec<(String, Unopened)>,
 }
 
-/// Seals every data key and every paired secret with the newest sealing key, so that earlier sealing keys can be
-/// removed. `forget` deletes data keys that can't be opened. Transaction: all of them and the audit line commit
+/// Re-encrypts every data key and paired secret with the newest sealing key, so that older sealing keys can be removed.
+/// If `forget` is set, deletes data keys that can't be decrypted. Transaction: all changes and the audit record commit
 /// together.
 pub(crate) async fn rewrap(pool: &PgPool, sealing: &SealingKeys, forget: bool) -> sqlx::Result<Rewrapped> {
     let mut done = Rewrapped::default();

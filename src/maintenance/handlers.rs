@@ -1,4 +1,5 @@
-//! Watches for handlers that no live worker has: removed, renamed, or not deployed yet. Their jobs wait.
+//! Detects handlers that no live worker runs, because they were removed, renamed or not yet deployed. The jobs of such
+//! handlers stay queued.
 
 use std::time::Duration;
 
@@ -7,7 +8,7 @@ use sqlx::PgPool;
 use crate::database::single;
 use crate::store::unserved;
 
-/// Updates which handlers have a worker. Warns once about each handler that has had none for some time and has jobs.
+/// Records which handlers have a live worker. Warns once if a handler has jobs but has had no worker for some time.
 pub(super) async fn unserved(pool: &PgPool, lease: Duration) -> sqlx::Result<()> {
     let mut conn = single(pool).await?;
     unserved::note(&mut conn, lease).await?;

@@ -1,8 +1,8 @@
 //! **Incidents**: the gateway reports its own problems as deliveries of the built-in source `hookgate`.
 //!
-//! Ordinary handlers and forwards can then notify people, with retries and history. Every gateway looks for problems
-//! and notes them in one table. So each problem is one delivery, however many gateways see it and however long it
-//! lasts. Nothing is written while no handler takes from the source.
+//! Ordinary handlers and forwards can then notify people, with retries and history. All gateways record the problems
+//! they find in a shared table. So each problem produces one delivery, even if it persists or several gateways detect
+//! it. Nothing is written unless a handler subscribes to the source.
 
 use std::time::Duration;
 
@@ -20,11 +20,12 @@ use crate::telemetry::outage;
 
 const STANDING: &str = "engine.standing";
 
-/// Time between two looks for problems.
+/// The interval between checks for problems.
 const LOOK: Duration = Duration::from_secs(10);
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Looks for problems until dropped. A process that receives also records the events.
+/// Checks for problems until the future is dropped. If this process receives webhooks, it also records the problems as
+/// deliveries.
 pub(crate) async fn watch(pool: PgPool, receiving: Receiving) {
     let mut tick = tokio::time::interval(LOOK);
     loop {
@@ -33,8 +34,9 @@ pub(crate) async fn watch(pool: PgPool, receiving: Receiving) {
     }
 }
 
-/// Finds and reports problems. Transaction: one stores all current problems. Each event is recorded after that, in T1.
-/// If the process dies between the two, the next look records the event, and T1 recognizes it by its id.
+/// Finds and reports problems. Transaction: all current problems are stored together. Each problem's event is then
+/// recorded separately, like a webhook (T1). After a crash, the next check records any unreported events, and T1
+/// detects duplicates by their ids.
 async fn look(pool: &PgPool, receiving: &Receiving) -> sqlx::Result<()> {
     if !store::are_wanted(&mut *single(pool).await?, own::SOURCE).await? {
         return Ok(());
@@ -66,10 +68,11 @@ async fn look(pool: &PgPool, receiving: &Receiving) -> sqlx::Result<()> {
     Ok(())
 }
 
-/// The event's id and body. They depend on the incident's row alone, so two gateways that report it make one delivery.
+/// Builds the event's id and body. Both depend only on the incident's row, so reports from two gateways are
+/// deduplicated.
 ///
-/// Slack and Mattermost show `text`, and PagerDuty reads `event_action`, `dedup_key` and `payload`. So a forward needs
-/// to reshape nothing.
+/// The body can be forwarded unchanged to Slack and Mattermost, which show `text`, and to PagerDuty, which reads
+/// `event_action`, `dedup_key` and `payload`.
 fn event(incident: &Incident) -> (String, Value) {
     let Incident { id, found: Found { kind, about, detail }, began_at } = incident;
     // Standard Webhooks allows no dot in an id.

@@ -1,4 +1,4 @@
-//! Warns about past days that are kept for unfinished jobs: once a day for each handler with such jobs.
+//! Warns when unfinished jobs prevent expired daily partitions from being dropped. Logs one warning per handler a day.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use crate::store::expired::Day;
 
 const DAILY: Duration = Duration::from_secs(24 * 3600);
-/// How often to look up which handlers these jobs belong to.
+/// How often to look up which handlers' jobs still need expired partitions.
 const HOURLY: Duration = Duration::from_secs(3600);
 
 /// The time of the last warning, by handler.
@@ -16,7 +16,7 @@ pub(super) struct Kept {
     asked: Option<Instant>,
 }
 
-/// A handler, the number of past days that its jobs keep, and the oldest of them.
+/// A handler whose jobs still need expired daily partitions, with the number of those partitions and the oldest one.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Keeper {
     pub(super) handler: String,
@@ -34,7 +34,8 @@ impl Kept {
         is_due
     }
 
-    /// The handlers that were not reported within the last day. `kept` has each day with its handlers.
+    /// Returns the handlers to warn about, skipping those reported in the last 24 hours. `kept` lists each expired day
+    /// and the handlers that still need its payloads.
     pub(super) fn news(&mut self, kept: Vec<(Day, Vec<String>)>, now: Instant) -> Vec<Keeper> {
         let mut keepers: BTreeMap<String, Keeper> = BTreeMap::new();
         for (day, handlers) in kept {

@@ -1,5 +1,5 @@
-//! Corrects the job counters of lanes. The counter decides whether a lane is claimed, so jobs behind a wrong one could
-//! be stuck.
+//! Corrects the job counters of lanes. The counter decides whether a lane is claimed, so a wrong counter could leave
+//! the lane's jobs stuck.
 
 use sqlx::PgPool;
 
@@ -9,7 +9,7 @@ use crate::telemetry;
 
 const LANES_A_STEP: i64 = 500;
 
-/// Corrects wrong counters and logs each. They can only come from manual changes in the tables or from a bug.
+/// Corrects and logs wrong counters. A counter can only be wrong because of a bug or a manual change to the tables.
 /// Transaction: one for all corrections.
 pub(super) async fn correct(pool: &PgPool) -> sqlx::Result<()> {
     let mut tx = begin(pool).await?;

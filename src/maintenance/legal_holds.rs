@@ -1,4 +1,5 @@
-//! Days past their retention with deliveries under a legal hold. Their other deliveries are deleted one by one.
+//! Handles expired daily partitions that can't be dropped because of a legal hold. Deliveries that no hold protects are
+//! deleted row by row instead.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -10,20 +11,21 @@ use crate::database::{begin, single};
 use crate::store::expired::Day;
 use crate::store::legal_holds::{self, HoldCounts};
 
-/// Deliveries that one statement examines, and that one transaction deletes.
+/// `EXAMINED` limits the deliveries that one query checks for holds. `BATCH` limits the deletions per transaction.
 const EXAMINED: i64 = 20_000;
 const BATCH: i64 = 500;
-/// How long deleting may take in one run. The next run continues.
+/// The time limit for deleting one day's deliveries. The next maintenance run deletes more.
 const TIME: Duration = Duration::from_secs(10);
 
-/// Remembers the days that have only held deliveries left. They are skipped until the legal holds change.
+/// Remembers the days whose remaining deliveries are all under a legal hold. These days are skipped until a hold
+/// changes.
 #[derive(Debug, Default)]
 pub(super) struct Held {
     done: BTreeMap<Day, HoldCounts>,
 }
 
 impl Held {
-    /// Whether a legal hold is on deliveries of this day. If so, deletes the others.
+    /// Returns whether a legal hold protects any delivery of this day. If so, deletes the day's unprotected deliveries.
     pub(super) async fn keeps(&mut self, pool: &PgPool, day: &Day, standing: HoldCounts) -> sqlx::Result<bool> {
         if self.done.get(day) == Some(&standing) {
             return Ok(true);
@@ -52,7 +54,8 @@ async fn is_held(pool: &PgPool, day: &Day) -> sqlx::Result<bool> {
     }
 }
 
-/// Returns whether the whole day was examined. Transaction: one for each batch. Holds that are made meanwhile wait for it.
+/// Deletes the day's unprotected deliveries, and returns whether it finished within the time limit. Transaction: one
+/// per batch. A new legal hold waits until the current batch has committed.
 async fn delete_others(pool: &PgPool, day: &Day) -> sqlx::Result<bool> {
     let (started, mut after) = (Instant::now(), Uuid::nil());
     while started.elapsed() < TIME {

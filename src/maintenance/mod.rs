@@ -27,13 +27,13 @@ use retention::Sweep;
 
 /// How often the slow steps run.
 const SLOW: Duration = Duration::from_secs(60);
-/// How long an idle lane is kept. A lane with a version mark is kept as long as receipts, so that it recognises old
-/// versions.
+/// How long an idle lane is kept. A lane with a version mark is instead kept for `retention.receipts`, so that outdated
+/// events are still recognised.
 const IDLE_LANE: Duration = Duration::from_secs(3600);
-/// How long an open breaker is kept after its open time if no job tries it. Longer than the default `backoff_cap`, so
-/// that a job that waits for its retry still finds it.
+/// How long a breaker's row is kept if no job probes the destination after the open period. This exceeds the default
+/// `backoff_cap`, so the row still exists when a waiting job is retried.
 const UNUSED_BREAKER: Duration = Duration::from_secs(2 * 3600);
-/// The time limit of a step. It is longer than any step should take, since the server limits each statement.
+/// The timeout for one maintenance step. It can be generous, because Postgres also has a timeout for each statement.
 const PATIENCE: Duration = Duration::from_secs(60);
 const LANES_A_STEP: u64 = 1000;
 const REFUSALS_A_STEP: u64 = 1000;
@@ -49,8 +49,9 @@ pub(crate) struct Settings {
     pub(crate) retention: Arc<ArcSwap<Retention>>,
 }
 
-/// Runs until dropped. Every step is one transaction or can be interrupted safely. Rescues run four times per lease, so
-/// that lost claims don't wait much longer than they must. Slow steps run concurrently with them.
+/// Runs maintenance until the future is dropped. Every step is one transaction or can be interrupted safely. Crash
+/// recovery runs four times per lease, so that lost jobs are requeued promptly. Slow steps run concurrently and do not
+/// delay it.
 pub(crate) async fn run(pool: PgPool, settings: Settings) {
     tokio::join!(
         rescue_forever(&pool, &settings),
@@ -70,7 +71,8 @@ async fn rescue_forever(pool: &PgPool, settings: &Settings) {
     }
 }
 
-/// Runs as often as rescues, because a handler may lose its last worker whenever a lease expires.
+/// Checks for handlers without a worker. Runs as often as crash recovery, because any expired lease may have belonged
+/// to a handler's last worker.
 async fn watch_forever(pool: &PgPool, settings: &Settings) {
     let mut tick = tokio::time::interval(settings.lease / 4);
     loop {
@@ -79,7 +81,8 @@ async fn watch_forever(pool: &PgPool, settings: &Settings) {
     }
 }
 
-/// Runs as often as rescues: until the rows are corrected, jobs may wait for a time that will not come soon.
+/// Checks for clock jumps. Runs as often as crash recovery, because a jump can stall jobs until their due times are
+/// corrected.
 async fn follow_clock(pool: &PgPool, settings: &Settings) {
     let mut tick = tokio::time::interval(settings.lease / 4);
     let mut followed = clock::Followed::default();
@@ -112,7 +115,7 @@ async fn keep_forever(pool: &PgPool, settings: &Settings) {
     }
 }
 
-/// How often held jobs whose time is over are rejected.
+/// How often to reject jobs whose approval deadline has passed.
 const EXPIRE: Duration = Duration::from_secs(10);
 
 async fn expire_forever(pool: &PgPool) {
@@ -123,7 +126,7 @@ async fn expire_forever(pool: &PgPool) {
     }
 }
 
-/// Runs a step and logs its result. If the database stops answering, only this step ends.
+/// Runs a maintenance step with a timeout, and logs the result. A failure or timeout does not stop other steps.
 async fn noted<T>(step: &'static str, result: impl Future<Output = sqlx::Result<T>>) {
     outage::noted(step, &answered(PATIENCE, result).await);
 }
@@ -149,7 +152,7 @@ async fn keep_erasures(pool: &PgPool, age: Duration) -> sqlx::Result<()> {
     conn.done().await
 }
 
-/// How long an operator's request with an `Idempotency-Key` can get its answer again.
+/// How long the response to an operator's request with an `Idempotency-Key` is kept for retries.
 const ANSWER_KEPT: Duration = Duration::from_secs(24 * 3600);
 
 async fn purge_request_keys(pool: &PgPool, age: Duration) -> sqlx::Result<()> {

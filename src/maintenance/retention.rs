@@ -1,7 +1,7 @@
 //! Deletes expired data: whole days of payloads, then the receipts for them.
 //!
-//! Promise: data that unfinished jobs need is kept, and neither ingest nor readers wait. Several gateways may do this
-//! at once; the second finds the work done.
+//! Promise: data that unfinished jobs need is kept, and deletion blocks neither ingest nor readers. Several gateways
+//! may run this concurrently; each skips the steps that another has finished.
 
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -19,7 +19,7 @@ use crate::store::legal_holds::{self, HoldCounts};
 use crate::store::partitions::{self, first_id_at};
 use crate::store::{calls, guards, receipts};
 
-/// Payloads are deleted first. After that, nothing can queue a job for this day.
+/// The partitioned tables, in deletion order. `deliveries` comes first, so that no new job can be queued for the day.
 const PARENTS: [&str; 3] = ["deliveries", "copies", "attempts"];
 /// The number of steps for a day: each table is detached and dropped.
 const STEPS: usize = 2 * PARENTS.len();
@@ -72,13 +72,13 @@ pub(super) async fn drop_days(
     Ok(())
 }
 
-/// Runs `let_go`, and retries if a step fails because another gateway did it first. The retry skips finished steps.
-/// Without it, two gateways could both give up and leave the day half dropped.
+/// Runs `let_go`, and retries if a step fails because another gateway ran that step first. A retry skips finished
+/// steps. Without retries, both gateways could give up and leave some of the day's partitions behind.
 async fn let_go_among_others(pool: &PgPool, day: &Day, held: &mut Held) -> sqlx::Result<Fate> {
     for _ in 0..STEPS {
         let fate = let_go(pool, day, held).await;
         let refusal = fate.as_ref().err().and_then(Refusal::of);
-        // After a statement that waited too long, an immediate retry would wait again.
+        // Don't retry after a lock or statement timeout: the retry would only block again.
         if refusal.is_none_or(|refusal| matches!(refusal, Refusal::Locked | Refusal::Canceled)) {
             return fate;
         }
@@ -100,8 +100,8 @@ async fn let_go(pool: &PgPool, day: &Day, held: &mut Held) -> sqlx::Result<Fate>
             return Ok(Fate::Held);
         }
         day.detach(&mut *pool.acquire().await?, PARENTS[0], hold).await?;
-        // A replay may have queued a job for this day just before. Detaching waited for its commit, so the job is
-        // visible now.
+        // A replay may have queued a job for this day since the first check. Detaching the partition waited for the
+        // replay to commit, so any such job is visible now.
         if is_wanted(pool, day).await? {
             day.attach(&mut *pool.acquire().await?, PARENTS[0]).await?;
             return Ok(Fate::Kept);
@@ -123,8 +123,8 @@ async fn let_go(pool: &PgPool, day: &Day, held: &mut Held) -> sqlx::Result<Fate>
     Ok(Fate::Dropped)
 }
 
-/// Drops the day's deliveries, unless a legal hold was made since `standing` was read. Transaction: keeps new holds out until the table is
-/// gone.
+/// Drops the day's deliveries, unless a legal hold was created since `standing` was read. Transaction: blocks new legal
+/// holds until the partition is dropped.
 async fn drop_unless_held(pool: &PgPool, day: &Day, standing: HoldCounts) -> sqlx::Result<bool> {
     let mut tx = begin(pool).await?;
     legal_holds::keep_out(&mut tx).await?;
@@ -172,8 +172,7 @@ pub(super) async fn purge_calls(pool: &PgPool, horizon: Duration) -> sqlx::Resul
     purge(pool, horizon, Rows::Calls).await
 }
 
-/// Deletes the results of handlers' steps, and the business keys that they processed, when no payload that needs them can be
-/// replayed any more.
+/// Deletes stored step results and processed business keys once their deliveries can no longer be replayed.
 pub(super) async fn purge_guards(pool: &PgPool, horizon: Duration) -> sqlx::Result<()> {
     for table in guards::TABLES {
         purge(pool, horizon, Rows::Guards(table)).await?;
@@ -181,8 +180,8 @@ pub(super) async fn purge_guards(pool: &PgPool, horizon: Duration) -> sqlx::Resu
     Ok(())
 }
 
-/// Deletes rows whose delivery is older than `horizon`, until a step finds fewer than [`ROWS_A_STEP`] or the time is up.
-/// Transaction: one for each step.
+/// Deletes rows whose delivery is older than `horizon`, in batches of [`ROWS_A_STEP`], until none is left or the time
+/// limit is reached. Transaction: one per batch.
 async fn purge(pool: &PgPool, horizon: Duration, rows: Rows) -> sqlx::Result<()> {
     let horizon = TimeDelta::from_std(horizon).unwrap_or(TimeDelta::MAX);
     let Some(end) = partitions::now(&mut *single(pool).await?).await?.checked_sub_signed(horizon) else {
@@ -203,8 +202,8 @@ async fn purge(pool: &PgPool, horizon: Duration, rows: Rows) -> sqlx::Result<()>
     Ok(())
 }
 
-/// Deletes old receipts by scanning the table, some pages at a time, and starts over at its end. An index on their time
-/// would cost every ingest as much as it saves here.
+/// Deletes old receipts by scanning the table a range of pages at a time, wrapping around at the end. Receipts have no
+/// index by time, because maintaining it during ingest would cost as much as it saves here.
 #[derive(Debug, Default)]
 pub(crate) struct Sweep {
     page: i64,
@@ -215,7 +214,7 @@ const PAGES_A_STEP: i64 = 1000;
 const SWEEP: Duration = Duration::from_secs(2);
 
 impl Sweep {
-    /// Deletes receipts older than `horizon`, and the conflicts under their keys. Returns the number of receipts.
+    /// Deletes receipts older than `horizon`, and conflicts with the same keys. Returns the number of deleted receipts.
     /// Transaction: one for each range of pages. Stops at the table's end or after [`SWEEP`].
     pub(crate) async fn receipts(&mut self, pool: &PgPool, horizon: Duration) -> sqlx::Result<u64> {
         let horizon = TimeDelta::from_std(horizon).unwrap_or(TimeDelta::MAX);
