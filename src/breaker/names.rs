@@ -1,4 +1,4 @@
-//! The names of breakers: the keys of their rows, and what operators type.
+//! Builds the names of circuit breakers. A name identifies a breaker both in the database and in operators' commands.
 //!
 //! | breaker of | name |
 //! | --- | --- |
@@ -7,17 +7,17 @@
 //! | a dependency | as the function named it, such as `ledger` |
 //! | a dependency named by a URL | `https://app.example.com:443` |
 //!
-//! A dependency's URL loses its path and fragment, so a dependency can't have the name of a forward's breaker.
+//! The path and fragment are removed from a dependency's URL, so its name can't collide with a forward's breaker.
 
 use reqwest::Url;
 
-/// The longest name that a row can have, in bytes.
+/// The maximum length of a breaker's name, in bytes.
 pub(crate) const LONGEST: usize = 255;
 
 /// The name of a forward's breaker. The name includes the host, so changing the host gives a new, closed breaker.
 pub(crate) fn of_forward(name: &str, to: &Url) -> String {
     let mut host = of_host(to);
-    // Hosts are ASCII. A host that is too long for the row is cut; the forward's name keeps breakers apart.
+    // Hosts are ASCII, so truncating at any byte is safe. The forward's name keeps the result unique.
     host.truncate(LONGEST.saturating_sub(name.len() + 1));
     format!("{host}#{name}")
 }
@@ -37,7 +37,7 @@ fn http(written: &str) -> Option<Url> {
     Url::parse(written).ok().filter(|url| matches!(url.scheme(), "http" | "https"))
 }
 
-/// The name of a dependency's breaker. A URL stands for its host.
+/// The name of a dependency's breaker. An HTTP URL is reduced to its scheme, host and port.
 pub(crate) fn of_dependency(written: String) -> String {
     http(&written).map_or(written, |url| of_host(&url))
 }
@@ -47,7 +47,7 @@ pub(crate) fn of_dependency(written: String) -> String {
 pub(crate) enum Meant {
     /// The breaker with this name.
     One(String),
-    /// The breakers of all forwards to this host, and that of a dependency with this name.
+    /// The breakers of all forwards to this host, and the breaker of a dependency named after this host.
     Host(String),
 }
 

@@ -1,7 +1,7 @@
-//! A process's view of the breakers: their rows as last read, and the functions that update the rows.
+//! Caches the circuit breakers' database rows in this process, and updates those rows.
 //!
-//! A closed breaker costs one read of its row a second. Its row is written when a call fails, and at the first success
-//! after that. If the database can't be reached, no job waits for it: the last known state applies.
+//! A closed breaker's row is read at most once a second. The row is written when a call fails, and at the next success.
+//! If the database can't be reached, jobs proceed according to the cached state.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -39,7 +39,7 @@ pub(crate) enum Availability {
 
 /// The breakers of this process's destinations and dependencies.
 pub(crate) struct Breakers {
-    /// The operators' pool: handlers may hold every connection of their own, and breakers must still be readable.
+    /// The operators' pool, so that breakers can be read even when handlers have exhausted their own pool.
     pool: PgPool,
     /// Replaced when the configuration is reloaded.
     policy: ArcSwap<Policy>,
@@ -56,7 +56,7 @@ struct Seen {
     read_at: Option<Instant>,
     names: BTreeSet<String>,
     known: HashMap<String, Known>,
-    /// When the pause after a 429 ends or ended, by breaker. Each process learns this from its own requests.
+    /// The end of each breaker's latest pause after an HTTP 429 response. Pauses are not shared between processes.
     pauses: HashMap<String, Instant>,
 }
 
@@ -73,7 +73,7 @@ impl Known {
         Self { breaker: named.breaker, now: named.now, at: Instant::now() }
     }
 
-    /// The database's time now: that of the read, plus the time since then.
+    /// Estimates the database's current time by adding the time elapsed since the row was read.
     fn now(&self) -> DateTime<Utc> {
         later(self.now, self.at.elapsed())
     }
@@ -118,7 +118,7 @@ impl Breakers {
         match bounded(read).await {
             Ok(rows) => {
                 let mut seen = self.seen();
-                // Rows that were written here since the read began are kept: the read may have missed the change.
+                // Keep cache entries that this process updated during the query, because the result may be older.
                 seen.known.retain(|_, known| known.at >= began);
                 for named in &rows {
                     seen.known.entry(named.name.clone()).or_insert_with(|| Known::of(named));
@@ -165,7 +165,8 @@ impl Breakers {
         }
     }
 
-    /// Time since an open breaker or a 429 last delayed jobs, if ever. Earlier time does not count toward `block_for`.
+    /// The time since an open breaker or an HTTP 429 last delayed jobs, or `None` if no delay is known. Only this time
+    /// counts toward `block_for`.
     pub(crate) fn closed_for(&self, name: &str) -> Option<Duration> {
         let pause = self.pause(name).map(|until| Instant::now().saturating_duration_since(until));
         pause.into_iter().chain(self.row_closed_for(name)).min()
@@ -179,7 +180,8 @@ impl Breakers {
         known.breaker.closed_at.map(|at| (known.now() - at).to_std().unwrap_or_default())
     }
 
-    /// Whether `by` may call now: `Ok(true)` if this call is the probe, `Err` with the time to wait if it may not.
+    /// Checks whether the claim `by` may make a call now. Returns `Ok(true)` for a probe, `Ok(false)` for a normal
+    /// call, and `Err` with the time to wait if no call is allowed.
     pub(crate) async fn enter(&self, name: &str, by: Token, lasting: Duration) -> Result<bool, Duration> {
         self.watch(name);
         self.refresh().await;
@@ -218,7 +220,7 @@ impl Breakers {
         })
     }
 
-    /// Reports how a call ended. The row is written only if the report can change it.
+    /// Records the outcome of a call. Skips the database write if the outcome can't change the breaker's state.
     pub(crate) async fn report(&self, name: &str, by: Token, report: Report, is_probe: bool) {
         if let Report::Limited { pause } = report
             && let Some(until) = Instant::now().checked_add(pause)
