@@ -1,7 +1,8 @@
 //! Limits how long to wait for the database, and recognises connections that can't be used any more.
 //!
-//! If the server's host vanishes, its own timeouts have no effect: neither an answer nor an error arrives. Giving up
-//! drops the connection, and the pool closes it if it stays silent.
+//! If the database host disappears, server-side timeouts do not help: neither a response nor an error arrives. A
+//! client-side timeout releases the connection, and the pool closes the connection if the server still does not
+//! respond.
 
 use std::io;
 use std::time::Duration;
@@ -11,8 +12,8 @@ use sqlx::PgConnection;
 use crate::sqlstate::Refusal;
 use crate::store::session;
 
-/// Returns the result, or an I/O error after this time. In that case the database may or may not have executed the
-/// statement.
+/// Waits for `exchange`, or returns an I/O error after the timeout `within`. After a timeout, the database may or may
+/// not have executed the statement.
 pub(crate) async fn answered<T, E: From<sqlx::Error>>(
     within: Duration,
     exchange: impl Future<Output = Result<T, E>>,
@@ -23,8 +24,8 @@ pub(crate) async fn answered<T, E: From<sqlx::Error>>(
     })
 }
 
-/// Whether a connection leads to a server that accepts writes. After a failover, connections to the old server stay
-/// open, and their pool would never connect to the new one.
+/// Whether the connection's server accepts writes. After a failover, connections to the old primary stay open. Without
+/// this check, the pool would keep using them and never connect to the new primary.
 pub(crate) async fn serves(connection: &mut PgConnection, within: Duration) -> sqlx::Result<bool> {
     answered(within, session::may_write(connection)).await
 }

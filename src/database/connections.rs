@@ -1,9 +1,9 @@
 //! Provides database sessions, either directly or through a connection pooler.
 //!
-//! A direct session gets its limits when it starts, and keeps its prepared statements. A pooler in transaction mode
-//! gives each transaction any free session, so nothing may outlive the transaction. Limits are then set per
-//! transaction. Prepared statements of earlier users are removed first, because sqlx numbers its statements from 1 in
-//! every client. All of this is sent with BEGIN, as one message.
+//! A direct session has its timeouts and other limits set at connection time, and keeps its prepared statements. A
+//! pooler in transaction mode runs each transaction on any free session, so each transaction must set the limits again.
+//! The transaction also removes the statements that earlier clients prepared: sqlx numbers statements from 1 in every
+//! client, so their names would collide. These setup commands are sent in one message with BEGIN.
 //!
 //! sqlx prepares and executes a statement in two messages. Outside a transaction, a pooler may send them to different
 //! sessions. So even a single statement gets a transaction: [`single`].
@@ -21,7 +21,7 @@ use crate::store::session::ONCE_BY_INDEX;
 /// The settings of a pool's sessions.
 #[derive(Debug)]
 pub(super) struct Limits {
-    /// The start of the sessions' application name.
+    /// The prefix of the sessions' `application_name`.
     name: &'static str,
     settings: &'static [(&'static str, &'static str)],
     /// Planner settings that differ from the server's.
@@ -60,14 +60,14 @@ pub(super) const OPERATOR: Limits = Limits {
 /// Begins a transaction at the level of [`ISOLATION`].
 const BEGIN: &str = "begin isolation level read committed";
 
-/// The end of the application name if the sessions come from a pooler. [`Limits::of_lent`] recognises such pools by it,
-/// because a pool has no other field for this.
+/// The suffix of `application_name` that marks a pool as connecting through a pooler. [`Limits::of_lent`] checks for
+/// the suffix, because a sqlx pool has no other field that could store this flag.
 const POOLED: &str = ", pooled";
 
 impl Limits {
     /// Connection options with these limits.
     pub(super) fn of_sessions(&self, options: &PgConnectOptions, pooler: bool) -> PgConnectOptions {
-        // sqlx would log slow statements, and a handler's statement may contain an event.
+        // sqlx would log slow statements, and a handler's SQL may contain event data.
         let options = options.clone().disable_statement_logging();
         if !pooler {
             return options.application_name(self.name).options(self.all().chain([ISOLATION]));
@@ -84,7 +84,7 @@ impl Limits {
         self.settings.iter().chain(self.planning).copied()
     }
 
-    /// The limits of a pool whose sessions come from a pooler. `None` if it has sessions of its own.
+    /// The limits of a pool that connects through a pooler. `None` if the pool connects directly to Postgres.
     fn of_lent(pool: &PgPool) -> Option<&'static Self> {
         let options = pool.connect_options();
         let name = options.get_application_name()?.strip_suffix(POOLED)?;
@@ -100,8 +100,8 @@ impl Limits {
 /// How long `acquire` waits for a new connection before it also checks whether one was returned to the pool.
 const CONNECTING: Duration = Duration::from_millis(50);
 
-/// Gets a connection of this pool. While the server refuses new connections, sqlx keeps trying to open one, even if
-/// another was returned to the pool meanwhile. So this also looks for returned ones.
+/// Gets a connection from the pool. While the server refuses new connections, sqlx keeps trying to connect, even if an
+/// existing connection has become idle meanwhile. So this function also polls the pool for idle connections.
 pub(crate) async fn acquire(pool: &PgPool) -> sqlx::Result<PoolConnection<Postgres>> {
     let came_back = async {
         loop {
@@ -118,7 +118,7 @@ pub(crate) async fn acquire(pool: &PgPool) -> sqlx::Result<PoolConnection<Postgr
     }
 }
 
-/// Keeps a connection while there is work for it, because returning it to the pool takes two round trips.
+/// Holds a connection between statements while the caller is busy. Returning it to the pool costs two round trips.
 #[derive(Debug)]
 pub(crate) struct Kept {
     pool: PgPool,
@@ -139,7 +139,7 @@ impl Kept {
         single_on(&self.pool, conn).await
     }
 
-    /// Closes the connection if this result shows that it can't be used any more.
+    /// Closes the connection if `answer` is an error that leaves the connection unusable.
     pub(crate) fn note<T>(&mut self, answer: &sqlx::Result<T>) {
         if let Err(error) = answer
             && (is_spent(error) || error.as_database_error().is_none())
@@ -174,9 +174,9 @@ pub(crate) async fn begin_snapshot(pool: &PgPool) -> sqlx::Result<Transaction<'s
 
 /// Runs BEGIN in a task of its own, so that it completes even if the caller is dropped.
 ///
-/// Otherwise the server would begin the transaction without sqlx knowing. The connection would return to its pool with
-/// an open transaction, and its next user's writes would never be committed. With the task, the unused transaction is
-/// rolled back when it is dropped.
+/// If BEGIN were cancelled midway, the server could start a transaction that sqlx does not know about. The connection
+/// would return to the pool with that transaction open, and the next user's writes would never be committed. The task
+/// instead finishes BEGIN and drops the unused transaction, which rolls it back.
 async fn begin_as(
     pool: &PgPool,
     begin: &str,
@@ -199,7 +199,8 @@ pub(crate) async fn begin_on<'c>(pool: &PgPool, conn: &'c mut PgConnection) -> s
     }
 }
 
-/// A session for independent statements. Writes may need [`Single::done`] to be committed.
+/// Returns a session for statements that need not share a transaction. After a write, call [`Single::done`]: behind a
+/// pooler, the write is not committed until then.
 pub(crate) async fn single(pool: &PgPool) -> sqlx::Result<Single<'static>> {
     match Limits::of_lent(pool) {
         Some(_) => begin(pool).await.map(Single::Within),

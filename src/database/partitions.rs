@@ -9,8 +9,8 @@ use crate::store::partitions as store;
 /// Number of days to create ahead, so that ingest continues even if maintenance is down for a weekend.
 const AHEAD: u64 = 3;
 
-/// Creates missing partitions around now, by the database's clock. Cheap if nothing is missing. Transaction: one for
-/// each day's partitions, so that a lock timeout affects only that day.
+/// Creates the missing partitions from yesterday to three days ahead, by the database's clock. Cheap if none is
+/// missing. Each day gets its own transaction, so that a lock timeout does not roll back the earlier days.
 pub(crate) async fn ensure(pool: &PgPool) -> sqlx::Result<()> {
     for day in missing(pool).await? {
         make(pool, day).await?;
@@ -30,7 +30,7 @@ async fn make(pool: &PgPool, day: NaiveDate) -> sqlx::Result<()> {
     tx.commit().await
 }
 
-/// Days around now that lack a partition.
+/// Returns the days that lack a partition, from yesterday to three days ahead.
 pub(crate) async fn missing(pool: &PgPool) -> sqlx::Result<Vec<NaiveDate>> {
     let mut conn = single(pool).await?;
     let today = store::now(&mut conn).await?.date_naive();

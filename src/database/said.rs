@@ -1,9 +1,10 @@
-//! Database errors: the part that may be logged.
+//! Formats database errors so that they are safe to log.
 
 use crate::sqlstate::Refusal;
 
-/// The error as text, without values from rows. Errors about data, constraints and triggers quote values, and the
-/// statement may be a handler's. For these, the text has only the code and the names that Postgres reports.
+/// Formats the error without exposing row values. Postgres quotes values in errors about data, constraints and
+/// triggers, and the failed statement may come from a handler. For those errors, the text contains only the SQLSTATE
+/// and the table and constraint names.
 pub(crate) fn without_rows(error: &sqlx::Error) -> String {
     use Refusal::{Character, NoPartition, Raised, Value};
     let quotes = matches!(Refusal::of(error), Some(Character | NoPartition | Raised | Value));
