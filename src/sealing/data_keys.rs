@@ -1,7 +1,7 @@
-//! Data keys, which seal payloads. Each is stored sealed with `secrets.sealing_key`.
+//! Data keys encrypt (seal) payloads. Each data key is itself stored encrypted with `secrets.sealing_key`.
 //!
-//! So a change of the sealing key seals only these few rows again, however many payloads are stored.
-//! `maintenance/data_keys.rs` makes a new one each day.
+//! Rotating the sealing key therefore re-encrypts only the few data keys, not the payloads. `maintenance/data_keys.rs`
+//! creates a new data key each day.
 
 use std::collections::HashMap;
 use std::sync::{PoisonError, RwLock};
@@ -13,14 +13,15 @@ use sqlx::FromRow;
 
 use super::{Cipher, Sealed, SealingKeys, Unopened};
 
-/// The associated data used to encrypt data keys. It is no valid source name, so it can't match a source's secret.
+/// The associated data used to encrypt data keys. This text is not a valid source name, so an encrypted data key can't
+/// be mistaken for a source's secret.
 const ROW: &str = "a data key";
 
 /// A data key, as it is stored.
 #[derive(Debug, Clone, PartialEq, Eq, FromRow)]
 pub(crate) struct DataKey {
     pub(crate) number: i32,
-    /// The sealing key it is sealed under.
+    /// The id of the sealing key that encrypts this data key.
     pub(crate) key_id: Vec<u8>,
     pub(crate) sealed: Vec<u8>,
 }
@@ -36,7 +37,7 @@ impl DataKey {
 #[derive(Default)]
 pub struct DataKeys {
     sealing: SealingKeys,
-    /// Whether new payloads are sealed. Payloads that were sealed before can be opened in any case.
+    /// Whether new payloads are encrypted. Existing encrypted payloads can be read even if this is false.
     seals: bool,
     current: RwLock<Option<(DataKey, Cipher)>>,
     known: RwLock<HashMap<i32, Cipher>>,
@@ -65,7 +66,7 @@ impl DataKeys {
         self.sealing.seal(&key, ROW).ok_or(Unopened::Altered)
     }
 
-    /// Opens a stored key and remembers its cipher.
+    /// Decrypts a stored data key and caches its cipher.
     pub(crate) fn learn(&self, row: &DataKey) -> Result<Cipher, Unopened> {
         let key = self.sealing.open(&row.key_id, &row.sealed, ROW)?;
         let cipher = Cipher::new(key.expose()).ok_or(Unopened::Altered)?;
@@ -73,7 +74,8 @@ impl DataKeys {
         Ok(cipher)
     }
 
-    /// Seals with this key from now on. It must be committed: payloads sealed with a lost key could never be read.
+    /// Encrypts new payloads with this key from now on. The key's row must already be committed: if the row were lost,
+    /// those payloads could never be decrypted.
     pub(crate) fn seal_with(&self, row: DataKey) -> Result<(), Unopened> {
         let cipher = self.learn(&row)?;
         *self.current.write().unwrap_or_else(PoisonError::into_inner) = Some((row, cipher));
@@ -96,8 +98,8 @@ impl DataKeys {
         self.known.read().unwrap_or_else(PoisonError::into_inner).get(&number).cloned()
     }
 
-    /// Seals data that is stored on disk while the database is unreachable. It uses the sealing key itself, because the
-    /// data keys are in the database. Returns `None` if payloads are not sealed.
+    /// Encrypts data that is written to disk while the database is unreachable. Uses the sealing key directly, because
+    /// the data keys are stored in the database. Returns `None` if payload encryption is off.
     pub(crate) fn seal_on_disk(&self, plain: &[u8], name: &str) -> Option<Sealed> {
         self.seals.then(|| self.sealing.seal_bytes(plain, name)).flatten()
     }

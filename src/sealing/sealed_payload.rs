@@ -1,4 +1,5 @@
-//! Seals and opens payloads: requests, handlers' responses, and error texts. Each part is bound to its row.
+//! Encrypts and decrypts payloads: requests, handlers' responses, and error texts. Each value is authenticated with the
+//! id of its delivery, step or message, so decryption under another id fails.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -7,7 +8,7 @@ use uuid::Uuid;
 use super::{Cipher, DataKeys, Unopened};
 use crate::answers::AnswerKey;
 
-/// Error texts are stored up to 4,096 bytes, and base64 turns three bytes into four.
+/// Error texts are cut to this many bytes before encryption. Base64 adds a third, and at most 4,096 bytes are stored.
 const LONGEST_TEXT: usize = 3000;
 const TEXT: &str = "sealed:";
 
@@ -15,12 +16,12 @@ const TEXT: &str = "sealed:";
 #[derive(Debug, Clone)]
 pub(crate) struct SealedRequest {
     pub(crate) data_key: i32,
-    /// Its target and headers. They are sealed because a query string may contain event data.
+    /// The request's URL target and headers. They are encrypted because a query string may contain event data.
     pub(crate) head: Vec<u8>,
     pub(crate) body: Vec<u8>,
 }
 
-/// A handler's response, as its row stores it. Without `data_key` it is not sealed.
+/// A handler's response in its stored form. If `data_key` is `None`, the headers and body are not encrypted.
 #[derive(Debug)]
 pub(crate) struct StoredAnswer {
     pub(crate) data_key: Option<i32>,
@@ -62,13 +63,14 @@ impl DataKeys {
         Ok(StoredAnswer { data_key: Some(number), headers, body })
     }
 
-    /// Seals the result of a handler's step. Returns it as it is, without a data key, if payloads are not sealed.
+    /// Encrypts the result of a durable step. If payload encryption is off, returns no data key and the unchanged
+    /// result.
     pub(crate) fn seal_result(&self, step: Uuid, result: &[u8]) -> Result<(Option<i32>, Vec<u8>), TooLarge> {
         let Some((number, cipher)) = self.current() else { return Ok((None, result.to_vec())) };
         Ok((Some(number), cipher.seal(result, &format!("{step}/result")).ok_or(TooLarge)?))
     }
 
-    /// Seals the JSON of a message. The sealed form is JSON too: a text in base64.
+    /// Encrypts a message's JSON. The result is also valid JSON: a string with the ciphertext in base64.
     pub(crate) fn seal_message(&self, message: Uuid, json: &str) -> Result<(Option<i32>, String), TooLarge> {
         let Some((number, cipher)) = self.current() else { return Ok((None, json.to_owned())) };
         let sealed = cipher.seal(json.as_bytes(), &format!("{message}/message")).ok_or(TooLarge)?;
@@ -124,7 +126,7 @@ impl Cipher {
     }
 }
 
-/// The number of the data key of a sealed text, and the bytes that the key opens. `None`: the text is not sealed.
+/// Splits an encrypted text into its data key's number and its ciphertext. Returns `None` if the text is not encrypted.
 pub(crate) fn sealed_text(text: &str) -> Option<(i32, Vec<u8>)> {
     let (number, sealed) = text.strip_prefix(TEXT)?.split_once(':')?;
     Some((number.parse().ok()?, BASE64_STANDARD.decode(sealed).ok()?))
@@ -142,7 +144,7 @@ pub(crate) fn missing_key(error: &sqlx::Error) -> Option<&Unopened> {
     }
 }
 
-/// A missing key is an error in the configuration. Other reasons are errors in the row.
+/// Reports an unknown sealing key as a configuration error, and any other decryption failure as a row decoding error.
 impl From<Unopened> for sqlx::Error {
     fn from(why: Unopened) -> Self {
         match why {
