@@ -1,5 +1,5 @@
-//! Handler options that apply when an event is recorded: where its ordering key and version are. They come from the
-//! handler's row, because the recording process may not contain the handler.
+//! Finds an event's ordering key and version at the locations that a handler configures, when the event is recorded.
+//! The locations are read from the handler's database row, because the handler may run in another process.
 
 use hookgate_providers::{Locate, Placed, Places, Provider, Request, find, place};
 
@@ -7,8 +7,8 @@ use crate::headers;
 use crate::store::registry::Routing;
 
 impl Routing {
-    /// The places that override the source's ordering key and version, or `None`. Skips places that only a newer
-    /// release understands.
+    /// Returns the handler's own locations for the ordering key and version, which override the source's, or `None` if
+    /// there are none. Skips locations that only a newer release can parse.
     pub(crate) fn placement(&self) -> Option<Placement> {
         let read = |texts: &[String]| texts.iter().filter_map(|text| Locate::parse(text).ok()).collect();
         let placement = Placement { ordering_key: read(&self.ordering_key), version: read(&self.version) };
@@ -54,8 +54,8 @@ impl Received<'_> {
         (0..placements.len()).map(|n| by_event.iter().map(|placed| placed[n].clone()).collect()).collect()
     }
 
-    /// Like [`Received::place`], for one event and one placement. A custom provider can't be found by name, so the
-    /// default provider is used: both read the request's body as the JSON document.
+    /// Like [`Received::place`], for one event and one placement. A custom provider can't be looked up by name, so the
+    /// default provider is used instead. This works because both providers treat the request body as the JSON document.
     pub(crate) fn place_one(&self, provider: &str, pointer: Option<&str>, placement: &Placement) -> Placed {
         let provider = find(provider).copied().unwrap_or(Provider::DEFAULT);
         self.place(&provider, &[pointer], &[placement]).pop().and_then(|mut placed| placed.pop()).unwrap_or_default()
