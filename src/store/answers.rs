@@ -43,7 +43,7 @@ pub(crate) async fn insert(
     Ok(done.rows_affected() == 1)
 }
 
-/// An answer that callers need not wait for any longer: it is there, or it will not come in time.
+/// An answer that callers can stop waiting for, because it is either stored or will not arrive in time.
 #[derive(Debug, FromRow)]
 pub(super) struct Decided {
     delivery: Uuid,
@@ -55,11 +55,12 @@ pub(super) struct Decided {
     data_key: Option<i32>,
 }
 
-/// Returns the awaited answers that are decided. `wanted` says how long each may still take. An answer is `None` if no
-/// job is left that could give it in that time.
+/// Checks the answers that callers are waiting for. `wanted` gives the remaining timeout for each answer. Returns
+/// `Some` for a stored answer, and `None` if no job could produce the answer in time. Omits answers that may still
+/// arrive.
 ///
-/// A single statement means one snapshot, so a job's end and its answer are seen together. It reads both tables by primary
-/// key.
+/// A single statement reads `jobs` and `answers` by primary key. Both reads share a snapshot, so a job never appears
+/// finished before its answer is visible.
 pub(crate) async fn decided(
     conn: &mut PgConnection,
     keys: &DataKeys,

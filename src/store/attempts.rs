@@ -1,11 +1,12 @@
-//! `attempts`: finds the earlier attempts that may have had their effect.
+//! `attempts`: finds a job's earlier attempts that may have taken effect.
 
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
 use super::JobKey;
 
-/// SQL condition: the attempt `a` may have had an effect. It was interrupted, or its HTTP status is inconclusive (see
-/// the forward's `is_unclear`; a failed 2xx means an unstorable result). `worker` shows that a cancelled job had begun.
+/// SQL condition: the attempt `a` may have taken effect, because it was interrupted or its HTTP status is inconclusive
+/// (see the forward's `is_unclear`). A failure with a 2xx status means that the result could not be stored. A cancelled
+/// attempt counts only if `worker` is set, which shows that the job had started.
 pub(super) const UNCLEAR: &str = "(a.outcome in ('lost', 'timeout', 'panic', 'held')
       or a.outcome = 'cancelled' and a.worker is not null
       or a.outcome in ('failed', 'permanent') and (a.status not between 300 and 499 or a.status in (302, 303, 408)) is true)";
@@ -21,7 +22,7 @@ pub(crate) struct Earlier {
     pub(crate) logged: i64,
     /// Whether any of them is [`UNCLEAR`].
     pub(crate) is_unclear: bool,
-    /// Seconds since the end of the last one that is [`UNCLEAR`] or [`UNANSWERED`].
+    /// Seconds since the last [`UNCLEAR`] or [`UNANSWERED`] attempt ended.
     pub(crate) doubtful_ago: Option<f64>,
 }
 

@@ -1,7 +1,7 @@
 //! `breakers`: the state of the circuit breakers of forward destinations and of dependencies. No row means closed.
 //!
-//! `crate::breaker` decides; this module reads, locks and writes. Breakers are locked in order of name, before any
-//! other row.
+//! `crate::breaker` decides the state transitions. This module only reads, locks and writes the rows. A transaction
+//! locks breakers in name order, before any other row.
 
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ impl State {
     }
 }
 
-/// The claim that may probe, and the time after which it is taken for lost.
+/// The claim that is allowed to probe the destination, and the deadline after which the probe counts as lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Probe {
     pub(crate) by: Token,
@@ -41,7 +41,7 @@ pub(crate) struct Probe {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Breaker {
     pub(crate) state: State,
-    /// Failures in a row while closed.
+    /// The number of consecutive failures while the breaker is closed.
     pub(crate) failures: u32,
     /// Time of the first of these failures.
     pub(crate) counting_since: Option<DateTime<Utc>>,
@@ -53,7 +53,7 @@ pub(crate) struct Breaker {
     pub(crate) probe: Option<Probe>,
 }
 
-/// A breaker under its name, and the database's time at which it was read.
+/// A breaker with its name, and the database time at which the row was read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Named {
     pub(crate) name: String,
@@ -163,9 +163,9 @@ pub(crate) async fn write(conn: &mut PgConnection, name: &str, breaker: &Breaker
     Ok(())
 }
 
-/// Deletes breakers whose open time ended this long ago and that no job has tried since. Either their forward is gone
-/// or has another destination, or an operator opened a host that no dependency is named after. Without this they would
-/// be reported as open for ever.
+/// Deletes breakers whose open period ended more than `since` ago without a later probe. They would otherwise be
+/// reported as open forever. This happens when a forward is removed or changes its destination, or when an operator
+/// opens a breaker for a host that matches no dependency.
 pub(crate) async fn forget_unused(conn: &mut PgConnection, since: Duration) -> sqlx::Result<u64> {
     let done = sqlx::query(
         "delete from hookgate.breakers where name in (
@@ -180,8 +180,9 @@ pub(crate) async fn forget_unused(conn: &mut PgConnection, since: Duration) -> s
     Ok(done.rows_affected())
 }
 
-/// Deletes the breakers of these forwards that counted failures, except the `current` ones. A breaker that only an
-/// operator opened stays. Locked rows are left to [`forget_unused`], so this waits for nobody.
+/// Deletes the breakers of these forwards' former destinations, which are those not in `current`. Keeps breakers with
+/// no recorded failures, such as those opened by an operator. Never waits for a lock: locked rows are left for
+/// [`forget_unused`] to delete.
 pub(crate) async fn forget_former(conn: &mut PgConnection, forwards: &[&str], current: &[&str]) -> sqlx::Result<()> {
     sqlx::query(
         "delete from hookgate.breakers where name in (

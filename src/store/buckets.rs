@@ -1,5 +1,5 @@
-//! `buckets`: rate limit tokens, for handlers that have a rate. A claim locks them in order of name, before any other
-//! row.
+//! `buckets`: the token buckets of rate-limited handlers. A transaction that claims jobs locks the buckets in order of
+//! handler name, before any other row.
 
 use chrono::{DateTime, Utc};
 use sqlx::{FromRow, PgConnection};

@@ -20,7 +20,7 @@ pub(crate) struct BulkReplay {
     pub(crate) request: Value,
     /// Deliveries a second.
     pub(crate) rate: i32,
-    /// The number of deliveries that were counted when it started.
+    /// The number of matching deliveries when the replay started.
     pub(crate) expected: i64,
     /// The number of deliveries that were replayed so far.
     pub(crate) replayed: i64,
@@ -93,8 +93,8 @@ pub(crate) async fn list(conn: &mut PgConnection, below: i64, limit: i64) -> sql
     sqlx::query_as(AssertSqlSafe(sql)).bind(below).bind(limit).fetch_all(conn).await
 }
 
-/// Changes the state of a bulk replay that is in one of the states `from`. Returns the state before, or `None` if it was in
-/// no such state.
+/// Sets a bulk replay's state to `to`, if its current state is in `from`. Returns the previous state, or `None` if
+/// nothing was changed.
 pub(crate) async fn change(conn: &mut PgConnection, id: i64, from: &[&str], to: &str) -> sqlx::Result<Option<String>> {
     // Lock the row first, so that the returned state is the one that this update replaced.
     sqlx::query_scalar(
@@ -119,11 +119,11 @@ pub(crate) struct Due {
     pub(crate) request: Value,
     pub(crate) cursor: Uuid,
     pub(crate) last: Uuid,
-    /// How many deliveries its rate allows now.
+    /// The number of deliveries that the replay's rate limit allows right now.
     pub(crate) allowed: i64,
 }
 
-/// The running bulk replays. After a pause or a crash, a replay catches up on one second at most.
+/// Returns the running bulk replays. After a pause or a crash, `allowed` is capped at one second's worth of deliveries.
 pub(crate) async fn running(conn: &mut PgConnection) -> sqlx::Result<Vec<Due>> {
     sqlx::query_as(
         "select id, asked_by, request, cursor, last,
@@ -158,7 +158,7 @@ pub(crate) async fn advance(
     Ok(done.rows_affected() == 1)
 }
 
-/// Moves the cursor past deliveries that need no replay. Without `to`, the replay is done.
+/// Moves the cursor past deliveries that need no replay. If `to` is `None`, marks the replay as done.
 pub(crate) async fn pass(conn: &mut PgConnection, id: i64, from: Uuid, to: Option<Uuid>) -> sqlx::Result<()> {
     sqlx::query(
         "update hookgate.bulk_replays

@@ -1,4 +1,4 @@
-//! `calls`: the calls of first-party callers that named a task.
+//! `calls`: a log of the requests from your own services and agents that state which task they belong to.
 
 use chrono::{DateTime, Utc};
 use sqlx::PgConnection;
@@ -20,7 +20,7 @@ pub(crate) struct Called {
     pub(crate) delivery: Option<Uuid>,
 }
 
-/// Stores calls. A call that was stored before stays as it is.
+/// Stores calls, skipping any that are already stored.
 pub(crate) async fn insert(conn: &mut PgConnection, calls: &[Called]) -> sqlx::Result<()> {
     let texts = |of: fn(&Called) -> Option<&str>| -> Vec<Option<&str>> { calls.iter().map(of).collect() };
     sqlx::query(

@@ -1,6 +1,6 @@
-//! Cancels jobs on an operator's order. They leave `jobs`, go to `dead` as `cancelled`, and get a row in `attempts`.
+//! Cancels jobs for an operator. Each job moves from `jobs` to `dead` as `cancelled`, and gets a row in `attempts`.
 //!
-//! Works in batches: [`pick`] some jobs, [`lock`] their lanes, then [`cancel`] those that have not changed since.
+//! Works in batches: [`pick`] some jobs, [`lock`] their lanes, then [`cancel`] the jobs that have not changed since.
 
 use sqlx::{FromRow, PgConnection};
 use uuid::Uuid;
@@ -14,7 +14,7 @@ pub(crate) struct Selection {
     pub(crate) delivery: Option<Uuid>,
     pub(crate) event: Option<i32>,
     pub(crate) run: Option<i32>,
-    /// Also selects running jobs. Their claim ends, so their result is refused.
+    /// Also selects running jobs. Cancelling a running job revokes its claim, so the worker's result is refused.
     pub(crate) running: bool,
 }
 
@@ -43,8 +43,8 @@ impl Picked {
 /// Sorts before every job's key.
 pub(crate) const FIRST: JobKey = JobKey { delivery: Uuid::nil(), event: i32::MIN, subscription: 0, run: 0 };
 
-/// Returns the selected jobs after `after`, oldest delivery first. Repeated calls make one walk over the primary key.
-/// Call it in a transaction of its own, after [`super::session::plan_by_index`].
+/// Returns the selected jobs after `after`, oldest delivery first. Paging this way scans the primary key only once.
+/// Call this function in a separate transaction, after [`super::session::plan_by_index`].
 pub(crate) async fn pick(
     conn: &mut PgConnection,
     wanted: &Selection,
@@ -107,20 +107,20 @@ pub(crate) async fn lock(conn: &mut PgConnection, lanes: &[&[u8]]) -> sqlx::Resu
     Ok(())
 }
 
-/// The text and the successor that are stored with cancelled jobs.
+/// The details that are stored with cancelled jobs.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Epitaph<'a> {
-    /// The actor and the reason of the cancellation.
+    /// Says who cancelled the jobs, and why.
     pub(crate) text: &'a str,
-    /// The handler that continues their work.
+    /// The handler that takes over the cancelled jobs, if any.
     pub(crate) redriven_to: Option<&'a str>,
 }
 
-/// Cancels these jobs and returns those that ended. It skips jobs that started meanwhile (unless `running`) and jobs
-/// that returned to a lane that is not in `locked`.
+/// Cancels these jobs and returns those that were cancelled. Skips jobs that have started meanwhile, unless `running`
+/// is true. Also skips jobs that have rejoined a lane that is not in `locked`.
 ///
-/// Cancelling a running job also ends its claim, or its lane's claim, so the worker's settle matches no row. Cancelling
-/// a waiting job does not count as a run: `done_seq` stays, and its lane may continue at once.
+/// Cancelling a running job revokes the claim on the job or its lane, so the worker can't store a result. Cancelling a
+/// waiting job does not count as running it: the lane's `done_seq` is unchanged, and the lane may continue at once.
 ///
 /// The caller has locked the lanes, and passes the jobs in key order.
 pub(crate) async fn cancel(

@@ -1,12 +1,13 @@
 //! Corrects rows that were written while the database's clock was ahead. After the clock is set back, their times lie
 //! in the future.
 //!
-//! A past event can't have a future timestamp. If a row has one, its other times are too late by the same amount.
+//! If a row records a past event, such as a heartbeat, with a future timestamp, the difference shows how far the clock
+//! was ahead. The row's other timestamps are too late by the same amount.
 
 use sqlx::PgConnection;
 
-/// The statements that correct the rows. Each runs by itself, so none waits for one lock while it holds another. They
-/// are safe to repeat.
+/// The statements that correct the rows. Each runs in its own transaction, so it never waits while holding an earlier
+/// statement's locks. The statements are safe to repeat.
 pub(crate) const CORRECTIONS: [&str; 5] = [
     "update hookgate.workers
         set heartbeat_at = now(), leased_until = leased_until - (heartbeat_at - now())
@@ -28,8 +29,8 @@ pub(crate) const CORRECTIONS: [&str; 5] = [
                 and (state = 'ready' or greatest(started_at, failing_since) > now())
               order by delivery, event, subscription, run for no key update) w
       where j.ctid = w.at",
-    // Making a lane due too early is harmless: the claim finds out when its first job is due. If a new event made the
-    // lane ready, `touched_at` is still old, and the time in the event's id shows that the clock was ahead.
+    // Making a lane due too early is harmless, because claiming the lane checks when its first job is due. A new event
+    // makes a lane ready without updating `touched_at`, so also check for delivery ids with a future timestamp.
     "update hookgate.lanes l set due = now(), touched_at = least(l.touched_at, now())
        from (select lane from hookgate.lanes c
               where state = 'ready' and due > now() + interval '5 seconds'

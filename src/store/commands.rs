@@ -1,4 +1,4 @@
-//! The state of a command: what its handlers did with it, and the results that they left.
+//! Reads the state of a command: each handler's progress and stored result.
 
 use chrono::{DateTime, Utc};
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
@@ -19,11 +19,11 @@ pub(crate) struct Work {
     pub(crate) state: String,
     /// Why the job is dead.
     pub(crate) reason: Option<String>,
-    /// The text of its last error, if it is not completed.
+    /// The job's last error message, unless the job has completed.
     pub(crate) error: Option<String>,
     /// The HTTP status that a forward received last.
     pub(crate) status: Option<i16>,
-    /// The result that the handler left.
+    /// The result that the handler stored.
     pub(crate) result: Option<Answer>,
 }
 
@@ -54,10 +54,11 @@ pub(crate) async fn received_at(conn: &mut PgConnection, delivery: Uuid) -> sqlx
         .await
 }
 
-/// The work of every handler on a command. One statement means one snapshot, so a job's end and its result are seen together.
+/// Returns each handler's progress on a command. Jobs and results are read in one snapshot, so a job never appears
+/// finished before its result is visible.
 ///
-/// A job that ended without success, or waits for a person, is `uncertain` if one of its attempts may have had its effect. So is a
-/// dead job with a step that is not undone.
+/// A job that has failed or awaits approval is `uncertain` if any of its attempts may have taken effect. A dead job is
+/// also `uncertain` if it has a durable step that has not been undone.
 pub(crate) async fn works(conn: &mut PgConnection, keys: &DataKeys, delivery: Uuid) -> sqlx::Result<Vec<Work>> {
     let rows: Vec<Row> = sqlx::query_as(AssertSqlSafe(format!(
         "with tried as materialized (

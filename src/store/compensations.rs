@@ -1,4 +1,4 @@
-//! `compensations`: the messages that undo the steps of jobs. They are published when the jobs end badly.
+//! `compensations`: the messages that undo a job's durable steps. They are published if the job dies or is rejected.
 //!
 //! A row with an empty topic has no message. It only records that its job relies on a shared step.
 
@@ -10,7 +10,7 @@ use super::outbox::Message;
 use crate::config::OUTBOX;
 use crate::sealing::DataKeys;
 
-/// Whether a handler of this name takes these messages.
+/// Whether the named handler subscribes to outbox messages with this topic.
 pub(crate) async fn is_taken(conn: &mut PgConnection, handler: &str, topic: &str) -> sqlx::Result<bool> {
     sqlx::query_scalar(
         r"select exists (select from hookgate.handlers h
@@ -55,7 +55,8 @@ pub(crate) async fn unfinished(conn: &mut PgConnection, deliveries: &[Uuid]) -> 
     .await
 }
 
-/// Notes that a job relies on a finished step, and how the step is undone. Returns false if the step is undone already.
+/// Records that a job relies on a finished step, together with the message that would undo the step. Returns `false` if
+/// the step has already been undone.
 pub(crate) async fn insert(
     conn: &mut PgConnection,
     keys: &DataKeys,
@@ -113,14 +114,15 @@ pub(crate) async fn left_behind(conn: &mut PgConnection, limit: i64) -> sqlx::Re
     .await
 }
 
-/// Publishes the compensations of jobs that ended badly, those of a job's last step first, and returns how many. A step that other
-/// jobs rely on is not undone. Call it in the transaction that ends the jobs.
+/// Publishes the compensations of dead or rejected jobs, in reverse step order, and returns how many were published. A
+/// step that other jobs still rely on is not undone. Call this function in the transaction that ends the jobs.
 pub(crate) async fn publish(conn: &mut PgConnection, jobs: &[JobKey]) -> sqlx::Result<u64> {
     let deliveries: Vec<Uuid> = jobs.iter().map(|job| job.delivery).collect();
     let events: Vec<i32> = jobs.iter().map(|job| job.event).collect();
     let subscriptions: Vec<i32> = jobs.iter().map(|job| job.subscription).collect();
     let runs: Vec<i32> = jobs.iter().map(|job| job.run).collect();
-    // If two jobs give up a step at once, the second one waits here, and the next statement sees the first one's row.
+    // If two jobs that share a step fail at the same time, the second transaction waits for this lock. Its later
+    // statements then see that the first job no longer relies on the step.
     let steps: Vec<Uuid> = sqlx::query_scalar(
         "select key from hookgate.durable_steps
           where undone_at is null

@@ -17,7 +17,7 @@ pub(crate) enum Act {
 }
 
 impl Act {
-    /// The word in the table and the metrics.
+    /// The name used in the `act` column and in the metrics.
     pub(crate) fn as_str(self) -> &'static str {
         match self {
             Self::Noted => "noted",
@@ -27,7 +27,7 @@ impl Act {
     }
 }
 
-/// Notes that the event `delivery`/`event` came again.
+/// Records a duplicate of the event identified by `delivery` and `event`.
 pub(crate) async fn insert(
     conn: &mut PgConnection,
     delivery: Uuid,
@@ -35,7 +35,7 @@ pub(crate) async fn insert(
     act: Act,
     gateway: Uuid,
 ) -> sqlx::Result<()> {
-    // The row has the retention class of the first delivery. If that was purged, nothing is stored.
+    // The row gets the original delivery's retention class. If the original was purged, nothing is stored.
     sqlx::query(
         "insert into hookgate.copies (retention, delivery, event, act, gateway)
          select retention, id, $2, $3, $4 from hookgate.deliveries where id = $1",
@@ -54,7 +54,7 @@ pub(crate) async fn insert(
 pub(crate) struct Copy {
     /// The arrival's number in its transaction.
     pub(crate) arrival: i32,
-    /// The recorded event: its delivery and its number there.
+    /// The original event: its delivery id and its index within that delivery.
     pub(crate) event: (Uuid, i32),
     pub(crate) act: Act,
 }
@@ -67,10 +67,10 @@ fn each_once(deliveries: &[Uuid]) -> Vec<Uuid> {
     each
 }
 
-/// Notes copies of events that have neither dead nor waiting work. If any event of an arrival has some, nothing is noted for
-/// that arrival, and its number is returned.
+/// Records duplicates of events that have no dead or waiting jobs. If any event of an arrival does have such a job, the
+/// whole arrival is skipped. Returns the numbers of the skipped arrivals.
 ///
-/// Takes no locks. If a job fails meanwhile, its copy counts as having come while the job was running.
+/// Takes no locks. If a job fails concurrently, the duplicate is treated as having arrived before the failure.
 pub(crate) async fn note(conn: &mut PgConnection, came: &[Copy], gateway: Uuid) -> sqlx::Result<HashSet<i32>> {
     if came.is_empty() {
         return Ok(HashSet::new());
@@ -113,7 +113,7 @@ pub(crate) async fn note(conn: &mut PgConnection, came: &[Copy], gateway: Uuid) 
     Ok(unsettled.into_iter().collect())
 }
 
-/// Notes each copy with its effect. As in [`insert`], a copy of a purged delivery is not stored.
+/// Records each duplicate with its effect. As in [`insert`], a duplicate of a purged delivery is not stored.
 pub(crate) async fn insert_all(conn: &mut PgConnection, came: &[Copy], gateway: Uuid) -> sqlx::Result<()> {
     let (deliveries, events): (Vec<Uuid>, Vec<i32>) = came.iter().map(|copy| copy.event).unzip();
     let acts: Vec<&str> = came.iter().map(|copy| copy.act.as_str()).collect();

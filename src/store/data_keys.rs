@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use crate::sealing::{Cipher, DataKey, DataKeys, Sealed, Unopened, sealed_text};
 
-/// Returns the keys in the order they were made: all of them, or only those made within this time.
+/// Returns the data keys, oldest first. If `within` is set, returns only keys younger than that.
 pub(crate) async fn made(conn: &mut PgConnection, within: Option<Duration>) -> sqlx::Result<Vec<DataKey>> {
     sqlx::query_as(
         "select number, key_id, sealed from hookgate.data_keys
@@ -19,8 +19,8 @@ pub(crate) async fn made(conn: &mut PgConnection, within: Option<Duration>) -> s
     .await
 }
 
-/// The cipher of this key number. Reads the key if this process does not know it, since another gateway may just have
-/// created it.
+/// Returns the cipher for this key number. On a cache miss, reads the key from the database, because another gateway
+/// may just have created the key.
 pub(crate) async fn cipher(conn: &mut PgConnection, keys: &DataKeys, number: i32) -> sqlx::Result<Cipher> {
     if let Some(known) = keys.known(number) {
         return Ok(known);
@@ -33,7 +33,7 @@ pub(crate) async fn cipher(conn: &mut PgConnection, keys: &DataKeys, number: i32
     Ok(keys.learn(&row.ok_or(Unopened::Forgotten(number))?)?)
 }
 
-/// Replaces a sealed text by its plain text, or by the reason why it can't be opened. Other texts stay as they are.
+/// Decrypts `text` in place. If decryption fails, replaces the text with the reason. Unencrypted text is unchanged.
 pub(super) async fn open_text(conn: &mut PgConnection, keys: &DataKeys, delivery: Uuid, text: &mut Option<String>) {
     let Some((number, sealed)) = text.as_deref().and_then(sealed_text) else { return };
     let opened = match cipher(conn, keys, number).await {
@@ -53,8 +53,8 @@ pub(crate) async fn insert(conn: &mut PgConnection, key: &Sealed) -> sqlx::Resul
         .bind(&key.bytes)
         .fetch_optional(&mut *conn)
         .await?;
-        // No row means that the number is taken: after a failover, the sequence can repeat a restored key's number. Try
-        // the next one.
+        // No row means that the key number is already in use, so retry with the next number. After a failover, the
+        // sequence can repeat the number of a restored key.
         if let Some(row) = inserted {
             return Ok(row);
         }
@@ -75,7 +75,7 @@ pub(crate) async fn put_back(conn: &mut PgConnection, row: &DataKey) -> sqlx::Re
     Ok(())
 }
 
-/// Replaces a key's row by the same key, sealed under another sealing key.
+/// Stores a data key that was re-encrypted with another sealing key.
 pub(crate) async fn replace(conn: &mut PgConnection, number: i32, key: &Sealed) -> sqlx::Result<()> {
     sqlx::query("update hookgate.data_keys set key_id = $2, sealed = $3 where number = $1")
         .bind(number)

@@ -1,5 +1,5 @@
-//! `dead`: jobs that failed for good or were cancelled. Only the transaction that deletes a row may queue its job
-//! again.
+//! `dead`: jobs that failed permanently or were cancelled. A job may be requeued only by the transaction that deletes
+//! the job's row from this table.
 
 use std::collections::HashSet;
 
@@ -26,18 +26,18 @@ impl Redriven {
 /// The origin of a request to run dead jobs again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Asking {
-    /// The provider, by sending again. It can't revive jobs that an operator cancelled.
+    /// The provider sent the event again. A redelivery does not requeue jobs that an operator cancelled.
     Sender,
     Operator,
-    /// An operator's replay of many deliveries. The jobs run in the class of replays, below live work and retries.
+    /// An operator's bulk replay. The jobs get the replay class, which has lower priority than live jobs and retries.
     Bulk,
 }
 
-/// Queues the dead jobs of deliveries again, each exactly once: the transaction that deletes the dead row inserts the
-/// job. Zero rows mean that someone else did. The retry budget starts afresh, and the attempt number goes on. A job of
-/// a lane returns to its original place, so it runs next.
+/// Requeues the dead jobs of these deliveries, and returns the requeued jobs. One statement deletes the `dead` row and
+/// inserts the job, so if two callers race, only one requeues it. Each job gets a full set of retries, but its attempt
+/// counter is not reset. A job in a lane returns to its original position, ahead of later jobs.
 ///
-/// `events` and `subscriptions` narrow the choice. Jobs that were handed over to another handler are left out. Lock
+/// `events` and `subscriptions` are optional filters. Jobs that were handed over to another handler are skipped. Lock
 /// order: dead → lanes (sorted) → jobs.
 pub(crate) async fn redrive(
     conn: &mut PgConnection,

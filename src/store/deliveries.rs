@@ -54,7 +54,7 @@ impl Row {
     }
 }
 
-/// The query that reads deliveries from this table, or from all of them.
+/// Builds the query that reads deliveries from the partition `table`, or from all partitions if `table` is `None`.
 fn reading(table: Option<&str>) -> String {
     format!(
         "select d.id, s.name as source, s.provider, d.received_at, d.target, d.headers, d.body, d.content_type, d.provider_id,
@@ -65,8 +65,8 @@ fn reading(table: Option<&str>) -> String {
     )
 }
 
-/// Loads a delivery with its payload, unsealed. Returns `None` once it was purged. With the retention class given, only
-/// that day's table is read: planning for all partitions takes ten times as long as the read itself.
+/// Loads a delivery and decrypts its payload. Returns `None` if the delivery was purged. If `retention` is given, only
+/// the delivery's own partition is queried: planning for all partitions takes ten times as long as the read itself.
 pub(crate) async fn load(
     conn: &mut PgConnection,
     keys: &DataKeys,
@@ -85,8 +85,8 @@ pub(crate) async fn load(
     }
 }
 
-/// Loads the given deliveries, without those whose body has more than `largest` bytes. All are of one day; `table` is
-/// that day's table.
+/// Loads the given deliveries, skipping any whose body exceeds `largest` bytes. All the deliveries must be in the daily
+/// partition `table`.
 pub(crate) async fn load_small(
     conn: &mut PgConnection,
     keys: &DataKeys,
@@ -104,7 +104,7 @@ pub(crate) async fn load_small(
     Ok(loaded)
 }
 
-/// The size of its body in bytes, or `None` once it was purged.
+/// Returns the size of a delivery's body in bytes, or `None` if the delivery was purged.
 pub(crate) async fn size(conn: &mut PgConnection, id: Uuid, retention: &str) -> sqlx::Result<Option<i32>> {
     let table = partitions::of("deliveries", retention, id);
     let measuring =
@@ -122,8 +122,8 @@ fn is_gone(table: &str, error: &sqlx::Error) -> bool {
         && error.as_database_error().is_some_and(|refusal| refusal.message().contains(table))
 }
 
-/// Stores a delivery whose event `event` has the id of an event of `original` but another body. It gets no jobs until
-/// an operator releases it.
+/// Stores a conflicting delivery: the event at index `event` has the same id as an event in `original`, but a different
+/// body. The conflicting event gets no jobs until an operator releases it.
 pub(crate) async fn insert_conflict(
     conn: &mut PgConnection,
     d: &NewDelivery<'_>,
@@ -165,7 +165,7 @@ pub(crate) async fn insert_conflict(
     Ok(())
 }
 
-/// When an operator erased the delivery's content, if it is stored and erased.
+/// Returns when an operator erased the delivery's content, or `None` if the delivery is not erased or does not exist.
 pub(crate) async fn erased_at(conn: &mut PgConnection, id: Uuid) -> sqlx::Result<Option<DateTime<Utc>>> {
     let found: Option<Option<DateTime<Utc>>> =
         sqlx::query_scalar("select erased_at from hookgate.deliveries where id = $1")
@@ -175,7 +175,7 @@ pub(crate) async fn erased_at(conn: &mut PgConnection, id: Uuid) -> sqlx::Result
     Ok(found.flatten())
 }
 
-/// Locks the rows, oldest first, so that two replays of a delivery can't run at once. Purged ones are left out.
+/// Locks the deliveries, oldest first, so that two replays of a delivery can't run at once. Skips purged deliveries.
 pub(crate) async fn lock(conn: &mut PgConnection, ids: &[Uuid]) -> sqlx::Result<Vec<Locked>> {
     sqlx::query_as(
         "select id, source, retention, event_type, ordering_key, version, events, batch, own, filtered, erased_at
@@ -201,6 +201,6 @@ pub(crate) struct Locked {
     pub(crate) own: Option<Vec<i32>>,
     /// The subscriptions whose condition filtered an event out. For a batch, `batch` says which event.
     pub(crate) filtered: Option<Vec<i32>>,
-    /// When an operator erased the content. No job can run without it.
+    /// When an operator erased the content. No job can run for an erased delivery.
     pub(crate) erased_at: Option<DateTime<Utc>>,
 }

@@ -4,8 +4,8 @@ use sha2::digest::Output;
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
-/// Derives a key from the parts that identify the work. `kind` keeps keys of different kinds apart, and is never
-/// changed.
+/// Derives a key from the parts that identify the work. `kind` is a namespace that prevents collisions between
+/// different uses. Never change an existing `kind`, because all its keys would change.
 pub(crate) fn derived(kind: &str, parts: &[&[u8]]) -> Uuid {
     let mut hash = Sha256::new().chain_update(kind).chain_update(b"\0");
     for part in parts {
@@ -15,7 +15,7 @@ pub(crate) fn derived(kind: &str, parts: &[&[u8]]) -> Uuid {
     of_digest(&hash.finalize())
 }
 
-/// The key of a handler's work on an event. The job's steps have it as their owner.
+/// The idempotency key of a job. The job's durable steps store this key in their `owner` column.
 pub(crate) fn of_job(delivery: Uuid, event: i32, handler: &str, intent: u32) -> Uuid {
     let digest = Sha256::new()
         .chain_update(b"hookgate downstream key 1\0")
@@ -27,7 +27,7 @@ pub(crate) fn of_job(delivery: Uuid, event: i32, handler: &str, intent: u32) -> 
     of_digest(&digest)
 }
 
-/// A UUID of version 8. Some APIs accept no key of more than 45 characters (Square:
+/// Shortens the digest to a version 8 UUID, because some APIs limit idempotency keys to 45 characters (Square:
 /// <https://developer.squareup.com/docs/build-basics/common-api-patterns/idempotency>).
 fn of_digest(digest: &Output<Sha256>) -> Uuid {
     let mut bytes = [0; 16];

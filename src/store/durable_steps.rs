@@ -23,23 +23,24 @@ pub(crate) struct Wanted<'a> {
 /// A call that may be made now.
 #[derive(Debug, Clone, Copy, PartialEq, FromRow)]
 pub(crate) struct Begun {
-    /// How often it was started, this time included.
+    /// How many times the call has been started, including this time.
     pub(crate) starts: i32,
     /// Seconds since the first start.
     pub(crate) age: f64,
 }
 
-/// The end of a call.
+/// The outcome of a finished call.
 #[derive(Debug)]
 pub(crate) enum Ended {
     Result(Vec<u8>),
-    /// A compensation undid its effect.
+    /// A compensation undid the call's effect.
     Undone,
 }
 
-/// Claims the call for this job for `at_most`. Returns `None` if the call has ended, or another job is making it.
+/// Reserves the call for this job, with the timeout `at_most`. Returns `None` if the call has already finished, or if
+/// another job has reserved it.
 ///
-/// A job never waits for its own earlier attempt: that attempt has ended, or it lost its claim.
+/// A reservation by the same job's earlier attempt is ignored, because that attempt has ended or has lost its claim.
 pub(crate) async fn begin(
     conn: &mut PgConnection,
     wanted: Wanted<'_>,
@@ -63,7 +64,8 @@ pub(crate) async fn begin(
     .await
 }
 
-/// The result of a finished call. Also links the row to the newest delivery that uses it, which delays its expiry.
+/// Returns the result of a finished call. Also links the call's row to the newest delivery that uses the result, so
+/// that the row expires later.
 pub(crate) async fn result(
     conn: &mut PgConnection,
     keys: &DataKeys,
@@ -113,7 +115,7 @@ pub(crate) async fn start_over(conn: &mut PgConnection, key: Uuid) -> sqlx::Resu
     Ok(())
 }
 
-/// Lets other jobs make the call, after this one failed.
+/// Releases the reservation after the call failed, so that other jobs can make the call.
 pub(crate) async fn release(conn: &mut PgConnection, key: Uuid, owner: Uuid) -> sqlx::Result<()> {
     sqlx::query(
         "update hookgate.durable_steps set busy_until = clock_timestamp() where key = $1 and owner = $2 and ended_at is null",

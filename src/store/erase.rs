@@ -1,7 +1,8 @@
-//! Erases the content of requests and everything that was made of it. Ids, times and outcomes stay, and so do receipts, which are hashes:
-//! a provider that sends an erased event again is recognised.
+//! Erases the content of requests and all data derived from that content. Ids, times and outcomes are kept. Receipts
+//! are kept too, since they contain only hashes, so an erased event is still recognised as a duplicate if it is resent.
 //!
-//! A migration that adds a column for content must add it here. A test searches all tables for a piece of an erased request.
+//! If a migration adds a column that stores request content, erase that column here too. A test searches all tables for
+//! remains of an erased request.
 
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
@@ -16,26 +17,27 @@ use super::search::replayable::{Range, oldest_first};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, FromRow)]
 pub(crate) struct Covered {
     pub(crate) id: Uuid,
-    /// Whether a legal hold is on it.
+    /// Whether the delivery is under a legal hold.
     pub(crate) held: bool,
-    /// Whether it has unfinished jobs.
+    /// Whether the delivery has unfinished jobs.
     pub(crate) busy: bool,
 }
 
 /// The columns of `deliveries` that the search reads. Headers and bodies are left out.
 const COLUMNS: &str = "id, source, received_at, event_type, ordering_key, batch, erased_at";
 
-/// Whether the delivery `d` has unfinished work. A compensation still in the outbox counts, since it holds content of
-/// the delivery.
+/// SQL condition: the delivery `d` has unfinished work. This includes a compensation that is still in the outbox,
+/// because the compensation contains data from the delivery.
 const IS_BUSY: &str = "(exists (select from hookgate.jobs j where j.delivery = d.id)
       or exists (select from hookgate.compensations c join hookgate.outbox o on o.id = c.message where c.delivery = d.id))";
 
-/// SQL that examines the first $3 deliveries in the id range $1 to $2, and selects as `d` those in the scope $4 to $9.
+/// SQL that scans the first $3 deliveries in the id range $1 to $2. It keeps the unerased deliveries that match the
+/// scope in $4 to $9, under the alias `d`.
 fn chosen() -> String {
     format!("from ({}) d, {} f where d.erased_at is null and {}", oldest_first(COLUMNS), given(4), covers("f"))
 }
 
-/// The oldest `limit` covered deliveries among the next `examined` of the range.
+/// Scans the first `examined` deliveries of the range, and returns up to `limit` that match the scope, oldest first.
 pub(crate) async fn next(
     conn: &mut PgConnection,
     range: Range,
@@ -59,7 +61,7 @@ pub(crate) struct Count {
     pub(crate) newest: Option<Stamp>,
 }
 
-/// Counts the covered deliveries among the next `examined` of the range.
+/// Scans the first `examined` deliveries of the range, and counts those that match the scope.
 pub(crate) async fn count(conn: &mut PgConnection, range: Range, examined: i64, scope: &Scope) -> sqlx::Result<Count> {
     let sql = format!(
         "select count(*) as deliveries, count(*) filter (where held) as held,
@@ -72,8 +74,8 @@ pub(crate) async fn count(conn: &mut PgConnection, range: Range, examined: i64, 
     bound!(query, scope).fetch_one(conn).await
 }
 
-/// Locks the dead jobs of these deliveries, so that nobody queues them again, and returns whether each delivery is held
-/// or busy. The caller has locked the deliveries.
+/// Locks these deliveries' dead jobs so that the jobs can't be requeued. Returns, for each delivery, whether it is
+/// under a legal hold and whether it has unfinished work. The caller must have locked the deliveries.
 pub(crate) async fn standing(conn: &mut PgConnection, ids: &[Uuid]) -> sqlx::Result<Vec<Covered>> {
     sqlx::query(
         "select from hookgate.dead where delivery = any($1) order by delivery, event, subscription, run for update",
@@ -96,7 +98,8 @@ pub(crate) async fn compensations(conn: &mut PgConnection, ids: &[Uuid]) -> sqlx
         .await
 }
 
-/// Finds the deliveries that messages became, by receipt key. Returns pairs of (`of[i]`, the delivery for `keys[i]`).
+/// Looks up, by receipt key, the deliveries that were created from published messages. For each `keys[i]` that is
+/// found, returns `of[i]` and the id of the created delivery.
 pub(crate) async fn recorded(
     conn: &mut PgConnection,
     source: &str,
@@ -115,7 +118,7 @@ pub(crate) async fn recorded(
     .await
 }
 
-/// Erases the content of deliveries. `lanes` are those that their events were in.
+/// Erases the content of deliveries. `lanes` lists the lanes of the deliveries' events.
 pub(crate) async fn erase(conn: &mut PgConnection, ids: &[Uuid], lanes: &[LaneKey]) -> sqlx::Result<()> {
     sqlx::query(
         "with attempt as (
@@ -148,7 +151,8 @@ pub(crate) async fn erase(conn: &mut PgConnection, ids: &[Uuid], lanes: &[LaneKe
     .await?;
     // Delete all stored API answers: they may quote ordering keys and errors, and can't be traced to a delivery.
     super::request_keys::forget_answers(conn, std::time::Duration::ZERO).await?;
-    // A lane keeps its readable key while it has other events. Erasing those removes the key.
+    // A lane's label shows its ordering key. Keep the label while the lane has pending jobs for other events. The label
+    // is cleared when those events are erased.
     let lanes: Vec<&[u8]> = lanes.iter().map(LaneKey::as_slice).collect();
     sqlx::query(
         "update hookgate.lanes set label = ''
@@ -160,8 +164,8 @@ pub(crate) async fn erase(conn: &mut PgConnection, ids: &[Uuid], lanes: &[LaneKe
     Ok(())
 }
 
-/// The next refused requests after `after` that the scope covers, ignoring its ordering key. Requests under a legal
-/// hold are left out. A refused request has no event type.
+/// Returns refused requests that match the scope, starting after the id `after`. Ignores the scope's ordering key, and
+/// skips requests under a legal hold. Refused requests are matched as having no event type.
 pub(crate) async fn refusals(
     conn: &mut PgConnection,
     scope: &Scope,

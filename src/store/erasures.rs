@@ -21,9 +21,10 @@ pub(crate) struct Erasure {
     pub(crate) reason: Option<String>,
     #[serde(flatten)]
     pub(crate) request: Value,
-    /// The number of deliveries that were counted when it started.
+    /// The number of matching deliveries when the erasure started.
     pub(crate) expected: i64,
-    /// Deliveries so far: erased, and left alone because of unfinished jobs or a legal hold.
+    /// The number of deliveries erased so far. The next two fields count the deliveries that were skipped because of
+    /// unfinished jobs or a legal hold.
     pub(crate) erased: i64,
     pub(crate) left_unfinished: i64,
     pub(crate) left_held: i64,
@@ -82,7 +83,7 @@ pub(crate) async fn list(conn: &mut PgConnection, below: i64, limit: i64) -> sql
     sqlx::query_as(AssertSqlSafe(sql)).bind(below).bind(limit).fetch_all(conn).await
 }
 
-/// Stops an erasure. Returns `false` if it does not run.
+/// Cancels an erasure. Returns `false` if the erasure is not running.
 pub(crate) async fn cancel(conn: &mut PgConnection, id: i64) -> sqlx::Result<bool> {
     let done = sqlx::query(
         "update hookgate.erasures set state = 'cancelled', ended_at = clock_timestamp() where id = $1 and state = 'running'",
@@ -134,7 +135,7 @@ pub(crate) async fn advance(conn: &mut PgConnection, id: i64, from: Uuid, to: Uu
     Ok(done.rows_affected() == 1)
 }
 
-/// Adds to the counts.
+/// Adds `done` to the erasure's progress counters.
 pub(crate) async fn tally(conn: &mut PgConnection, id: i64, done: Progress) -> sqlx::Result<()> {
     sqlx::query(
         "update hookgate.erasures
@@ -159,7 +160,7 @@ pub(crate) async fn tally_refusals(conn: &mut PgConnection, id: i64, refusals: u
     Ok(())
 }
 
-/// Ends an erasure whose cursor is still at `cursor`.
+/// Marks an erasure as done, if its cursor still equals `cursor`.
 pub(crate) async fn finish(conn: &mut PgConnection, id: i64, cursor: Uuid) -> sqlx::Result<()> {
     sqlx::query(
         "update hookgate.erasures set state = 'done', ended_at = clock_timestamp()
@@ -187,8 +188,9 @@ pub(crate) async fn look_again(conn: &mut PgConnection, first: Uuid, last: Uuid)
     Ok(())
 }
 
-/// Reopens erasures that took less than a minute, once, to recheck the minute before they were requested. A webhook
-/// that was received before such an erasure may have been recorded after it.
+/// Restarts each erasure that finished within a minute of being requested, to recheck deliveries from the minute before
+/// the request. A webhook received in that minute may have been committed only after the erasure finished. This recheck
+/// happens once per erasure.
 pub(crate) async fn look_for_late(conn: &mut PgConnection) -> sqlx::Result<()> {
     sqlx::query(
         "update hookgate.erasures

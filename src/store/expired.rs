@@ -1,9 +1,8 @@
 //! Deletes expired data: whole days of payloads, and the rows that refer to them.
 //!
-//! A day is removed in two steps: its partition is detached, then the table is dropped. DETACH … CONCURRENTLY takes
-//! only SHARE UPDATE EXCLUSIVE on the parent, which blocks neither ingest nor readers. DROP TABLE of an attached
-//! partition would take ACCESS EXCLUSIVE there. If the work is interrupted between the steps, the next run continues
-//! from there.
+//! A day's partition is first detached and then dropped. Dropping an attached partition would take an ACCESS EXCLUSIVE
+//! lock on the parent table. DETACH … CONCURRENTLY takes only SHARE UPDATE EXCLUSIVE, which blocks neither ingest nor
+//! readers. If a run is interrupted between the two steps, the next run drops the detached table.
 
 use chrono::{DateTime, NaiveDate, Utc};
 use sqlx::{AssertSqlSafe, PgConnection};
@@ -15,22 +14,23 @@ use super::scope::is_held;
 /// How a day's table is connected to its parent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Hold {
-    /// A partition.
+    /// The table is a partition of its parent.
     Attached,
     /// Detaching was interrupted.
     Detaching,
-    /// A table of its own.
+    /// The table is detached, but not yet dropped.
     Detached,
 }
 
-/// A day of a retention class. Each parent has a table for it.
+/// One day's data in one retention class. It consists of one partition of each parent table.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Day {
     pub(crate) class: &'static str,
     pub(crate) day: NaiveDate,
 }
 
-/// The days of a class that ended before `end`, oldest first. A day is listed as long as any parent has a table for it.
+/// Returns a retention class's days that ended before `end`, oldest first. A day is listed while any of its tables
+/// still exists.
 pub(crate) async fn days(conn: &mut PgConnection, class: &'static str, end: DateTime<Utc>) -> sqlx::Result<Vec<Day>> {
     let names: Vec<String> = sqlx::query_scalar(
         "select relname::text from pg_class
@@ -142,7 +142,7 @@ impl Day {
         .await
     }
 
-    /// The next `limit` deliveries of this day after `after`, and whether a legal hold is on each.
+    /// Returns up to `limit` of this day's deliveries with ids above `after`, and whether each is under a legal hold.
     pub(crate) async fn next(
         &self,
         conn: &mut PgConnection,
@@ -161,7 +161,8 @@ impl Day {
     /// Deletes deliveries of this day that have no unfinished jobs, with their copies, attempts, answers and dead jobs.
     pub(crate) async fn delete(&self, conn: &mut PgConnection, ids: &[Uuid]) -> sqlx::Result<()> {
         let table = |parent| name(parent, self.class, self.day);
-        // A replay locks the row before it queues a job. So after this, the next statement sees the job.
+        // A replay locks the delivery before queuing a job. Taking the same lock waits for any such replay, so the
+        // delete below sees the new job.
         let lock = format!("select from hookgate.{} where id = any($1) order by id for update", table("deliveries"));
         sqlx::query(AssertSqlSafe(lock)).bind(ids).execute(&mut *conn).await?;
         let delete = format!(
@@ -221,8 +222,8 @@ impl Day {
     }
 }
 
-/// Runs a statement outside a transaction by the simple protocol, as DETACH … CONCURRENTLY requires. The text consists
-/// of our own constants and dates only.
+/// Runs a statement outside a transaction, as DETACH … CONCURRENTLY requires, using the simple query protocol. There is
+/// no risk of SQL injection, because callers build the statement only from constants and dates.
 async fn alone(conn: &mut PgConnection, statement: String) -> sqlx::Result<()> {
     sqlx::raw_sql(AssertSqlSafe(statement)).execute(conn).await?;
     Ok(())

@@ -9,8 +9,8 @@ pub(crate) const TABLES: [&str; 4] = ["durable_steps", "once", "compensations", 
 /// Deletes up to `limit` rows of one of [`TABLES`] whose delivery is older than `end`, and returns how many. Rows of unfinished
 /// jobs stay, however old they are. So do rows whose delivery is kept by a legal hold.
 pub(crate) async fn purge(conn: &mut PgConnection, table: &'static str, end: Uuid, limit: i64) -> sqlx::Result<u64> {
-    // Keep compensations while their step exists. A newer delivery may share the step, and these rows show which jobs
-    // still rely on it.
+    // Keep compensations while their step exists. A newer delivery may share the step, and the compensation rows show
+    // which jobs still rely on the step.
     let and = if table == "compensations" {
         "and not exists (select from hookgate.durable_steps s where s.key = g.step)"
     } else {

@@ -1,5 +1,6 @@
-//! Marks and checks the transaction that a handler writes in. Nothing here takes a lock. The fence is the row lock that
-//! settle takes in its last statement, so a slow handler never makes ingest or rescue wait.
+//! Tags a handler's transaction with its claim token, and checks the tag later. Nothing here takes a lock. The job or
+//! lane is locked only by the final statement, which verifies the claim and stores the result. A slow handler therefore
+//! never blocks ingest or crash recovery.
 
 use std::time::Duration;
 
@@ -8,15 +9,16 @@ use sqlx::{AssertSqlSafe, PgConnection, Row};
 use super::Token;
 use super::session::ONCE_BY_INDEX;
 
-/// A handler's idle transaction may outlive its job by this much, so that our timeout always fires before Postgres's.
+/// Added to the job's remaining time to get the idle-in-transaction timeout, so that the job's own timeout fires first.
 const IDLE_MARGIN: Duration = Duration::from_secs(5);
 
-/// A statement may outlive its job by this much. It is short because such a statement keeps a connection and its locks,
-/// and every retry takes another connection.
+/// Added to the job's remaining time to get the statement timeout. The margin is short because a statement that
+/// outlives its job still holds a connection and locks, while each retry needs another connection.
 const STATEMENT_MARGIN: Duration = Duration::from_millis(200);
 
-/// Statements that mark a transaction with its claim, and limit idle time and statement time to what is left for the
-/// job. Dropping a handler does not cancel its running statement; only the server's timeout does.
+/// Returns SQL that tags a transaction with its claim token and sets the idle and statement timeouts from `left`, the
+/// job's remaining time. Server-side timeouts are needed because dropping a handler does not cancel its running
+/// statement.
 ///
 /// The settings are local to the transaction and vanish with it. So [`is_marked`] notices if user SQL ran `COMMIT`, and
 /// nothing leaks through a connection pooler.
@@ -30,7 +32,7 @@ pub(crate) fn mark(token: Token, left: Duration) -> String {
     )
 }
 
-/// Whether the transaction that [`mark`] stamped is still the open one.
+/// Whether the transaction that [`mark`] tagged is still open.
 pub(crate) async fn is_marked(conn: &mut PgConnection, token: Token) -> sqlx::Result<bool> {
     sqlx::query_scalar("select current_setting('hookgate.claim', true) is not distinct from $1")
         .bind(token_text(token))
@@ -38,9 +40,9 @@ pub(crate) async fn is_marked(conn: &mut PgConnection, token: Token) -> sqlx::Re
         .await
 }
 
-/// Takes the lent transaction back for settling. Returns whether it is still the one that [`mark`] stamped. The job's
-/// statement timeout ends, and our statements are planned by index again. The next statements lock the lane or the job,
-/// so from here on the transaction may be idle for `idle_at_most` only.
+/// Prepares the handler's transaction for storing the job's result. Returns whether the transaction that [`mark`]
+/// tagged is still open. Removes the job's statement timeout and makes the planner prefer indexes again. Also sets the
+/// idle timeout to `idle_at_most`, because the next statements lock the lane or the job.
 pub(crate) async fn take_back(conn: &mut PgConnection, token: Token, idle_at_most: Duration) -> sqlx::Result<bool> {
     let planning = ONCE_BY_INDEX.map(|(name, value)| format!("set local {name} = {value}; ")).concat();
     // A single message of the simple protocol: SET needs no planner, and nothing has to be prepared.

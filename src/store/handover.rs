@@ -1,5 +1,5 @@
-//! Hands the jobs of one handler over to another: finds the jobs to hand over, and the events that the other handler
-//! has already.
+//! Moves jobs from one handler to another. Finds the jobs to move, and the events that the target handler has already
+//! received.
 
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
@@ -17,12 +17,12 @@ pub(crate) struct Movable {
     pub(crate) lane: Option<Vec<u8>>,
     pub(crate) elements: Option<Vec<i32>>,
     pub(crate) is_dead: bool,
-    /// Whether it stays with its handler: see [`STAYS`].
+    /// Whether the job must stay with its current handler: see [`STAYS`].
     pub(crate) stays: bool,
 }
 
-/// Whether a job `j` waits for a person or was rejected, or has made calls that its compensations undo. Such a job
-/// stays, because another handler would skip the approval and repeat the calls.
+/// SQL condition: the job `j` awaits approval, was rejected, or has made calls that a compensation may have to undo.
+/// Such a job is not handed over, because the target handler would skip the approval and repeat the calls.
 const STAYS: &str = "(exists (select from hookgate.compensations c
                 where (c.delivery, c.event, c.subscription, c.run) = (j.delivery, j.event, j.subscription, j.run)
                   and c.given_up_at is null
@@ -42,9 +42,9 @@ impl Movable {
     }
 }
 
-/// Returns jobs after `after` that may be handed over, oldest delivery first, so that the other handler gets them in
-/// received order. Running jobs and jobs that were handed over before are left out. Call it in a transaction of its
-/// own, after [`super::session::plan_by_index`].
+/// Returns jobs after `after` that may be handed over. The oldest delivery comes first, so that the target handler gets
+/// the events in arrival order. Skips running jobs and jobs that were already handed over. Call this function in a
+/// separate transaction, after [`super::session::plan_by_index`].
 pub(crate) async fn pick(
     conn: &mut PgConnection,
     subscriptions: &[i32],
@@ -102,7 +102,7 @@ async fn walk(
         .await
 }
 
-/// Counts the jobs that may be handed over, and the running ones, which stay.
+/// Returns two counts: the jobs that may be handed over, and the running jobs, which can't be.
 pub(crate) async fn count(conn: &mut PgConnection, subscriptions: &[i32]) -> sqlx::Result<(i64, i64)> {
     sqlx::query_as(
         "select (select count(*) from hookgate.jobs where subscription = any($1) and state <> 'running')
@@ -114,8 +114,8 @@ pub(crate) async fn count(conn: &mut PgConnection, subscriptions: &[i32]) -> sql
     .await
 }
 
-/// Locks queued jobs, each by its key, so that none makes an attempt before it is handed over. The caller has locked their lanes, and
-/// passes the jobs in key order.
+/// Locks queued jobs by primary key, so that no worker starts them during the handover. The caller must have locked the
+/// jobs' lanes, and must pass the jobs in key order.
 pub(crate) async fn lock_jobs(conn: &mut PgConnection, jobs: &[JobKey]) -> sqlx::Result<()> {
     sqlx::query(
         "select from unnest($1::uuid[], $2::int[], $3::int[], $4::int[]) as k(delivery, event, subscription, run)
@@ -133,8 +133,8 @@ pub(crate) async fn lock_jobs(conn: &mut PgConnection, jobs: &[JobKey]) -> sqlx:
     Ok(())
 }
 
-/// The commands among these deliveries for which the handler may have had an effect, in any run. Only forwards record
-/// whether the destination refused a call, so for other kinds of handlers every attempt counts.
+/// Returns the commands among these deliveries that the handler may already have executed, in any run. Only forwards
+/// record whether the destination refused a call. For other handlers, any attempt is assumed to have taken effect.
 pub(crate) async fn tried_commands(
     conn: &mut PgConnection,
     deliveries: &[Uuid],
@@ -151,8 +151,8 @@ pub(crate) async fn tried_commands(
     sqlx::query_scalar(AssertSqlSafe(sql)).bind(deliveries).bind(handler).fetch_all(conn).await
 }
 
-/// The events of these deliveries that a subscription has handled or still has a job for. They get no new job. Events
-/// that the subscription itself handed over to another handler don't count, since they may come back.
+/// Returns the events of these deliveries that a subscription has already handled or has a job for. These events need
+/// no new job. Excludes events that the subscription handed over earlier, so that they can be moved back.
 pub(crate) async fn standing(
     conn: &mut PgConnection,
     deliveries: &[Uuid],
@@ -180,7 +180,7 @@ pub(crate) async fn standing(
     .await
 }
 
-/// Marks dead jobs as handed over. Returns those that were still there.
+/// Marks dead jobs as handed over, and returns their keys. Skips jobs that are no longer dead or are already marked.
 pub(crate) async fn hand_over(
     conn: &mut PgConnection,
     jobs: &[JobKey],

@@ -1,4 +1,4 @@
-//! `holds`: jobs that wait for a person, and what was decided. A job that is held now has the state `held` in `jobs`.
+//! `holds`: approval requests for jobs, and the decisions. A job that awaits approval has the state `held` in `jobs`.
 
 use std::time::Duration;
 
@@ -7,15 +7,15 @@ use uuid::Uuid;
 
 use super::JobKey;
 
-/// Notes that a job is held. `why` is set if a try may have had its effect.
+/// Records that a job awaits approval. `why` is set if an earlier attempt may have taken effect.
 pub(crate) async fn open(
     conn: &mut PgConnection,
     key: JobKey,
     why: Option<&str>,
     expires_in: Option<Duration>,
 ) -> sqlx::Result<()> {
-    // The job may have been cancelled while it was held, and queued again. Its hold gets a new id, so that a decision
-    // from a stale page can't apply to this try.
+    // If the job was cancelled while held and then requeued, its old hold is still undecided. Replace that hold with
+    // one that has a new id, so that a decision from an outdated dashboard page can't apply to this attempt.
     sqlx::query(
         "delete from hookgate.holds
           where (delivery, event, subscription, run) = ($1, $2, $3, $4) and decision is null",
@@ -64,7 +64,7 @@ pub(crate) struct Hold {
     #[sqlx(flatten)]
     pub(crate) key: JobKey,
     pub(crate) handler: String,
-    /// The job's lane, if it is still held.
+    /// The job's lane, if the job is unfinished and has a lane.
     pub(crate) lane: Option<Vec<u8>>,
     pub(crate) decision: Option<String>,
     pub(crate) decided_by: Option<String>,
@@ -96,7 +96,7 @@ pub(crate) async fn tried(
     sqlx::query_as(AssertSqlSafe(sql)).bind(delivery).bind(event).bind(subscription).fetch_all(conn).await
 }
 
-/// The oldest holds whose time is over.
+/// Returns the ids of undecided holds that have expired, earliest deadline first.
 pub(crate) async fn expired(conn: &mut PgConnection, limit: i64) -> sqlx::Result<Vec<i64>> {
     sqlx::query_scalar(
         "select o.id from hookgate.holds o
@@ -109,8 +109,8 @@ pub(crate) async fn expired(conn: &mut PgConnection, limit: i64) -> sqlx::Result
     .await
 }
 
-/// Locks the hold's job, and stores the decision. Returns false if the job is not held any more, or this hold was decided. The
-/// caller has locked the job's lane.
+/// Locks the hold's job and stores the decision. Returns `false` if the job is no longer held or the hold already has a
+/// decision. The caller must have locked the job's lane.
 pub(crate) async fn decide(
     conn: &mut PgConnection,
     hold: &Hold,
@@ -144,7 +144,7 @@ pub(crate) async fn decide(
     Ok(done.rows_affected() == 1)
 }
 
-/// Queues a held job, with all its retries. The caller has locked its lane and the job.
+/// Requeues a held job with a full set of retries. The caller must have locked the job and its lane.
 pub(crate) async fn release(conn: &mut PgConnection, key: JobKey) -> sqlx::Result<()> {
     sqlx::query(
         "with job as (

@@ -1,4 +1,4 @@
-//! `incidents`: problems that the gateway reports, and `arrivals`, by which a silent source is noticed.
+//! `incidents`: problems that the gateway reports. Also `arrivals`, which is used to detect sources that stop sending.
 
 use chrono::{DateTime, Utc};
 use serde_json::Value;
@@ -27,13 +27,13 @@ pub(crate) struct Incident {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Heard {
     pub(crate) source: String,
-    /// When its last authentic event came.
+    /// When the source's last verified event arrived.
     pub(crate) at: Option<DateTime<Utc>>,
-    /// The marks of its live secrets, as in `secret_uses`.
+    /// The numbers that identify the source's active secrets in `secret_uses`.
     pub(crate) marks: Vec<i32>,
 }
 
-/// Whether a handler takes events of this source.
+/// Whether any handler subscribes to this source.
 pub(crate) async fn are_wanted(conn: &mut PgConnection, source: &str) -> sqlx::Result<bool> {
     sqlx::query_scalar(
         "select exists (select from hookgate.subscriptions u join hookgate.sources s on s.id = u.source
@@ -44,8 +44,9 @@ pub(crate) async fn are_wanted(conn: &mut PgConnection, source: &str) -> sqlx::R
     .await
 }
 
-/// The current problems, as far as the tables show them. Handlers that take the events of `own` are left out: they
-/// would be sent reports of their own failures. Silence and unused secrets count for the sources in `heard`.
+/// Finds the current problems that are visible in the database. Ignores handlers of `own`, the source that delivers
+/// incident reports, so that they are not sent reports of their own failures. Only the sources in `heard` are checked
+/// for missing traffic and unused secrets.
 pub(crate) async fn find(conn: &mut PgConnection, own: &str, heard: &[Heard]) -> sqlx::Result<Vec<Found>> {
     let secrets = heard.iter().flat_map(|one| one.marks.iter().map(|mark| (one.source.as_str(), *mark)));
     let (of, marks): (Vec<&str>, Vec<i32>) = secrets.unzip();
@@ -129,7 +130,7 @@ pub(crate) async fn find(conn: &mut PgConnection, own: &str, heard: &[Heard]) ->
     .await
 }
 
-/// Notes the current problems. A known problem is only marked as seen.
+/// Records the current problems. If a problem is already recorded, only its `seen_at` is updated.
 pub(crate) async fn note(conn: &mut PgConnection, found: &[Found]) -> sqlx::Result<()> {
     sqlx::query(
         "insert into hookgate.incidents as i (kind, about, detail)
@@ -144,7 +145,7 @@ pub(crate) async fn note(conn: &mut PgConnection, found: &[Found]) -> sqlx::Resu
     Ok(())
 }
 
-/// Forgets problems that have been over for half an hour. If one comes back later, it is reported again.
+/// Deletes problems that have not been seen for 30 minutes. If such a problem recurs, it is reported again.
 pub(crate) async fn forget(conn: &mut PgConnection) -> sqlx::Result<()> {
     sqlx::query("delete from hookgate.incidents where seen_at < clock_timestamp() - interval '30 minutes'")
         .execute(conn)

@@ -1,6 +1,7 @@
 //! `jobs`: unfinished work. A finished job has no row here; its last `attempts` row says how it ended.
 //!
-//! A job outside lanes has its own claim. A job in a lane is claimed with its lane. [`super::steps`] ends attempts.
+//! A job without a lane is claimed individually. A job in a lane is claimed by claiming the whole lane.
+//! [`super::steps`] records the result of each attempt.
 
 use chrono::{DateTime, Utc};
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
@@ -9,14 +10,14 @@ use uuid::Uuid;
 use super::steps::Started;
 use super::{JobKey, LaneKey, Token};
 
-/// A job as a worker needs it.
+/// The columns of a job that a worker needs.
 #[derive(Debug, Clone, PartialEq, FromRow)]
 pub(crate) struct Job {
     pub(crate) delivery: Uuid,
     pub(crate) event: i32,
     pub(crate) subscription: i32,
     pub(crate) run: i32,
-    /// The retention class of its delivery. Its attempts are stored in the same class.
+    /// The delivery's retention class, which also applies to the job's attempts.
     pub(crate) retention: String,
     pub(crate) lane: Option<Vec<u8>>,
     pub(crate) seq: Option<i64>,
@@ -27,13 +28,14 @@ pub(crate) struct Job {
     pub(crate) failures: i32,
     pub(crate) rescues: i32,
     pub(crate) snoozed_ms: i64,
-    /// Time since its first failure. In a lane: time since it became the failing head.
+    /// Time since the job's first failure. For a job in a lane, this is how long it has been failing as the lane's
+    /// head.
     pub(crate) failing_ms: Option<i64>,
     pub(crate) out_of_order: bool,
     /// Whether another event had the same version, so that only arrival order says which is newer.
     pub(crate) ambiguous: bool,
     pub(crate) version: Option<i64>,
-    /// Whether its time has come, by the database's clock.
+    /// Whether the job is due, by the database's clock.
     pub(crate) is_due: bool,
 }
 
@@ -42,7 +44,7 @@ impl Job {
         JobKey { delivery: self.delivery, event: self.event, subscription: self.subscription, run: self.run }
     }
 
-    /// Updates this copy of the job after the database started it.
+    /// Updates this in-memory job with the values that the database returned when the attempt started.
     pub(crate) fn started(&mut self, started: Started) {
         self.attempt = started.attempt;
         self.out_of_order = started.out_of_order;
@@ -75,8 +77,9 @@ pub(crate) async fn take(conn: &mut PgConnection, jobs: &[JobKey], token: Token)
     .await
 }
 
-/// The first `limit` jobs of each lane in received order, without snoozed ones. Run this as a separate statement after
-/// the lanes are locked: only then does its snapshot contain every job that the lanes' counters count.
+/// Returns the first `limit` jobs of each lane in arrival order, skipping snoozed jobs. Run this as a separate
+/// statement after locking the lanes. An earlier snapshot could miss jobs that a lane's `pending` counter already
+/// includes.
 pub(crate) async fn heads(conn: &mut PgConnection, lanes: &[LaneKey], limit: i64) -> sqlx::Result<Vec<Job>> {
     let lanes: Vec<&[u8]> = lanes.iter().map(LaneKey::as_slice).collect();
     sqlx::query_as(
@@ -98,8 +101,8 @@ pub(crate) async fn heads(conn: &mut PgConnection, lanes: &[LaneKey], limit: i64
     .await
 }
 
-/// Seconds until a job of the lane may run: its head's retry or the end of a snooze, whichever comes first. A job whose
-/// snooze ended waits behind the head like any other. Returns `None` if the lane is empty.
+/// Returns the seconds until the lane's head is due or a snooze ends, whichever comes first. A job whose snooze has
+/// already ended is treated like any other queued job. Returns `None` if the lane is empty.
 pub(crate) async fn earliest_due(conn: &mut PgConnection, lane: &LaneKey) -> sqlx::Result<Option<f64>> {
     sqlx::query_scalar(
         "select extract(epoch from least(
@@ -140,7 +143,7 @@ const LOST: &str = "select j.delivery, j.event, j.subscription, j.run, j.lane, j
              where s.id = j.subscription) as forwarded
       from hookgate.jobs j";
 
-/// Locks jobs outside lanes that `worker` holds; those being settled right now are skipped.
+/// Locks the jobs that `worker` has claimed outside lanes. Skips jobs whose result is being stored right now.
 pub(crate) async fn lock_orphans(conn: &mut PgConnection, worker: Uuid, limit: i64) -> sqlx::Result<Vec<Lost>> {
     let orphans = format!(
         "{LOST} where j.worker = $1 order by j.delivery, j.event, j.subscription, j.run
@@ -159,7 +162,7 @@ pub(crate) async fn running_in(conn: &mut PgConnection, lanes: &[LaneKey]) -> sq
     sqlx::query_as(AssertSqlSafe(running)).bind(lanes).fetch_all(conn).await
 }
 
-/// The job that runs under this claim outside lanes, locked. `None`: the claim was lost.
+/// Locks and returns a job that was claimed with `token` and has no lane. Returns `None` if the claim was lost.
 pub(crate) async fn running(conn: &mut PgConnection, key: JobKey, token: Token) -> sqlx::Result<Option<Lost>> {
     let running = format!(
         "{LOST} where (j.delivery, j.event, j.subscription, j.run) = ($1, $2, $3, $4)

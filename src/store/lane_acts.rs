@@ -1,4 +1,5 @@
-//! Operator commands for one lane. The lane's row is locked first, so nobody claims, settles or fills it meanwhile.
+//! Operator commands for one lane. Each command first locks the lane's row, so that no other transaction can claim,
+//! finish or add jobs in the lane meanwhile.
 
 use sqlx::{FromRow, PgConnection};
 
@@ -33,7 +34,7 @@ pub(crate) async fn lock(conn: &mut PgConnection, lane: &LaneKey) -> sqlx::Resul
     .await
 }
 
-/// Stops claims of this lane until it is resumed.
+/// Pauses the lane, so that no worker claims it until it is resumed.
 pub(crate) async fn pause(conn: &mut PgConnection, lane: &LaneKey) -> sqlx::Result<()> {
     sqlx::query("update hookgate.lanes set state = 'paused', touched_at = now() where lane = $1")
         .bind(lane.as_slice())
@@ -65,7 +66,8 @@ pub(crate) async fn resume(conn: &mut PgConnection, lane: &LaneKey) -> sqlx::Res
     Ok(())
 }
 
-/// The running job or, if none runs, the next one; and whether it has failed before.
+/// Returns the lane's running job, or its next job if none is running. The flag says whether that job has failed
+/// before.
 pub(crate) async fn head(
     conn: &mut PgConnection,
     lane: &LaneKey,
@@ -86,8 +88,8 @@ pub(crate) async fn head(
         .map(|(delivery, event, subscription, run, failed)| (JobKey { delivery, event, subscription, run }, failed)))
 }
 
-/// Moves queued jobs of the lane to `dead`: `only` this one, or all that are not running. A redrive returns them to
-/// their place. Returns how many were moved. One statement, however many there are.
+/// Moves the lane's queued jobs to `dead` in one statement, and returns how many were moved. If `only` is set, moves
+/// just that job. Running jobs are never moved. A later redrive restores the jobs' original positions in the lane.
 pub(crate) async fn bury(
     conn: &mut PgConnection,
     lane: &LaneKey,

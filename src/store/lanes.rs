@@ -1,8 +1,8 @@
-//! `lanes`: the jobs of one subscription with one ordering key. The row holds the order, the claim and the next due
-//! time.
+//! `lanes`: a lane is the queue of jobs with the same subscription and ordering key. The lane's row stores its sequence
+//! counters, its current claim and its next due time.
 //!
-//! Ingest and settle both lock the row with the counter `pending`, so neither misses the other's changes. A job that is
-//! committed between a worker's last look and its release is counted before the release decides.
+//! Adding a job and finishing a job both lock the lane's row to update the `pending` counter. So a worker that releases
+//! a lane also sees jobs that were added since its last query, and does not wrongly mark the lane as idle.
 
 use std::time::Duration;
 
@@ -17,12 +17,12 @@ use super::{LaneKey, Token};
 pub(crate) struct ClaimedLane {
     pub(crate) lane: Vec<u8>,
     pub(crate) subscription: i32,
-    /// Only its newest event needs to be handled (`ordering = latest`).
+    /// Whether only the lane's newest event needs to be handled (`ordering = latest`).
     pub(crate) latest: bool,
     /// Set if the handler changed to `order = "latest"` while jobs were queued. Each job up to this sequence number
     /// still runs.
     pub(crate) in_order_to: Option<i64>,
-    /// Whether its jobs start in the provider's order.
+    /// Whether the lane's jobs are sorted by the provider's version before they start.
     pub(crate) sorted: bool,
 }
 
@@ -65,8 +65,8 @@ pub(crate) async fn lock_held(conn: &mut PgConnection, lane: &LaneKey, token: To
     Ok(held.is_some())
 }
 
-/// Locks lanes that `worker` holds, for a rescue. Lanes that are locked already are being settled and are skipped: the
-/// settle wins.
+/// Locks the lanes that `worker` has claimed, for crash recovery. Skips lanes that are already locked, so that a worker
+/// that is storing a result can finish.
 pub(crate) async fn lock_orphans(conn: &mut PgConnection, worker: Uuid, limit: i64) -> sqlx::Result<Vec<Orphan>> {
     sqlx::query_as(
         "select l.lane, l.claim,
@@ -86,8 +86,8 @@ pub(crate) async fn lock_orphans(conn: &mut PgConnection, worker: Uuid, limit: i
 pub(crate) struct Orphan {
     pub(crate) lane: Vec<u8>,
     pub(crate) claim: i64,
-    /// Whether a dead head halts the lane. It is read from the database because the rescuing process may not have this
-    /// handler.
+    /// Whether the lane halts when its first job dies. This option is read from the database, because the process that
+    /// performs the recovery may not run this handler.
     pub(crate) halts: bool,
 }
 
@@ -98,9 +98,9 @@ pub(crate) async fn count_by_state(conn: &mut PgConnection) -> sqlx::Result<Vec<
         .await
 }
 
-/// Deletes up to `limit` lanes that have been idle for `age`, or for `marked` if they have a version mark. Sequence
-/// numbers of a new lane start at the current microsecond, so they never go back. A lane with dead jobs stays, so that
-/// operators see what it lacks.
+/// Deletes up to `limit` lanes that have been idle for `age`. Lanes with a version mark use the duration `marked`
+/// instead. A lane with dead jobs is kept, so that operators can see which of its events were not handled. If a deleted
+/// lane is recreated, its sequence numbers start at the current time in microseconds, so they never decrease.
 pub(crate) async fn purge_idle(
     conn: &mut PgConnection,
     age: Duration,
@@ -147,8 +147,8 @@ pub(crate) async fn miscounted(conn: &mut PgConnection, limit: i64) -> sqlx::Res
     .await
 }
 
-/// Corrects the counters of these lanes. Jobs come and go only under their lane's lock, so one statement takes the
-/// locks and the next counts the jobs. Must run inside a transaction.
+/// Corrects these lanes' `pending` counters. Must run inside a transaction. Jobs are added and removed only under their
+/// lane's lock, so the count is exact if one statement takes the locks and a second statement counts.
 pub(crate) async fn recount(conn: &mut PgConnection, lanes: &[Vec<u8>]) -> sqlx::Result<Vec<Repaired>> {
     let locked: Vec<Vec<u8>> = sqlx::query_scalar(
         "select lane from hookgate.lanes where lane = any($1) order by lane for no key update skip locked",
@@ -177,11 +177,11 @@ pub(crate) async fn recount(conn: &mut PgConnection, lanes: &[Vec<u8>]) -> sqlx:
     .await
 }
 
-/// Locks every lane that the jobs of these events are in or would return to, and the lanes of `jobs`, which are not
-/// queued yet. The dead rows of these events are locked first.
+/// Locks the dead jobs of `events`, and then all affected lanes. Those are the lanes of the events' unfinished and dead
+/// jobs, and the lanes that the new `jobs` will join.
 ///
-/// All lanes are locked at once and in sorted order, to avoid deadlocks. When the caller then redrives, hastens or
-/// queues several jobs, it never waits for a lane while it holds a job, nor for a lane that sorts before one it holds.
+/// Locking all lanes up front, in sorted order, avoids deadlocks. The caller can then requeue, hasten or add several
+/// jobs without locking a lane after a job, or locking lanes out of order.
 ///
 /// A lane that was purged is inserted again as idle, because a missing row can't be locked.
 pub(crate) async fn lock(conn: &mut PgConnection, events: &[(Uuid, i32)], jobs: &[&NewJob]) -> sqlx::Result<()> {

@@ -1,4 +1,4 @@
-//! `legal_holds`: deliveries that neither retention nor an erasure may touch.
+//! `legal_holds`: orders that protect deliveries from expiry and erasure.
 
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -23,15 +23,16 @@ pub(crate) struct LegalHold {
 
 const COLUMNS: &str = "id, made_at, made_by, reason, filter, released_at, released_by";
 
-/// The numbers of holds ever made and released. While both stay unchanged, the same deliveries are held.
+/// How many legal holds were ever created, and how many were released. If neither count changes, the active holds are
+/// the same.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, FromRow)]
 pub(crate) struct HoldCounts {
     pub(crate) made: i64,
     pub(crate) released: i64,
 }
 
-/// Keeps new holds from being made until the transaction ends. A transaction that deletes content takes this lock first
-/// and then looks for holds, so a hold is in force as soon as it is acknowledged.
+/// Takes a lock that blocks new legal holds until the transaction ends. A transaction that deletes content must take
+/// this lock before checking for holds. As a result, no protected content is deleted after a hold is acknowledged.
 pub(crate) async fn keep_out(conn: &mut PgConnection) -> sqlx::Result<()> {
     sqlx::query("select pg_advisory_xact_lock_shared(hashtext('hookgate.legal_holds'))").execute(conn).await?;
     Ok(())
@@ -63,7 +64,7 @@ pub(crate) async fn missing(conn: &mut PgConnection, ids: &[Uuid]) -> sqlx::Resu
     .await
 }
 
-/// Ends a hold. Returns `false` if there is none of this number in force.
+/// Releases a legal hold. Returns `false` if no active hold has this id.
 pub(crate) async fn release(conn: &mut PgConnection, id: i64, released_by: &str) -> sqlx::Result<bool> {
     let done = sqlx::query(
         "update hookgate.legal_holds set released_at = clock_timestamp(), released_by = $2

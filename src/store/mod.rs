@@ -1,8 +1,8 @@
-//! All SQL. Each file has one table, or one statement that spans several.
+//! All of hookgate's SQL. Each file covers one table, or one statement that spans several tables.
 //!
-//! Functions take `&mut PgConnection`, never a pool. They never begin or commit: their callers own the transactions.
-//! All queries are unchecked `sqlx::query` (docs/DESIGN.md says why), so a query that no test runs is not checked at
-//! all. A new function needs a test that runs it on Postgres.
+//! Functions take `&mut PgConnection`, never a pool. The caller begins and commits the transaction. Queries use
+//! `sqlx::query`, which is not checked at compile time (docs/DESIGN.md says why). So every new function needs a test
+//! that runs it on Postgres.
 //!
 //! Lock order, everywhere: `dead` → `lanes` (sorted by key) → `jobs`. Receipts are sorted before they are inserted.
 
@@ -64,7 +64,7 @@ pub(crate) mod workers;
 use sqlx::FromRow;
 use uuid::Uuid;
 
-/// A claim on a lane or job: the worker process and a number that this process never uses again.
+/// Identifies a claim on a lane or job, by the worker process's id and a number that the process never reuses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct Token {
     pub(crate) worker: Uuid,
@@ -83,7 +83,7 @@ pub(crate) struct JobKey {
 /// Identifies a lane: the first 16 bytes of a SHA-256.
 pub(crate) type LaneKey = [u8; 16];
 
-/// The row that a claim holds. Every write that ends an attempt must match this row's token.
+/// The lane or job that a worker has claimed. A result is stored only if the worker's token matches the claimed row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Held {
     /// A whole lane: its jobs run one after another.
@@ -92,9 +92,9 @@ pub(crate) enum Held {
     Job(JobKey),
 }
 
-/// Makes text storable in Postgres, which has no U+0000, and bounds it to `limit` bytes.
+/// Truncates text to `limit` bytes, then replaces each U+0000, which Postgres can't store, with U+2400.
 ///
-/// Only readable copies go through here: keys and fingerprints are hashes of the exact bytes.
+/// Use this only for text that is displayed. Keys and fingerprints must be hashed from the original bytes.
 pub(crate) fn storable(text: &str, limit: usize) -> String {
     let mut end = text.len().min(limit);
     while !text.is_char_boundary(end) {

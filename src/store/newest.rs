@@ -1,8 +1,8 @@
 //! Picks the next job of lanes in which only the newest version counts, and sorts lanes that run in the provider's
 //! order.
 //!
-//! A job is newer if its pair (version, seq) is greater. If one of two jobs has no version, only `seq` counts: a job
-//! without a version is newer than all jobs before it. The caller has locked the lanes' rows, so no job comes or goes
+//! A job is newer than another if its (version, seq) pair is greater. If either job has no version, only `seq` is
+//! compared, so the later arrival is newer. The caller must have locked the lanes, so that no job is added or removed
 //! meanwhile.
 
 use sqlx::{FromRow, PgConnection};
@@ -21,12 +21,12 @@ pub(crate) struct Newest {
     pub(crate) is_tied: bool,
 }
 
-/// Returns the next job of each of these lanes, if there is one, and ends jobs that need not run. A job that is not
-/// newer than the lane's version mark ends as `stale`. A job older than the newest ends as `superseded` once the newest
-/// is due. Each leaves a row in `attempts`. One statement, however many there are.
+/// Returns each lane's next job, if any, and removes obsolete jobs, all in one statement. A job is `stale` if it is not
+/// newer than the lane's version mark. Once the newest job is due, the remaining older jobs are `superseded`. Each
+/// removed job gets a row in `attempts` with that outcome.
 ///
-/// Forced replays don't end other jobs and are not ended. A due forced replay runs before the newest job, so that the
-/// newest version is handled last.
+/// A forced replay never supersedes other jobs, and is never stale or superseded itself. If a forced replay is due, it
+/// runs before the newest job, so that the newest version is handled last.
 pub(crate) async fn take(conn: &mut PgConnection, lanes: &[LaneKey]) -> sqlx::Result<Vec<Newest>> {
     let lanes: Vec<&[u8]> = lanes.iter().map(LaneKey::as_slice).collect();
     sqlx::query_as(

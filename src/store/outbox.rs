@@ -7,7 +7,7 @@ use uuid::Uuid;
 use super::data_keys;
 use crate::sealing::DataKeys;
 
-/// A message. No `Debug`: it contains the payload.
+/// A published message. It does not implement `Debug`, so that the payload can't be logged by accident.
 #[derive(Clone, FromRow)]
 pub(crate) struct Message {
     pub(crate) id: Uuid,
@@ -30,7 +30,7 @@ struct Row {
     data_key: Option<i32>,
 }
 
-/// Adds a message. If it is there already, from an earlier run of its handler, nothing changes.
+/// Adds a message to the outbox. Does nothing if the message is already there from an earlier run of the handler.
 pub(crate) async fn add(conn: &mut PgConnection, keys: &DataKeys, message: &Message) -> sqlx::Result<()> {
     let (data_key, payload) =
         keys.seal_message(message.id, &message.payload).map_err(|why| sqlx::Error::Encode(why.into()))?;
@@ -56,8 +56,8 @@ pub(crate) async fn has_some(conn: &mut PgConnection) -> sqlx::Result<bool> {
     sqlx::query_scalar("select exists (select from hookgate.outbox)").fetch_one(conn).await
 }
 
-/// Locks the oldest message, and returns the database's time. Returns `None` if there is no message, or another gateway has locked
-/// it and is recording messages.
+/// Locks the oldest message, so that only one gateway at a time turns messages into deliveries. Returns the database's
+/// time, or `None` if the outbox is empty or another gateway holds the lock.
 pub(crate) async fn lead(conn: &mut PgConnection) -> sqlx::Result<Option<DateTime<Utc>>> {
     sqlx::query_scalar(
         "select clock_timestamp() from hookgate.outbox
@@ -67,8 +67,8 @@ pub(crate) async fn lead(conn: &mut PgConnection) -> sqlx::Result<Option<DateTim
     .await
 }
 
-/// The oldest messages, in the order in which they were published: at most `limit`, and about `bytes` in all. A larger one comes
-/// alone.
+/// Returns up to `limit` of the oldest messages, in publication order. Stops after the message that brings the total
+/// size to `bytes` or more, so even an oversized message is returned.
 pub(crate) async fn oldest(
     conn: &mut PgConnection,
     keys: &DataKeys,
@@ -97,7 +97,7 @@ pub(crate) async fn oldest(
     Ok(messages)
 }
 
-/// Deletes messages that are recorded.
+/// Deletes messages that have been recorded as deliveries.
 pub(crate) async fn remove(conn: &mut PgConnection, ids: &[Uuid]) -> sqlx::Result<()> {
     sqlx::query("delete from hookgate.outbox where id = any($1)").bind(ids).execute(conn).await?;
     Ok(())

@@ -1,5 +1,5 @@
-//! `pairing_windows` and `paired_secrets`: when a source may accept a secret from a handshake, and the accepted
-//! secrets, sealed.
+//! `pairing_windows` stores the period in which a source may accept a secret from a provider's handshake.
+//! `paired_secrets` stores the accepted secrets, encrypted.
 
 use std::time::Duration;
 
@@ -11,12 +11,12 @@ use crate::sealing::Sealed;
 /// The number of a source's first paired secret. Configured secrets have smaller numbers.
 pub(crate) const FIRST: i16 = 100;
 
-/// A pairing window, as a handshake finds it.
+/// The state of a pairing window when a handshake arrives.
 #[derive(Debug, Clone, PartialEq, Eq, FromRow)]
 pub(crate) struct Window {
     pub(crate) source: i32,
     pub(crate) opened_by: String,
-    /// By the database's clock.
+    /// Whether the window is still open, by the database's clock.
     pub(crate) is_open: bool,
     /// The number of the secret that was accepted in this window.
     pub(crate) secret: Option<i16>,
@@ -45,7 +45,7 @@ pub(crate) async fn open(
     .await
 }
 
-/// Locks a source's pairing window. If two handshakes come at once, the second finds the window used.
+/// Locks a source's pairing window, so that two concurrent handshakes can't both use the window.
 pub(crate) async fn lock(conn: &mut PgConnection, source: &str) -> sqlx::Result<Option<Window>> {
     sqlx::query_as(
         "select w.source, w.opened_by, w.closes_at > clock_timestamp() as is_open, w.secret
@@ -68,7 +68,7 @@ pub(crate) async fn next_number(conn: &mut PgConnection, source: i32) -> sqlx::R
     .await
 }
 
-/// Stores an accepted secret and notes its number in the locked window, which is then used up.
+/// Stores an accepted secret, and marks the locked window as used by writing the secret's number to the window's row.
 pub(crate) async fn take(conn: &mut PgConnection, window: &Window, number: i16, sealed: &Sealed) -> sqlx::Result<()> {
     sqlx::query(
         "with taken as (
@@ -96,7 +96,7 @@ pub(crate) struct Row {
     pub(crate) sealed: Vec<u8>,
 }
 
-/// Every paired secret that was not forgotten, for these sources or all, newest first.
+/// Returns the undeleted paired secrets of `sources`, or of all sources if `None`, newest first within each source.
 pub(crate) async fn all(conn: &mut PgConnection, sources: Option<&[String]>) -> sqlx::Result<Vec<Row>> {
     sqlx::query_as(
         "select s.name as source, p.number, p.key_id, p.sealed
@@ -109,12 +109,12 @@ pub(crate) async fn all(conn: &mut PgConnection, sources: Option<&[String]>) -> 
     .await
 }
 
-/// The name of a secret's row. Sealing binds the secret to it.
+/// The associated data for encrypting a paired secret. It makes decryption fail if the secret is copied to another row.
 pub(crate) fn row_name(source: &str, number: i16) -> String {
     format!("{source}/{number}")
 }
 
-/// Replaces the sealed secret by the same secret, sealed under another key.
+/// Stores a secret that was re-encrypted with another sealing key.
 pub(crate) async fn replace(conn: &mut PgConnection, row: &Row, sealed: &Sealed) -> sqlx::Result<()> {
     sqlx::query(
         "update hookgate.paired_secrets p set key_id = $3, sealed = $4
@@ -130,7 +130,8 @@ pub(crate) async fn replace(conn: &mut PgConnection, row: &Row, sealed: &Sealed)
     Ok(())
 }
 
-/// Deletes a secret but keeps its number taken. Returns `false` if there is no such secret or it was deleted before.
+/// Deletes a secret but keeps its row, so that the number is not reused. Returns `false` if the secret does not exist
+/// or is already deleted.
 pub(crate) async fn forget(conn: &mut PgConnection, source: &str, number: i16) -> sqlx::Result<bool> {
     let done = sqlx::query(
         "update hookgate.paired_secrets p set sealed = null, forgotten_at = clock_timestamp()

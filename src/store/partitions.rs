@@ -53,7 +53,8 @@ pub(crate) fn name(parent: &str, class: &str, day: NaiveDate) -> String {
     format!("{parent}_{class}_{}", day.format("%Y%m%d"))
 }
 
-/// The table with a delivery's rows of `parent`. Returns `None` if the class is unknown or the id has no valid time.
+/// Returns the name of the partition of `parent` that stores this delivery's rows. Returns `None` if the retention
+/// class is unknown or the id has no valid timestamp.
 pub(crate) fn of(parent: &str, class: &str, delivery: Uuid) -> Option<String> {
     let class = CLASSES.into_iter().find(|known| *known == class)?;
     Some(name(parent, class, stamped_at(delivery)?.date_naive()))
@@ -64,8 +65,8 @@ fn names(day: NaiveDate) -> impl Iterator<Item = String> {
     PARENTS.iter().flat_map(move |(parent, _)| CLASSES.iter().map(move |class| name(parent, class, day)))
 }
 
-/// Creates the partitions of a day. Several gateways may call this at once, each in its own transaction. The advisory
-/// lock makes the second wait, and then it finds the partitions there.
+/// Creates a day's partitions. Several gateways may call this at once, each in its own transaction. An advisory lock
+/// serialises the calls, and later callers skip the partitions that already exist.
 pub(crate) async fn create(conn: &mut PgConnection, day: NaiveDate) -> sqlx::Result<()> {
     // Other sessions queue behind a waiting ALTER, so it must not wait for long.
     sqlx::query("set local lock_timeout = '1s'").execute(&mut *conn).await?;
@@ -84,7 +85,7 @@ pub(crate) async fn create(conn: &mut PgConnection, day: NaiveDate) -> sqlx::Res
             if exists {
                 continue;
             }
-            // The text consists of our own constants and dates only.
+            // No risk of SQL injection: the statements are built only from constants and dates.
             for statement in [
                 format!("create table hookgate.{partition} (like hookgate.{parent}_{class} including all)"),
                 format!(

@@ -1,5 +1,5 @@
-//! Pauses, and who ordered them. `subscriptions.paused` is the result for each subscription, and the only column here
-//! that claims read.
+//! Stores pauses and who requested them. `subscriptions.paused` combines all pauses that apply to a subscription, so
+//! workers check only that column when they claim jobs.
 
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -45,8 +45,9 @@ impl Scope<'_> {
     }
 }
 
-/// Makes every worker read the pauses again. Call this first in its transaction: its lock makes pauses and declarations
-/// wait for each other, so that a new subscription can't miss a pause. It does not block recorders.
+/// Increments the counter that makes every worker reload the pauses. Call this first in the transaction. The lock on
+/// the registry row serialises pauses with registry updates, so that a new subscription can't miss a pause. The lock
+/// does not block the recording of webhooks.
 pub(crate) async fn raise(conn: &mut PgConnection) -> sqlx::Result<()> {
     sqlx::query("update hookgate.registry set pauses = pauses + 1").execute(conn).await?;
     Ok(())
@@ -70,7 +71,8 @@ pub(crate) async fn set(
     Ok(done.rows_affected() > 0)
 }
 
-/// Ends the pause of exactly this scope; wider and narrower pauses stay. Returns `false` if there was none.
+/// Removes the pause on exactly this scope, keeping any broader or narrower pauses. Returns `false` if this scope had
+/// no pause of its own.
 pub(crate) async fn lift(conn: &mut PgConnection, scope: Scope<'_>) -> sqlx::Result<bool> {
     let update = scope.row().replace("{}", "paused_at = null, paused_by = null, paused_reason = null");
     let done = sqlx::query(AssertSqlSafe(format!("update {update} and p.paused_at is not null")))

@@ -16,20 +16,20 @@ pub(crate) struct Queue {
     pub(crate) in_lanes: bool,
 }
 
-/// How much a claim asks of a queue.
+/// The maximum number of lanes or jobs to claim from one queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Grab {
     pub(crate) queue: Queue,
     pub(crate) at_most: i64,
 }
 
-/// A handler's free places, and the queues to fill them from, in the order in which they are served.
+/// A handler's number of free concurrency slots, and the queues to claim work from, in priority order.
 #[derive(Debug)]
 pub(crate) struct Group<'a> {
     pub(crate) places: i64,
     /// Skips jobs outside lanes that were rescued this many times or more.
     pub(crate) rescues_below: i32,
-    /// At most this many places go first to live jobs that just became due.
+    /// Up to this many slots are offered first to live jobs that became due in the last ten seconds.
     pub(crate) fresh: i64,
     pub(crate) grabs: &'a [Grab],
 }
@@ -44,9 +44,9 @@ pub(crate) struct Picked {
     event: Option<i32>,
     run: Option<i32>,
     pub(crate) due: DateTime<Utc>,
-    /// It was taken before its turn because it just became due.
+    /// Whether this work was picked ahead of the backlog because it only just became due.
     pub(crate) is_fresh: bool,
-    /// It has been due for more than a minute.
+    /// Whether this work has been due for more than a minute.
     pub(crate) is_old: bool,
 }
 
@@ -61,18 +61,18 @@ impl Picked {
     }
 }
 
-/// Locks ready lanes and due jobs for each group. Queues are read in the given order, each up to its limit and earliest
-/// first, until the group's places are taken. `from` says at which due time to start reading a queue.
+/// Locks ready lanes and due jobs until each group's free slots are filled. Queues are read in the given order, each up
+/// to its limit, with the earliest due time first. `from` gives the due time at which the scan of a queue starts.
 ///
 /// - The innermost laterals run once per queue, over the indexes `lanes_ready` and `jobs_due` (subscription, class,
 ///   due). So one queue's backlog can't hide another's jobs, and jobs due in the future are skipped in one step.
 /// - The last 200 ms are always read. A job's due time is the start of its transaction, and concurrent writers commit
-///   in another order. Without this, such a job would wait for the next look from the front.
-/// - Each limit stops the scan below it, so no row is locked that is not returned.
+///   out of order. A job that commits late would otherwise be missed until the next scan from the start of the queue.
+/// - Each limit stops the scan below it, so only the returned rows are locked.
 /// - `now()` can bound an index scan; `clock_timestamp()` is volatile and can't.
 /// - `skip locked` leaves rows that ingest or settle is changing to the next claim.
-/// - The subquery on `subscriptions` has a limit. Without one, the planner would make it a join by index, in an order
-///   of its own choice: [`super::session::BY_INDEX`].
+/// - The subquery on `subscriptions` has a limit. Otherwise the planner would turn it into an index join and could
+///   read the queues in another order: see [`super::session::BY_INDEX`].
 pub(crate) async fn pick(
     conn: &mut PgConnection,
     groups: &[Group<'_>],

@@ -1,4 +1,5 @@
-//! The jobs that workers outside of the gateway have claimed. They are claimed, ended and rescued by the same statements as all others.
+//! Reads the jobs that external (pull) workers have claimed. Claiming, finishing and recovering these jobs uses the
+//! same statements as for any other job.
 
 use chrono::{DateTime, Utc};
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
@@ -54,7 +55,7 @@ pub(crate) async fn all(conn: &mut PgConnection, worker: Uuid) -> sqlx::Result<V
     sqlx::query_as(AssertSqlSafe(query)).bind(worker).fetch_all(conn).await
 }
 
-/// This job, if it runs under a claim of this worker.
+/// Returns the job with this key, if the job is running and `worker` holds its claim.
 pub(crate) async fn one(conn: &mut PgConnection, worker: Uuid, key: JobKey) -> sqlx::Result<Option<Leased>> {
     let query = format!(
         "with held as materialized (select $2::uuid as delivery, $3::int as event, $4::int as subscription, $5::int as run) {LEASED}"

@@ -30,8 +30,8 @@ pub(crate) type Receipts = HashMap<(i32, [u8; 16]), Receipt>;
 
 /// The receipts of these keys. Keys without a receipt are left out.
 ///
-/// Run this as a separate statement after T1: when two transactions insert the same key, the loser can't see the
-/// winner's row within that statement.
+/// Run this as a separate statement after T1. If a concurrent transaction inserted the same key first, that
+/// transaction's row is not visible in T1's snapshot.
 pub(crate) async fn find(conn: &mut PgConnection, wanted: impl Iterator<Item = &NewReceipt>) -> sqlx::Result<Receipts> {
     let (sources, keys): (Vec<i32>, Vec<[u8; 16]>) = wanted.map(|r| (r.source, r.key)).unzip();
     let found: Vec<Receipt> = sqlx::query_as(
@@ -48,9 +48,9 @@ pub(crate) async fn find(conn: &mut PgConnection, wanted: impl Iterator<Item = &
     Ok(found.into_iter().map(|receipt| ((receipt.source, receipt.key), receipt)).collect())
 }
 
-/// Copies the receipts of these events from their former keys to their current ones, so that T1 finds them. Before schema
-/// 0012, the key of an event whose id names an object did not include the body. The original stays for older
-/// gateways.
+/// Copies these events' receipts from their legacy dedup keys to the current keys, so that T1 detects duplicates. The
+/// keys differ for events whose id identifies an object: before schema 0012, their key did not include the body. The
+/// legacy receipt is kept for older gateways.
 pub(super) async fn carry_over(conn: &mut PgConnection, events: &[NewReceipt]) -> sqlx::Result<()> {
     if events.is_empty() {
         return Ok(());
@@ -73,9 +73,9 @@ pub(super) async fn carry_over(conn: &mut PgConnection, events: &[NewReceipt]) -
     Ok(())
 }
 
-/// Deletes an expired receipt, unless it was renewed meanwhile. Its row in `contents` and the conflicts under its key
-/// are deleted too. They refer to deliveries that are as old. If they stayed, a body that is noted there would never be
-/// stored again. Its original under `former_key` goes too, or [`carry_over`] would bring the receipt back.
+/// Deletes an expired receipt, unless it was renewed meanwhile. Also deletes the related old rows in `contents` and
+/// `conflicts`, which would prevent the same bodies from ever being stored again. The legacy receipt under `former_key`
+/// is deleted too, because [`carry_over`] would otherwise restore the expired receipt.
 pub(crate) async fn expire(
     conn: &mut PgConnection,
     receipt: &Receipt,
@@ -116,8 +116,8 @@ pub(crate) async fn pages(conn: &mut PgConnection) -> sqlx::Result<i64> {
         .await
 }
 
-/// Deletes receipts in a range of pages that name a delivery before `end`, and the conflicts under their keys. Returns
-/// how many receipts were deleted. Locked receipts are skipped and stay for the next run.
+/// Scans a range of table pages, and deletes the receipts whose delivery id is below `end`, along with their conflicts.
+/// Returns how many receipts were deleted. Locked receipts are left for the next run.
 pub(crate) async fn purge(conn: &mut PgConnection, pages: Range<i64>, end: Uuid) -> sqlx::Result<u64> {
     let gone: i64 = sqlx::query_scalar(
         "with old as materialized (
@@ -146,13 +146,13 @@ pub(crate) async fn purge(conn: &mut PgConnection, pages: Range<i64>, end: Uuid)
 /// Whether a conflicting body is new under its key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ConflictNote {
-    /// This body came under this key for the first time. `bodies` counts the differing bodies so far, up to 1,025.
+    /// This body is new for this dedup key. `bodies` counts the key's conflicting bodies so far, capped at 1,025.
     First { bodies: i64 },
-    /// This body came before, with this event.
+    /// This body was received before. The fields identify the event that was stored then.
     Known { delivery: Uuid, event: i32 },
 }
 
-/// Notes that another body came under a key. Each body is noted once.
+/// Records that a different body arrived with an existing dedup key. Each distinct body is recorded only once.
 pub(crate) async fn note_conflict(conn: &mut PgConnection, receipt: &NewReceipt) -> sqlx::Result<ConflictNote> {
     let inserted = sqlx::query(
         "insert into hookgate.conflicts (source, key, fingerprint, delivery, event)

@@ -1,14 +1,14 @@
 //! T1, the transaction that records deliveries. One statement writes the receipts, deliveries, jobs and lanes of a
 //! batch.
 //!
-//! With one statement, a gateway can't be paused between two parts while others wait for its locks. A busy lane is
-//! locked only from near the end of the statement to the commit.
+//! Because there is only one statement, a gateway can't stall between two writes while holding locks that other
+//! gateways need. A busy lane is locked only from near the end of the statement until the commit.
 //!
-//! Each part reads from the one before. That forces the order receipts → contents (`repeats.rs`) → deliveries →
-//! unordered jobs → lanes → ordered jobs. Rows are sorted within a part, so overlapping batches wait for each other
-//! instead of deadlocking.
+//! Each CTE reads from the previous CTE. This forces the write order receipts → contents (`repeats.rs`) → deliveries →
+//! unordered jobs → lanes → ordered jobs. Each CTE sorts its rows, so overlapping batches wait for each other instead
+//! of deadlocking.
 //!
-//! It takes one round trip; BEGIN … COMMIT with a statement per part took six (docs/DESIGN.md).
+//! The statement needs one round trip. Separate statements inside BEGIN … COMMIT needed six (docs/DESIGN.md).
 
 use std::sync::LazyLock;
 
@@ -20,13 +20,14 @@ use uuid::Uuid;
 use super::LaneKey;
 use super::repeats::{self, Guard, Repeat};
 
-/// The columns of a batch, ready to bind. The `push` methods keep them equally long. No `Debug`: it contains payloads.
+/// A batch as one array per column, ready to bind. The `push` methods keep each table's arrays the same length. `Debug`
+/// is not implemented, because the batch contains payloads.
 #[derive(Default)]
 pub(crate) struct Batch<'a> {
     item: ItemColumns,
     delivery: DeliveryColumns<'a>,
     job: JobColumns,
-    /// The receipts that have a former key.
+    /// The receipts that may already exist under a legacy dedup key.
     rekeyed: Vec<NewReceipt>,
     /// The total size of headers and bodies, the longest columns.
     bytes: usize,
@@ -39,7 +40,8 @@ struct ItemColumns {
     delivery: Vec<Uuid>,
     event: Vec<i32>,
     fingerprint: Vec<[u8; 16]>,
-    /// Whether the same content may come again under another id. Only batches with such an event pay for that check.
+    /// Whether to check if this content was already received with another id. If no event in the batch needs the check,
+    /// T1 uses a cheaper statement.
     repeatable: Vec<bool>,
     /// Whether to withhold the event from handlers if its content was received before.
     parked: Vec<bool>,
@@ -121,7 +123,7 @@ pub(crate) struct NewReceipt {
     pub(crate) event: i32,
     pub(crate) fingerprint: [u8; 16],
     pub(crate) guard: Guard,
-    /// Whether its type, which is not signed, contradicts its signed body.
+    /// Whether the event's unsigned type contradicts its signed body.
     pub(crate) mistyped: bool,
 }
 
@@ -135,8 +137,8 @@ pub(crate) struct NewJob {
     /// The lane and its readable name.
     pub(crate) lane: Option<(LaneKey, String)>,
     pub(crate) version: Option<i64>,
-    /// Set if the handler takes whole batches: the events of this job. T1 makes one job per delivery and subscription,
-    /// from those events that are new.
+    /// The job's events, if the handler processes whole batches. For such a handler, T1 creates one job per delivery
+    /// and subscription, containing only the new events.
     pub(crate) elements: Option<Vec<i32>>,
     /// How long an idle lane waits before it starts this job.
     pub(crate) wait_ms: i32,
@@ -199,7 +201,7 @@ impl<'a> Batch<'a> {
 /// The result of T1.
 #[derive(Debug)]
 pub(crate) struct Written {
-    /// The registry's generation. If it differs from the planned one, nothing was written.
+    /// The registry's current generation. If the batch was planned for a different generation, nothing was written.
     pub(crate) generation: i64,
     /// The events that are new, as (delivery, event). The rest were recorded before.
     pub(crate) new: Vec<(Uuid, i32)>,
@@ -207,7 +209,7 @@ pub(crate) struct Written {
     pub(crate) stored: Vec<Uuid>,
     /// The events whose signed content came before under another id, or whose type contradicts their body.
     pub(crate) repeats: Vec<Repeat>,
-    /// The database's time. The gateway derives the times of its next ids from it.
+    /// The database's current time, which the gateway uses for the timestamps in new delivery ids.
     pub(crate) at: DateTime<Utc>,
 }
 

@@ -26,13 +26,15 @@ pub(crate) struct NewRefusal {
     pub(crate) data_key: Option<i32>,
 }
 
-/// Lets one gateway at a time add refused requests, until its transaction ends. Otherwise two could exceed the limits.
+/// Takes a lock that lets only one transaction at a time add refused requests. Without the lock, two gateways could
+/// together exceed the storage limits.
 pub(crate) async fn lock(conn: &mut PgConnection) -> sqlx::Result<()> {
     sqlx::query("select pg_advisory_xact_lock(hashtext('hookgate.refusals'))").execute(conn).await?;
     Ok(())
 }
 
-/// Adds a source's requests in order, until `most` have been added since `since`. Returns how many this call added.
+/// Stores a source's refused requests in order, and returns how many were stored. Stops once the source has `most`
+/// requests with ids from `since` onwards.
 pub(crate) async fn insert(
     conn: &mut PgConnection,
     source: &str,
@@ -70,13 +72,13 @@ pub(crate) async fn insert(
     Ok(done.rows_affected())
 }
 
-/// Refused requests with the columns by which a legal hold or an erasure chooses deliveries. Nobody has verified them, so they have no
-/// event type and no ordering key.
+/// A subquery that gives refused requests the columns that legal holds and erasures filter on. The event type and
+/// ordering key are null, because the requests are unverified.
 pub(super) const UNTYPED: &str =
     "(select id, source, received_at, null::text as event_type, null::text as ordering_key,
                                           null::jsonb as batch from hookgate.refusals)";
 
-/// Deletes the oldest requests of a source beyond these numbers of requests and bytes.
+/// Deletes a source's oldest refused requests, until the rest fit within the limits `requests` and `bytes`.
 pub(crate) async fn trim(conn: &mut PgConnection, source: &str, requests: i64, bytes: i64) -> sqlx::Result<()> {
     sqlx::query(
         "delete from hookgate.refusals r
@@ -115,7 +117,7 @@ pub(crate) async fn purge(conn: &mut PgConnection, retention: &Retention, limit:
     Ok(done.rows_affected())
 }
 
-/// A kept request with its payload. Its `Debug` hides the payload.
+/// A stored refused request, with its payload. The `Debug` output omits the payload.
 #[derive(Clone, FromRow)]
 pub(crate) struct Refusal {
     pub(crate) id: Uuid,
@@ -144,7 +146,7 @@ struct Row {
     data_key: Option<i32>,
 }
 
-/// Loads a kept request with its payload, unsealed.
+/// Loads a refused request and decrypts its payload.
 pub(crate) async fn load(conn: &mut PgConnection, keys: &DataKeys, id: Uuid) -> sqlx::Result<Option<Refusal>> {
     let row: Option<Row> = sqlx::query_as(
         "select r.id, s.name as source, s.provider, r.received_at, r.reason, r.peer, r.method, r.base, r.target, r.headers,

@@ -27,8 +27,8 @@ pub(crate) struct HandlerRow {
     pub(crate) routing: Routing,
 }
 
-/// Options for turning events into a handler's jobs. Every option has a default, so that rows of older releases can be
-/// read. Defaults are not written, so the row of a handler without options does not change with a release.
+/// The options that control how a handler's jobs are created. Every option has a default, so that rows written by older
+/// releases can be read. Default values are not serialised, so adding an option in a release changes no existing row.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Routing {
@@ -41,15 +41,15 @@ pub(crate) struct Routing {
     /// How long an idle lane delays a new job, so that events that arrive out of order can be sorted. Also read by SQL.
     #[serde(skip_serializing_if = "is_zero")]
     pub(crate) reorder_ms: i32,
-    /// Whether a lane stops at a failure. SQL reads this too, because any process may have to record the death of a job
-    /// whose worker vanished.
+    /// Whether a failure halts the lane. Crash recovery reads this option in SQL, because the process that marks the
+    /// job as dead may not run this handler.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) halts: bool,
     /// The conditions that must all hold, as configured. Not parsed here: a condition that only a newer release
     /// understands must not make the other options unreadable.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) when: Option<serde_json::Value>,
-    /// Whether its responses are sent to the provider.
+    /// Whether the handler's responses are sent to the provider.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) respond: bool,
 }
@@ -67,30 +67,32 @@ pub(crate) struct SubscriptionRow {
     pub(crate) patterns: Vec<String>,
     pub(crate) ordering: String,
     pub(crate) routing: Json<Routing>,
-    /// Its source's share of the handler's places.
+    /// The source's relative share of the handler's concurrency.
     pub(crate) weight: i16,
-    /// Whether its handler takes whole requests, however many events they contain.
+    /// Whether the handler gets one job per request, instead of one per event.
     pub(crate) whole: bool,
-    /// Whether it gets new events. Jobs that are queued already run in any case.
+    /// Whether the subscription receives new events. Jobs that are already queued run either way.
     pub(crate) active: bool,
 }
 
 /// Locks the registry, so that only one transaction at a time changes it. Returns the generation.
 ///
-/// This locks the table because an exclusive row lock might never be granted: Postgres lets new shared row locks pass a
-/// waiting exclusive one, and T1s take shared locks without a gap. For a table lock, sessions queue.
+/// A row lock alone could starve. Overlapping T1 transactions hold shared locks on the row continuously, and Postgres
+/// grants new shared row locks ahead of a waiting exclusive lock. So this function locks the table, because table locks
+/// are granted in request order.
 pub(crate) async fn lock(conn: &mut PgConnection) -> sqlx::Result<i64> {
     sqlx::query("lock table hookgate.registry in exclusive mode").execute(&mut *conn).await?;
     sqlx::query_scalar("select generation from hookgate.registry for update").fetch_one(conn).await
 }
 
-/// Raises the generation. Every T1 that was planned before this commit writes nothing and is planned again.
+/// Increments the generation. After the commit, a T1 that was planned for the old generation writes nothing, and its
+/// batch is planned again.
 pub(crate) async fn raise(conn: &mut PgConnection) -> sqlx::Result<()> {
     sqlx::query("update hookgate.registry set generation = generation + 1").execute(conn).await?;
     Ok(())
 }
 
-/// Inserts or updates a source. An older release changes nothing. Returns whether anything changed.
+/// Inserts or updates a source, unless a newer release wrote the existing row. Returns whether anything changed.
 pub(crate) async fn upsert_source(conn: &mut PgConnection, source: &SourceRow, release: i64) -> sqlx::Result<bool> {
     let done = sqlx::query(
         "insert into hookgate.sources as s (name, provider, tenant, retention, on_conflict, release, weight)
@@ -115,7 +117,7 @@ pub(crate) async fn upsert_source(conn: &mut PgConnection, source: &SourceRow, r
     Ok(done.rows_affected() == 1)
 }
 
-/// Inserts or updates a handler. An older release changes nothing. Returns whether anything changed.
+/// Inserts or updates a handler, unless a newer release wrote the existing row. Returns whether anything changed.
 pub(crate) async fn upsert_handler(conn: &mut PgConnection, handler: &HandlerRow, release: i64) -> sqlx::Result<bool> {
     let done = sqlx::query(
         "insert into hookgate.handlers as h (name, kind, sources, patterns, ordering, release, routing)
@@ -142,7 +144,7 @@ pub(crate) async fn upsert_handler(conn: &mut PgConnection, handler: &HandlerRow
     Ok(done.rows_affected() == 1)
 }
 
-/// A handler and a source. Rust code decides by the handler's glob whether they match.
+/// A candidate subscription. The caller checks whether `source_name` matches the handler's glob pattern `sources`.
 #[derive(Debug, Clone, FromRow)]
 pub(crate) struct Pair {
     pub(crate) source: i32,
@@ -162,9 +164,8 @@ pub(crate) async fn pairs(conn: &mut PgConnection) -> sqlx::Result<Vec<Pair>> {
     .await
 }
 
-/// Makes the active subscriptions exactly these pairs of source and handler. Adds missing ones, updates patterns and
-/// ordering, and deactivates the others. Their rows stay, because jobs and history refer to them. Returns whether
-/// anything changed.
+/// Creates or updates a subscription for each pair of `sources[i]` and `handlers[i]`, and deactivates all other
+/// subscriptions. Deactivated rows are kept, because jobs and history refer to them. Returns whether anything changed.
 pub(crate) async fn subscribe(conn: &mut PgConnection, sources: &[i32], handlers: &[i32]) -> sqlx::Result<bool> {
     keep_queued_order(&mut *conn).await?;
     let upserted = sqlx::query(
@@ -195,8 +196,9 @@ pub(crate) async fn subscribe(conn: &mut PgConnection, sources: &[i32], handlers
     Ok(upserted + switched_off > 0)
 }
 
-/// If a handler changes to `order = "latest"`, its queued jobs were recorded while every event counted. So each of them
-/// still runs. The caller has locked the registry, so nothing is queued meanwhile.
+/// Ensures that already queued jobs all run when a handler changes from `order = "lane"` to `order = "latest"`. Those
+/// jobs were queued when the handler still needed every event. The caller must have locked the registry, so that no job
+/// is queued meanwhile.
 async fn keep_queued_order(conn: &mut PgConnection) -> sqlx::Result<()> {
     sqlx::query(
         "update hookgate.lanes l set in_order_to = l.next_seq - 1
@@ -222,7 +224,7 @@ pub(crate) struct Snapshot {
     pub(crate) subscriptions: Vec<SubscriptionRow>,
 }
 
-/// Reads the registry at one generation. If the generation changed while reading, it reads again.
+/// Reads a consistent snapshot of the registry. Retries if the generation changes during the read.
 pub(crate) async fn snapshot(conn: &mut PgConnection) -> sqlx::Result<Snapshot> {
     loop {
         let generation = generation(conn).await?;
@@ -236,7 +238,7 @@ pub(crate) async fn snapshot(conn: &mut PgConnection) -> sqlx::Result<Snapshot> 
     }
 }
 
-/// The subscriptions, those of retired handlers only if asked.
+/// Returns the subscriptions. Includes those of retired handlers only if `retired` is true.
 pub(crate) async fn subscriptions(conn: &mut PgConnection, retired: bool) -> sqlx::Result<Vec<SubscriptionRow>> {
     sqlx::query_as(
         "select u.id, u.source, h.name as handler, u.patterns, u.ordering, u.routing, h.kind = 'forward' as whole, u.active, s.weight
@@ -250,19 +252,19 @@ pub(crate) async fn subscriptions(conn: &mut PgConnection, retired: bool) -> sql
     .await
 }
 
-/// The two counters that rise with every change of the registry and of the pauses.
+/// Returns two change counters: the registry's generation, and the number of changes to pauses.
 pub(crate) async fn dates(conn: &mut PgConnection) -> sqlx::Result<(i64, i64)> {
     sqlx::query_as("select generation, pauses from hookgate.registry").fetch_one(conn).await
 }
 
-/// Blocks changes of the registry until this transaction ends, as T1 does. So the retirement of a handler can't miss
-/// jobs that are queued here.
+/// Blocks registry changes until this transaction ends, with the same lock that T1 takes. A concurrent command to
+/// retire a handler therefore waits, and then sees the jobs that this transaction queued.
 pub(crate) async fn hold(conn: &mut PgConnection) -> sqlx::Result<()> {
     sqlx::query("select from hookgate.registry for key share").execute(conn).await?;
     Ok(())
 }
 
-/// Whether a handler is retired. The caller has locked the registry, so the answer stays true.
+/// Whether a handler is retired. The caller must have locked the registry, so that the result can't become outdated.
 pub(crate) async fn is_retired(conn: &mut PgConnection, handler: &str) -> sqlx::Result<bool> {
     sqlx::query_scalar("select exists (select from hookgate.handlers where name = $1 and retired_at is not null)")
         .bind(handler)
@@ -270,8 +272,8 @@ pub(crate) async fn is_retired(conn: &mut PgConnection, handler: &str) -> sqlx::
         .await
 }
 
-/// Retires a handler, which then gets no new events. Returns `false` if it is retired already or does not exist. The
-/// caller has locked the registry, and raises the generation.
+/// Retires a handler, so that it gets no new events. Returns `false` if the handler is already retired or does not
+/// exist. The caller must lock the registry first, and increment the generation afterwards.
 pub(crate) async fn retire(conn: &mut PgConnection, handler: &str) -> sqlx::Result<bool> {
     let done = sqlx::query(
         "update hookgate.handlers set retired_at = clock_timestamp(), unserved_since = null

@@ -1,7 +1,8 @@
 //! `contents`: detects signed content that comes again under another delivery id, for providers that don't sign the id.
 //!
-//! The check is part of T1's statement, so that a repeated event never has a job before it is recognised. Only batches
-//! with such events pay for it. Events whose unsigned type contradicts their signed body are held back in the same way.
+//! The check is part of T1's statement, so a repeat is detected before any job is created for it. The check also
+//! withholds events whose unsigned type contradicts their signed body. Batches that need neither test use a cheaper
+//! statement.
 
 use serde::{Deserialize, Serialize};
 use sqlx::Row;
@@ -14,9 +15,9 @@ pub(crate) enum Guard {
     /// No check: the id is signed too, or there is none.
     #[default]
     Off,
-    /// Link the delivery to the first one, and handle it.
+    /// Link the delivery to the original delivery, and run the handlers as usual.
     Flag,
-    /// Link the delivery to the first one. No handler gets the event.
+    /// Link the delivery to the original delivery, but run no handlers.
     Park,
 }
 
@@ -27,9 +28,9 @@ pub(crate) struct Repeat {
     pub(crate) event: i32,
     /// The first delivery with this content, or this delivery itself if both were recorded at the same moment.
     pub(crate) first: Uuid,
-    /// Whether no handler gets it.
+    /// Whether the event is withheld from all handlers.
     pub(crate) parked: bool,
-    /// Whether it is listed because its type contradicts its body.
+    /// Whether the event's type contradicts its body.
     pub(crate) mistyped: bool,
 }
 
@@ -48,11 +49,11 @@ impl Repeat {
     }
 }
 
-/// The parts of the check, each with the mark in T1's statement that it replaces.
+/// The SQL for the check, as pairs of a placeholder in T1's statement and the text that replaces the placeholder.
 ///
-/// `contents` is locked after `receipts` and before any lane, in key order. If contents are equal, the first in the
-/// batch counts. If another transaction recorded the same content at this very moment, its row can't be read yet; the
-/// event still counts as repeated.
+/// Rows of `contents` are locked in key order, after `receipts` and before any lane. If several events in a batch have
+/// the same content, the first is the original. If a concurrent transaction recorded the same content, the event counts
+/// as a repeat even though the original's row is not visible yet.
 const LOOK: [(&str, &str); 5] = [
     (
         "-- <again>",
@@ -96,7 +97,7 @@ const LOOK: [(&str, &str); 5] = [
     ),
 ];
 
-/// T1's statement with the check.
+/// Adds the check for repeated content to T1's statement.
 pub(super) fn looking(statement: &str) -> String {
     LOOK.iter().fold(statement.to_owned(), |statement, (mark, look)| statement.replace(mark, look))
 }

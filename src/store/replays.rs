@@ -29,12 +29,12 @@ pub(crate) struct Standing {
     /// If several states apply, the first in the order of [`WorkState`].
     #[sqlx(rename = "standing")]
     pub(crate) state: WorkState,
-    /// Its place in its lane, if it had one.
+    /// The job's position in its lane, if it had a lane.
     pub(crate) seq: Option<i64>,
 }
 
-/// The state of every subscription that ever worked on the deliveries. One statement means one snapshot: a job that ends
-/// meanwhile is seen either as unfinished or as ended.
+/// Returns the state of each subscription's past and present jobs for these deliveries. All tables are read in one
+/// snapshot, so a job that finishes concurrently is not missed.
 pub(crate) async fn standings(conn: &mut PgConnection, deliveries: &[Uuid]) -> sqlx::Result<Vec<Standing>> {
     sqlx::query_as(
         "select delivery, e.event, subscription, (array_agg(w.event order by rank, w.event))[1] as job,
@@ -98,12 +98,12 @@ pub(crate) async fn of(conn: &mut PgConnection, delivery: Uuid, limit: i64) -> s
     .await
 }
 
-/// A job to queue in the class of replays.
+/// A job to queue with replay priority.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Queued<'a> {
     pub(crate) job: &'a NewJob,
     pub(crate) run: i32,
-    /// Its earlier position in its lane. Without one it goes to the end.
+    /// The job's previous position in its lane. If `None`, the job is appended to the lane.
     pub(crate) seq: Option<i64>,
 }
 
@@ -117,8 +117,8 @@ impl<'a> Queued<'a> {
 /// The most jobs per statement. Kept small, because Postgres may join the jobs and lanes with a nested loop.
 const AT_ONCE: usize = 250;
 
-/// Queues distinct jobs in the given order, except those that are queued already. Returns how many it queued. The caller
-/// has locked their lanes.
+/// Queues jobs in the given order, skipping any that are already queued, and returns how many were added. `jobs` must
+/// contain no duplicates, and the caller must have locked the jobs' lanes.
 pub(crate) async fn queue(conn: &mut PgConnection, jobs: &[Queued<'_>]) -> sqlx::Result<u64> {
     let mut queued = 0;
     for jobs in jobs.chunks(AT_ONCE) {

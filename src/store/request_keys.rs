@@ -8,7 +8,7 @@ use uuid::Uuid;
 use super::data_keys;
 use crate::sealing::{DataKeys, SealedRequest};
 
-/// The request that claimed a key. No `Debug`: its answer may quote a payload.
+/// The request that first used a key. `Debug` is not implemented, because the stored response may quote a payload.
 #[derive(FromRow)]
 pub(crate) struct Earlier {
     pub(crate) fingerprint: Vec<u8>,
@@ -42,7 +42,7 @@ pub(crate) async fn earlier(conn: &mut PgConnection, keys: &DataKeys, id: Uuid) 
     Ok(earlier)
 }
 
-/// Stores the answer, sealed if payloads are.
+/// Stores the response, encrypted if payload encryption is on.
 pub(crate) async fn finish(
     conn: &mut PgConnection,
     keys: &DataKeys,
@@ -68,7 +68,7 @@ pub(crate) async fn free(conn: &mut PgConnection, id: Uuid) -> sqlx::Result<()> 
     Ok(())
 }
 
-/// Deletes answers that are older than `age`. Their keys stay used.
+/// Deletes the headers and bodies of stored responses older than `age`. The idempotency keys remain marked as used.
 pub(crate) async fn forget_answers(conn: &mut PgConnection, age: Duration) -> sqlx::Result<()> {
     sqlx::query(
         "update hookgate.request_keys set headers = null, body = null, data_key = null

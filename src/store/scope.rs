@@ -1,4 +1,4 @@
-//! Which deliveries an erasure or a legal hold is about. Both tables have the same columns for it.
+//! The filter that selects deliveries for an erasure or a legal hold. Both tables store the filter in the same columns.
 
 use sqlx::FromRow;
 use uuid::Uuid;
@@ -23,7 +23,8 @@ impl Scope {
     }
 }
 
-/// Six parameters of a query, from number `first` on, as a row with the columns of a [`Scope`]. [`bound!`] binds them.
+/// Returns a subquery that turns six parameters, numbered from `first`, into a row with the columns of a [`Scope`]. Use
+/// [`bound!`] to bind the parameters.
 pub(super) fn given(first: usize) -> String {
     let columns =
         ["int as source", "text as event", "text as ordering_key", "uuid[] as ids", "uuid as after", "uuid as last"];
@@ -45,7 +46,8 @@ macro_rules! bound {
 }
 pub(super) use bound;
 
-/// Whether the row `scope` covers the delivery `d`. No alias may be `e`, which [`takes`] uses.
+/// SQL condition: the delivery `d` matches the filter row whose alias is `scope`. Do not pass the alias `e`, because
+/// [`takes`] uses that name internally.
 pub(super) fn covers(scope: &str) -> String {
     format!(
         "d.id > {scope}.after and d.id <= {scope}.last

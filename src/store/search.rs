@@ -1,7 +1,7 @@
 //! All queries of the operator API. Nothing here writes or locks.
 //!
-//! Rows are the API's resources and are serialised as they are, except for headers, bodies and targets, which `admin/`
-//! masks first. The caller uses a read-only transaction with a statement timeout.
+//! The row types are serialised directly as API resources, except that `admin/` first masks headers, bodies and URL
+//! targets. The caller uses a read-only transaction with a statement timeout.
 
 pub(crate) mod audit;
 pub(crate) mod backlog;

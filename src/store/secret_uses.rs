@@ -14,7 +14,7 @@ pub(crate) struct Use {
     pub(crate) at: DateTime<Utc>,
 }
 
-/// Stores these uses, unless a later one is known. Locks the rows in the order of their keys.
+/// Updates each secret's last-use time, unless a later time is already stored. Locks the rows in key order.
 pub(crate) async fn note(conn: &mut PgConnection, uses: &[Use]) -> sqlx::Result<()> {
     let sources: Vec<&str> = uses.iter().map(|one| one.source.as_str()).collect();
     let (marks, times): (Vec<i32>, Vec<DateTime<Utc>>) = uses.iter().map(|one| (one.mark, one.at)).unzip();
@@ -42,7 +42,7 @@ pub(crate) struct UseRow {
     pub(crate) used_at: Option<Stamp>,
 }
 
-/// The last uses of all secrets, without those of forgotten ones.
+/// Returns when each secret was last used, excluding deleted paired secrets.
 pub(crate) async fn all(conn: &mut PgConnection) -> sqlx::Result<Vec<UseRow>> {
     sqlx::query_as(
         "select s.name as source, w.mark, u.used_at

@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use sqlx::{PgConnection, PgPool, Row};
 
-/// Planner settings for hookgate's own statements: use the indexes they were written for.
+/// Planner settings that make hookgate's own statements use the indexes they were written for.
 ///
-/// A queue's statistics are always out of date, so the planner can't rely on them. With 100,000 rows a claim took 100
-/// ms by hash join and 0.4 ms by index. A session that had planned while the tables were empty kept scanning them whole
-/// after a burst had filled them.
+/// The planner's statistics for a queue table are always out of date. With 100,000 rows, claiming jobs took 100 ms with
+/// a hash join and 0.4 ms with an index. Also, a plan made for empty tables kept using sequential scans after a burst
+/// had filled the tables.
 ///
-/// JIT is off for this reason: a disabled plan node that is needed all the same, such as a sort, gets a huge cost, and
-/// a high cost triggers JIT compilation. That took hundreds of milliseconds for every claim.
+/// If a query needs a disabled plan node, such as a sort, the plan gets a huge cost, which triggers JIT compilation.
+/// Compiling took hundreds of milliseconds for every claim, so JIT is off.
 /// <https://www.postgresql.org/docs/current/jit-decision.html>
 pub(crate) const BY_INDEX: [(&str, &str); 6] = [
     ("enable_seqscan", "off"),
@@ -22,9 +22,9 @@ pub(crate) const BY_INDEX: [(&str, &str); 6] = [
     ("jit", "off"),
 ];
 
-/// Planner settings for the engine's sessions: [`BY_INDEX`], and each statement is planned only once. With arrays as
-/// parameters Postgres would plan every time, which takes longer than the statement itself. Don't use this for
-/// partitioned tables: a generic plan locks all their partitions.
+/// Planner settings for worker sessions: [`BY_INDEX`] plus generic plans, so that each statement is planned only once.
+/// Otherwise Postgres would replan statements with array parameters every time, which takes longer than executing them.
+/// Don't use these settings for partitioned tables: a generic plan locks all partitions.
 pub(crate) const ONCE_BY_INDEX: [(&str, &str); 7] = [
     BY_INDEX[0],
     BY_INDEX[1],
@@ -53,15 +53,14 @@ pub(crate) async fn notify(pool: &PgPool, channel: &str) -> sqlx::Result<()> {
     Ok(())
 }
 
-/// Whether this session's server accepts writes. Uses the simple protocol, so that it does not become a prepared
-/// statement.
+/// Whether this session's server accepts writes. Uses the simple query protocol to avoid creating a prepared statement.
 pub(crate) async fn may_write(conn: &mut PgConnection) -> sqlx::Result<bool> {
     let row = sqlx::raw_sql("show transaction_read_only").fetch_one(conn).await?;
     Ok(row.try_get::<&str, _>(0)? == "off")
 }
 
-/// Resets the session's settings, temporary tables and advisory locks, and returns whether its server accepts writes.
-/// `discard all` would also drop the prepared statements.
+/// Resets the session's settings, temporary tables and advisory locks, and returns whether the server accepts writes.
+/// Avoids `discard all`, because that command would also drop the prepared statements.
 pub(crate) async fn forget(conn: &mut PgConnection) -> sqlx::Result<bool> {
     // `reset all` does not reset the session's user and role.
     const FORGET: &str = "reset session authorization; reset role; reset all; discard temp; \

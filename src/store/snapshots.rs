@@ -5,13 +5,14 @@ use sqlx::{FromRow, PgConnection};
 /// The oldest open snapshot of this database.
 #[derive(Debug, Clone, PartialEq, FromRow)]
 pub(crate) struct Oldest {
-    /// Names the session or prepared transaction. Its query is left out, because it may contain anything.
+    /// Identifies the session or prepared transaction. The query text is omitted, because it may contain sensitive
+    /// data.
     pub(crate) holder: String,
     pub(crate) seconds: f64,
 }
 
-/// Looks at sessions and prepared transactions. Without the role `pg_read_all_stats`, sessions of other users are not
-/// seen.
+/// Finds the session or prepared transaction with the oldest snapshot. Other users' sessions are visible only with the
+/// role `pg_read_all_stats`.
 pub(crate) async fn oldest(conn: &mut PgConnection) -> sqlx::Result<Option<Oldest>> {
     sqlx::query_as(
         "select holder, extract(epoch from clock_timestamp() - since)::float8 as seconds

@@ -1,6 +1,6 @@
-//! Advances claims with the one statement in `steps.sql`. It ends the job that ran, writes its attempt, updates the
-//! lane and starts the next job. Claims, workers, hand-backs and rescues all use this statement, for many claims at a
-//! time.
+//! Updates claimed jobs with the single statement in `steps.sql`. The statement stores a job's result, records the
+//! attempt, updates the lane and starts the next job, for many claims at once. It is used for claiming, finishing and
+//! returning jobs, and for crash recovery.
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -15,13 +15,15 @@ use crate::job::{Death, HELD};
 /// The longest error text that is stored, in bytes.
 pub(crate) const ERROR_LIMIT: usize = 4096;
 
-/// The full statement. Postgres initializes all its parts on every execution, needed or not, so [`PLAIN`] omits some.
+/// The full statement. Postgres initializes every CTE on each execution, even if the CTE has no work to do. [`PLAIN`]
+/// omits some CTEs to save that cost.
 static FULL: LazyLock<[String; 2]> = LazyLock::new(|| logged_and_not(include_str!("steps.sql").to_owned()));
-/// The statement for [`Step::is_plain`]. It takes a third of the time for a single step.
+/// A shorter statement, used if every step satisfies [`Step::is_plain`]. For one step, it takes a third of the full
+/// statement's time.
 static PLAIN: LazyLock<[String; 2]> = LazyLock::new(|| logged_and_not(without(include_str!("steps.sql"), "--full\n")));
 
-/// The statement, and a version that does not mention the table `attempts`. A lock or a missing permission on that table
-/// must not block a job.
+/// Returns the statement and a fallback that does not use the table `attempts`. With the fallback, jobs can finish even
+/// if that table is locked or a permission on it is missing.
 fn logged_and_not(statement: String) -> [String; 2] {
     let unlogged = without(&statement, "--log\n");
     [statement, unlogged]
@@ -41,7 +43,7 @@ pub(crate) struct Step {
     pub(crate) job: Option<(JobKey, Fate)>,
     /// The attempt's row, or `None` if the job never ran.
     pub(crate) attempt: Option<Attempt>,
-    /// In a lane: set if the claim ends. Says when the lane may be claimed again.
+    /// If set, the claim on the lane is released. The value says when the lane may be claimed again.
     pub(crate) release: Option<Release>,
     /// The version that was handled, if the lane keeps a version mark.
     pub(crate) mark: Option<Mark>,
@@ -50,7 +52,7 @@ pub(crate) struct Step {
 }
 
 impl Step {
-    /// Whether this only ends a successful job outside lanes.
+    /// Whether this step does nothing but complete a successful job that has no lane.
     fn is_plain(&self) -> bool {
         matches!((&self.held, &self.job, &self.next), (Held::Job(_), Some((_, Fate::Done)), None))
     }
@@ -60,7 +62,7 @@ impl Step {
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Fate {
     Done,
-    /// Its row moves to `dead`, with a text for operators.
+    /// The job moves to `dead`, with an optional error message for operators.
     Dead(Death, Option<String>),
     Back(Waiting),
 }
@@ -68,22 +70,22 @@ pub(crate) enum Fate {
 /// How a job goes back to the queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Waiting {
-    /// It waits for its retry in place, and its lane waits with it.
+    /// The job keeps its position while it waits for a retry, and blocks its lane.
     InPlace(Duration),
-    /// It waits for its retry outside its lane, which continues.
+    /// The job leaves its lane to wait for a retry, so that later jobs can run.
     Outside(Duration),
     /// The job keeps its position and waits for something it needs, without counting a failure. If `ends` is set, the
     /// wait counts toward the time limit after which the job is given up.
     Deferred { wait: Duration, ends: bool },
-    /// Snoozed: it keeps its place while later jobs pass it. This is no failure.
+    /// The job is snoozed. It keeps its position, but later jobs may run meanwhile. No failure is counted.
     Aside(Duration),
-    /// It waits for a person. The attempt counts only if it may have had effects.
+    /// The job awaits approval. The attempt is counted only if it may have taken effect (`tried`).
     Held { tried: bool },
-    /// It never started, so the attempt is not counted. Outside lanes it may wait for this long.
+    /// The job never started, so the attempt is not counted. A job without a lane is delayed by the given duration.
     NotStarted(Duration),
-    /// It was interrupted through no fault of its own, and may run at once.
+    /// The job was interrupted without failing, and may run again at once.
     Interrupted,
-    /// Its worker vanished, and it may run at once.
+    /// The job's worker stopped sending heartbeats. The job may run again at once.
     Rescued,
 }
 
@@ -120,7 +122,7 @@ impl Ending {
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Attempt {
     pub(crate) ending: Ending,
-    /// `None` stands for the time at which the job was started.
+    /// When the attempt started. If `None`, the start time in the job's row is used.
     pub(crate) started_at: Option<DateTime<Utc>>,
     pub(crate) status: Option<u16>,
     pub(crate) error: Option<String>,
@@ -131,21 +133,22 @@ pub(crate) struct Attempt {
 pub(crate) enum Release {
     /// At once, if jobs are pending.
     Now,
-    /// Not before its first job's retry.
+    /// After this delay, when the retry of the lane's first job is due.
     After(Duration),
-    /// As `After` if this is the lane's only job. At once if there are others, since one may be newer.
+    /// After this delay if the lane has only one job. Otherwise at once, because another job may have a newer version.
     AfterUnlessMore(Duration),
     /// Only after an operator acts.
     Halted,
 }
 
-/// How new a job is: by version, or by sequence if versions are equal or one is missing.
+/// The values that determine which job is newer. Versions are compared first. If they are equal or either is missing,
+/// `seq` decides.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Mark {
     pub(crate) version: Option<i64>,
     pub(crate) seq: i64,
-    /// Whether it must be newer than everything handled before. If it isn't, nothing is changed, as if the claim had
-    /// been lost.
+    /// Whether the job must be newer than every job that the lane has handled. If this check fails, the step changes
+    /// nothing, as if the claim had been lost.
     pub(crate) must_raise: bool,
 }
 
@@ -154,7 +157,7 @@ pub(crate) struct Mark {
 pub(crate) enum Rank {
     /// It is the first job of its lane.
     First,
-    /// It is the newest job of its lane, wherever it stands.
+    /// The job has the newest version in its lane, regardless of its position.
     Newest {
         /// There was another job with the same version.
         ambiguous: bool,
@@ -166,7 +169,7 @@ pub(crate) enum Rank {
 pub(crate) struct Moved {
     /// An operator paused the lane, so its claim has ended.
     pub(crate) paused: bool,
-    /// The next job, if it started. It does not start if it is gone, or if an earlier job came back.
+    /// The next job, if it started. It does not start if it was removed, or if an earlier job was requeued ahead of it.
     pub(crate) started: Option<Started>,
 }
 
@@ -180,9 +183,9 @@ pub(crate) struct Started {
     pub(crate) failing_ms: Option<i64>,
 }
 
-/// Applies these steps, at most one per claim. A step's result is `None` if it changed nothing: the claim was lost, or
-/// another session has locked or just changed the lane. [`super::lanes::lock_held`] waits for the lock and tells these
-/// cases apart.
+/// Applies these steps, at most one per claim. A step that changed nothing returns `None`. Either the claim was lost,
+/// or another session has locked or just changed the lane. To find out which, call [`super::lanes::lock_held`], which
+/// waits for the lane's lock.
 pub(crate) async fn take(conn: &mut PgConnection, steps: &[&Step], logged: bool) -> sqlx::Result<Vec<Option<Moved>>> {
     let rows: Vec<Row<'_>> = steps.iter().enumerate().map(|(n, step)| Row(n, step)).collect();
     let rows = serde_json::to_string(&rows).map_err(|error| sqlx::Error::Encode(error.into()))?;
@@ -214,7 +217,7 @@ struct Found {
     failing_ms: Option<i64>,
 }
 
-/// A step as JSON for the statement. Missing fields are null there.
+/// Serialises a step as JSON for `steps.sql`, which reads omitted fields as null.
 struct Row<'a>(usize, &'a Step);
 
 impl Serialize for Row<'_> {
@@ -265,7 +268,7 @@ impl Serialize for Row<'_> {
             row.serialize_entry("next_first", &(rank == Rank::First))?;
             row.serialize_entry("next_tied", &(rank == Rank::Newest { ambiguous: true }))?;
         }
-        // All jobs of a lane belong to one subscription, so the finished and the next job have the same one.
+        // All jobs of a lane have the same subscription, so read it from either the finished job or the next job.
         let of = step.job.as_ref().map(|(key, _)| key).or(step.next.as_ref().map(|(key, _)| key));
         row.serialize_entry("subscription", &of.map(|key| key.subscription))?;
         row.end()

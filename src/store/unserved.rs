@@ -1,4 +1,4 @@
-//! Finds handlers that no live worker has. Their jobs wait, so operators should know.
+//! Finds handlers that no live worker runs, so that operators can be warned that those handlers' jobs are stuck.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use sqlx::{FromRow, PgConnection};
 /// A handler may lack a worker for this long, as in a rolling deploy or after a crash, before it is reported.
 pub(crate) const TOLERATED: Duration = Duration::from_secs(60);
 
-/// Stores since when each handler has had no live worker. Writes only the rows that change.
+/// Records when each handler was first found without a live worker. Writes only the rows that change.
 pub(crate) async fn note(conn: &mut PgConnection, lease: Duration) -> sqlx::Result<()> {
     sqlx::query(
         "update hookgate.handlers h
@@ -35,8 +35,9 @@ pub(crate) struct Unserved {
     pub(crate) jobs: i64,
 }
 
-/// Returns the handlers that were not reported yet, and marks them as reported, so that only one of several gateways
-/// reports each. Two index lookups find out whether a handler has jobs. Jobs are counted only for reported handlers.
+/// Returns the unreported handlers that have jobs but no worker. Also marks them as reported, so that only one gateway
+/// reports each handler. Checking for jobs costs two index lookups; a full count is made only for the returned
+/// handlers.
 pub(crate) async fn tell(conn: &mut PgConnection) -> sqlx::Result<Vec<Unserved>> {
     sqlx::query_as(
         "update hookgate.handlers h set unserved_told = true
@@ -87,8 +88,8 @@ pub(crate) async fn overdue(conn: &mut PgConnection, handlers: &[&str], by: Dura
     .await
 }
 
-/// Retired handlers that still have jobs, which nobody runs. A failure or a replay queued them while the handler was
-/// being retired.
+/// Returns retired handlers that still have queued jobs, which no worker will run. This happens if a retry or a replay
+/// queues a job while the handler is being retired.
 pub(crate) async fn retired_with_jobs(conn: &mut PgConnection) -> sqlx::Result<Vec<String>> {
     sqlx::query_scalar(
         "select h.name from hookgate.handlers h

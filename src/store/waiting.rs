@@ -1,4 +1,4 @@
-//! Makes jobs that wait for a retry due at once, for a redelivery or a replay.
+//! Cuts short the retry delay of waiting jobs, when their event is redelivered or replayed.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -7,10 +7,11 @@ use uuid::Uuid;
 
 use super::dead::Asking;
 
-/// Makes the waiting jobs of these events and their lanes due, for some subscriptions or all. Returns them as (delivery,
-/// event, subscription). An attempt that an operator asks for uses up no automatic retry, so one failure is taken off.
+/// Makes these events' waiting jobs due now, along with the jobs' lanes. `subscriptions` is an optional filter. Returns
+/// the jobs as (delivery, event, subscription). For an operator's request, each job's failure count is reduced by one,
+/// so that the extra attempt does not use up an automatic retry.
 ///
-/// The caller has locked the lanes, so the order dead → lanes → jobs is kept. Jobs are locked in sorted order.
+/// The caller must have locked the lanes, as the lock order is dead → lanes → jobs. Jobs are locked in key order.
 pub(crate) async fn hasten(
     conn: &mut PgConnection,
     events: &[(Uuid, i32)],

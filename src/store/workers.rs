@@ -1,5 +1,5 @@
-//! `workers`: the processes that run handlers, and their heartbeats. The claim of a worker outside of the gateway is a row, too. It
-//! has a lease instead of heartbeats.
+//! `workers`: the processes that run handlers, and their heartbeats. Each claim by an external (pull) worker also gets
+//! a row, which has a lease deadline instead of heartbeats.
 
 use std::time::Duration;
 
@@ -19,8 +19,8 @@ pub(crate) struct Introduction {
     pub(crate) handlers: Vec<String>,
 }
 
-/// Registers this process, or registers it again: maintenance deleted its row because it seemed dead, or its handlers
-/// changed.
+/// Registers this process as a worker. A process registers again if its handlers change, or if maintenance considered
+/// the process dead and deleted its row.
 pub(crate) async fn introduce(conn: &mut PgConnection, worker: &Introduction) -> sqlx::Result<()> {
     sqlx::query(
         "insert into hookgate.workers (id, host, release, config_hash, handlers) values ($1, $2, $3, $4, $5)
@@ -38,7 +38,8 @@ pub(crate) async fn introduce(conn: &mut PgConnection, worker: &Introduction) ->
     Ok(())
 }
 
-/// Updates the worker's heartbeat and its handlers. Returns `false` if its row is gone; it must then register again.
+/// Updates the worker's heartbeat and handler list. Returns `false` if the row was deleted, in which case the worker
+/// must register again.
 pub(crate) async fn beat(conn: &mut PgConnection, id: Uuid, handlers: &[String]) -> sqlx::Result<bool> {
     let done = sqlx::query("update hookgate.workers set heartbeat_at = clock_timestamp(), handlers = $2 where id = $1")
         .bind(id)
@@ -48,8 +49,8 @@ pub(crate) async fn beat(conn: &mut PgConnection, id: Uuid, handlers: &[String])
     Ok(done.rows_affected() == 1)
 }
 
-/// Deletes the row of a worker that stops and has no claims. With claims left, the row stays, because a rescue finds
-/// the claims by it.
+/// Deletes the row of a worker that is shutting down. If the worker still has claims, the row is kept so that crash
+/// recovery can find them.
 pub(crate) async fn leave(conn: &mut PgConnection, id: Uuid) -> sqlx::Result<()> {
     sqlx::query(
         "delete from hookgate.workers w
@@ -63,7 +64,7 @@ pub(crate) async fn leave(conn: &mut PgConnection, id: Uuid) -> sqlx::Result<()>
     Ok(())
 }
 
-/// The claim of a worker outside of the gateway.
+/// A claim by an external (pull) worker.
 #[derive(Debug, Clone)]
 pub(crate) struct Lease {
     /// The worker's id in this token is derived from the handler and from the claim id that the worker chose.
@@ -74,7 +75,8 @@ pub(crate) struct Lease {
     pub(crate) length: Duration,
 }
 
-/// Stores a lease. Returns `false` if the claim has one. Waits for a transaction that is storing it.
+/// Stores a lease. Returns `false` if the claim already has a lease. If another transaction is inserting the same
+/// lease, waits for that transaction to end.
 pub(crate) async fn lend(conn: &mut PgConnection, lease: &Lease) -> sqlx::Result<bool> {
     let done = sqlx::query(
         "insert into hookgate.workers (id, host, release, config_hash, handlers, leased_until)
@@ -95,7 +97,8 @@ pub(crate) async fn leased_until(conn: &mut PgConnection, id: Uuid) -> sqlx::Res
     Ok(until.bind(id).fetch_optional(conn).await?.flatten())
 }
 
-/// Sets the lease to expire `length` from now, and returns that time. `None` if it has expired or has no jobs left.
+/// Sets the lease to expire `length` from now, and returns the new deadline. Returns `None` if the lease has already
+/// expired or has no jobs left.
 pub(crate) async fn extend(conn: &mut PgConnection, id: Uuid, length: Duration) -> sqlx::Result<Option<DateTime<Utc>>> {
     sqlx::query_scalar(
         "update hookgate.workers w
@@ -111,7 +114,7 @@ pub(crate) async fn extend(conn: &mut PgConnection, id: Uuid, length: Duration) 
     .await
 }
 
-/// Deletes expired leases whose jobs have all ended. Those with jobs left stay, so that a rescue finds them.
+/// Deletes expired leases that have no jobs left. A lease with jobs is kept, so that crash recovery can find the jobs.
 pub(crate) async fn forget_leases(conn: &mut PgConnection) -> sqlx::Result<()> {
     sqlx::query(
         "delete from hookgate.workers w
@@ -124,11 +127,12 @@ pub(crate) async fn forget_leases(conn: &mut PgConnection) -> sqlx::Result<()> {
     Ok(())
 }
 
-/// Workers without a heartbeat for longer than their lease, by database time: no client's clock can shorten a lease.
+/// Returns the workers whose last heartbeat is older than their lease. Uses the database's clock, so that clock skew on
+/// a gateway can't shorten a lease.
 ///
-/// Unregistered workers that hold a claim are included. A worker may be paused between its last heartbeat and its
-/// claim, and its row deleted meanwhile. Nothing else would find such a claim. Workers outside of gateways are included
-/// if `leased`.
+/// Also returns workers that hold a claim but have no row, since nothing else would find their claims. This happens if
+/// a worker freezes, has its row deleted, and then resumes and claims a job. External (pull) workers are included if
+/// `leased` is true.
 pub(crate) async fn silent(conn: &mut PgConnection, lease: Duration, leased: bool) -> sqlx::Result<Vec<Uuid>> {
     sqlx::query_scalar(
         "(select id from hookgate.workers
@@ -148,8 +152,8 @@ pub(crate) async fn silent(conn: &mut PgConnection, lease: Duration, leased: boo
     .await
 }
 
-/// Deletes the row of a silent worker that has no claims. If it has claims, the row must stay, because nobody would
-/// rescue them otherwise.
+/// Deletes the row of a worker whose lease has expired. If the worker still has claims, the row is kept until crash
+/// recovery has released them.
 pub(crate) async fn bury(conn: &mut PgConnection, id: Uuid, lease: Duration) -> sqlx::Result<()> {
     sqlx::query(
         "delete from hookgate.workers w
@@ -176,7 +180,7 @@ pub(crate) async fn alive(conn: &mut PgConnection, lease: Duration) -> sqlx::Res
     .await
 }
 
-/// Everything that `worker` holds, with the number of each claim.
+/// Returns the lanes and jobs that `worker` has claimed, each with its claim number.
 pub(crate) async fn held_by(conn: &mut PgConnection, worker: Uuid) -> sqlx::Result<Vec<(Held, i64)>> {
     let lanes: Vec<(Vec<u8>, i64)> = sqlx::query_as("select lane, claim from hookgate.lanes where worker = $1")
         .bind(worker)

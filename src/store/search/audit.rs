@@ -19,11 +19,11 @@ pub(crate) struct AuditRow {
     pub(crate) action: String,
     /// The changed object, such as a delivery's id or a handler's name.
     pub(crate) object: String,
-    /// More about the change. If a state changed, `before` and `after` have it.
+    /// Details of the change. For a state change, `before` and `after` contain the old and the new state.
     pub(crate) detail: Value,
 }
 
-/// Selects lines. `None` matches any value; the texts are LIKE patterns.
+/// Selects audit entries. `None` matches any value. The string fields are LIKE patterns.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Filter {
     pub(crate) actor: Option<String>,
@@ -40,7 +40,8 @@ impl Filter {
     }
 }
 
-/// The newest `limit` matches among the newest `examined` lines below an id. It reads the primary key backwards.
+/// Scans up to `examined` audit entries backwards by primary key, starting below the id `below`. Returns the newest
+/// `limit` matches.
 pub(crate) async fn list(
     conn: &mut PgConnection,
     below: i64,
@@ -71,7 +72,7 @@ pub(crate) async fn list(
     .await
 }
 
-/// The `rows`-th newest line below an id, and its time. `None` if there are fewer.
+/// Returns the id and time of the `rows`-th newest audit entry below the id `below`, or `None` if there are too few.
 pub(crate) async fn nth(conn: &mut PgConnection, below: i64, rows: i64) -> sqlx::Result<Option<(i64, DateTime<Utc>)>> {
     sqlx::query_as("select id, at from hookgate.audit where id < $1 order by id desc offset $2 - 1 limit 1")
         .bind(below)

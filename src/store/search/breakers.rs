@@ -13,9 +13,9 @@ pub(crate) struct BreakerRow {
     pub(crate) name: String,
     /// `closed`, `open`, or `half_open` while one claim probes the destination.
     pub(crate) state: String,
-    /// Failures in a row, until the last opening or until now.
+    /// The number of consecutive failures. Counting stops when the breaker opens.
     pub(crate) failures: i32,
-    /// How often it opened since it was last closed.
+    /// How many times the breaker has opened since it was last closed.
     pub(crate) openings: i32,
     pub(crate) opened_at: Option<Stamp>,
     /// When the next job may probe the destination.

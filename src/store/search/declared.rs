@@ -22,9 +22,9 @@ pub(crate) struct SourceRow {
     pub(crate) retention: String,
     pub(crate) on_conflict: String,
     pub(crate) release: i64,
-    /// The handlers that get its events, without retired ones.
+    /// The handlers that receive this source's events, excluding retired handlers.
     pub(crate) handlers: Vec<String>,
-    /// Which of these handlers can't run now because of any pause.
+    /// The handlers that can't process this source's events now, because a pause applies to them.
     pub(crate) paused: Vec<String>,
     /// When the source itself was paused, by whom and why.
     pub(crate) paused_at: Option<Stamp>,
@@ -34,7 +34,7 @@ pub(crate) struct SourceRow {
     pub(crate) paired_secrets: i64,
     /// When the newest of these secrets came.
     pub(crate) paired_at: Option<Stamp>,
-    /// Until when the source accepts another secret; null if it accepts none.
+    /// When the source's pairing window closes. Null if the source is not accepting a new secret.
     pub(crate) pairing_until: Option<Stamp>,
 }
 
@@ -74,19 +74,20 @@ pub(crate) struct HandlerRow {
     pub(crate) order: String,
     /// Its conditions, as configured.
     pub(crate) when: serde_json::Value,
-    /// Whether its responses are sent to the provider.
+    /// Whether the handler's responses are sent to the provider.
     pub(crate) respond: bool,
     pub(crate) release: i64,
     pub(crate) retired_at: Option<Stamp>,
     /// The sources whose events it gets.
     pub(crate) sources: Vec<String>,
-    /// Sources for whose events the handler can't run now because of any pause.
+    /// The sources whose events the handler can't process now, because a pause applies.
     pub(crate) paused: Vec<String>,
     /// When the handler itself was paused, by whom and why.
     pub(crate) paused_at: Option<Stamp>,
     pub(crate) paused_by: Option<String>,
     pub(crate) paused_reason: Option<String>,
-    /// Workers that have this handler and sent a heartbeat within their lease. With zero workers, its jobs wait.
+    /// The number of workers that run this handler and sent a heartbeat within their lease. If zero, the handler's jobs
+    /// wait.
     pub(crate) live_workers: i64,
     /// Set if no live worker has had this handler for a minute.
     #[schemars(with = "Option<Unserved>")]

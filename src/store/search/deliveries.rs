@@ -1,7 +1,7 @@
 //! Lists deliveries by filter, newest first, and shows one in full.
 //!
-//! To keep ingest fast, `deliveries` has no index but its primary key (retention, id). A search therefore reads ids
-//! downwards and examines a bounded number of rows. The caller continues from where it stopped.
+//! To keep ingest fast, the only index on `deliveries` is the primary key (retention, id). A search therefore scans a
+//! limited number of rows in descending id order. The caller resumes from the last scanned id.
 
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -22,15 +22,16 @@ pub(crate) struct Summary {
     pub(crate) tenant: Option<String>,
     /// `dead`, `pending`, `done`, `conflict`, `filtered` or `unhandled`: the first of these that applies.
     pub(crate) state: String,
-    /// Whether an attempt of an unfinished job failed. `false` for a delivery that only waits for its turn.
+    /// Whether an unfinished job has had a failed attempt. `false` if the jobs are only waiting to start.
     pub(crate) retrying: bool,
-    /// `halted` or `paused` if one of its jobs is in such a lane. That job is not tried until the lane is resumed.
+    /// `halted` or `paused` if one of the delivery's jobs is in a lane with that state. The job does not run until the
+    /// lane is resumed.
     pub(crate) stopped: Option<String>,
-    /// Whether one of its jobs waits for a person.
+    /// Whether any of the delivery's jobs awaits approval.
     pub(crate) held: bool,
     pub(crate) received_at: Stamp,
-    /// When it was written to the database. Much later than `received_at` if it waited in an intake log. Null if an
-    /// older release wrote it.
+    /// When the delivery was written to the database. This can be much later than `received_at` if the delivery was
+    /// buffered in an intake log. Null for deliveries stored by an older release.
     pub(crate) recorded_at: Option<Stamp>,
     pub(crate) event_type: Option<String>,
     pub(crate) provider_id: Option<String>,
@@ -42,7 +43,7 @@ pub(crate) struct Summary {
     pub(crate) body_size: i32,
     pub(crate) content_type: Option<String>,
     pub(crate) retention: String,
-    /// The delivery whose id this one reused with another body.
+    /// The earlier delivery that had the same event id but a different body.
     pub(crate) conflict_with: Option<Uuid>,
     /// The delivery that had the same signed content under another id.
     pub(crate) repeats: Option<Uuid>,
@@ -60,7 +61,8 @@ pub(crate) struct Filter {
     pub(crate) provider_id: Option<String>,
     /// The provider's id, the ordering key, a part of the event type, or text in a body.
     pub(crate) search: Option<String>,
-    /// Selects deliveries that may belong to this operation. All messages match, since their headers may be sealed.
+    /// Selects deliveries that may belong to this operation. All outbox messages match, because SQL can't read the
+    /// operation id from their headers, which may be encrypted.
     pub(crate) operation: Option<String>,
     pub(crate) conflicts_only: bool,
     pub(crate) retrying: Option<bool>,
@@ -81,7 +83,8 @@ pub(crate) struct Range {
     pub(crate) below: Uuid,
 }
 
-/// A delivery's state is derived, never stored. A conflict that was released has the state of its jobs.
+/// SQL that computes the state of the delivery `d`; the state is never stored. Once an operator releases a conflicting
+/// delivery, its jobs determine the state.
 pub(super) const STATE: &str = "case
     when exists (select from hookgate.dead x where x.delivery = d.id and x.redriven_to is null) then 'dead'
     when exists (select from hookgate.jobs x where x.delivery = d.id) then 'pending'
@@ -90,17 +93,18 @@ pub(super) const STATE: &str = "case
     when d.filtered is not null then 'filtered'
     else 'unhandled' end";
 
-/// Whether one of its jobs failed and will be retried.
+/// SQL condition: a job of the delivery `d` has failed and will be retried.
 const RETRYING: &str = "exists (select from hookgate.jobs x where x.delivery = d.id and x.failures > 0)";
 
-/// Whether one of its jobs waits for a person.
+/// SQL condition: a job of the delivery `d` awaits approval.
 const HELD: &str = "exists (select from hookgate.jobs x where x.delivery = d.id and x.state = 'held')";
 
 /// Matches the event type. It also searches `batch`, because `event_type` holds only the first event's type.
 const EVENT_LIKE: &str = "(d.event_type like $5
     or exists (select from jsonb_array_elements(d.batch) e where e ->> 'type' like $5))";
 
-/// `$11` is the text, and `$12` the same as a LIKE pattern in lower case. Bodies come last, because they cost most.
+/// SQL condition for free-text search. `$11` is the search text, and `$12` is that text as a lower-case LIKE pattern.
+/// Bodies are checked last, because searching them is the most expensive.
 const SEARCHED: &str = "($11 in (d.provider_id, d.ordering_key) or lower(d.event_type) like $12
     or exists (select from jsonb_array_elements(d.batch) e
                 where $11 in (e ->> 'id', e ->> 'key') or lower(e ->> 'type') like $12)
@@ -119,8 +123,8 @@ const SUMMARY: &str =
 
 /// Selects rows with ids $1 ≤ id < $2, newest first, at most $3.
 ///
-/// It is a union with one part per retention class. The primary key gives the order of ids only if `retention` is a
-/// constant. The query is then a merge of backward index scans that stops early, however many partitions there are.
+/// The query is a union with one subquery per retention class, because the primary key yields ids in order only for a
+/// fixed `retention`. Postgres can then merge backward index scans and stop early, however many partitions there are.
 fn newest_first(columns: &str) -> String {
     let arms: Vec<String> = CLASSES
         .iter()
@@ -291,8 +295,8 @@ pub(crate) async fn copies(conn: &mut PgConnection, id: Uuid, limit: i64) -> sql
     .await
 }
 
-/// Deliveries with the same provider id as this one but another body. `key` is the key of this one's receipt. Takes two
-/// primary key lookups.
+/// Returns the deliveries that have the same provider id as the delivery `id`, but a different body. `key` is that
+/// delivery's dedup key. Costs two primary key lookups.
 pub(crate) async fn conflicts(conn: &mut PgConnection, id: Uuid, key: &[u8; 16]) -> sqlx::Result<Vec<Uuid>> {
     sqlx::query_scalar(
         "select distinct c.delivery

@@ -18,8 +18,8 @@ pub(crate) struct JobRow {
     pub(crate) event: i32,
     /// 0 for live jobs; replays have higher numbers.
     pub(crate) run: i32,
-    /// `ready`, `running`, `waiting`, `dead`, `done`, `filtered` (a condition prevented it), or the outcome of its last
-    /// attempt.
+    /// `ready`, `running`, `waiting`, `dead`, `done`, `filtered` (the event did not meet the handler's conditions), or
+    /// the outcome of the job's last attempt.
     pub(crate) state: String,
     /// The number of its executions.
     pub(crate) attempt: i32,
@@ -34,7 +34,7 @@ pub(crate) struct JobRow {
     pub(crate) lane: Option<String>,
     /// The id of its lane, while the job is unfinished.
     pub(crate) lane_id: Option<String>,
-    /// `halted` or `paused` if its lane is. The job is not tried until the lane is resumed, even if it is due.
+    /// The state of the job's lane, if `halted` or `paused`. Even a due job does not run until the lane is resumed.
     pub(crate) stopped: Option<String>,
     pub(crate) seq: Option<i64>,
     pub(crate) out_of_order: bool,
@@ -46,7 +46,7 @@ pub(crate) struct JobRow {
     pub(crate) error: Option<String>,
 }
 
-/// The jobs of a delivery. One statement means one snapshot: a job that ends meanwhile is listed once.
+/// Returns a delivery's jobs. All tables are read in one snapshot, so a job that finishes concurrently is listed once.
 pub(crate) async fn jobs(
     conn: &mut PgConnection,
     keys: &DataKeys,
@@ -227,7 +227,7 @@ pub(crate) struct DeadRow {
     pub(crate) attempt: i32,
     pub(crate) reason: String,
     pub(crate) error: Option<String>,
-    /// The handler it was handed over to.
+    /// The handler that took over this job, if any.
     pub(crate) redriven_to: Option<String>,
     pub(crate) died_at: Stamp,
     pub(crate) lane: Option<String>,

@@ -1,4 +1,4 @@
-//! Jobs that wait for a person, and those about which a person decided.
+//! Lists jobs that await approval, and past approval decisions.
 
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -9,7 +9,7 @@ use super::Stamp;
 use crate::sealing::DataKeys;
 use crate::store::data_keys;
 
-/// The states that can be listed: jobs that wait, or a decision.
+/// The hold states that a list can be filtered by. `waiting` means that there is no decision yet.
 pub(crate) const STATES: [&str; 4] = ["waiting", "approved", "rejected", "expired"];
 
 #[derive(Debug, Clone, PartialEq, Serialize, FromRow, JsonSchema)]
@@ -27,7 +27,7 @@ pub(crate) struct HoldRow {
     pub(crate) state: String,
     pub(crate) held_at: Stamp,
     pub(crate) expires_at: Option<Stamp>,
-    /// The reason for the hold, if a try may have had its effect. Null: nothing ran yet.
+    /// The reason for the hold, if an attempt may have taken effect. Null if the job has not run yet.
     pub(crate) why: Option<String>,
     pub(crate) decided_at: Option<Stamp>,
     pub(crate) decided_by: Option<String>,

@@ -38,7 +38,7 @@ pub(crate) struct QueuedRow {
     pub(crate) source: String,
     pub(crate) handler: String,
     pub(crate) state: String,
-    /// Whether a pause keeps it from starting: of its handler, its source, this subscription, or everything.
+    /// Whether the job can't start because its handler, source or subscription is paused, or a global pause is active.
     pub(crate) paused: bool,
     pub(crate) attempt: i32,
     pub(crate) failures: i32,
@@ -58,8 +58,8 @@ impl QueuedRow {
     }
 }
 
-/// The matches among the newest `examined` jobs below a key, newest delivery first. It reads the primary key backwards,
-/// so no filter makes it read the whole table.
+/// Scans up to `examined` jobs backwards by primary key, starting below the key `below`. Returns the matches, newest
+/// delivery first. Because the scan is limited, even a filter with few matches can't cause a full table scan.
 pub(crate) async fn list(
     conn: &mut PgConnection,
     below: JobKey,

@@ -1,8 +1,8 @@
-//! Lists lanes for operators: which are blocked and since when, which lack events, and which newest versions were never
-//! applied.
+//! Lists lanes for operators. Shows how long a lane has been blocked, whether it has dead jobs, and whether its newest
+//! version was never applied.
 //!
-//! Extra indexes would slow down recording, so there are none for this. A search examines a bounded number of lanes,
-//! and the caller continues from where it stopped.
+//! These searches have no extra indexes, which would slow down ingest. Each search scans a limited number of lanes, and
+//! the caller resumes from the last scanned key.
 
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
@@ -36,7 +36,7 @@ pub(crate) struct LaneRow {
     pub(crate) error: Option<String>,
     /// The number of its dead jobs.
     pub(crate) gaps: i64,
-    /// The number of jobs that left it to be retried outside.
+    /// The number of jobs that were moved out of the lane to be retried separately.
     pub(crate) outside: i64,
     /// The delivery of a dead job that is newer than everything handled so far.
     pub(crate) unapplied: Option<Uuid>,
@@ -108,7 +108,7 @@ const FROM: &str = "
             select case when l.state = 'ready' and l.due > clock_timestamp() and j.failing_since is not null
                         then 'blocked' else l.state end as state) v";
 
-/// The matches among the next `examine` lanes after `after`, by key, at most `limit`.
+/// Scans up to `examine` lanes in key order, starting after the key `after`. Returns up to `limit` matches.
 pub(crate) async fn list(
     conn: &mut PgConnection,
     keys: &DataKeys,
@@ -145,7 +145,7 @@ pub(crate) async fn list(
     Ok(rows)
 }
 
-/// The last of the next `examine` lanes after `after`, or `None` if there are fewer.
+/// Returns the key at which a scan of `examine` lanes after `after` stops, or `None` if fewer lanes remain.
 pub(crate) async fn nth(
     conn: &mut PgConnection,
     after: &[u8],
@@ -167,7 +167,7 @@ pub(crate) async fn one(conn: &mut PgConnection, keys: &DataKeys, lane: &LaneKey
     Ok(row)
 }
 
-/// Opens the error of the lane's next job, if it is sealed.
+/// Decrypts the error message of the lane's next job, if the message is encrypted.
 async fn open(conn: &mut PgConnection, keys: &DataKeys, row: &mut LaneRow) {
     if let Some(delivery) = row.delivery {
         data_keys::open_text(conn, keys, delivery, &mut row.error).await;

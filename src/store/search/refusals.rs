@@ -1,4 +1,4 @@
-//! Kept refused requests, without their payloads.
+//! Lists stored refused requests, without their payloads.
 
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -8,7 +8,7 @@ use uuid::Uuid;
 use super::Stamp;
 use super::deliveries::Range;
 
-/// A kept request as a list shows it.
+/// The summary of a refused request, as shown in lists.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, FromRow, JsonSchema)]
 #[schemars(rename = "RefusalSummary")]
 pub(crate) struct Summary {
@@ -21,7 +21,7 @@ pub(crate) struct Summary {
     pub(crate) size: i32,
 }
 
-/// Which requests are meant, besides a range of ids.
+/// Filters refused requests. The id range is passed separately.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Filter {
     pub(crate) source: Option<String>,
@@ -33,7 +33,7 @@ const CHOSEN: &str = "from hookgate.refusals r join hookgate.sources s on s.id =
     where r.id >= $1 and r.id < $2 and ($3::text is null or s.name = $3) and ($4::text is null or r.reason = $4)
       and ($5::uuid[] is null or r.id = any($5))";
 
-/// The newest `limit` requests, newest first. Sealing adds 40 bytes to a body.
+/// Returns the newest `limit` matches, newest first. The body size excludes the 40 bytes that encryption adds.
 pub(crate) async fn list(
     conn: &mut PgConnection,
     range: Range,

@@ -1,7 +1,7 @@
 //! Finds and counts the deliveries that a bulk replay is for, oldest first.
 //!
-//! `deliveries` has no index but its primary key (docs/DESIGN.md says why), so a search examines a bounded number of
-//! rows. The caller continues from where it stopped.
+//! The only index on `deliveries` is the primary key (docs/DESIGN.md says why), so each search scans a limited number
+//! of rows. The caller resumes from the last scanned id.
 
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
@@ -18,7 +18,7 @@ pub(crate) struct Chosen {
     pub(crate) ordering_key: Option<String>,
     pub(crate) ids: Option<Vec<Uuid>>,
     pub(crate) states: Option<Vec<&'static str>>,
-    /// If set, `states` means the state of these subscriptions' work.
+    /// If set, only these subscriptions' jobs are considered when a delivery's state is compared with `states`.
     pub(crate) of: Option<Vec<i32>>,
     /// The event types that the replay's handlers take: subscription, source and LIKE pattern.
     pub(crate) takes: Vec<(i32, i32, String)>,
@@ -33,7 +33,7 @@ pub(crate) struct Range {
     pub(crate) last: Uuid,
 }
 
-/// Selects rows of a [`Range`] ($1, $2), oldest first, at most $3. One part per retention class, as in
+/// Selects up to $3 rows of a [`Range`] ($1, $2), oldest first. Uses one subquery per retention class, as in
 /// [`super::deliveries`].
 pub(in crate::store) fn oldest_first(columns: &str) -> String {
     let arms: Vec<String> = CLASSES
@@ -48,7 +48,8 @@ pub(in crate::store) fn oldest_first(columns: &str) -> String {
     format!("{} order by id limit $3", arms.join(" union all "))
 }
 
-/// Whether a LIKE pattern takes one of the events of the delivery `d`. An event without a type counts as an empty one.
+/// SQL condition: the LIKE pattern matches the type of any event in the delivery `d`. A missing type is treated as the
+/// empty string.
 pub(in crate::store) fn takes(pattern: &str) -> String {
     format!(
         "case when d.batch is null then coalesce(d.event_type, '') like {pattern}
@@ -57,7 +58,8 @@ pub(in crate::store) fn takes(pattern: &str) -> String {
     )
 }
 
-/// The chosen deliveries `d` among the next $3, with a row `w` for each handler that takes them.
+/// SQL that filters the deliveries in `rows` (alias `d`), and joins each with one row per subscribed handler (alias
+/// `w`).
 fn chosen(rows: &str) -> String {
     format!(
         "from ({rows}) d
@@ -142,13 +144,14 @@ macro_rules! bound {
     }};
 }
 
-/// The last of the next `examined` deliveries, or `None` if there are fewer.
+/// Returns the id at which a scan of `examined` deliveries stops, or `None` if the range has fewer deliveries.
 pub(crate) async fn nth(conn: &mut PgConnection, range: Range, examined: i64) -> sqlx::Result<Option<Uuid>> {
     let sql = format!("select id from ({}) w offset $3 - 1", oldest_first("id"));
     sqlx::query_scalar(AssertSqlSafe(sql)).bind(range.after).bind(range.last).bind(examined).fetch_optional(conn).await
 }
 
-/// The oldest `limit` deliveries to replay among the next `examined`, each with its number of events.
+/// Scans the first `examined` deliveries of the range. Returns the ids and event counts of up to `limit` that need a
+/// replay, oldest first.
 pub(crate) async fn next(
     conn: &mut PgConnection,
     range: Range,
@@ -181,8 +184,8 @@ pub(crate) struct Count {
     pub(crate) newest: Option<Stamp>,
 }
 
-/// Counts the chosen deliveries among the next `examined`, by handler and the state of its work, and in all. The times
-/// are those of the deliveries to replay.
+/// Scans the first `examined` deliveries of the range and counts the matches. Returns one row per subscription and job
+/// state, plus a total. `oldest` and `newest` cover only the deliveries that would be replayed.
 pub(crate) async fn count(
     conn: &mut PgConnection,
     range: Range,

@@ -19,14 +19,15 @@ pub(crate) struct CallRow {
     pub(crate) tenant: String,
     pub(crate) operation: String,
     pub(crate) key: Option<String>,
-    /// `accepted`: this call made the delivery. `duplicate`: it repeated an earlier one. Other words: why it was refused.
+    /// `accepted` if this call created the delivery, or `duplicate` if it repeated an earlier call. Any other value is
+    /// the reason why the call was refused.
     pub(crate) outcome: String,
     pub(crate) delivery: Option<Uuid>,
     /// The delivery's state now. `None` if the call was refused, or the delivery is deleted.
     pub(crate) state: Option<String>,
 }
 
-/// The calls of a task after this one, in the order in which they came.
+/// Returns up to `limit` of a task's calls with ids above `after`, in arrival order.
 pub(crate) async fn calls(conn: &mut PgConnection, task: &str, after: Uuid, limit: i64) -> sqlx::Result<Vec<CallRow>> {
     let sql = format!(
         "select c.id, c.called_at, c.step, s.name as source, c.tenant, c.operation, c.key, c.outcome, c.delivery, v.state

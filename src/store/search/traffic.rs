@@ -1,6 +1,6 @@
-//! Counts of what was received and handled, in steps of time.
+//! Counts deliveries and attempts per time interval.
 //!
-//! No table has these counts, because keeping them would slow down recording. So they are counted over a range of
+//! The counts are not stored, because updating them would slow down ingest. Each query computes them over a range of
 //! delivery ids, which the caller keeps small.
 
 use schemars::JsonSchema;
@@ -56,7 +56,7 @@ pub(crate) struct HandledRow {
     pub(crate) failed: i64,
 }
 
-/// The attempts at deliveries of the range, by handler and the step in which they ended.
+/// Counts the attempts for the deliveries in the range, grouped by handler and by the interval in which each ended.
 pub(crate) async fn handled(conn: &mut PgConnection, range: Range, seconds: f64) -> sqlx::Result<Vec<HandledRow>> {
     sqlx::query_as(
         "select date_bin($3 * interval '1 second', a.ended_at, timestamptz 'epoch') as at, h.name as handler,
