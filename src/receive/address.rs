@@ -1,7 +1,7 @@
 //! Finds the source that a request's path names. Pure.
 //!
-//! The path is read as received and never decoded. Names and keys consist of characters that need no escaping, so an escaped path
-//! matches no source, and a proxy and hookgate can't read one path differently.
+//! The path is never percent-decoded, so a proxy and hookgate can't interpret it differently. Source names and URL keys
+//! need no escaping, and an escaped name or key matches nothing.
 
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
@@ -24,7 +24,7 @@ pub(crate) struct Door {
     subpaths: bool,
 }
 
-/// The hash of the secret part of the URL. Hashes have one length, so the time of a comparison does not reveal the key.
+/// The hash of the secret part of the URL. All hashes have the same length, so comparison time does not reveal the key.
 struct UrlKey([u8; 32]);
 
 /// Why a path under a known source is refused. The sender gets the same answer as for an unknown source.
@@ -62,7 +62,8 @@ impl Door {
         Self { key: key.map(|key| UrlKey(Sha256::digest(key).into())), subpaths }
     }
 
-    /// Checks the address against this source. Returns the request target to store, which is the received one without the key.
+    /// Checks the address's URL key and subpath. Returns the request target to store, with a placeholder instead of the
+    /// key.
     pub(crate) fn admit(&self, address: Address<'_>, target: &str) -> Result<String, Missed> {
         let Some(expected) = &self.key else {
             self.admit_rest(address.behind)?;
@@ -83,7 +84,7 @@ impl Door {
         Ok(format!("{before}{KEY_REMOVED}{after}"))
     }
 
-    /// The request target as received, from a stored one.
+    /// Rebuilds the original request target by replacing the placeholder in the stored target with the key.
     pub(crate) fn restore(target: &str, key: Option<&str>) -> String {
         key.map_or_else(|| target.to_owned(), |key| target.replacen(KEY_REMOVED, key, 1))
     }
@@ -110,12 +111,12 @@ impl std::fmt::Debug for UrlKey {
     }
 }
 
-/// Whether any reader could resolve this path to one outside the source: it has a dot segment, in any escaping and with any
-/// separator. Proxies resolve dot segments, so the path that was signed, the one received and the one meant could all differ.
+/// Whether the path has a `.` or `..` segment, in any escaping and with any separator, and so could lead outside the
+/// source. Proxies resolve such segments, so the signed, received and intended paths could all differ.
 fn climbs(rest: &str) -> bool {
     let mut plain = rest.to_ascii_lowercase();
-    // Each round removes one layer of escaping. Honest senders never nest escapes deeper than this, so such paths count as
-    // climbing.
+    // Each iteration removes one layer of escaping. Legitimate senders never nest escapes deeper than this, so paths
+    // with more layers are refused.
     for _ in 0..4 {
         plain = plain.replace("%2e", ".").replace("%2f", "/").replace("%5c", "/").replace('\\', "/");
         if plain.contains("%00")

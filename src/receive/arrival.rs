@@ -44,10 +44,10 @@ pub(crate) struct Arrival {
     provider: Provider,
     /// The ordering keys and versions of the events, for each placement that handlers configure.
     placed: Vec<(Placement, Vec<Placed>)>,
-    /// The plan's generation for which the events' `filtered` lists were decided.
+    /// The generation of the `Plan` that was used to compute the events' `filtered` lists.
     routed: Option<i64>,
-    /// The sealed form that is stored instead of the request. The plain request is kept too: a handler declared meanwhile may
-    /// need to look into it.
+    /// The encrypted request, which is stored instead of the plaintext. The plaintext stays in memory, because a
+    /// handler that is registered before the commit may need it for filtering or ordering.
     sealed: Option<SealedRequest>,
 }
 
@@ -127,8 +127,8 @@ impl Arrival {
         self
     }
 
-    /// Finds the events' ordering keys and versions for each handler that configures its own. Runs before the arrival is queued,
-    /// so that a large body does not delay the recorder's writers.
+    /// Extracts the events' ordering keys and versions for handlers that override where these values are found. Runs
+    /// before the arrival is queued, so that parsing a large body does not delay the recorder's writers.
     pub(crate) fn place(&mut self, plan: &Plan) {
         let Some(source) = plan.source(&self.source) else { return };
         let placements = plan.placements(source.id);
@@ -164,8 +164,8 @@ impl Arrival {
         Ok(())
     }
 
-    /// Decides, once for each generation of the plan, which events the handlers' conditions filter out. Later calls for jobs and
-    /// status must pass the same plan.
+    /// Evaluates the handlers' conditions to find out which events they filter out. The result is cached until the
+    /// plan's generation changes. Later calls to `jobs` and `status` must pass the same plan.
     pub(crate) fn route(&mut self, plan: &Plan) {
         if self.routed == Some(plan.generation) {
             return;
@@ -274,8 +274,8 @@ impl Arrival {
         }
     }
 
-    /// The jobs of this arrival, one for each event and subscription that takes it. If a subscription takes whole
-    /// batches, T1 merges them.
+    /// Builds one job for each pair of an event and a matching subscription. If a subscription handles whole batches,
+    /// T1 merges its jobs into one.
     pub(crate) fn jobs<'a>(&'a self, source: &'a PlannedSource, plan: &'a Plan) -> impl Iterator<Item = NewJob> + 'a {
         self.fan_out(source, plan).map(move |(n, subscription)| {
             let (index, (key, version)) = (self.events[n].index, self.place_of(n, subscription));
@@ -295,8 +295,9 @@ impl Arrival {
         }
     }
 
-    /// The subscription whose handler answers the request. If several could, the first by handler name does, so that all gateways
-    /// choose the same. A request with several events has no single answer, so none is chosen.
+    /// The subscription whose handler produces the HTTP response. If several qualify, the first by handler name is
+    /// chosen, so that all gateways agree. Returns `None` for a request with several events, which has no single
+    /// response.
     pub(crate) fn responder(&self, source: &PlannedSource, plan: &Plan) -> Option<i32> {
         if self.events.len() != 1 {
             return None;

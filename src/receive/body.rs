@@ -12,7 +12,8 @@ use memmap2::{MmapMut, MmapOptions};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
-/// Memory is counted in pages of this many bytes, because a semaphore has too few permits to count bytes for any budget.
+/// Memory is counted in pages of this many bytes. With one permit per byte, a large budget would exceed the semaphore's
+/// limit.
 const PAGE: usize = 1024;
 /// A larger body gets a memory map of its own.
 const LARGE: usize = 256 << 10;
@@ -20,13 +21,13 @@ const LARGE: usize = 256 << 10;
 /// Why a body was not read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Unread {
-    /// More bytes than the source takes.
+    /// The body exceeds the source's size limit.
     TooLarge,
     /// The body did not arrive in time.
     TooSlow,
     /// The sender disconnected, or the body's framing was broken.
     Broken,
-    /// The bodies of unanswered requests already use all the memory they may.
+    /// The bodies of requests in progress have used up the memory budget.
     NoMemory,
 }
 
@@ -61,8 +62,8 @@ impl Limits {
 
     /// Reads a body of at most `limit` bytes.
     ///
-    /// A stated length above the limit is refused before any byte is read. Otherwise memory is reserved only as bytes arrive:
-    /// senders that merely announce large bodies could reserve it all.
+    /// If `Content-Length` exceeds the limit, the request is refused before any byte is read. Memory is reserved only
+    /// as bytes arrive. Otherwise senders could exhaust the budget merely by announcing large bodies.
     pub(crate) async fn read(&self, parts: &Parts, body: Body, limit: usize) -> Result<(Bytes, Memory), Unread> {
         if stated_length(&parts.headers).is_some_and(|length| length > limit as u64) {
             return Err(Unread::TooLarge);
@@ -96,8 +97,8 @@ impl Limits {
         self.reserve(body.len(), 0).map(Arc::new)
     }
 
-    /// Reserves more memory for a body that already holds `held` pages. A body may never hold more than remains free
-    /// afterwards, so large bodies are refused while there is still room for small ones.
+    /// Reserves more memory for a body that already holds `held` pages. Fails if the body would then hold more pages
+    /// than are left free. Large bodies are thus refused while there is still room for small ones.
     fn reserve(&self, bytes: usize, held: usize) -> Result<OwnedSemaphorePermit, Unread> {
         let pages = bytes.div_ceil(PAGE);
         if held + 2 * pages > self.memory.available_permits() {
@@ -110,8 +111,9 @@ impl Limits {
 
 /// The bytes of a body while it is being read.
 ///
-/// Large bodies are not kept on the heap: the allocator retains freed pieces of mixed sizes, which took twice the memory of the
-/// bodies themselves. A memory map costs only the pages written, grows without copying, and is returned to the system as a whole.
+/// Large bodies use a memory map. On the heap they needed twice their size, because the allocator retains freed blocks
+/// of mixed sizes. A memory map uses only the pages written, grows without copying, and is returned to the operating
+/// system in full.
 enum Growing {
     Small(Vec<u8>),
     Large { map: MmapMut, len: usize },

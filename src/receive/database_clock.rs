@@ -1,7 +1,8 @@
-//! The database's time, without a query each time.
+//! Estimates the database's time without querying it for each request.
 //!
-//! Partitions and retention are ranges of delivery ids, and each id contains a time. So a gateway with a wrong clock
-//! must not use it for ids. Each T1 returns the database's time, and the monotonic clock measures the time since then.
+//! Delivery ids contain a timestamp, and partitioning and retention rely on it. Ids therefore use the database's clock,
+//! since a gateway's clock may be wrong. Each T1 returns the database's time, and the monotonic clock measures the time
+//! since then.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -17,7 +18,7 @@ use crate::telemetry::outage;
 /// How often the database's clock is read.
 const TICK: Duration = Duration::from_secs(5);
 
-/// Creates delivery ids with database time. Within this process they always increase.
+/// Creates delivery ids from the database's time. The ids of one process always increase.
 #[derive(Debug)]
 pub(crate) struct DatabaseClock {
     state: Mutex<State>,
@@ -60,8 +61,8 @@ impl DatabaseClock {
 
 /// Reads the database's time regularly, until dropped.
 ///
-/// This is needed after the machine was suspended, because the monotonic clock stops meanwhile. New signatures then
-/// seem to come from the future and are refused, so no T1 happens that could correct the clock.
+/// The monotonic clock stops while the machine is suspended, so the estimate lags afterwards. New signatures then seem
+/// to come from the future and are refused. No T1 runs to correct the estimate, so this task has to.
 pub(crate) async fn keep(clock: Arc<DatabaseClock>, pool: PgPool) {
     let mut ticks = tokio::time::interval(TICK);
     loop {

@@ -1,5 +1,5 @@
-//! Decompresses bodies whose signature covers the decompressed content. Such a body must be decompressed before a forged one can
-//! be refused. A few kilobytes may expand to 64 MB, a second of work that must not delay other requests.
+//! Decompresses bodies whose signature covers the decompressed content. Even a forged body must be decompressed before
+//! it can be refused. A few kilobytes may expand to 64 MB, which takes a second and must not delay other requests.
 
 use std::time::Duration;
 
@@ -8,10 +8,10 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-/// Bodies up to this decompressed size are opened without waiting. Most events are smaller, and this size takes about a
-/// millisecond.
+/// Bodies that expand to at most this size are decompressed without queueing, which takes up to about a millisecond.
+/// Most events are smaller.
 const SMALL: usize = 1 << 20;
-/// How long a larger body waits for its turn. After that the sender is asked to try again.
+/// How long a larger body may wait in the queue for decompression. After that, the sender is asked to retry.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// Lets the large bodies of a source be decompressed one at a time.
@@ -25,7 +25,8 @@ impl Opening {
         Self { turn: Semaphore::new(1) }
     }
 
-    /// Runs `judge`, which decompresses the request's body. `None` if its turn did not come in time.
+    /// Runs `judge`, which decompresses the request's body. Returns `None` if the wait for other large bodies times
+    /// out.
     pub(crate) async fn open<T>(
         &self,
         provider: &Provider,

@@ -1,9 +1,10 @@
-//! Handles arrivals that are not entirely new: copies, conflicts, and redeliveries of dead work.
+//! Handles arrivals with an already known event id: duplicates (including those of dead jobs' events) and conflicts.
 //!
-//! They wait in queues of their own, beside the writers. Those that arrive while one transaction runs share the next one:
+//! These arrivals are queued separately from new ones. All that arrive during one transaction are batched into the
+//! next:
 //!
-//! 1. Copies that change nothing are noted together. Nearly all are of this kind.
-//! 2. Copies whose jobs are dead or waiting queue those jobs again or make them due, also together.
+//! 1. Duplicates that change no job are recorded in a batch. Nearly all are of this kind.
+//! 2. Duplicates that requeue dead jobs, or make waiting jobs due, are handled in another batch.
 //! 3. Conflicts, and events whose receipt has expired, are settled one by one, each in a transaction of its own.
 
 mod alone;
@@ -20,9 +21,10 @@ use super::write::Writer;
 pub(super) use known::is_past;
 use together::Step;
 
-/// Most events in one transaction. This many take about 50 ms, which bounds the wait of the senders behind them.
+/// The limit on events per transaction. A full transaction takes about 50 ms, which bounds how long it delays other
+/// senders.
 const TOGETHER: usize = 1000;
-/// Most transactions at the same time. The writers need the other connections.
+/// The maximum number of concurrent transactions. The recorder's writers need the remaining connections.
 const AT_ONCE: usize = 2;
 
 /// The arrivals that wait to be looked up.
@@ -38,7 +40,8 @@ struct Queue {
     fresh: VecDeque<Pending>,
     /// Copies whose jobs are dead or waiting.
     reviving: VecDeque<Pending>,
-    /// Conflicts and expired receipts, and copies that could not be revived together.
+    /// Arrivals that each need their own transaction: conflicts, expired receipts, and duplicates whose jobs could not
+    /// be requeued in a batch.
     alone: VecDeque<Pending>,
 }
 
@@ -95,8 +98,8 @@ fn next_together(queue: &mut VecDeque<Pending>) -> Vec<Pending> {
     taken
 }
 
-/// The next arrival whose sender still waits. In a retry storm, work for senders that gave up would delay the others until they
-/// gave up too, and nothing would ever be acknowledged.
+/// Returns the next arrival whose sender is still waiting. In a retry storm, processing abandoned requests would make
+/// the other requests time out too, and nothing would ever be acknowledged.
 fn next(queue: &mut VecDeque<Pending>) -> Option<Pending> {
     std::iter::from_fn(|| queue.pop_front()).find(|pending| !pending.is_given_up())
 }

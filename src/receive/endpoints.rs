@@ -1,4 +1,5 @@
-//! The configured sources, as one value that a reload replaces. A request keeps the source that it began with.
+//! The configured sources, which a reload replaces atomically. A request in progress keeps using its source's old
+//! settings.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -10,15 +11,15 @@ use super::secrets::LiveSecrets;
 use super::verify::Source;
 use crate::config::Config;
 
-/// The sources that receive now.
+/// The sources that currently accept requests.
 #[derive(Debug)]
 pub(crate) struct Endpoints(ArcSwap<Known>);
 
 #[derive(Debug, Default)]
 struct Known {
     sources: HashMap<String, Arc<Source>>,
-    /// The provider's rules for every source since the start. The intake log may still hold requests of a source that
-    /// was removed.
+    /// The provider of every source that was configured since the process started. Includes removed sources, because
+    /// the intake log may still hold their requests.
     providers: HashMap<String, Provider>,
 }
 
@@ -27,7 +28,7 @@ impl Endpoints {
         Self(ArcSwap::from_pointee(Known::default().followed_by(config, |_| true)))
     }
 
-    /// Replaces the sources. Those that are not in `changed` stay as they are, with their rate limits.
+    /// Replaces the sources. Sources not listed in `changed` are reused, so their rate limiters keep their state.
     pub(crate) fn replace(&self, config: &Config, changed: &BTreeSet<String>) {
         let next = self.0.load().followed_by(config, |name| changed.contains(name));
         self.0.store(Arc::new(next));

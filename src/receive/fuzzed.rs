@@ -1,5 +1,5 @@
-//! Runs any bytes through all of hookgate between HTTP and the database, for the fuzzer: verify, build the rows of T1, apply
-//! conditions, call a handler. Compiled only for the fuzzer and the tests.
+//! The fuzz target. Runs arbitrary bytes through each step between HTTP and the database: verification, building T1's
+//! rows, evaluating conditions and decoding a handler's input. Compiled only for the fuzzer and the tests.
 //!
 //! `fuzz/run` generates inputs; the test below runs those in `fuzz/seeds`.
 
@@ -25,7 +25,7 @@ use crate::store::record::{Batch, NewJob};
 use crate::store::registry::{Snapshot, SubscriptionRow};
 
 const NOW: i64 = 1_764_500_000;
-/// Every kind of scheme can read this text as a secret.
+/// A secret whose format is valid for every signature scheme.
 const SECRET: &str = "name:whsec_MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIz";
 
 /// A request as text. Its first line names the provider, and may say `signed` (sign it correctly) and `decoded` (the source's
@@ -211,7 +211,8 @@ mod tests {
     }
 
     proptest! {
-        /// Damages seeds at random for a short time, as the fuzzer does with guidance. `PROPTEST_CASES` makes it run longer.
+        /// Mutates the seeds at random, as a quick substitute for coverage-guided fuzzing. Raise `PROPTEST_CASES` for a
+        /// longer run.
         #[test]
         fn no_damage_to_a_seed_makes_any_provider_panic(
             (seed, provider) in any::<(Index, Option<Index>)>(),

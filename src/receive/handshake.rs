@@ -1,5 +1,5 @@
-//! Answers handshakes: requests that carry no event and expect a certain reply. Limits their rate. Some handshakes
-//! contain a confirmation URL of the provider; hookgate calls that URL before it answers.
+//! Answers and rate-limits handshakes: requests that carry no event and expect a specific reply. If a handshake
+//! contains the provider's confirmation URL, hookgate fetches that URL before responding.
 
 use std::time::Duration;
 
@@ -14,8 +14,8 @@ use super::reply;
 use super::verify::Source;
 use crate::telemetry::{self, outage};
 
-/// Bounds the handshakes of one source. Anybody can send them without a signature, and some replies cost a MAC or an outgoing
-/// request. Providers send a few a day, and many at once only when many subscriptions are set up.
+/// The rate limit for one source's handshakes. Anybody can send an unsigned handshake, and some replies cost a MAC or
+/// an outgoing request. Providers send a few handshakes a day, with bursts only when many subscriptions are set up.
 pub(super) const PACE: Pace = Pace::new(Duration::from_millis(100), 100);
 
 /// The result of a handshake.

@@ -22,8 +22,9 @@ pub(super) struct Read<'a> {
 
 /// For each event, the subscriptions that take its type but whose condition filters it out.
 ///
-/// The document is parsed once, and each element of a batch once more, whatever the number of conditions. Nothing is parsed if no
-/// handler of the source has a condition. If an event's element can't be found, every pointer in it counts as missing.
+/// The document is parsed once, and each element of a batch once more, regardless of the number of conditions. Nothing
+/// is parsed if no handler of the source has a condition. If a batch element can't be found, conditions treat all its
+/// fields as missing.
 pub(super) fn filtered(read: &Read<'_>, types: &[Option<&str>], subscriptions: &[Arc<Subscription>]) -> Vec<Vec<i32>> {
     let conditional: Vec<_> =
         subscriptions.iter().filter_map(|subscription| Some((subscription, subscription.filter.as_ref()?))).collect();

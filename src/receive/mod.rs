@@ -1,8 +1,9 @@
 //! **Receive**: limits → verify → record → acknowledge.
 //!
-//! Promise: a 2xx is sent only after the delivery, its receipts and its jobs are committed in one transaction. A
-//! refusal writes no receipt, delivery or job, and does not tell the sender its reason. The path starts at
-//! `Ingest::take` below; the verify step is `Ingest::judge`.
+//! Promise: a 2xx is sent only after the delivery, its receipts and its jobs are committed in one transaction. For a
+//! refused request, none of these is written, and the response does not reveal the reason.
+//!
+//! Request handling starts at `Ingest::take`, and verification is in `Ingest::judge`.
 
 mod address;
 pub(crate) mod arrival;
@@ -103,9 +104,9 @@ pub(crate) async fn unknown_path() -> Response {
     reply::unknown_source()
 }
 
-/// Handles one webhook from head to answer.
+/// Handles one webhook request and returns its response.
 ///
-/// The connection's future contains this future, so this one is kept small: the parts that few requests need are boxed.
+/// This future is embedded in the connection's future, so it must stay small. Rarely used branches are boxed.
 async fn receive(
     State(ingest): State<Arc<Ingest>>,
     ConnectInfo(peer): ConnectInfo<SocketAddr>,
@@ -139,7 +140,7 @@ struct Call<'r> {
     kept_target: String,
     /// When the request's head had arrived.
     started: Instant,
-    /// The time of receipt in the quarantine, if the request was queued for it.
+    /// The request's timestamp in the quarantine. Set only if the request was queued for the quarantine.
     kept_at: OnceLock<DateTime<Utc>>,
 }
 
@@ -158,7 +159,7 @@ impl Ingest {
         let origin = origin::origin(peer, &headers, host, &self.trusted_proxies);
         let target = parts.uri.path_and_query().map_or("/", |target| target.as_str());
 
-        // Before the body is read, so an unknown path costs no memory or time for its body.
+        // Check the path first, so that the body of a request to an unknown path is never read.
         let address = Address::of(parts.uri.path());
         let found = address.and_then(|address| Some((address, self.endpoints.get(address.name)?)));
         let Some((address, source)) = found else {
@@ -255,7 +256,8 @@ impl Ingest {
         }
     }
 
-    /// Verifies a request with the source's live secrets as of a time, and fetches the public keys that this needs.
+    /// Verifies a request against the source's current secrets, with `at` as the current time. Fetches public keys if
+    /// needed.
     async fn judge(
         &self,
         source: &Source,

@@ -1,7 +1,7 @@
-//! Finds the sender's address and the URL that it called when proxies stand in between. Pure: it only reads headers.
+//! Determines the sender's address and original URL from proxy headers (`Forwarded` and `X-Forwarded-*`). Does no I/O.
 //!
-//! Anybody can write these headers, so they count only if a trusted proxy sent the request. They are read from the right, where
-//! the last proxy wrote, up to the first hop that is not a trusted proxy.
+//! Anybody can forge these headers, so they are used only if the request comes from a trusted proxy. Each proxy appends
+//! its entry. The entries are therefore read from right to left, up to the first hop that is not a trusted proxy.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -14,8 +14,8 @@ use crate::config::Network;
 pub(crate) struct Origin {
     /// The address of the sender, or of the known hop that is closest to the sender.
     pub(crate) client: IpAddr,
-    /// Whether `client` is the sender. A trusted proxy may leave the sender's address out, or two headers may disagree. The proxy
-    /// must then not pass for the sender.
+    /// Whether `client` is the sender's own address. False if a trusted proxy omitted that address, or if two headers
+    /// disagree about it. `client` is then a proxy and must not be treated as the sender.
     pub(crate) is_sender: bool,
     /// `scheme://host` as the sender called it, if a trusted proxy reports it.
     pub(crate) base: Option<String>,
@@ -52,8 +52,8 @@ pub(crate) fn origin(peer: SocketAddr, headers: &Headers, host: Option<&str>, tr
     let by_custom = x_forwarded(headers, &is_trusted);
     let speaks = standard.is_some() || by_custom.is_some();
     let told = match (standard, by_custom) {
-        // A proxy that writes one family passes on whatever the sender wrote in the other. If they disagree, there is no way to
-        // know which one the proxy wrote.
+        // A proxy that sets only `Forwarded` passes the sender's `X-Forwarded-*` through unchanged, and vice versa. If
+        // the two disagree, there is no way to know which the proxy set.
         (Some(one), Some(other)) if one != other => {
             let client = one.client.filter(|_| one.client == other.client);
             Told { client, hides: one.hides || other.hides, ..Told::default() }
@@ -108,8 +108,8 @@ fn x_forwarded(headers: &Headers, is_trusted: &impl Fn(IpAddr) -> bool) -> Optio
     Some(outermost_caller(&hops, is_trusted))
 }
 
-/// Assigns a header's values to the hops. A single value was written by the outermost proxy and counts for all hops. If there are
-/// as many values as hops, each proxy added its own. Any other number can't be assigned.
+/// Matches a header's values to the hops. A single value comes from the outermost proxy and applies to all hops. If
+/// there are as many values as hops, each proxy added one. With any other count, the values are ignored.
 fn one_each(values: Option<Vec<&str>>, hops: usize) -> Vec<Option<&str>> {
     match values.as_deref() {
         Some([one]) => vec![Some(*one); hops],
@@ -118,8 +118,8 @@ fn one_each(values: Option<Vec<&str>>, hops: usize) -> Vec<Option<&str>> {
     }
 }
 
-/// The entries of a header that each proxy appends to, over all its lines; `None` if there are none. An entry that is not UTF-8
-/// counts as empty: otherwise a sender could use one to discard our proxy's entry behind it.
+/// Collects the entries from all lines of a list header; `None` if there are none. An entry with invalid UTF-8 is
+/// treated as empty. If its whole line were dropped, a sender could suppress the entry that our proxy appended.
 fn list<'h>(headers: &'h Headers, name: &str, entries: impl Fn(&'h [u8]) -> Vec<&'h [u8]>) -> Option<Vec<&'h str>> {
     let lines = headers.iter().filter(|(known, _)| *known == name).map(|(_, value)| value);
     let entries = lines.flat_map(entries).map(|entry| std::str::from_utf8(entry).unwrap_or_default().trim());
@@ -135,7 +135,8 @@ fn forwarded(element: &str) -> Hop<'_> {
         .collect();
     let value = |wanted: &str| {
         let mut values = pairs.iter().filter(|(name, _)| name.eq_ignore_ascii_case(wanted)).map(|(_, value)| *value);
-        // If a name occurs twice, one may come from the sender: some proxies copy the sender's host without quotes.
+        // Ignore a parameter that occurs twice. The sender may have injected it, because some proxies copy the sender's
+        // `Host` without quoting it.
         let value = values.next().filter(|_| values.next().is_none())?;
         Some(value.strip_prefix('"').and_then(|value| value.strip_suffix('"')).unwrap_or(value))
     };
@@ -210,7 +211,7 @@ mod tests {
     fn the_client_is_the_rightmost_hop_that_is_not_ours() {
         let table = [
             ("1.1.1.1", "1.1.1.1"),
-            // Entries that the sender wrote stand to the left of our proxy's.
+            // Entries that the sender wrote come before our proxy's entry.
             ("6.6.6.6, 1.1.1.1", "1.1.1.1"),
             ("6.6.6.6, 1.1.1.1, 10.0.0.2", "1.1.1.1"),
             ("10.0.0.3, 10.0.0.2", "10.0.0.3"),

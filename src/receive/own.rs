@@ -48,7 +48,8 @@ impl Receiving {
     }
 }
 
-/// Only verification makes a `Verified`. So the event is signed with a secret that is used once, and then verified.
+/// Signs the event with a throwaway secret and then verifies it, because verification is the only way to get a
+/// `Verified`.
 fn signed(provider: &Provider, id: &str, body: &[u8], now: i64) -> Option<(Headers, Verified)> {
     let random = [Uuid::new_v4().into_bytes(), Uuid::new_v4().into_bytes()].concat();
     let secret = Secret::new(format!("whsec_{}", BASE64_STANDARD.encode(random))).ok()?;

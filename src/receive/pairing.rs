@@ -1,9 +1,9 @@
 //! Accepts the secret that a provider offers in a handshake, if an operator has opened pairing. Keeps the paired secrets of every
 //! gateway current.
 //!
-//! Anybody can offer a secret, and an accepted secret can sign events. So a secret is accepted only in a window that an
-//! operator opened, and only one in each window. The handshake is answered after the sealed secret is committed, because the
-//! provider signs with it from then on.
+//! Anybody can offer a secret, and whoever knows an accepted secret can sign events. So an operator must first open a
+//! time window, which accepts only one secret. The encrypted secret is committed before the handshake is answered,
+//! because the provider starts using the secret after the response.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -25,10 +25,10 @@ use crate::telemetry::outage;
 
 /// How often the paired secrets are read again.
 const REFRESH: Duration = Duration::from_secs(2);
-/// When no secret verifies a request, the gateway reads the paired secrets again, but at most this often. The request waits for
-/// at most twice this time.
+/// The minimum interval between reloads of the paired secrets that failed verifications trigger. A request waits at
+/// most twice this long for such a reload.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
-/// The longest time to store an offered secret. After that the provider gets an error.
+/// The timeout for storing an offered secret. When it expires, the provider gets an error.
 const PATIENCE: Duration = Duration::from_millis(2500);
 
 /// Keeps the live secrets of sources whose provider offers secrets.
@@ -39,7 +39,7 @@ pub(crate) struct Pairing {
     endpoints: Arc<Endpoints>,
     /// When the last read of the secrets began. Locked during a read, so that an older result never replaces a newer one.
     read_at: tokio::sync::Mutex<Option<Instant>>,
-    /// Secrets that can't be opened and have been logged.
+    /// The secrets whose decryption failure has already been logged.
     told: Mutex<HashSet<(String, i16)>>,
 }
 
@@ -71,7 +71,8 @@ impl Pairing {
         };
         let offer = database::answered(PATIENCE, self.take(source, &live, offered)).await?;
         match offer {
-            // A committed secret is confirmed even if it can't be read back now. The next read finds it.
+            // The secret is committed, so the handshake succeeds even if this reload fails. The next reload picks up
+            // the secret.
             Offer::Taken => outage::noted("pairing", &database::answered(LOOK_AGAIN, self.refresh()).await),
             Offer::NoKey => tracing::error!(source, "pairing.no_key: set `secrets.sealing_key` on this gateway too"),
             Offer::Closed | Offer::Used | Offer::Full => {}
@@ -79,7 +80,7 @@ impl Pairing {
         Ok(offer)
     }
 
-    /// Transaction: the sealed secret, the end of the window and the audit line commit together.
+    /// Stores the encrypted secret, closes the pairing window and writes the audit entry, in one transaction.
     async fn take(&self, source: &str, live: &LiveSecrets, offered: &Secret) -> sqlx::Result<Offer> {
         let mut tx = begin(&self.pool).await?;
         let window = match pairing::lock(&mut tx, source).await? {
@@ -135,8 +136,8 @@ impl Pairing {
         !Arc::ptr_eq(&live.now(), judged_with)
     }
 
-    /// Reads the secrets, unless a read began after `since`. If the last read was too recent, waits for the next one: a secret
-    /// may have been paired after it.
+    /// Reloads the secrets, unless a reload began after `since`. If the last reload was less than `LOOK_AGAIN` ago,
+    /// waits until another is allowed. Skipping the reload could miss a newly paired secret.
     async fn read_since(&self, since: Instant) {
         loop {
             let mut read_at = self.read_at.lock().await;

@@ -1,6 +1,6 @@
-//! Operators' actions on the secrets that providers offer in a handshake: open a window to accept one, or delete one.
+//! Operator actions for pairing: opening a window in which a provider may offer a secret, and deleting a paired secret.
 //!
-//! Promise: each action is written to the audit trail in its own transaction.
+//! Promise: each action and its audit entry commit in the same transaction.
 
 use std::time::Duration;
 
@@ -14,8 +14,8 @@ use crate::store::audit::audit;
 use crate::store::pairing;
 use crate::store::search::pairing as search;
 
-/// Opens a window in which a source accepts one secret, replacing the current window. Returns when it closes, or `None` if there
-/// is no such source. Transaction: window and audit line commit together.
+/// Opens a window in which a source accepts one secret, replacing any current window. Returns the new window's closing
+/// time, or `None` if there is no such source.
 pub(crate) async fn open(
     pool: &PgPool,
     source: &str,
@@ -32,8 +32,7 @@ pub(crate) async fn open(
     Ok(Some(closes_at))
 }
 
-/// Wipes a paired secret. `false` if there is none with this number, or it is already wiped. Transaction: the row and the audit
-/// line commit together.
+/// Wipes a paired secret. Returns `false` if no secret has this number, or if the secret is already wiped.
 pub(crate) async fn forget(pool: &PgPool, source: &str, secret: i16, actor: &str) -> sqlx::Result<bool> {
     let mut tx = begin(pool).await?;
     if !pairing::forget(&mut tx, source, secret).await? {

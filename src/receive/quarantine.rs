@@ -1,8 +1,8 @@
 //! The **quarantine**: refused requests, kept in the database so that operators can see the cause and release them.
 //!
-//! Promise: it does not slow down a refusal. A request is queued without waiting and written after its answer. If the
-//! queue is full, or its source has used up its rate, the request is not kept, and only counted. So a flood of bad
-//! requests neither delays good ones nor fills the disk.
+//! Promise: the quarantine never delays a response, because refused requests are queued and written in the background.
+//! If the queue is full or the source's quarantine rate is exceeded, a request is counted but not stored. So a flood of
+//! bad requests neither delays good ones nor fills the disk.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -25,19 +25,19 @@ use crate::store::refusals::{self as store, NewRefusal};
 use crate::store::{partitions, storable};
 use crate::telemetry::{self, outage};
 
-/// A larger request is not kept. Otherwise a few of them could replace all others of their source.
+/// The size limit for a quarantined request. Without it, a few large requests could evict all others of their source.
 const LARGEST: usize = 1 << 20;
 /// The most requests and bytes that wait to be written.
 const QUEUE: usize = 1024;
 const QUEUE_BYTES: usize = 8 << 20;
 /// The most requests in one transaction.
 const BATCH: usize = 64;
-/// How long a transaction may take. After that its requests are not kept.
+/// The timeout for one write transaction. On a timeout, the transaction's requests are discarded.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 /// A refused request of a known source. It has no `Debug`, since it may hold secrets.
 pub(super) struct Refused {
-    /// Its id, and the time of receipt.
+    /// The request's id and arrival time.
     pub(super) stamp: (Uuid, DateTime<Utc>),
     pub(super) reason: &'static str,
     pub(super) peer: IpAddr,
@@ -69,7 +69,8 @@ pub(crate) struct Writer {
 }
 
 impl Quarantine {
-    /// The writer ends when the quarantine is dropped and everything is written.
+    /// Creates the queue and its writer. Once the quarantine is dropped, the writer stores the queued requests and
+    /// exits.
     pub(crate) fn new(pool: PgPool, keys: Arc<DataKeys>, limits: config::Quarantine) -> (Self, Writer) {
         let (sender, queue) = mpsc::channel(QUEUE);
         (Self { queue: sender, room: Arc::new(Semaphore::new(QUEUE_BYTES)) }, Writer { queue, pool, keys, limits })
@@ -117,8 +118,8 @@ impl Writer {
         }
     }
 
-    /// Stores requests of one source. Returns how many its rate allows. Transaction: the new rows, and the deletion of the oldest
-    /// ones beyond the source's limits.
+    /// Stores as many of one source's requests as the rate limit allows, and returns that number. The same transaction
+    /// deletes the source's oldest requests if they exceed the count or size limit.
     async fn write(&self, source: &str, waiting: Vec<Waiting>) -> sqlx::Result<u64> {
         let config::Quarantine { requests, size, rate } = self.limits;
         let Some(now) = waiting.last().map(|last| last.refused.stamp.1) else { return Ok(0) };

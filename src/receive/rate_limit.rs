@@ -19,7 +19,7 @@ pub(super) struct Pace {
     at_once: u32,
 }
 
-/// When the next request would be due if they came evenly; `None` if there was none yet.
+/// When the next request would be due if requests were evenly spaced. `None` before the first request.
 type Due = Option<Instant>;
 
 impl Pace {
@@ -27,7 +27,7 @@ impl Pace {
         Self { interval, at_once }
     }
 
-    /// Counts one request, or returns how long to wait for the next.
+    /// Admits and counts one request. If the limit is reached, returns the time until a request is allowed again.
     fn take(self, due: &mut Due, now: Instant) -> Result<(), Duration> {
         let at = due.map_or(now, |due| due.max(now));
         let ahead = at.saturating_duration_since(now);
@@ -71,8 +71,8 @@ pub(crate) struct PacedPeers {
     generations: Mutex<Generations>,
 }
 
-/// Two generations of peers bound the memory without any search. When the young one is full, it replaces the old one, and peers
-/// that were only in the old one are forgotten.
+/// Keeps peers in two maps, which bounds memory without a search for entries to evict. When `young` is full, it
+/// replaces `old`, and peers that were only in `old` are forgotten.
 #[derive(Debug, Default)]
 struct Generations {
     young: HashMap<Peer, Due>,

@@ -3,8 +3,8 @@
 //! Promise: an outcome other than `NotDurable` is returned only after the delivery, its receipts and its jobs are committed in
 //! one transaction. Once a request is handed over, the recorder owns it, even if the sender disconnects.
 //!
-//! Group commit: a writer takes all requests that queued up during the previous commit. So an idle gateway adds no delay, and a
-//! busy one shares its commits.
+//! Writers use group commit: all requests that queued up during one commit go into the next. An idle gateway thus adds
+//! no delay, and a busy gateway stores many requests per commit.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -31,7 +31,8 @@ pub(crate) struct Recorded {
     pub(crate) responder: Option<i32>,
 }
 
-/// The request must not be acknowledged. Its transaction may still commit; a redelivery then finds the receipt.
+/// Why a request must not be acknowledged. Its transaction may still commit, in which case the sender's retry is
+/// detected as a duplicate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum NotDurable {
     /// The queue is full.
@@ -62,8 +63,8 @@ impl Pending {
         (Self { arrival: arrival.into(), answer, refused: Arc::default(), _held: None }, answered)
     }
 
-    /// Whether `record` has already returned `TooSlow` for this arrival, so that it must not be written. If the sender
-    /// disconnected, the delivery is still recorded.
+    /// Whether `record` has already returned `TooSlow` for this arrival. If so, the arrival must not be written. A
+    /// disconnect does not set this flag, so a disconnected sender's delivery is still recorded.
     pub(super) fn is_refused(&self) -> bool {
         self.refused.load(Ordering::Acquire)
     }
@@ -94,7 +95,8 @@ pub(crate) struct Settings {
 #[derive(Debug, Clone)]
 pub(crate) struct Recorder {
     small: Queue,
-    /// For arrivals that would fill a batch alone. Small ones neither wait behind them nor share a memory budget with them.
+    /// The queue for arrivals that fill a whole batch. It has its own writer and memory budget, so that large arrivals
+    /// do not hold up small ones.
     large: Queue,
     large_from: usize,
     timeout: Duration,
@@ -111,7 +113,7 @@ struct Queue {
 const PAGE: usize = 1024;
 
 impl Recorder {
-    /// Starts the writers. They end when every clone of the recorder is dropped and the queues are written.
+    /// Starts the writers. Once every clone of the recorder is dropped, they write the queued arrivals and exit.
     pub(crate) fn start(settings: &Settings, writer: Arc<Writer>) -> (Self, tokio::task::JoinSet<()>) {
         let mut tasks = tokio::task::JoinSet::new();
         let mut served_by = |writers| {

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 /// that could show that recording works again.
 const DOUBTFUL: Duration = Duration::from_secs(5);
 
-/// When recording last failed because of the database, unless it has worked since. A test query could not replace this: reads
-/// still work with a full disk, a locked table, or a commit that no standby confirms.
+/// The time when a database problem last made recording fail, cleared by the next success. A health check query could
+/// not replace this: reads still work with a full disk, a locked table, or a commit that no standby confirms.
 #[derive(Debug, Default)]
 pub struct Recording(Mutex<Option<Instant>>);
 

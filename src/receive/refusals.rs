@@ -1,7 +1,7 @@
 //! The refused requests and the reasons, for operators only. The sender of a refused request is not told the reason.
 //!
-//! Kept in this process's memory, within bounds: the last few hundred refusals, and a count for each source and reason. Payloads
-//! and header values are never kept. Header names are, but cut and limited in number, since senders choose them too.
+//! This process keeps the last 500 refusals in memory, and a count for each source and reason. Payloads and header
+//! values are never kept. Header names are kept, but limited in length and number, because senders control them.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
@@ -84,7 +84,8 @@ impl Refusals {
         inner.recent.push_back(refusal);
     }
 
-    /// Marks the refusal of a request that was released. The quarantine stores its time in microseconds.
+    /// Marks a refusal as released. Times are compared in microseconds, which is the precision that the quarantine
+    /// stores.
     pub(crate) fn released(&self, source: &str, at: DateTime<Utc>) {
         let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
         let is_it = |refusal: &&mut Refusal| {

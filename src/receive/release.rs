@@ -23,7 +23,7 @@ use crate::store::audit::audit;
 use crate::store::refusals::{self as store, Refusal};
 use crate::{headers, hops};
 
-/// How long one request to the API may release requests.
+/// The time limit for one API call that releases quarantined requests.
 const TURN: Duration = Duration::from_secs(5);
 
 /// Gives the operator API access to this process's ingest role. Empty if the process does not receive webhooks, or is
@@ -39,11 +39,11 @@ pub struct Receiving {
 /// The result of releasing a refused request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Released {
-    /// It is a delivery now, or a duplicate of one.
+    /// The request was recorded as a new delivery or as a duplicate.
     Recorded(Recorded),
     /// The request is an authentic handshake, so there is nothing to record.
     Handshake,
-    /// It is still refused.
+    /// The request is still refused, for this reason.
     Refused(&'static str),
 }
 
@@ -52,21 +52,21 @@ impl Receiving {
         Self { ingest: Arc::downgrade(ingest), ..Self::default() }
     }
 
-    /// Whether this process receives.
+    /// Whether this process receives webhooks.
     pub(crate) fn is_on(&self) -> bool {
         self.ingest.strong_count() > 0
     }
 
-    /// Says how the gateway would treat the request with its current configuration, as of the time of receipt. `None` if this
-    /// process does not receive for its source.
+    /// Explains how the gateway would treat the request under the current configuration. Timestamps are checked against
+    /// the original arrival time. Returns `None` if this process does not serve the request's source.
     pub(crate) async fn explain(&self, refusal: &Refusal) -> Option<Answer> {
         let again = Again::of(&*self.ingest.upgrade()?, refusal)?;
         let _alone = self.explaining.lock().await;
         tokio::task::spawn_blocking(move || again.explain()).await.ok()
     }
 
-    /// Verifies a refused request with today's secrets, as of its time of receipt, and records it like any other. Its delivery gets
-    /// the id of the refusal. So if the same request is released twice, T1 recognizes it.
+    /// Verifies a refused request against the current secrets and its original arrival time, and records it if it
+    /// passes. The delivery reuses the refusal's id, so T1 detects a second release of the same request.
     pub(crate) async fn release(&self, refusal: Refusal) -> Result<Released, NotDurable> {
         let ingest = self.ingest.upgrade().ok_or(NotDurable::Failed)?;
         let (source, received_at) = (refusal.source.clone(), refusal.received_at);
@@ -105,10 +105,12 @@ impl Receiving {
     }
 }
 
-/// Releases refused requests in this order, until [`TURN`] is over or the database takes no more. Returns the results so far.
+/// Releases refused requests in the order of `ids`. Stops early when [`TURN`] has elapsed or recording fails, and
+/// returns the results so far.
 ///
-/// The audit line is committed first, so that it is never missing. Each request is recorded by T1. The last transaction deletes the
-/// released requests and renews the reasons of the others. If it is lost, the same requests can be released again.
+/// The audit entry is committed first, so that no release goes unaudited. T1 then records each request. A final
+/// transaction deletes the released requests from the quarantine and updates the refusal reasons of the rest. If that
+/// transaction fails, the same requests can safely be released again.
 pub(crate) async fn release(
     receiving: &Receiving,
     pool: &PgPool,
@@ -122,7 +124,7 @@ pub(crate) async fn release(
     let (begun, mut results) = (Instant::now(), Vec::with_capacity(ids.len()));
     for id in ids {
         let refusal = store::load(&mut *single(pool).await?, keys, *id).await?;
-        // Somebody else may have released it meanwhile.
+        // Another operator may have released the request meanwhile.
         let Some(refusal) = refusal else { continue };
         match receiving.release(refusal).await {
             Ok(released) => results.push((*id, released)),
@@ -154,7 +156,7 @@ fn url(ingest: &Ingest, source: &Source, refusal: &Refusal) -> String {
     format!("{base}{}", Door::restore(&refusal.target, key))
 }
 
-/// A refused request, and what it is verified with.
+/// A refused request, with the settings and secrets needed to verify it again.
 struct Again {
     provider: Provider,
     secrets: Vec<Secret>,

@@ -13,7 +13,7 @@ use super::record::{NotDurable, Recorded};
 use crate::answers::Answer;
 use crate::{config, hops};
 
-/// The outcome of a request, in the words of the public contract.
+/// The outcome of a request, as reported in the response's `status` field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Status {
     Accepted,
@@ -119,7 +119,8 @@ fn bare(status: StatusCode, body: Bytes) -> Response {
     response
 }
 
-/// The one response to all refusals of a source. Missing, malformed, wrong and stale signatures get the same.
+/// The response to a request that fails verification. It is identical for missing, malformed, wrong and stale
+/// signatures.
 pub(crate) fn refused(refusal: &Acknowledgement) -> Response {
     match (&refusal.body, refusal.status) {
         (Some((_, body)), status) => bare(status, body.clone()),
@@ -171,8 +172,8 @@ pub(crate) fn too_many_events() -> Response {
     (StatusCode::PAYLOAD_TOO_LARGE, [(header::CONTENT_TYPE, "text/plain; charset=utf-8")], text).into_response()
 }
 
-/// The event went through too many gateways. The header shows the gateway that sent it that this answer comes from
-/// another hookgate.
+/// The response to an event that has passed through too many gateways. It includes the hop count header, so that the
+/// sending gateway can see that another hookgate detected the loop.
 pub(crate) fn in_a_circle() -> Response {
     let mut response = plain(StatusCode::LOOP_DETECTED, "loop detected");
     response.headers_mut().insert(hops::HEADER, HeaderValue::from(hops::MOST));

@@ -1,7 +1,8 @@
-//! Waits for the handler whose answer becomes the response to a recorded request, for as long as the provider waits.
+//! Waits for a handler's answer, which becomes the HTTP response to a recorded request. The wait ends shortly before
+//! the provider's timeout.
 //!
-//! A single task finds the answers that other processes recorded, for all waiting requests and over one connection at a time. So
-//! waiting requests never use the recorder's connections.
+//! One task polls the database for answers from other processes, on behalf of all waiting requests. It uses one
+//! connection at a time, so waiting requests can't use up the recorder's connections.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,18 +19,18 @@ use crate::sealing::DataKeys;
 use crate::store::answers as store;
 use crate::telemetry;
 
-/// Reserved for the response's way back to the provider: at least this long, and at least this fraction of the provider's
-/// deadline.
+/// The time reserved for the response to reach the provider is `MARGIN` or 1/`PART` of the provider's deadline,
+/// whichever is longer.
 const MARGIN: Duration = Duration::from_millis(500);
 const PART: u32 = 6;
 
 /// Pause between two queries while any request waits.
 const LOOK: Duration = Duration::from_millis(50);
-/// Pause before the next query when another request has begun to wait: its answer may exist already.
+/// The shorter pause that applies when a new request starts waiting, because its answer may already exist.
 const LOOK_SOON: Duration = Duration::from_millis(10);
 
-/// The handler's answer, if a handler answers this event in time. The request's body was released when it was recorded. A waiting
-/// request holds only its connection and one of the limited places for waiting.
+/// Waits for the handler's answer to this event. Returns `None` if no handler answers in time. The body was freed after
+/// recording, so a waiting request holds only its HTTP connection and one of the limited waiting slots.
 pub(super) async fn await_answer(answers: &Answers, call: &Call<'_>, recorded: &Recorded) -> Option<Arc<Answer>> {
     let subscription = recorded.responder?;
     let key = AnswerKey { delivery: recorded.delivery, event: recorded.event, subscription };

@@ -30,7 +30,8 @@ impl LiveSecrets {
         Self { configured, live }
     }
 
-    /// The current secrets. One request is verified with one such set, even if the secrets change meanwhile.
+    /// A snapshot of the current secrets. A verification uses one snapshot throughout, even if the secrets change
+    /// meanwhile.
     pub(crate) fn now(&self) -> Arc<Live> {
         Arc::clone(&self.live.read().unwrap_or_else(PoisonError::into_inner))
     }
@@ -49,8 +50,8 @@ impl LiveSecrets {
 }
 
 impl Live {
-    /// Configured secrets come first. Each secret costs a hash of the body, so the oldest paired ones beyond the limit are left
-    /// out.
+    /// Lists the configured secrets, then the paired secrets. Trying a secret means hashing the body, so the list is
+    /// capped at `MAX_SECRETS` by dropping the oldest paired secrets.
     fn of(configured: &[Secret], paired: Vec<(i16, Secret)>) -> Self {
         let places = (0..).zip(configured.iter().cloned());
         let (numbers, secrets): (Vec<i16>, Vec<Secret>) = places.chain(paired).take(MAX_SECRETS).unzip();
@@ -63,8 +64,8 @@ impl Live {
         &self.secrets
     }
 
-    /// The number that a delivery stores for the secret at this index: its index in the configuration, or the number of a paired
-    /// secret, from 100.
+    /// The number that identifies the secret at index `place` in stored deliveries. Configured secrets use their index
+    /// in the configuration, and paired secrets are numbered from 100.
     pub(crate) fn number(&self, place: usize) -> i16 {
         self.numbers.get(place).copied().unwrap_or(i16::MAX)
     }

@@ -1,4 +1,4 @@
-//! The spans of a delivery that is being recorded. Refused requests have none, because anybody can send them.
+//! Tracing spans for receiving and recording a delivery. Refused requests are not traced, because anybody can send one.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -21,7 +21,7 @@ struct Open {
     source: Arc<str>,
     delivery: Uuid,
     sender: Option<SpanContext>,
-    /// When the request's head came, and the span of the request. `None` for deliveries that hookgate itself makes.
+    /// When the request's headers arrived, and the request's span. `None` for deliveries that hookgate itself creates.
     request: Option<(SystemTime, SpanContext)>,
     /// The parent of all attempts.
     recorded: SpanContext,
@@ -36,7 +36,7 @@ struct Outcome {
 }
 
 impl Spans {
-    /// Begins to record an arrival. `request` is the time at which the head of its request came.
+    /// Starts the spans for an arrival. `request` is the time at which the request's headers arrived.
     pub(crate) fn begin(tracer: Option<&Tracer>, arrival: &Arrival, request: Option<Instant>) -> Self {
         Self(tracer.and_then(|tracer| Open::new(tracer, arrival, request.map(|head| head.elapsed())).map(Box::new)))
     }
@@ -46,7 +46,7 @@ impl Spans {
         let Some(open) = &mut self.0 else { return };
         match result {
             Ok(recorded) => {
-                // For a duplicate, this is the earlier delivery that it repeats.
+                // For a duplicate, this is the id of the original delivery.
                 open.delivery = recorded.delivery;
                 open.end_recording(Outcome { word: recorded.status.as_str(), is_failure: false });
             }

@@ -15,7 +15,7 @@ pub(crate) enum Trouble {
     Unreachable,
 }
 
-/// Classifies an error. Unknown errors count as the server's, so the batch is not split to find a bad row.
+/// Classifies an error. An unknown error counts as a server failure, so the batch is not split to search for a bad row.
 pub(crate) fn trouble(error: &sqlx::Error) -> Trouble {
     match Refusal::of(error) {
         Some(Refusal::NoPartition) => Trouble::NoPartition,

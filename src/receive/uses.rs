@@ -1,7 +1,7 @@
-//! Notes when each secret last verified a request, so that operators know when an old one can go.
+//! Records when each secret last verified a request, so that operators know when an old secret can be removed.
 //!
-//! A request only updates a value in memory. In the background, one statement stores what changed: at once after a quiet minute,
-//! and otherwise once a minute.
+//! A request only updates a timestamp in memory. A background task writes the changes in one statement, at most once a
+//! minute. After a minute without writes, the next change is written immediately.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -18,11 +18,12 @@ use crate::database::single;
 use crate::store::secret_uses::{self, Use};
 use crate::telemetry::outage;
 
-/// Shortest time between two writes. A use may be shown this much later.
+/// The minimum interval between two writes. The last-use time that operators see can lag by this much.
 const EVERY: Duration = Duration::from_secs(60);
 
-/// Identifies a configured secret in the database, wherever it is in the configuration. It has 24 bits of the secret's hash: enough to
-/// tell a source's secrets apart, and too few to confirm a guess.
+/// Computes a configured secret's id in the database, which does not depend on the order of secrets in the
+/// configuration. The id contains 24 bits of the secret's hash: enough to distinguish a source's secrets, but too few
+/// to confirm a guessed secret.
 pub(crate) fn mark(secret: &Secret) -> i32 {
     let mut hash = Sha256::new_with_prefix("hookgate: use of a secret\0");
     hash.update(secret.expose());
@@ -30,7 +31,7 @@ pub(crate) fn mark(secret: &Secret) -> i32 {
     i32::from_be_bytes([1, hash[0], hash[1], hash[2]])
 }
 
-/// Times by source and mark.
+/// The time of each secret's last use, keyed by source and mark.
 type Noted = HashMap<(Arc<str>, i32), DateTime<Utc>>;
 
 /// The uses that are not stored yet.

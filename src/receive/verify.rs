@@ -1,5 +1,5 @@
-//! Verifies a request with the source's live secrets and the time. The result is `Verified`, or the reason for the refusal. The
-//! checks are pure code in `providers/`; the public keys that they ask for are fetched here.
+//! Verifies a request against the source's current secrets and the current time. The checks themselves are in
+//! `providers/` and do no I/O. This module fetches the public keys that they need.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
@@ -22,7 +22,8 @@ use super::secrets::LiveSecrets;
 use crate::config::{self, Network, ReplayGuard};
 use crate::store::repeats::Guard;
 
-/// Most keys that one request may need, one after the other. A token for a key server and the key itself count as two.
+/// The maximum number of key lookups for one request. Fetching an access token for a key server counts as a separate
+/// lookup.
 const ROUNDS: usize = 4;
 
 /// A configured ingest endpoint.
@@ -32,7 +33,7 @@ pub(crate) struct Source {
     pub(crate) provider: Provider,
     pub(crate) secrets: Arc<LiveSecrets>,
     pub(crate) max_body: usize,
-    /// The public base URL as configured, without a trailing slash. Providers that sign the URL sign this one.
+    /// The configured public base URL, without a trailing slash. Used to verify signatures that cover the URL.
     pub(crate) public_url: Option<String>,
     pub(crate) door: Door,
     pub(crate) methods: Vec<&'static str>,
@@ -48,11 +49,12 @@ pub(crate) struct Source {
     pub(crate) deliveries: Option<Paced>,
     /// The rate limit for each sender, which counts all its requests.
     pub(crate) peers: Option<PacedPeers>,
-    /// How many refused requests of this source the quarantine takes from this process. `None`: it takes none.
+    /// Limits the rate at which this process quarantines the source's refused requests. `None` if the source does not
+    /// use the quarantine.
     pub(crate) quarantine: Option<Paced>,
     /// When the last authentic event came, in Unix milliseconds; 0 if there was none.
     pub(super) heard_ms: AtomicI64,
-    /// Stored targets have a placeholder for this part of the URL.
+    /// The secret part of the source's URL. Stored request targets contain a placeholder instead.
     pub(super) url_key: Option<config::Secret>,
     allow_from: Vec<Network>,
     opening: Opening,
@@ -114,7 +116,8 @@ impl From<Unavailable> for NotAccepted {
     }
 }
 
-/// The guard is needed only where the content is signed and the id is not: there anybody can resend an event under another id.
+/// Chooses the source's replay guard. A guard is needed only if the provider signs the content but not the event id,
+/// because anybody could then resend a captured event under a new id.
 fn guard(source: &config::Source) -> Guard {
     match source.replay_guard {
         _ if !source.provider.takes_repeats() => Guard::Off,
@@ -173,13 +176,13 @@ impl Source {
         usize::try_from(secret).ok().and_then(|place| self.callers.get(place)).map_or("", String::as_str)
     }
 
-    /// The path of the public URL, which a proxy removes.
+    /// The path prefix in `public_url`. A proxy strips this prefix before the request reaches hookgate.
     pub(crate) fn prefix(&self) -> &str {
         let behind_scheme = self.public_url.as_deref().and_then(|url| url.split_once("://"));
         behind_scheme.and_then(|(_, rest)| rest.find('/').map(|at| &rest[at..])).unwrap_or_default()
     }
 
-    /// Whether this sender's address is allowed. To others the source does not seem to exist.
+    /// Whether `allow_from` permits this sender's address. Other senders get the same 404 as for an unknown source.
     pub(crate) fn is_open_to(&self, Origin { client, is_sender, .. }: &Origin) -> bool {
         self.allow_from.is_empty() || (*is_sender && self.allow_from.iter().any(|network| network.contains(*client)))
     }

@@ -38,7 +38,7 @@ pub(crate) struct Writer {
     pub(crate) recording: Arc<Recording>,
     pub(crate) data_keys: Arc<DataKeys>,
     plan: RwLock<Arc<Plan>>,
-    /// Duplicates are looked up in tasks beside the writers, so they never occupy a writer.
+    /// Duplicates are looked up in separate tasks, so they never block a writer.
     pub(super) duplicates: Duplicates,
 }
 
@@ -75,19 +75,20 @@ impl Writer {
         Ok(())
     }
 
-    /// Opens every connection and prepares T1 on it, so that the first requests after a start wait for neither.
+    /// Opens every pooled connection and prepares T1's statement on it, so that the first requests after startup are
+    /// not delayed.
     pub(crate) async fn warm(&self) {
-        // All at the same time: one after the other, the pool would return the same connection every time.
+        // Run concurrently. Sequential calls would get the same connection from the pool every time.
         let connections = 0..self.pool.options().get_max_connections();
         join_all(connections.map(async |_| self.once(&mut Vec::new(), Tries::default()).await)).await;
     }
 
     /// Writes a batch and answers every request in it.
     ///
-    /// Errors are handled by what can help:
+    /// The reaction to an error depends on its kind:
     ///
-    /// - Bad data: the batch is halved until the bad request stands alone, so the others are written.
-    /// - A lost race or a lost connection: the whole batch is tried once more with the same ids. That is safe, because a receipt
+    /// - Bad data: the batch is halved until the bad request is isolated, and the other requests are written.
+    /// - Lock contention or a lost connection: the batch is retried once with the same ids. That is safe: a receipt
     ///   that names its own delivery means "recorded before".
     pub(crate) async fn write(self: &Arc<Self>, batch: Vec<Pending>) {
         // A stack of batches still to be written, since halves may be halved again.
@@ -111,8 +112,8 @@ impl Writer {
                     }
                     (Trouble::BadData, _) => self.refuse(batch, &error),
                     (Trouble::NoPartition | Trouble::Contention | Trouble::Unreachable, _) => {
-                        // The remaining batches are given up too. If written now, they would overtake the deliveries that the
-                        // intake log retries.
+                        // Fail the remaining batches too. Otherwise they would be recorded before the failed
+                        // deliveries, which the intake log retries later.
                         let rest = todo.drain(..).flat_map(|(rest, _)| rest);
                         return self.give_up(batch.into_iter().chain(rest), &error);
                     }
@@ -139,12 +140,12 @@ impl Writer {
         all.for_each(|pending| pending.answer(Err(NotDurable::Failed)));
     }
 
-    /// Runs T1, and plans again whenever the registry has changed meanwhile.
+    /// Runs T1. If the registry has changed meanwhile, reloads the plan and runs T1 again.
     async fn once(&self, pending: &mut Vec<Pending>, tries: Tries) -> sqlx::Result<Written> {
         loop {
             let mut conn = if tries.again { self.serving().await? } else { acquire(&self.pool).await? };
-            // Acquiring a connection may have taken seconds. Requests refused meanwhile are not written: they could be recorded
-            // after a newer event.
+            // Acquiring a connection may have taken seconds. Skip requests that timed out meanwhile, because they could
+            // otherwise be recorded after a newer event.
             pending.retain(|pending| !pending.is_refused());
             let plan = self.plan();
             let mut batch = Batch::default();
@@ -177,8 +178,8 @@ impl Writer {
         }
     }
 
-    /// A connection to a server that accepts writes. After one connection was lost, the others in the pool are suspect, so each
-    /// is checked and the broken ones are closed.
+    /// Acquires a connection to a server that accepts writes. After one connection is lost, others in the pool may be
+    /// broken too. So this tests connections until one works, and closes those that fail.
     pub(super) async fn serving(&self) -> sqlx::Result<PoolConnection<Postgres>> {
         for _ in 0..self.pool.options().get_max_connections() {
             if let Some(conn) = serving(acquire(&self.pool).await?).await {
@@ -188,7 +189,8 @@ impl Writer {
         acquire(&self.pool).await
     }
 
-    /// Answers new arrivals at once. The others are looked up while the next batch is written.
+    /// Answers new arrivals at once. Possible duplicates are looked up in the background while the next batch is
+    /// written.
     fn answer(self: &Arc<Self>, batch: Vec<Pending>, written: &Written) {
         let plan = self.plan();
         let new = New::of(written);

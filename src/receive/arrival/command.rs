@@ -5,7 +5,8 @@ use super::{Arrival, storable};
 use crate::receive::command::Command;
 
 impl Arrival {
-    /// Gives the request the identity that its caller chose. A path behind the source's name is the event type.
+    /// Identifies the request by the caller's idempotency key. The path after the source's name, if any, becomes the
+    /// event type.
     pub(crate) fn commanded(mut self, Command { pointer, fingerprint }: &Command) -> Self {
         for event in &mut self.events {
             event.key = receipt_key(&pointer.identity());
@@ -19,7 +20,8 @@ impl Arrival {
         self
     }
 
-    /// Whether it is a command. A copy of a command changes nothing, and another body under its key is refused.
+    /// Whether this arrival is a command. A duplicate command changes nothing, and reusing a key with a different body
+    /// is refused.
     pub(crate) fn is_command(&self) -> bool {
         self.provider.takes_commands()
     }

@@ -39,8 +39,8 @@ impl ArrivedEvent {
         let readable = |text: &Option<String>| text.as_deref().map(|text| storable(text, READABLE));
         let index = i32::try_from(event.index).unwrap_or(i32::MAX);
         Self {
-            // Without a provider's id the receipt is keyed by the delivery's own id: no copy can match it, but a retry of the
-            // same T1 finds its own receipt.
+            // If the provider sends no event id, the receipt's key is derived from the delivery id. Duplicates are then
+            // not detected, but a retried T1 still finds the receipt that it wrote.
             key: match (&event.dedup_key, id_names) {
                 (Some(key), IdNames::Event(_)) => receipt_key(key),
                 (Some(key), IdNames::Object) => object_key(key, &event.fingerprint),

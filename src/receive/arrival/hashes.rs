@@ -15,19 +15,20 @@ pub(crate) fn receipt_key(dedup_key: &str) -> [u8; 16] {
     short_hash(&[b"id", dedup_key.as_bytes()])
 }
 
-/// The receipt's key where the provider's id names an object, not an event. A different body is then another event, so the body
-/// is part of the key.
+/// The receipt key for providers whose id identifies an object, not an event. The key includes the body's fingerprint,
+/// because each different body under such an id is a separate event.
 pub(super) fn object_key(dedup_key: &str, fingerprint: &[u8; 32]) -> [u8; 16] {
     short_hash(&[b"object", dedup_key.as_bytes(), fingerprint])
 }
 
-/// The stored copy of an ordering key. Its lane is derived from this copy.
+/// Converts an ordering key to its stored, possibly truncated form. The lane is derived from the stored form.
 pub(crate) fn storable_key(key: &str) -> String {
     storable(key, READABLE)
 }
 
-/// The lane of a subscription for an ordering key as stored, and its readable name. A replay has only the stored copy and must
-/// find the same lane. Keys that differ only after the cut share a lane, which is slower but keeps the order.
+/// Returns the id and readable name of a subscription's lane. `ordering_key` must be in its stored, truncated form,
+/// because a replay has only that form and must find the same lane. Keys that are equal after truncation share a lane,
+/// which is slower but preserves order.
 ///
 /// Events without a key share one lane of their subscription, so they are still handled in order.
 pub(crate) fn lane(subscription: i32, ordering_key: Option<&str>) -> (LaneKey, String) {

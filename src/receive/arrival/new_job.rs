@@ -1,4 +1,4 @@
-//! Makes a subscription's job for an event, when it arrives and when an operator queues it later.
+//! Builds a subscription's job for an event. Used both when the event arrives and when an operator queues it later.
 
 use uuid::Uuid;
 

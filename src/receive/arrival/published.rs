@@ -15,7 +15,8 @@ use crate::store::repeats::Guard;
 use crate::{headers, hops};
 
 impl Arrival {
-    /// Takes a message from hookgate's own table, where only handlers' transactions write. So there is nothing to verify.
+    /// Builds an arrival from a published message. No verification is needed, because only handlers' transactions write
+    /// messages to the outbox table.
     pub(crate) fn published((id, received_at): (Uuid, DateTime<Utc>), source: Arc<str>, message: Message) -> Self {
         let name = message.id.to_string();
         let mut stored = Headers::new();

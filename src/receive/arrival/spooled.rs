@@ -1,9 +1,9 @@
-//! How an arrival is written to the intake log and read back. Its verdict, time and facts date from when it was received, so it
-//! is never verified again.
+//! Serializes arrivals for the intake log and reads them back. An entry keeps the verification result, time and
+//! metadata of the original request, so the request is never verified again.
 //!
-//! Format: a version byte, the facts as JSON and the headers, each preceded by its length, then the body as received. Facts added
-//! later need a default, since a newer release may read an older log. If payloads are sealed, the entry is another
-//! version byte, the id of the sealing key, and all of the above sealed.
+//! An entry consists of a version byte, length-prefixed `Facts` as JSON, length-prefixed headers, and the body as
+//! received. New fields in `Facts` need a default, since a newer release may read an older log. If payloads are
+//! encrypted, an entry consists of the byte `SEALED`, the encryption key's id, and the ciphertext of all of the above.
 
 use std::borrow::Cow;
 
@@ -60,8 +60,9 @@ impl Arrival {
         Entry { source: self.source.clone(), received_at: self.received_at, bytes }
     }
 
-    /// Rebuilds an arrival from the log. Only verified requests are written there, so `Kept` is the proof. `provider` has the
-    /// rules of the source, if it is still configured. The error says why the entry can't be read.
+    /// Rebuilds an arrival from the intake log. The log contains only verified requests, so a `Kept` counts as proof of
+    /// verification. `provider` is the source's provider, if the source is still configured. The error says why the
+    /// entry can't be read.
     pub(crate) fn from_log(kept: &Kept, provider: Option<Provider>, keys: &DataKeys) -> Result<Self, String> {
         let Entry { source, received_at, bytes } = kept.entry();
         let mut rest = opened(bytes, &name(source), keys)?;
@@ -70,7 +71,7 @@ impl Arrival {
             return Err(format!("it is of version {version}, which this release does not know"));
         }
         let (facts, headers) = part(&mut rest).zip(part(&mut rest)).ok_or("it ends too early")?;
-        // The error's own text would quote the facts, and they would end up in the logs.
+        // serde's error message would quote request metadata, which must not reach the logs.
         let unread = |error: serde_json::Error| format!("its facts can't be read from byte {} on", error.column());
         let facts: Facts<'_> = serde_json::from_slice(&facts).map_err(unread)?;
         let known = provider.filter(|provider| provider.name == facts.provider);

@@ -1,4 +1,4 @@
-//! Stores the calls that name a task, many in one commit.
+//! Stores a record of each command request (a call) that has a `Hookgate-Task` header. Many calls share one commit.
 //!
 //! The response waits until the call is stored. If storing fails, the caller still gets the response, because the
 //! command itself is recorded.
@@ -14,9 +14,9 @@ use crate::receive::patience::{answered, give_back};
 use crate::store::calls::{self, Called};
 use crate::telemetry::outage;
 
-/// Calls that may wait for a commit. Further ones are not stored.
+/// The maximum number of calls that wait for a commit. Further calls are not stored.
 const QUEUE: usize = 1024;
-/// Most calls of one commit.
+/// The maximum number of calls in one commit.
 const TOGETHER: usize = 250;
 /// How long a request waits until its call is stored.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -26,7 +26,8 @@ const PATIENCE: Duration = Duration::from_secs(1);
 pub(super) struct Calls(mpsc::Sender<(Called, oneshot::Sender<()>)>);
 
 impl Calls {
-    /// Starts the task. It ends when this value is dropped and the waiting calls are stored.
+    /// Starts the background task that stores calls. Once this value is dropped, the task stores the queued calls and
+    /// exits.
     pub(super) fn start(pool: PgPool, tasks: &mut JoinSet<()>) -> Self {
         let (sender, mut waiting) = mpsc::channel(QUEUE);
         tasks.spawn(async move {

@@ -1,11 +1,12 @@
-//! **Commands**: requests of first-party callers, to sources with the provider `api`.
+//! Handles **commands**: requests that the user's own services send to a source with `provider = "api"`.
 //!
-//! Promise: however often a command comes under its key, it is recorded once and gets the same answer. Another body under the key is
-//! refused, and nothing of it is recorded. docs/IDEMPOTENCY.md is the contract.
+//! A command that is resent with the same idempotency key is recorded only once and gets the same response. A request
+//! that reuses the key with a different body is refused, and no delivery is stored for it. See docs/IDEMPOTENCY.md for
+//! the contract.
 //!
-//! Commands take the way of every request: one transaction writes receipt, payload and jobs. The receipt's key is made of the caller,
-//! the operation and the caller's key. They never go into the intake log, since the caller must be told at once if its
-//! key was used for another body.
+//! As for any request, one transaction writes the receipt, payload and jobs. The receipt's key is derived from the
+//! caller, the operation and the idempotency key. Commands never go into the intake log, because a reused key must be
+//! reported to the caller at once.
 
 mod calls;
 mod pointer;
@@ -52,7 +53,7 @@ const TURN: Duration = Duration::from_secs(2);
 /// The longest name of a task or a step, in bytes.
 const LONGEST_NAME: usize = 255;
 
-/// A command, with the fingerprint that tells it from another one under the same key.
+/// A command's identity and fingerprint. The fingerprint detects a different request that reuses the key.
 #[derive(Debug)]
 pub(crate) struct Command {
     pub(crate) pointer: Pointer,
@@ -69,7 +70,7 @@ pub(crate) struct Commands {
 }
 
 impl Commands {
-    /// `tasks` end when this value is dropped.
+    /// Spawns a background task in `tasks`. The task exits after the returned value is dropped.
     pub(crate) fn new(writer: Arc<Writer>, tasks: &mut JoinSet<()>) -> Self {
         let calls = Calls::start(writer.pool.clone(), tasks);
         Self { writer, calls, looks: Semaphore::new(LOOKS), waiters: Semaphore::new(WAITERS) }
@@ -114,7 +115,7 @@ impl Commands {
         Ok(Found::Known(CommandStatus { delivery, received_at: Stamp(received_at), works }))
     }
 
-    /// Stores the call if it names a task.
+    /// Stores the call if it has a `Hookgate-Task` header.
     async fn keep(
         &self,
         call: &Call<'_>,
@@ -148,7 +149,8 @@ impl Commands {
     }
 }
 
-/// Records a command, and answers with its pointer. With `Prefer: wait=N`, answers with the result if it comes in time.
+/// Records a command and responds with its status URL. With `Prefer: wait=N`, responds with the handlers' results if
+/// they are ready in time.
 pub(super) async fn post(ingest: &Ingest, call: &Call<'_>, body: Bytes, memory: Memory, known: Known<'_>) -> Answered {
     let (commands, size) = (&ingest.commands, body.len());
     let tenant = call.source.caller(known.secret);
@@ -250,7 +252,7 @@ fn command(call: &Call<'_>, tenant: &str, body: &[u8]) -> Result<Command, Proble
     Ok(Command { pointer: Pointer { tenant: tenant.to_owned(), operation, key }, fingerprint })
 }
 
-/// The first answer to a command, and to all its repetitions.
+/// The 202 response to a command. Retries of the command get the same response.
 fn accepted(recorded: &Recorded) -> Response {
     let body = format!(r#"{{"id":"{}","status":"accepted"}}"#, recorded.delivery);
     json(StatusCode::ACCEPTED, &recorded.delivery.to_string(), body)

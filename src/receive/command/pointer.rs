@@ -17,7 +17,7 @@ const LONGEST: usize = 200;
 pub(crate) struct Pointer {
     /// The caller.
     pub(crate) tenant: String,
-    /// The path behind the source's name. Empty if there is none.
+    /// The path after the source's name. Empty if there is none.
     pub(crate) operation: String,
     pub(crate) key: String,
 }
@@ -38,7 +38,8 @@ impl Pointer {
     }
 }
 
-/// The path behind a source's name, and behind its URL key. `target` is the stored one, which has a placeholder for that key.
+/// Returns the part of the path after the source's name and URL key. `target` must be the stored request target, in
+/// which a placeholder replaces the URL key.
 pub(super) fn behind<'t>(target: &'t str, source: &str) -> &'t str {
     let path = target.split('?').next().unwrap_or_default();
     let behind = path.strip_prefix("/in/").and_then(|path| path.strip_prefix(source)).unwrap_or_default();
@@ -78,7 +79,7 @@ fn key(segment: &str) -> Option<String> {
     String::from_utf8(bytes).ok()
 }
 
-/// Resolves percent-encoding. `None` if a percent sign has no two digits behind it.
+/// Decodes percent-encoding. Returns `None` if a percent sign is not followed by two hex digits.
 fn decoded(segment: &str) -> Option<Vec<u8>> {
     let mut bytes = Vec::with_capacity(segment.len());
     let mut rest = segment.as_bytes();

@@ -77,7 +77,7 @@ async fn look_up(conn: sqlx::Result<PoolConnection<Postgres>>, parts: &Parts<'_>
     outcome
 }
 
-/// Transaction: the copy or conflict, and the redrive it causes, commit together.
+/// Records the duplicate or conflict, and requeues the affected dead jobs, in one transaction.
 async fn transact(conn: &mut PgConnection, parts: &Parts<'_>) -> sqlx::Result<Settled> {
     let mut wanted: Vec<NewReceipt> = parts.arrival.receipts(parts.source).collect();
     // All transactions note conflicts in the order of their keys, so that two with the same keys can't deadlock.
@@ -111,8 +111,8 @@ async fn transact(conn: &mut PgConnection, parts: &Parts<'_>) -> sqlx::Result<Se
     Ok(Settled::Recorded(Found::recorded(found, parts.arrival, parts.source, parts.plan), work))
 }
 
-/// Handles a copy of a known event. Its dead jobs are queued again, except those that an operator cancelled, and its waiting jobs
-/// become due. The copy is noted in any case.
+/// Handles a duplicate of a known event. Requeues the event's dead jobs, unless an operator cancelled them, and makes
+/// its waiting jobs due. The duplicate is always recorded.
 async fn copy(tx: &mut PgConnection, receipt: &Receipt, parts: &Parts<'_>) -> sqlx::Result<(Found, Work)> {
     let (delivery, event) = (receipt.delivery, receipt.event);
     if parts.arrival.is_command() {
@@ -132,8 +132,9 @@ async fn copy(tx: &mut PgConnection, receipt: &Receipt, parts: &Parts<'_>) -> sq
     Ok((Found::copy((delivery, event), act), Work(act != Act::Noted)))
 }
 
-/// Stores another body under a known id as a delivery of its own. It has no jobs until an operator releases it, unless its source
-/// says `on_conflict = "process"`. For a command nothing is stored, since its caller gets an error.
+/// Stores a conflict (a known id with a different body) as a separate delivery. The delivery gets jobs only if the
+/// source sets `on_conflict = "process"` or an operator releases it. A conflicting command is not stored, since its
+/// caller gets an error.
 async fn conflict(
     tx: &mut PgConnection,
     event: &NewReceipt,
@@ -163,8 +164,8 @@ async fn conflict(
     }
 }
 
-/// The jobs of a conflicting event, if its source processes conflicts. Other events of the same batch are not included: they have
-/// had their jobs.
+/// The jobs of a conflicting event, if its source processes conflicts. Excludes the batch's other events, whose jobs
+/// were already created.
 fn released(parts: &Parts<'_>, event: &NewReceipt) -> impl Iterator<Item = NewJob> {
     let processes = !parts.source.parks_conflicts && !parts.arrival.is_command();
     let number = event.event;
@@ -173,8 +174,8 @@ fn released(parts: &Parts<'_>, event: &NewReceipt) -> impl Iterator<Item = NewJo
 
 fn raise_alarm(parks: bool, source: &str, event: &NewReceipt, receipt: &Receipt, bodies: i64) {
     metrics::counter!(telemetry::CONFLICTS, "source" => source.to_owned()).increment(1);
-    // A sender that puts every event under one id would fill the log. So beyond the limit only each doubling of the number is
-    // logged.
+    // A sender that uses one id for all events would flood the log. Above the limit, warn only when the number of
+    // bodies reaches a power of two.
     if bodies > BODIES_ALARMING && !bodies.unsigned_abs().is_power_of_two() {
         return;
     }

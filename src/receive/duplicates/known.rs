@@ -16,7 +16,7 @@ use crate::store::record::NewReceipt;
 /// A delivery's id, and the index of one of its events.
 pub(super) type EventId = (Uuid, i32);
 
-/// The result for one event. A request with several events reports the result that is declared last here.
+/// The result for one event. Variants are in ascending priority: a request with several events reports the highest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Found {
     Copy(EventId),
@@ -26,7 +26,7 @@ pub(super) enum Found {
 }
 
 impl Found {
-    /// The result for a copy that had this effect.
+    /// The result for a duplicate, given its effect `act` on the event's jobs.
     pub(super) fn copy(event: EventId, act: Act) -> Self {
         if act == Act::Requeued { Self::Requeued(event) } else { Self::Copy(event) }
     }
@@ -46,7 +46,8 @@ impl Found {
 /// How the events of an arrival compare with the stored receipts.
 #[derive(Debug, Default)]
 pub(super) struct Known<'a> {
-    /// Whether this arrival wrote some receipts itself: in an unconfirmed commit, or for a batch's new events.
+    /// Whether this arrival wrote any of the receipts itself. That happens if an earlier commit's confirmation was
+    /// lost, or if a batch mixes new and known events.
     pub(super) own: bool,
     /// The receipts of the duplicated events, each once. Sorted by delivery and event, which is the jobs' lock order.
     pub(super) copies: Vec<&'a Receipt>,
@@ -56,7 +57,7 @@ pub(super) struct Known<'a> {
 }
 
 impl<'a> Known<'a> {
-    /// `None` if an event's receipt has been deleted.
+    /// Compares the `wanted` receipts with the stored ones. Returns `None` if an event's receipt has been deleted.
     pub(super) fn of(wanted: &'a [NewReceipt], existing: &'a Receipts, is_past: impl Fn(Uuid) -> bool) -> Option<Self> {
         let mut known = Self::default();
         for event in wanted {
@@ -79,7 +80,7 @@ impl<'a> Known<'a> {
         Some(known)
     }
 
-    /// Whether the arrival has only copies and receipts of its own.
+    /// Whether the arrival has no conflict and no expired receipt.
     pub(super) fn is_plain(&self) -> bool {
         self.past.is_none() && self.conflicts.is_empty()
     }

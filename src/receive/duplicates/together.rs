@@ -1,4 +1,4 @@
-//! Settles many copies in one transaction.
+//! Handles many duplicates in one transaction.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -21,7 +21,7 @@ use crate::telemetry::{self, outage};
 /// The work that a transaction does for its copies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Step {
-    /// Notes copies whose jobs need no change. Waits for no lock.
+    /// Records duplicates whose jobs need no change. Never waits for a lock.
     Note,
     /// Queues dead jobs again and makes waiting jobs due.
     Revive,
@@ -30,7 +30,7 @@ pub(super) enum Step {
 /// The outcome for one arrival after a step.
 enum Settled {
     Recorded(Recorded),
-    /// The arrival copies events whose jobs are dead or waiting.
+    /// The arrival duplicates events whose jobs are dead or waiting.
     ToRevive,
     /// The arrival needs its own transaction, for example because of a conflict or an expired receipt.
     Alone,
@@ -48,7 +48,8 @@ pub(super) async fn settle(writer: &Writer, mut arrivals: Vec<Pending>, step: St
     let batch = Batch { writer, plan: &plan, step };
     let mut outcome = batch.look_up(acquire(&writer.pool).await, &arrivals).await;
     if outcome.is_err() && step == Step::Revive {
-        // One lane that stays locked for long fails the whole batch. Settled alone, each arrival waits only for its own lanes.
+        // A long-held lock on one lane fails the whole batch. Retry the arrivals one by one, so that each waits only
+        // for its own lanes.
         return writer.duplicates.queue().alone.extend(arrivals);
     }
     if outcome.is_err() {
@@ -89,7 +90,7 @@ impl Batch<'_> {
         outcome
     }
 
-    /// Transaction: the notes of all copies commit together with the changes to dead and waiting jobs.
+    /// Records all duplicates, and updates their dead and waiting jobs, in one transaction.
     async fn transact(&self, conn: &mut PgConnection, arrivals: &[Pending]) -> sqlx::Result<Vec<Settled>> {
         let Self { writer, plan, step } = *self;
         let events = |pending: &Pending| -> Vec<NewReceipt> {
@@ -144,8 +145,8 @@ impl Batch<'_> {
     }
 }
 
-/// Queues dead jobs again, makes waiting ones due, and records in each copy what it caused. If several copies are of one event,
-/// the first is recorded as having revived its dead jobs.
+/// Requeues dead jobs, makes waiting jobs due, and sets each duplicate's `act` accordingly. If one event has several
+/// duplicates, only the first is marked `Requeued`.
 async fn revive(conn: &mut PgConnection, came: Vec<&mut Copy>) -> sqlx::Result<()> {
     let mut events: Vec<EventId> = came.iter().map(|copy| copy.event).collect();
     events.sort_unstable();
@@ -158,7 +159,7 @@ async fn revive(conn: &mut PgConnection, came: Vec<&mut Copy>) -> sqlx::Result<(
     }
     for (delivery, events) in dead {
         let redriven = dead::redrive(&mut *conn, &[delivery], Some(&events), None, Asking::Sender).await?;
-        // A job may stand for several events of a batch: the first of them is recorded as having revived it.
+        // One job may cover several events of a batch. Only the first of these events is marked as requeued.
         let events: HashSet<i32> = events.into_iter().collect();
         requeued.extend(redriven.iter().filter_map(|job| job.first_of(&events)).map(|event| (delivery, event)));
     }

@@ -1,4 +1,4 @@
-//! Appends entries to the log. Those that queue up while one append is in flight share the next one.
+//! Appends entries to the intake log. Entries that arrive during one write are batched into the next write.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use super::log::{Entry, Log};
 use super::occupancy::Held;
 use crate::receive::body::Memory;
 
-/// Most entries in one append. They all wait until the whole append is durable.
+/// The maximum number of entries in one append. Their senders all wait until the whole append is durable.
 const BATCH: usize = 256;
 
 /// The queue of entries waiting to be appended.
@@ -24,12 +24,14 @@ pub(super) struct Appender {
 struct Waiting {
     entry: Entry,
     durable: oneshot::Sender<bool>,
-    // Held even if the sender gives up: otherwise a hanging disk could fill the memory with entries.
+    // The memory stays reserved even if the sender disconnects. Otherwise entries could queue up without limit while
+    // the disk hangs.
     _memory: Memory,
 }
 
 impl Appender {
-    /// Starts the task that appends. It ends when the appender is dropped and the queue is written.
+    /// Starts the background task that writes to the log. Once the appender is dropped, the task writes the queued
+    /// entries and exits.
     pub(super) fn start(log: Arc<dyn Log>, held: Arc<Held>, appended: Arc<Notify>, tasks: &mut JoinSet<()>) -> Self {
         let (queue, waiting) = mpsc::unbounded_channel();
         tasks.spawn(run(log, held, appended, waiting));

@@ -31,7 +31,7 @@ pub(super) struct Drain {
     pub(super) log: Arc<dyn Log>,
     pub(super) held: Arc<Held>,
     pub(super) writer: Arc<Writer>,
-    /// Knows the provider's rules for each source of this gateway.
+    /// Used to look up each source's provider.
     pub(super) endpoints: Arc<Endpoints>,
     /// Notified after each append.
     pub(super) appended: Arc<Notify>,
@@ -49,7 +49,8 @@ enum Said {
 impl Drain {
     /// Runs until dropped. An interrupted step is repeated after the next start.
     pub(super) async fn run(self) {
-        // The position up to which entries are recorded but could not be deleted: on a full disk even deleting fails.
+        // Entries up to this position are already in the database but could not be deleted from the log. On a full
+        // disk, even deleting fails.
         let mut after = None;
         let (most, bytes) = self.batch;
         let mut entries = most;
@@ -83,15 +84,15 @@ impl Drain {
         after
     }
 
-    /// Records as much of a batch as the database accepts. Returns the position to read on from, and the number of entries
-    /// settled.
+    /// Records as much of a batch as the database accepts. Returns the position after which reading continues, and the
+    /// number of entries that were recorded or permanently refused.
     async fn record(&self, kept: Vec<Kept>, after: Option<Position>) -> (Option<Position>, usize) {
         if let Some(first) = kept.first() {
             self.held.first_is(first.entry.received_at);
             self.held.show_age(self.writer.clock.now());
         }
         let said = self.write(&kept).await;
-        // Entries behind the first failed one are tried again with it. T1 recognizes those that it has already recorded.
+        // The first failed entry and all later entries are retried. T1 detects any that are already recorded.
         let done = said.iter().position(|said| matches!(said, Said::NotNow)).unwrap_or(kept.len());
         if said.iter().any(|said| matches!(said, Said::Recorded)) {
             self.held.database_is_back();
@@ -133,16 +134,16 @@ impl Drain {
                 Err(why) => Said::Never(why),
             });
         }
-        // If the running erasures can't be updated, the entries stay in the log. T1 later recognizes them as recorded
-        // before.
+        // If the erasures can't be updated, the entries stay in the log and are retried. T1 then detects that they are
+        // already recorded.
         if said.iter().any(|said| matches!(said, Said::Recorded)) && !self.tell_erasures(&ids).await {
             said.iter_mut().filter(|said| matches!(said, Said::Recorded)).for_each(|said| *said = Said::NotNow);
         }
         said
     }
 
-    /// Lets erasures look again at deliveries that were recorded late, after an erasure had passed their ids. Returns
-    /// `false` if the database did not answer.
+    /// Makes erasures rescan this range of ids, which they may have scanned before these deliveries were recorded.
+    /// Returns `false` if the update fails.
     async fn tell_erasures(&self, ids: &[Uuid]) -> bool {
         let (Some(first), Some(last)) = (ids.iter().min(), ids.iter().max()) else { return true };
         let told = answered(async {
@@ -165,7 +166,8 @@ impl Drain {
         asked.await.unwrap_or(false)
     }
 
-    /// Creates partitions for older days. Maintenance creates them only a few days ahead, and the writer only around today.
+    /// Creates partitions for entries from before yesterday. Maintenance only creates partitions for the next few days,
+    /// and the writer only for the days around today.
     async fn make_days(&self, ids: impl Iterator<Item = Uuid>) {
         let recent = self.writer.clock.now().date_naive() - Days::new(1);
         let days: BTreeSet<_> = ids.filter_map(partitions::stamped_at).map(|at| at.date_naive()).collect();
@@ -174,8 +176,8 @@ impl Drain {
         }
     }
 
-    /// Deletes recorded entries from the log, and sets aside those that the database will never accept. Returns the position to
-    /// read on from.
+    /// Deletes recorded entries from the log, and sets aside entries that the database will never accept. Returns the
+    /// position after which reading continues.
     async fn forget(&self, done: &[Kept], said: Vec<Said>, after: Option<Position>) -> Option<Position> {
         let mut apart = Vec::new();
         for (kept, said) in done.iter().zip(said) {
@@ -210,7 +212,7 @@ impl Drain {
         (!forgotten).then_some(through)
     }
 
-    /// Waits until the database answers. T1 is not tried meanwhile, so that it does not fail and log errors throughout an outage.
+    /// Waits until the database responds to a simple query. Retrying T1 instead would log errors throughout an outage.
     async fn database_answers(&self) {
         loop {
             tokio::time::sleep(PAUSE).await;

@@ -1,7 +1,7 @@
 //! An intake log in a local file, kept by redb. redb is a copy-on-write B-tree, so after a crash the last commit is intact.
 //!
-//! On a full disk nothing can be deleted from the file, since deleting also writes. Recorded entries then stay until all are
-//! recorded, and the whole file is removed.
+//! On a full disk no entry can be deleted, because a delete also needs free space. In that case the entries stay until
+//! all of them are in the database, and then the whole file is removed.
 
 use std::fs::{self, File, Permissions};
 use std::io;
@@ -17,7 +17,8 @@ use redb::{Database, ReadableDatabase, ReadableTable, ReadableTableMetadata, Tab
 
 use super::log::{Apart, Contents, Entry, Kept, Log, LogError, Position};
 
-/// Source, time of receipt in microseconds, and size. Kept apart from the bytes, so that counting does not read them.
+/// Each entry's source, arrival time in microseconds, and size. Stored separately, so that counting entries does not
+/// read their payloads.
 const HEADS: TableDefinition<u64, (&str, i64, u64)> = TableDefinition::new("heads");
 const BYTES: TableDefinition<u64, &[u8]> = TableDefinition::new("bytes");
 /// Entries that the database refuses: source, time of receipt, reason, bytes.
@@ -38,10 +39,11 @@ struct Store {
     folder: PathBuf,
     /// `None` after an error: redb then requires the file to be reopened.
     database: Option<Database>,
-    /// The next position. Positions are never reused, even if all entries were deleted: a reader that continues behind an old
-    /// position would otherwise miss new entries.
+    /// The position of the next entry. Positions are never reused, even if all entries were deleted. Otherwise a reader
+    /// that resumes after an old position would miss new entries.
     next: u64,
-    /// From this position on, entries may be left from a failed append. Their senders got an error, so they are not read.
+    /// The first position of a failed append. Entries from here on are skipped when reading, because their senders got
+    /// an error.
     refused: Option<u64>,
 }
 
@@ -214,7 +216,8 @@ impl Store {
         Ok(tx.commit()?)
     }
 
-    /// Replaces the file with an empty one. Fails if it has entries after `through`, or entries that were set aside.
+    /// Replaces the file with an empty one. Fails if the old file has entries after `through`, or entries that were set
+    /// aside.
     fn begin_anew(&mut self, Position(through): Position) -> Outcome<()> {
         self.database = None;
         let positions = self.behind(Some(through));
@@ -282,7 +285,7 @@ mod tests {
         assert_eq!(log.read(Some(last), (10, 1000)).await.unwrap().len(), 1);
     }
 
-    /// On a full disk the file may be removed without room for a new one. Deleting is then tried again.
+    /// On a full disk, removing the old file may succeed while creating the new file fails. `forget` is then retried.
     #[tokio::test]
     async fn what_comes_between_two_tries_to_forget_is_not_forgotten() {
         let folder = tempfile::tempdir().unwrap();

@@ -10,21 +10,21 @@ use futures_util::future::BoxFuture;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-/// A durable queue. It returns entries in the order of their appends until they are deleted.
+/// A durable FIFO queue. Entries stay readable until they are explicitly deleted.
 pub(crate) trait Log: fmt::Debug + Send + Sync {
     /// The number and size of the entries, by source.
     fn contents(&self) -> BoxFuture<'_, Result<Contents, LogError>>;
 
-    /// Appends all of the entries or none. They are durable when this succeeds. After a failure they are not read, but may
+    /// Appends the entries atomically. On success they are durable. After a failure, `read` skips them, but they may
     /// reappear after a restart.
     fn append(&self, entries: Vec<Entry>) -> BoxFuture<'_, Result<(), LogError>>;
 
-    /// The oldest entries behind a position, up to a number and a number of bytes. The first is returned even if it alone is
-    /// larger.
+    /// Reads the oldest entries after the given position. `limit` is the maximum number of entries and of bytes. The
+    /// first entry is returned even if it exceeds the byte limit.
     fn read(&self, after: Option<Position>, limit: (usize, usize)) -> BoxFuture<'_, Result<Vec<Kept>, LogError>>;
 
-    /// Deletes everything up to a position, and sets some of it aside. After a failure nothing is set aside, and deleted entries
-    /// may reappear after a restart.
+    /// Removes all entries up to and including `through` from the queue. The entries in `apart` are set aside instead
+    /// of deleted. After a failure nothing is set aside, and deleted entries may reappear after a restart.
     fn forget(&self, through: Position, apart: Vec<Apart>) -> BoxFuture<'_, Result<(), LogError>>;
 }
 
@@ -43,11 +43,11 @@ pub(crate) struct Part {
     pub(crate) bytes: u64,
 }
 
-/// An entry's position: greater than that of every entry appended before it in this process, deleted or not.
+/// An entry's position in the log. Within one process, positions always increase, even after entries are deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Position(pub(super) u64);
 
-/// An entry to append. The log may show its source and time, but never the bytes.
+/// An entry to append. Its source and time may appear in log lines, but its bytes must not.
 #[derive(Clone)]
 pub(crate) struct Entry {
     pub(crate) source: Arc<str>,
@@ -55,7 +55,8 @@ pub(crate) struct Entry {
     pub(crate) bytes: Bytes,
 }
 
-/// An entry read from the log. Only logs make this type, so its request was verified when it was received.
+/// An entry read from the intake log. Only a `Log` creates this type, so it proves that the request was verified on
+/// arrival.
 #[derive(Debug)]
 pub(crate) struct Kept {
     pub(super) position: Position,

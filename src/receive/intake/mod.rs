@@ -1,13 +1,14 @@
 //! The **intake log**: a durable queue for requests that arrive while the database is unavailable.
 //!
-//! Promise: a request answered `spooled` is durable in the log. T1 records it when the database is back, under the id in the
-//! answer. Some providers never send again, so without the log a 503 would lose their events.
+//! A response with the status `spooled` guarantees that the request is durable in the log. When the database is back,
+//! T1 records the request under the delivery id from that response. Some providers never retry, so without the log a
+//! 503 would lose their events.
 //!
 //! Order: if request A was answered before request B began, A is recorded first. So while the log has entries of a
 //! source, all new requests for that source go through the log too.
 //!
-//! Every step can be repeated. T1 treats a receipt that names its own delivery as "recorded before". So it does no harm if the
-//! answer to a commit was lost, or if the process died before it deleted a recorded entry.
+//! Every step is idempotent: if T1 finds a receipt with the entry's delivery id, the entry is already recorded. So it
+//! is harmless if a commit's confirmation is lost, or if the process crashes before deleting a recorded entry.
 
 mod append;
 mod drain;
@@ -37,8 +38,8 @@ pub(crate) use log::{Entry, Kept, Log, LogError};
 pub use occupancy::Held;
 pub(crate) use occupancy::Look;
 
-/// Makes verified requests durable: in the database, or in the log. Every request passes through here, also without a
-/// log.
+/// Stores verified requests durably, in the database or in the intake log. Used for every request, even if no log is
+/// configured.
 #[derive(Debug)]
 pub(crate) struct Intake {
     recorder: Recorder,
@@ -52,30 +53,32 @@ struct Spool {
     held: Arc<Held>,
     writer: Arc<Writer>,
     settings: Settings,
-    /// Dropped with the last request, which stops the task that empties the log. The next start reads the entries that are left.
+    /// Stops the task that drains the log when the intake is dropped, after the last request. Remaining entries are
+    /// read at the next startup.
     _end: DropGuard,
 }
 
 /// The limits of the log.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Settings {
-    /// Most bytes in the log.
+    /// The maximum size of the log, in bytes.
     pub(crate) size: u64,
-    /// Whether the log also takes requests that the recorder's full queue refuses.
+    /// Whether requests also go to the log when the recorder's queue is full.
     pub(crate) overload: bool,
     /// How long a request waits for an append.
     pub(crate) timeout: Duration,
-    /// Most entries recorded in one batch, and most bytes.
+    /// The maximum number of entries, and of bytes, that are recorded in one batch.
     pub(crate) batch: (usize, usize),
 }
 
 impl Intake {
-    /// Without a log: requests are recorded in the database, or refused.
+    /// Creates an intake without a log. Requests that the database can't record are refused.
     pub(crate) fn without_log(recorder: Recorder) -> Self {
         Self { recorder, spool: None }
     }
 
-    /// With a log in front of the database. The `tasks` end, and close the log, when the intake is dropped.
+    /// Creates an intake that falls back to `log`. When the intake is dropped, the tasks spawned in `tasks` exit and
+    /// close the log.
     pub(crate) async fn with_log(
         recorder: Recorder,
         writer: Arc<Writer>,
@@ -116,7 +119,7 @@ impl Intake {
         let Some(spool) = &self.spool else {
             return self.recorder.record(arrival, memory).await;
         };
-        // A request that a handler has to answer can't be answered from the log. It gets a 503 instead.
+        // If a handler must produce the response, the request can't wait in the log. The sender gets a 503 instead.
         let asks = spool.wants_an_answer(&mut arrival);
         if spool.held.diverts(&arrival.source) {
             return if asks { Err(NotDurable::Busy) } else { spool.keep(&arrival, memory, Why::Order).await };
@@ -124,7 +127,8 @@ impl Intake {
         if asks {
             return self.recorder.record(arrival, memory).await;
         }
-        // The recorder keeps its own copy. If that commits after all, T1 recognizes the log's copy as recorded before.
+        // The recorder may still commit the arrival after this clone went to the log. T1 then detects that the log
+        // entry is already recorded.
         let (kept, its_memory) = (arrival.clone(), Arc::clone(&memory));
         let why = tokio::select! {
             outcome = self.recorder.record(arrival, memory) => match outcome {

@@ -1,5 +1,5 @@
-//! Counts the log's entries by source, and knows whether the database is unreachable. Both decide whether a request goes through
-//! the log.
+//! Tracks the number of log entries per source, and whether the database is unreachable. Together, these decide whether
+//! a request goes through the log.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -14,8 +14,8 @@ use super::log::{Contents, Entry, Part};
 use crate::store::search::Stamp;
 use crate::telemetry;
 
-/// Pause after a failed append. A full disk is rarely free again within seconds, and the log may have to be read from end to end
-/// before it accepts another entry.
+/// How long new entries are refused after a failed append. A full disk rarely recovers within seconds, and each retry
+/// may require a scan of the whole log.
 const REST: Duration = Duration::from_secs(5);
 
 /// The log's entry counts. An entry is counted from before its append until it is recorded, so that no later request of
@@ -23,8 +23,8 @@ const REST: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub struct Held {
     state: Mutex<State>,
-    /// Whether the database is known to be unreachable. Only true while the log has entries, because the retries to
-    /// record them show when the database is back.
+    /// Whether the database is known to be unreachable. Always false while the log is empty, because recovery is
+    /// detected only by retrying the log's entries.
     away: watch::Sender<bool>,
     limit: u64,
 }
@@ -35,7 +35,7 @@ struct State {
     bytes: u64,
     oldest: Option<DateTime<Utc>>,
     apart: u64,
-    /// Since when the log has entries, and how many were added since.
+    /// When the log last became non-empty, and how many entries were added since then.
     since: Option<(Instant, u64)>,
     /// When an append last failed.
     failed: Option<Instant>,
@@ -135,7 +135,7 @@ impl Held {
         }
     }
 
-    /// The database did not record entries of the log.
+    /// Marks the database as unreachable, unless the log is empty.
     pub(super) fn database_is_away(&self) {
         let state = self.lock();
         if !state.sources.is_empty() {
@@ -143,7 +143,7 @@ impl Held {
         }
     }
 
-    /// The database recorded an entry.
+    /// Marks the database as reachable again.
     pub(super) fn database_is_back(&self) {
         self.know_away(false);
     }

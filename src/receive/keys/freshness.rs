@@ -6,7 +6,8 @@ const SHORTEST: Duration = Duration::from_secs(5 * 60);
 const LONGEST: Duration = Duration::from_secs(24 * 3600);
 const UNSAID: Duration = Duration::from_secs(3600);
 
-/// Reads `Cache-Control`. The lower bound keeps a host that forbids caching from being asked for every webhook.
+/// Derives the cache lifetime from `Cache-Control`. The minimum prevents one fetch per webhook if a host forbids
+/// caching.
 pub(super) fn fresh_for(cache_control: Option<&str>) -> Duration {
     let Some(said) = cache_control else { return UNSAID };
     let mut age = None;

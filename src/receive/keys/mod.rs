@@ -1,4 +1,5 @@
-//! Keys that a provider publishes and rotates: fetched, cached while fresh, and used a while longer if the host fails.
+//! Fetches and caches the public keys that providers publish and rotate. A stale key stays in use for a while if its
+//! host fails.
 //!
 //! Promises:
 //!
@@ -6,7 +7,7 @@
 //!   is bounded.
 //! - Only public hosts are contacted, over https and without redirects.
 //! - If its host fails, a cached key stays in use for as long as the provider allows, a day at most.
-//! - Memory is bounded, and failed fetches never displace fetched keys.
+//! - Memory is bounded. The cache evicts failed fetches before it evicts fetched keys.
 //!
 //! Senders can trigger fetches. So `hookgate-providers` first checks everything it can without the key.
 
@@ -26,7 +27,7 @@ use outbound::Wanted;
 pub(crate) use outbound::{Failure, Outbound, Seam};
 use shelf::{Flight, Found, Newer, Shelf};
 
-/// Most fetches at the same time. Anybody can make us ask for keys of their choice on a provider's hosts.
+/// The maximum number of concurrent fetches. Any sender can trigger a fetch by naming a key on a provider's host.
 const AT_ONCE: usize = 16;
 
 /// A key is unavailable now. That is not the sender's fault.
@@ -86,7 +87,7 @@ impl KeyStore {
                 Found::Fresh(bytes) => return Ok(bytes),
                 Found::Stale { bytes, refresh } => {
                     if refresh {
-                        // The caller already has its answer. The outcome matters only to later requests.
+                        // The caller gets the stale key at once. The refresh only benefits later requests.
                         let _ = self.launch(&mut shelf, wanted);
                     }
                     return Ok(bytes);
@@ -99,8 +100,8 @@ impl KeyStore {
         flight.await
     }
 
-    /// Starts a fetch that continues if its caller is dropped, since others may wait for it too. The shelf stays locked until the
-    /// fetch is entered there, so that it can't finish first.
+    /// Starts a fetch in its own task, which outlives the caller because other requests may wait for the same key. The
+    /// cache stays locked until the fetch is registered, so the task can't store its result before then.
     fn launch(self: &Arc<Self>, shelf: &mut Shelf, wanted: Wanted) -> Result<Flight, Unavailable> {
         let slot = Arc::clone(&self.slots).try_acquire_owned().map_err(|_| Unavailable)?;
         if !shelf.make_room(&wanted.id) {
@@ -123,7 +124,7 @@ impl KeyStore {
     }
 
     fn shelf(&self) -> MutexGuard<'_, Shelf> {
-        // After a panic in another thread the shelf is still consistent, since each change is complete in itself.
+        // A poisoned lock is safe to use, because each single update leaves the cache consistent.
         self.shelf.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

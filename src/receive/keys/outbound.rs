@@ -13,11 +13,11 @@ use reqwest::{Certificate, Client, Url, redirect, retry};
 use super::freshness::fresh_for;
 use crate::outbound::Resolver;
 
-/// From the DNS lookup to the last byte. The sender waits meanwhile.
+/// The timeout for a whole fetch, from the DNS lookup to the last byte. The webhook's sender waits during the fetch.
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// The longest time that an outdated key is still used while its host fails.
 const STALE: Duration = Duration::from_secs(24 * 3600);
-/// Most bytes of an answer. Published keys and certificates take a few kB.
+/// The maximum size of a response, in bytes. Published keys and certificates are a few kB.
 const LARGEST: usize = 256 * 1024;
 
 /// A request to a key's host.
@@ -28,7 +28,8 @@ pub(super) struct Wanted {
     url: String,
     headers: HeaderMap,
     body: Vec<u8>,
-    /// The longest time that the answer may be used. For example, a token for a key server expires.
+    /// The longest time that the response may be cached. Some responses expire, such as an access token for a key
+    /// server.
     keep_for: Duration,
 }
 
@@ -72,8 +73,8 @@ pub(crate) struct Seam {
     pub(crate) root: Vec<u8>,
 }
 
-/// The HTTP client, created when first needed. Most gateways never fetch a key, and creating it fails on a machine without CA
-/// certificates.
+/// The HTTP client, created on first use. Most gateways never fetch a key, and the client can't be created on a machine
+/// without CA certificates.
 #[derive(Debug)]
 pub(crate) struct Outbound {
     seam: Option<Seam>,
@@ -94,7 +95,7 @@ impl Outbound {
     }
 
     fn build(&self) -> reqwest::Result<Client> {
-        // An error means that the program has already chosen a crypto provider. That choice stands.
+        // An error means that the program has already installed a crypto provider, which is then used.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let client = Client::builder()
             .https_only(true)
@@ -171,8 +172,8 @@ impl Wanted {
     }
 }
 
-/// Checks a URL once more before it is fetched on a sender's behalf; `hookgate-providers` makes only such URLs. IP addresses are
-/// refused because they skip the resolver, which blocks private networks.
+/// Validates a URL that a sender's request makes hookgate fetch. This is a second check: `hookgate-providers` only
+/// produces URLs that pass. IP addresses are refused because they bypass the resolver, which blocks private networks.
 fn callable(text: &str) -> Result<Url, Failure> {
     let url = Url::parse(text).map_err(|_| Failure::Url)?;
     let named = url.domain().is_some_and(|name| name.contains('.') && !name.ends_with('.'));

@@ -1,4 +1,5 @@
-//! The cache of fetched keys, with the times of attempts. Pure: the time is an argument.
+//! The cache of fetched keys, which also records when each fetch was last attempted. Pure: callers pass in the current
+//! time.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use tokio::time::Instant;
 use super::Unavailable;
 use super::outbound::Fetched;
 
-/// Most entries. With answers of the largest size they take a few dozen MB.
+/// The maximum number of cache entries. At the maximum response size, a full cache uses a few dozen MB.
 const ROOM: usize = 128;
 /// Pause after a failure before the host is tried again.
 const FAILED: Duration = Duration::from_secs(10);
@@ -31,7 +32,7 @@ pub(super) enum Found {
     Awaited(Flight),
     /// A fetch has just failed.
     Failed,
-    /// Fetch it.
+    /// Nothing usable is cached, so fetch the key.
     Nothing,
 }
 
@@ -42,7 +43,7 @@ pub(super) enum Newer {
     There(Arc<[u8]>),
     /// Wait for this fetch.
     Awaited(Flight),
-    /// Fetch it again.
+    /// Fetch the keys again.
     Due,
     /// Too early to fetch again. The key may have been published meanwhile.
     NotYet,
@@ -71,7 +72,8 @@ struct Kept {
 }
 
 impl Entry {
-    /// The fetch under way. A completed one that is still here has panicked, and does not count.
+    /// The fetch in progress, if any. A finished fetch is ignored: it can only still be registered if its task
+    /// panicked.
     fn flight(&self) -> Option<&Flight> {
         self.flight.as_ref().filter(|flight| flight.peek().is_none())
     }
@@ -97,7 +99,7 @@ impl Shelf {
         }
     }
 
-    /// A newer answer than `known`, for a request that was received at `since`, or how to get one.
+    /// Decides how to get newer keys than `known` for a request that was received at `since`.
     pub(super) fn newer(&self, id: &str, known: &Arc<[u8]>, since: Instant, now: Instant) -> Newer {
         let Some(entry) = self.0.get(id) else { return Newer::Due };
         match &entry.kept {
@@ -112,8 +114,9 @@ impl Shelf {
         }
     }
 
-    /// Makes room for an entry; `false` if there is none. Failed entries are removed before fetched ones, and then the least
-    /// recently used. So requests for keys that do not exist displace no fetched key.
+    /// Evicts an entry if the cache is full. Returns `false` if every entry has a fetch in progress. Failed entries are
+    /// evicted first, so that requests for nonexistent keys mostly displace each other. Among entries of the same kind,
+    /// the least recently used is evicted.
     pub(super) fn make_room(&mut self, id: &str) -> bool {
         if self.0.len() < ROOM || self.0.contains_key(id) {
             return true;
