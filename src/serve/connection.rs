@@ -29,9 +29,9 @@ use super::tls::Certificates;
 use super::wire::Wire;
 use crate::config;
 
-/// Most headers of a request. Providers and proxies send a few dozen.
+/// The maximum number of headers in a request. Providers and proxies send a few dozen.
 const MOST_HEADERS: usize = 256;
-/// Most simultaneous requests on one HTTP/2 connection.
+/// The maximum number of concurrent requests on one HTTP/2 connection.
 const MOST_STREAMS: u32 = 100;
 
 /// The settings that all connections of a listener share.
@@ -63,7 +63,8 @@ impl Connections {
             .timer(TokioTimer::new())
             .max_header_list_size(u32::try_from(settings.max_head).unwrap_or(u32::MAX))
             .max_concurrent_streams(MOST_STREAMS)
-            // Pings detect clients that have disconnected or are sending an endless head: neither answers them.
+            // Pings detect clients that have disconnected or are sending endless headers, because such clients do not
+            // reply to a ping.
             .keep_alive_interval(settings.header_timeout)
             .keep_alive_timeout(settings.header_timeout);
         Self {
@@ -118,8 +119,8 @@ impl Connections {
         }
     }
 
-    /// Completes when the client has been inactive for too long, or another connection needs its place. Returns the reason as a
-    /// word for metrics. An idle connection is first asked to close.
+    /// Completes when the client has been inactive for too long, or the connection is evicted to make room for another.
+    /// Returns the reason as a metric label. On an idle timeout, a graceful shutdown is tried first.
     async fn run_out_of_patience(&self, progress: &Progress, place: &Place, close: &CancellationToken) -> &'static str {
         let mut phases = progress.follow();
         loop {

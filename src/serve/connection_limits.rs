@@ -122,12 +122,13 @@ impl Inner {
 }
 
 impl Place {
-    /// Marks this connection as waiting. The one that has waited longest is closed first.
+    /// Marks this connection as idle until the guard is dropped. The connection that has been idle longest is evicted
+    /// first.
     pub(super) fn wait(&self) -> InLine<'_> {
         let mut inner = self.places.inner();
         let number = inner.next;
         inner.next += 1;
-        // Skip a connection that was already evicted: evicting it again would free no place.
+        // Skip a connection that was already evicted: evicting it again would free no slot.
         if !self.held.away.is_cancelled() {
             inner.waiting.insert(number, self.held.clone());
         }

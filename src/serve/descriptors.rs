@@ -2,11 +2,11 @@
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Reserved for the database, files and destinations.
+/// The number of file descriptors reserved for database connections, files and outgoing requests.
 const OTHERS: u64 = 256;
 
-/// How many of the wanted connections this process can have. First raises its limit of file descriptors as far as allowed: many
-/// systems start processes with 1024, and allow far more.
+/// Caps `connections` to fit the process's file descriptor limit. First raises the soft limit to the hard limit,
+/// because many systems default to 1024 but allow far more.
 pub(super) fn enough_for(connections: usize) -> usize {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     let raised = current != maximum && setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).is_ok();

@@ -1,5 +1,5 @@
-//! Finds response bodies among the HTTP/2 frames that the gateway sends. Pings and the like are also sent to idle clients, so
-//! they must not count as activity.
+//! Detects response body data among outgoing HTTP/2 frames. Control frames such as pings must not count as activity,
+//! because idle clients receive them too.
 
 /// The size of a frame's head: three bytes for the payload's length, one for the type, one for flags and four for the stream (RFC
 /// 9113 section 4.1).

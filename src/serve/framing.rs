@@ -1,8 +1,8 @@
 //! Detects HTTP/1 requests that state their body's length twice, by `Transfer-Encoding` and by `Content-Length`.
 //!
-//! A proxy in front of hookgate may have used the other header. Bytes that the proxy counted as the body would then be
-//! read as another request (request smuggling). hyper follows `Transfer-Encoding`, removes `Content-Length` and closes
-//! the connection, which is safe. hookgate refuses such requests instead, so it inspects the head as it arrives.
+//! A proxy and hookgate might each use a different one of these headers. Part of the body could then be read as another
+//! request (request smuggling). hyper handles this safely: it follows `Transfer-Encoding`, removes `Content-Length` and
+//! closes the connection. To refuse such requests instead, hookgate must inspect the raw headers before hyper does.
 
 /// The length of the longest header name that matters, with its colon.
 const LONGEST: usize = "transfer-encoding:".len();
@@ -66,8 +66,8 @@ impl Framing {
         self.size
     }
 
-    /// Whether the body's length is ambiguous. This includes chunked requests whose head was not inspected from its first line.
-    /// Such a request was sent before the previous one was answered, which no honest sender does with a POST.
+    /// Whether the body's length is ambiguous. Also true for a chunked request whose head was not inspected from its
+    /// first line. That happens only with pipelining, which legitimate senders never use for a POST.
     pub(super) fn is_in_doubt(&self, method: &str, chunked: bool) -> bool {
         chunked && (self.length || !self.ended || !self.begins_with(method))
     }

@@ -27,7 +27,7 @@ use connection_limits::Places;
 pub(crate) use peer::Peer;
 pub(crate) use tls::Certificates;
 
-/// Pause after an error of `accept`. Most of them last a while, such as a lack of file descriptors.
+/// The pause after `accept` fails. Most causes, such as running out of file descriptors, persist for a while.
 const BREATHER: Duration = Duration::from_millis(100);
 /// How often lasting errors are logged.
 const SUMMARY: Duration = Duration::from_secs(60);

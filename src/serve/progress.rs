@@ -16,7 +16,8 @@ use super::framing::Framing;
 /// The state of a connection, which decides its timeout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Phase {
-    /// The client has to send the head of a request: after connecting, and later after the first byte of a new request.
+    /// Waiting for a request's headers. This phase starts when the client connects, and again at the first byte of each
+    /// later HTTP/1 request.
     Head,
     /// This many requests are being answered.
     Busy(usize),

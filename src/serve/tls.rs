@@ -54,7 +54,8 @@ impl Certificates {
         Arc::clone(&self.settings).into()
     }
 
-    /// Checks the files for changes, for ever. An error in them is logged once, and the previous certificate stays in use.
+    /// Periodically reloads the certificate files, and never returns. If they are invalid, the error is logged once and
+    /// the previous certificate stays in use.
     pub(crate) async fn keep(self: Arc<Self>) {
         let mut said = None;
         loop {

@@ -1,5 +1,5 @@
-//! Adds timeouts to a connection's bytes: for a client that does not read its response, and for one that is still sending after
-//! it was answered.
+//! Wraps a connection's stream with two timeouts. One applies if the client does not read its response, the other if
+//! the client keeps sending after the response.
 
 use std::io;
 use std::pin::Pin;
@@ -12,7 +12,7 @@ use tokio::time::{Sleep, sleep};
 
 use super::progress::Progress;
 
-/// The bytes of one connection.
+/// A connection's byte stream, with timeouts.
 #[derive(Debug)]
 pub(super) struct Wire<S> {
     io: S,
