@@ -23,7 +23,8 @@ use crate::serve::{self, Certificates};
 use crate::store::partitions;
 use crate::{Error, database, hops, registry};
 
-/// Starts the ingest listener and its background tasks. Without a listener, the program serves the router.
+/// Starts the ingest listener and its background tasks. If `listener` is `None`, the embedding program serves the
+/// router itself.
 pub(super) async fn start(
     process: &ProcessState,
     running: &mut Running,
@@ -61,8 +62,8 @@ pub(super) async fn start(
                 drop(router);
             }
         }
-        // The router is dropped, and with it the recorder's last handle. The writers write the queued requests and then end. A
-        // cancelled request may still hold a handle, so this has a time limit.
+        // Dropping the router drops the recorder's last handle, so the writers store the queued requests and exit. The
+        // wait needs a timeout, because a cancelled request may still hold a handle.
         let written = async { while writers.join_next().await.is_some() {} };
         if tokio::time::timeout(settings.shutdown_grace, written).await.is_err() {
             tracing::warn!("recorder.grace_over");
@@ -74,7 +75,7 @@ pub(super) async fn start(
     Ok(seen)
 }
 
-/// The listener's shared state, and the tasks that end when it is dropped.
+/// Builds the ingest listener's shared state. The returned tasks exit when that state is dropped.
 async fn ingest(process: &ProcessState, seam: Option<Seam>) -> Result<(Ingest, Seen, JoinSet<()>), Error> {
     let ProcessState { config, pools, wake, answers, data_keys, reloadable, tracer } = process;
     let unreachable = || Error::database("the database can't be reached");

@@ -11,7 +11,7 @@ use crate::receive::intake::{Intake, Local, Settings};
 use crate::receive::record::Recorder;
 use crate::receive::write::Writer;
 
-/// The `tasks` end when the returned value is dropped.
+/// Builds the intake. The background tasks that it adds to `tasks` exit when the intake is dropped.
 pub(super) async fn intake(
     config: &Config,
     recorder: Recorder,
@@ -26,7 +26,7 @@ pub(super) async fn intake(
     let unusable = |why: &dyn std::fmt::Display| {
         Error::contradiction(format!("the intake log in {} can't be used: {why}", config.intake.folder.display()))
     };
-    // Blocking, since after a crash the whole file is read.
+    // Use a blocking thread, because opening the log after a crash reads the whole file.
     let opened = tokio::task::spawn_blocking(move || Local::open(&folder)).await.map_err(|error| unusable(&error))?;
     let log = opened.map_err(|error| unusable(&error))?;
     let settings = Settings {

@@ -22,7 +22,7 @@ pub(super) struct Seen {
     pub(super) intake: Option<Arc<Held>>,
 }
 
-/// Starts the operator listener. Without one, the program serves the router.
+/// Starts the operator listener. If `listener` is `None`, the embedding program serves the router itself.
 pub(super) fn start(
     process: &ProcessState,
     running: &mut Running,

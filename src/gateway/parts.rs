@@ -55,7 +55,7 @@ pub(super) async fn start(
     if let Some(watch) = watch {
         running.background(watch);
     }
-    // As many requests may wait for a handler's answer as for the recorder.
+    // `recorder.queue` also limits how many requests may wait for a handler's answer.
     let answers = Arc::new(Answers::new(config.recorder.queue, running.stop_ingest.clone()));
     let reloadable = Reloadable {
         retention: Arc::new(ArcSwap::from_pointee(config.retention.clone())),
@@ -113,7 +113,7 @@ async fn open_payloads(keys: &DataKeys, config: &Config, pools: &Pools) -> Resul
     })
 }
 
-/// Registers the sources if this process receives, and the handlers if it runs them.
+/// Registers the sources if this process has the ingest role, and the handlers if it has the worker role.
 async fn declare(config: &Config, handlers: &[Handler], pools: &Pools) -> Result<(), Error> {
     if config.server.roles.contains(&ProcessRole::Worker) && !config.forwards.is_empty() {
         let forgotten = async {
@@ -129,7 +129,8 @@ async fn declare(config: &Config, handlers: &[Handler], pools: &Pools) -> Result
         .map_err(Error::database("sources and handlers can't be declared"))
 }
 
-/// Deletes the breakers of `config`'s forwards that none of `handlers` uses. No job would ever close them.
+/// Deletes circuit breakers that belong to `config`'s forwards but are no longer used by any of `handlers`. No job
+/// would ever close such a breaker.
 pub(super) async fn forget_former_breakers(
     conn: &mut sqlx::PgConnection,
     config: &Config,

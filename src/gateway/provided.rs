@@ -37,7 +37,8 @@ impl Provided {
         Ok(config)
     }
 
-    /// Connects to the pool's database, to `database.url`, or to a Postgres that this starts.
+    /// Connects to the database of the program's pool, if there is one. Otherwise uses `database.url` or starts an
+    /// embedded Postgres.
     pub(super) async fn open(&self, config: &Config) -> Result<Database, Error> {
         let Some(pool) = &self.pool else { return Database::open(&config.database).await };
         let options = pool.connect_options();

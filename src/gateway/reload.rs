@@ -1,7 +1,7 @@
 //! Applies a changed configuration to a running gateway: all of it or nothing.
 //!
-//! All steps that can fail come first. The last of them writes the database's rows. Then the new sources, handlers and
-//! settings replace the old ones in memory, which can't fail. Requests and runs in progress keep what they began with.
+//! All fallible steps run first, ending with the database update. Then the sources, handlers and settings are replaced
+//! in memory, which can't fail. Requests and jobs in progress keep their old settings.
 
 use std::panic::resume_unwind;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub(super) struct Reload {
     pub(super) program: Program,
-    /// The configuration in force. It stays locked during a reload, so that reloads follow each other.
+    /// The active configuration. The lock is held throughout a reload, so that only one reload runs at a time.
     pub(super) config: Mutex<Config>,
     pub(super) pools: Pools,
     pub(super) reloadable: Reloadable,

@@ -16,14 +16,14 @@ use crate::deliver::Worker;
 use crate::store::workers;
 use crate::telemetry::traces::Tracer;
 
-/// How long deleting the worker's row may take, even if the grace is shorter.
+/// The timeout for deleting the worker's row at shutdown. It applies even if `server.shutdown_grace` is shorter.
 const LEAVING: Duration = Duration::from_secs(5);
 
-/// The name in the audit trail for a reload that the process itself asked for, as on SIGHUP.
+/// The actor in the audit trail for a reload that the process starts itself, for example on SIGHUP.
 const SELF: &str = "hookgate";
 
-/// A gateway whose roles have started. Dropping it stops them at once, like a crash. Call [`Running::shutdown`] to stop them in
-/// order.
+/// A running gateway. Dropping this value stops the gateway abruptly, like a crash. Call [`Running::shutdown`] to stop
+/// gracefully.
 #[derive(Debug)]
 pub struct Running {
     pub(super) ingest_addr: Option<SocketAddr>,
@@ -39,11 +39,12 @@ pub struct Running {
     pub(super) tracer: Option<Tracer>,
     worker: Option<(Arc<Worker>, JoinHandle<()>)>,
     background: JoinSet<()>,
-    /// Cancelled when the first role has ended, in whatever way.
+    /// Cancelled as soon as any role's task exits or panics.
     stopped: CancellationToken,
     database: Database,
     grace: Duration,
-    /// Stops the roles' tasks when this is dropped, even if a later role failed to start. The tasks would otherwise continue.
+    /// Stops the roles' tasks on drop. Without these guards, roles that already started would keep running after
+    /// another role failed to start.
     _stop: [DropGuard; 3],
 }
 
@@ -99,7 +100,8 @@ impl Running {
         self.worker = Some((worker, running));
     }
 
-    /// The address that receives webhooks, if this process does. It has the actual port if the configuration says 0.
+    /// The address of the ingest listener, if this process has one. If port 0 was configured, the address contains the
+    /// assigned port.
     pub fn ingest_addr(&self) -> Option<SocketAddr> {
         self.ingest_addr
     }
@@ -113,16 +115,16 @@ impl Running {
     /// receives webhooks. Merge it into the program's own router.
     ///
     /// - Serve it with `into_make_service_with_connect_info::<SocketAddr>()`: sources may admit only some addresses.
-    /// - Below a prefix, set `server.public_url` with the prefix: some providers sign the URL.
+    /// - If you nest it under a path prefix, include the prefix in `server.public_url`: some providers sign the URL.
     /// - TLS, slow clients and the number of connections are then the program's concern.
     /// - Stop the program's server before [`Running::shutdown`], which waits for the requests in flight.
     pub fn ingest_router(&self) -> Option<Router> {
         self.ingest_router.clone()
     }
 
-    /// The operator API, `/metrics`, `/healthz` and `/readyz`, if the gateway was built without listeners and has the
-    /// operator role. Nest it below a path of its own, such as `/hookgate`. The dashboard works only at the root of an
-    /// address.
+    /// The router for the operator API, `/metrics`, `/healthz` and `/readyz`. Available if the gateway was built
+    /// without listeners and has the operator role. Nest the router under its own path, such as `/hookgate`. The
+    /// dashboard, however, works only if the router is served at `/`.
     pub fn operator_router(&self) -> Option<Router> {
         self.operator_router.clone()
     }
@@ -152,8 +154,8 @@ impl Running {
     /// [`Builder::reload_with`](crate::Builder::reload_with), and applies sources, secrets, forwards, limits and retention.
     /// Returns a line for each change, such as `+ forward mail`.
     ///
-    /// After an error nothing has changed. Its text has the sentences of `hookgate check`, or names the settings that need a
-    /// restart. Requests and jobs in progress end under the settings that they began with.
+    /// If the reload fails, nothing changes. The error reports the same problems as `hookgate check`, or names the
+    /// settings that need a restart. Requests and jobs in progress finish with their old settings.
     pub async fn reload(&self) -> Result<Vec<String>, Error> {
         match &self.reload {
             Some(reload) => Arc::clone(reload).run(SELF.to_owned()).await,
@@ -164,7 +166,7 @@ impl Running {
     /// Stops the gateway in this order:
     ///
     /// - Ingest accepts no new requests. Those in flight are recorded and answered.
-    /// - The worker claims no more jobs. Running ones may finish within the grace, and the others are handed back.
+    /// - The worker claims no more jobs. Running jobs get the grace period to finish; the rest return to the queue.
     /// - The operator listener, the database connections and hookgate's own Postgres stop.
     pub async fn shutdown(mut self) {
         self.stop_ingest.cancel();

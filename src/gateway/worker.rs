@@ -9,8 +9,8 @@ use crate::deliver::{self, Worker};
 use crate::handler::{Handler, State};
 use crate::{Error, breaker, wake};
 
-/// The memory for large payloads of running jobs is `server.bytes_in_flight` divided by this. It is separate from the memory for
-/// received bodies.
+/// Large payloads of running jobs may use `server.bytes_in_flight / RUNNING_PART` bytes. This budget is separate from
+/// the budget for incoming request bodies.
 const RUNNING_PART: usize = 4;
 
 /// Starts the worker.
