@@ -1,8 +1,8 @@
 //! Logs a repeated failure as one outage: a line when it begins, one a minute while it lasts, and one when it is over.
 //!
-//! While the database is unreachable, everything that runs periodically fails: claims, heartbeats, gauges, every
-//! request. A line for each failure would hide the important one, and could fill the disk whose lack of space stopped
-//! the database. At level `debug` each failure is logged.
+//! While the database is unreachable, every claim, heartbeat, gauge update and request fails. Logging each failure
+//! would bury the important line. It could also fill the disk, when a lack of space may be what stopped the database.
+//! Individual failures are logged at level `debug`.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,8 +14,8 @@ use crate::sqlstate::Refusal;
 
 /// Time between two log lines about the same outage.
 const SUMMARY: Duration = Duration::from_secs(60);
-/// A success ends an outage only if the last failure was at least this long ago. A server that refuses writes still
-/// answers reads.
+/// A success ends an outage only if the last failure was at least this long ago. One success alone proves little,
+/// because a server that refuses writes still answers reads.
 const QUIET: Duration = Duration::from_secs(5);
 
 /// The name of the step that opens handlers' transactions. A pool timeout there can mean that handlers hold every
@@ -61,7 +61,7 @@ pub(crate) fn failed(step: &'static str, error: &sqlx::Error) {
     }
 }
 
-/// Notes that a step worked, and logs the outages that this ends.
+/// Records that a step succeeded, and logs the end of any outage that is now over.
 pub(crate) fn went_well(step: &'static str) {
     if !TROUBLED.load(Ordering::Relaxed) {
         return;
@@ -84,8 +84,7 @@ fn locked() -> MutexGuard<'static, Outages> {
 /// Why a step fails.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Cause {
-    /// The server is unreachable, accepts no writes or lacks a resource. This is one outage, however many steps it
-    /// stops.
+    /// The server is unreachable, read-only or out of resources. All steps that fail for this cause share one outage.
     Database,
     /// The step's pool had no free connection, and nothing else shows that the database is unreachable.
     Connections(&'static str),
@@ -97,7 +96,8 @@ impl Cause {
     fn of(step: &'static str, error: &sqlx::Error) -> Self {
         match error {
             sqlx::Error::PoolTimedOut if step == LENT => Self::Connections(step),
-            // The server did answer, but its value can't be decoded, or not with the configured keys.
+            // The server responded, but the returned value can't be decoded, or can't be decrypted with the configured
+            // keys.
             sqlx::Error::Configuration(_) | sqlx::Error::Decode(_) | sqlx::Error::ColumnDecode { .. } => {
                 Self::Step(step)
             }
@@ -178,8 +178,8 @@ impl Outages {
         Some(News::Lasts(*outage))
     }
 
-    /// Removes and returns the outages that end because `step` worked. Any step shows that the database is back. A
-    /// step's own failure ends only when that step works.
+    /// Removes and returns the outages that are over now that `step` has succeeded. The success of any step can end a
+    /// database outage. An outage specific to one step ends only when that step succeeds.
     fn went_well(&mut self, step: &'static str, now: Instant) -> Vec<(Cause, Outage)> {
         let mine = [Cause::Database, Cause::Connections(step), Cause::Step(step)];
         self.0.extract_if(.., |cause, outage| mine.contains(cause) && now - outage.last >= QUIET).collect()

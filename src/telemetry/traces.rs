@@ -1,11 +1,11 @@
 //! OpenTelemetry traces: one for each delivery, from its request to its last attempt.
 //!
-//! An attempt may run days later and in another process. The ids that connect it to its trace are computed from the
-//! delivery, so nothing is stored for them:
+//! An attempt may run days later and in another process. Its trace id and parent span id are derived from the delivery,
+//! so they need no extra storage:
 //!
-//! - The trace has the id of the sender's `traceparent`, which is stored with the other headers. Without one, it has the
+//! - The trace id comes from the sender's `traceparent` header, which is stored. Without that header, it is the
 //!   delivery's id.
-//! - The span that recorded the delivery has the second half of the delivery's id. It is the parent of all attempts.
+//! - The id of the `record` span is the second half of the delivery's id. This span is the parent of all attempts.
 
 mod otlp;
 
@@ -24,7 +24,7 @@ use crate::outbound::Resolver;
 /// The header that names a trace and the span that the request belongs to.
 pub(crate) const TRACEPARENT: &str = "traceparent";
 
-/// Most spans that wait for the collector. Later ones are dropped.
+/// The maximum number of spans queued for the collector. When the queue is full, new spans are dropped.
 const QUEUE: usize = 16 * 1024;
 /// The longest time that a stopping gateway waits for the collector.
 const FAREWELL: Duration = Duration::from_secs(2);
@@ -34,12 +34,13 @@ const FAREWELL: Duration = Duration::from_secs(2);
 pub(crate) struct SpanContext {
     trace_id: u128,
     span_id: u64,
-    /// Whether the trace is collected. All its spans follow the first one's decision.
+    /// Whether the trace is exported. All spans inherit this decision from the root span.
     is_sampled: bool,
 }
 
 impl SpanContext {
-    /// Reads a `traceparent` header. `None` if it is not valid: the trace then begins here.
+    /// Parses a `traceparent` header. Returns `None` if the header is invalid, in which case hookgate starts a new
+    /// trace.
     pub(crate) fn parse(header: &[u8]) -> Option<Self> {
         let mut fields = std::str::from_utf8(header).ok()?.split('-');
         let mut field = |digits: usize| {
@@ -76,14 +77,14 @@ impl fmt::Display for SpanContext {
 #[derive(Debug)]
 pub(crate) struct Span {
     pub(crate) context: SpanContext,
-    /// The span that caused this one. `None`: the trace begins with this one.
+    /// The parent span, or `None` for the root span of a trace.
     pub(crate) parent: Option<SpanContext>,
     pub(crate) name: String,
     pub(crate) kind: Kind,
     pub(crate) started: SystemTime,
-    /// Configured names, ids of hookgate, and words of our enums: never a value that a sender chose.
+    /// Contains only configured names, hookgate's own ids and fixed labels, never a value that a sender chose.
     pub(crate) attributes: Vec<Value>,
-    /// Why the work failed, as a word of our enums.
+    /// A fixed label that says why the work failed.
     pub(crate) error: Option<&'static str>,
 }
 
@@ -96,7 +97,7 @@ pub(crate) enum Kind {
     Client = 3,
     /// Creates work for later.
     Producer = 4,
-    /// Does such work.
+    /// Processes work that a `Producer` span created.
     Consumer = 5,
 }
 
@@ -117,7 +118,7 @@ enum Item {
     Flush(oneshot::Sender<()>),
 }
 
-/// Queues spans for the collector, and never waits for it. A gateway has a tracer only if `traces.otlp` is set.
+/// Queues spans for the collector without blocking. A gateway has a tracer only if `traces.otlp` is set.
 #[derive(Debug, Clone)]
 pub(crate) struct Tracer {
     queue: mpsc::Sender<Item>,
@@ -146,8 +147,8 @@ impl Tracer {
         SpanContext { trace_id, span_id: id as u64, is_sampled }
     }
 
-    /// Whether a delivery's trace is sampled. The decision uses the id's last 32 bits, the only ones that are random
-    /// for each id, so all processes agree.
+    /// Whether a delivery's trace is sampled. The decision depends on the delivery id, so all processes agree. Only the
+    /// last 32 bits are used, because only they are random in every id.
     fn samples(&self, id: u128) -> bool {
         f64::from(id as u32) < self.sample * 2f64.powi(32)
     }
@@ -162,7 +163,7 @@ impl Tracer {
         }
     }
 
-    /// Waits until the queued spans are sent, but not for long.
+    /// Waits until the queued spans are sent, for at most `FAREWELL`.
     pub(crate) async fn flush(&self) {
         let (flushed, all_sent) = oneshot::channel();
         let sent = async {

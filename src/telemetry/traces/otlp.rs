@@ -1,6 +1,6 @@
 //! Sends spans to a collector: OTLP over HTTP, as JSON. <https://opentelemetry.io/docs/specs/otlp/#otlphttp>
 //!
-//! Spans that the collector does not take are dropped. Nobody waits for it.
+//! Spans that the collector does not accept are dropped. Requests and jobs never wait for the collector.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -16,13 +16,13 @@ use super::{Item, Span, attribute, number};
 use crate::config::Traces;
 use crate::outbound::Resolver;
 
-/// How long a span waits for others, so that they share a request.
+/// How long spans are collected into a batch before it is sent.
 const DELAY: Duration = Duration::from_secs(1);
-/// Most spans of one request.
+/// The maximum number of spans in one request.
 const BATCH: usize = 1024;
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// A success ends the trouble with a collector only if the last failure was at least this long ago. Otherwise a collector
-/// that refuses every other request would fill the log.
+/// The collector counts as recovered only after this long without a failure. Otherwise a collector that refuses every
+/// other request would flood the log.
 const QUIET: Duration = Duration::from_secs(60);
 
 /// Why spans were dropped.
@@ -46,7 +46,7 @@ pub(super) struct Collector {
 }
 
 impl Collector {
-    /// `None` if none is configured.
+    /// Returns `None` if no collector is configured.
     pub(super) fn of(traces: &Traces, resolver: Resolver) -> Option<Self> {
         let mut url = traces.otlp.clone()?;
         url.set_path(&format!("{}/v1/traces", url.path().trim_end_matches('/')));
@@ -87,7 +87,7 @@ impl Collector {
     }
 
     fn client(&self) -> reqwest::Result<Client> {
-        // An error means that the program has already chosen a crypto provider. That choice stands.
+        // An error means that the program has already installed a crypto provider, which is then used.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let client = Client::builder()
             .timeout(TIMEOUT)
@@ -96,7 +96,7 @@ impl Collector {
             .retry(retry::never())
             .user_agent(concat!("hookgate/", env!("CARGO_PKG_VERSION")))
             .dns_resolver(self.resolver.clone());
-        // Without TLS, it must work on a machine without CA certificates.
+        // For plain HTTP, load no CA certificates, because the machine may have none.
         if self.url.scheme() == "https" { client.build() } else { client.tls_certs_only([]).build() }
     }
 
