@@ -1,8 +1,8 @@
 //! Decides which addresses hookgate may connect to.
 //!
-//! Promise: every address is checked before a connection, and the checked address is the one that is used. A name is resolved
-//! once for each connection, and only its allowed addresses are passed on. So changing a name's address between check and
-//! connection does not help an attacker.
+//! Promise: hookgate connects only to addresses that it has checked. A host name is resolved once per connection, and
+//! the client receives only the allowed addresses. An attacker therefore gains nothing by changing the DNS record after
+//! the check (DNS rebinding).
 
 mod network;
 mod place;
@@ -20,16 +20,16 @@ use place::Place;
 /// The party that controls which IP address a destination resolves to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Word {
-    /// The operator: the destination is a written address, or a name that exists only in the operator's network.
+    /// The operator: the destination is an IP literal, or a name that exists only in the operator's network.
     Operator,
     /// The owner of the domain name.
     Owner,
 }
 
 impl Word {
-    /// Decides who controls a name's address. The operator controls names without a dot and those reserved for private
-    /// networks: RFC 6761, 6762, 8375, and `internal`. `svc` counts too, because clusters use it for services and it is
-    /// no public domain.
+    /// Decides who controls a host name's address. The operator controls names without a dot, and names reserved for
+    /// private networks (RFC 6761, 6762, 8375, and `.internal`). The same goes for `.svc`, which clusters use for
+    /// services and which is not a public domain.
     fn on(name: &str) -> Self {
         let name = name.trim_end_matches('.').to_ascii_lowercase();
         let is_own = match name.rsplit_once('.') {
@@ -93,7 +93,8 @@ impl Resolver {
         }
     }
 
-    /// The allowed addresses of a name. If there are none, the error is about the last refused one.
+    /// Resolves a name and returns its allowed addresses. If all are refused, the error describes the last refused
+    /// address.
     pub(crate) async fn right_addresses(
         &self,
         name: &str,

@@ -32,9 +32,9 @@ impl Place {
     fn of_v4(address: Ipv4Addr) -> Self {
         match address.octets() {
             [0, ..] => NOBODY,
-            // All of link-local. Alibaba and Azure use addresses outside it.
+            // The whole link-local range, plus Alibaba's and Azure's metadata addresses, which are outside that range.
             [169, 254, ..] | [100, 100, 100, 200] | [168, 63, 129, 16] => METADATA,
-            // 100.64.0.0/10 is for carriers. Tailscale and some clusters also use it for their machines.
+            // 100.64.0.0/10 is reserved for carrier-grade NAT. Tailscale and some clusters also use this range.
             [10 | 127, ..] | [172, 16..=31, ..] | [192, 168, ..] | [100, 64..=127, ..] => Self::Private,
             [192, 0, 0 | 2, _] | [192, 88, 99, _] | [198, 18 | 19, ..] | [198, 51, 100, _] | [203, 0, 113, _] => {
                 RESERVED
