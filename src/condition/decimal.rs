@@ -1,10 +1,10 @@
-//! Compares JSON numbers by value and to the last digit. As floats, two different large ids could be equal.
+//! Compares JSON numbers exactly, by value. Converting to floats could make two different large ids compare equal.
 
 /// A number as digits times a power of ten. Each value has exactly one such form.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Decimal {
     negative: bool,
-    /// The digits from the first to the last that is not zero; empty for zero.
+    /// The digits without leading and trailing zeros. Empty for the number zero.
     digits: Vec<u8>,
     /// The power of ten that the digits are multiplied by.
     exponent: i64,

@@ -9,11 +9,11 @@ use super::decimal::Decimal;
 use super::scalar::{Kind, Scalar};
 use super::{Condition, Pattern, Patterns};
 
-/// Most conditions of one handler, including nested ones.
+/// The maximum number of conditions per handler, including nested conditions.
 const MOST: usize = 64;
 /// Deepest nesting of conditions.
 const DEEPEST: usize = 8;
-/// Most values in one `in`.
+/// The maximum number of values in one `in` list.
 pub(super) const MOST_VALUES: usize = 256;
 /// Longest text in a condition, in bytes.
 const LONGEST: usize = 1024;
@@ -61,16 +61,17 @@ pub(crate) struct Subject<'a> {
 }
 
 impl Filter {
-    /// Checks the conditions and combines them. The error names the invalid condition and says what to write. `setting` is the
-    /// name of the list in that message.
+    /// Validates the conditions and combines them into a filter. An error names the invalid condition and says how to
+    /// fix it. `setting` is the configuration key to show in errors, such as `when`.
     pub(crate) fn of(setting: &str, conditions: &[Condition]) -> Result<Self, String> {
         let mut reader = Reader { left: MOST, pointers: Vec::new() };
         let tests = reader.list(setting, conditions, 1)?;
         Ok(Self { tests, pointers: reader.pointers })
     }
 
-    /// Reads the conditions stored with a handler. If this release can't read them, perhaps because a newer one wrote them, they
-    /// filter out every event. Filtered events can be replayed, while an event that was handled by mistake could not be undone.
+    /// Parses the conditions stored with a handler. If parsing fails, perhaps because a newer release wrote them, the
+    /// filter rejects every event. That is the safe choice: a filtered event can be replayed, but a handler's effects
+    /// can't be undone.
     pub(crate) fn stored(when: &serde_json::Value) -> Self {
         let conditions = serde_json::from_value::<Vec<Condition>>(when.clone()).map_err(|error| error.to_string());
         conditions.and_then(|conditions| Self::of("when", &conditions)).unwrap_or_else(|why| {

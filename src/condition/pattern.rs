@@ -48,9 +48,9 @@ impl Pattern {
     pub fn matches(&self, text: &str) -> bool {
         let (pattern, text) = (self.0.as_bytes(), text.as_bytes());
         let (mut p, mut t) = (0, 0);
-        // Where to continue after a mismatch: behind the last star, one byte further on in the text. Only the last star
-        // needs another try, because an earlier one gains nothing by matching more. This limits the cost of a hostile
-        // event type to pattern × text.
+        // The backtracking point: after a mismatch, the last star consumes one more byte and matching resumes after
+        // that star. Earlier stars never need backtracking, because matching more gains them nothing. So even a hostile
+        // event type costs at most O(pattern length × text length).
         let mut retry: Option<(usize, usize)> = None;
         while t < text.len() {
             if pattern.get(p) == Some(&b'*') {
@@ -171,7 +171,7 @@ mod tests {
         }
     }
 
-    /// The plain definition, with exponential cost, to compare the fast version with.
+    /// A naive reference implementation with exponential cost, used to check the fast version.
     fn by_definition(pattern: &[u8], text: &[u8]) -> bool {
         match pattern.split_first() {
             None => text.is_empty(),
@@ -199,7 +199,7 @@ mod tests {
             if texts.iter().any(|text| one.matches(text) && other.matches(text)) {
                 prop_assert!(overlap);
             }
-            // Texts of up to ten bytes are enough to find any that two patterns of five bytes have in common.
+            // If two patterns of up to five bytes overlap, they both match some text of at most ten bytes.
             if !overlap {
                 for number in 0..2_048_u32 {
                     let length = 31 - (number + 1).leading_zeros();

@@ -13,7 +13,7 @@ pub(super) enum Kind {
     Text(String),
     Number(Number),
     Bool(bool),
-    /// A number that JSON can't express, such as infinity. It is refused at start.
+    /// A number that JSON can't express, such as infinity. The gateway refuses it at startup.
     NoNumber,
 }
 
