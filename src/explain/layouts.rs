@@ -10,9 +10,9 @@ use toml::{Table, Value};
 
 use super::Asked;
 
-/// The longest search. A request with many headers must not keep the user waiting.
+/// The time limit for the search, so that a request with many headers does not keep the user waiting.
 const PATIENCE_MS: u128 = 3_000;
-/// The longest prefix that may stand before a signature.
+/// The maximum length of a signature's prefix, such as `sha256=`.
 const LONGEST_PREFIX: usize = 16;
 /// Separators between the signed parts.
 const BETWEEN: [&str; 3] = [".", ":", ""];
@@ -148,8 +148,8 @@ mod tests {
 
     use super::*;
 
-    /// The description found for a request that is signed as `description` says, while the receiver expects another
-    /// one.
+    /// Signs a request with the HMAC settings in `description`, and returns the settings that `fitting` guesses for a
+    /// misconfigured receiver.
     fn found(description: &str, headers: &[(&str, &str)]) -> Option<String> {
         let truth = custom(&toml::from_str(description).expect("a description")).expect("a provider");
         let believed = custom(&toml::from_str("header = 'x-signature'").expect("a description")).expect("a provider");
