@@ -86,7 +86,8 @@ fn the_last_failure_of_the_budget_is_death() {
     assert_eq!(after(11), Transition::Dead(Death::Exhausted));
 }
 
-/// Runs a job that fails at each try. Returns the seconds from the first failure to each retry, and the job's death.
+/// Simulates a job that always fails. Returns the time of each retry, in seconds since the first failure, and the
+/// reason why the job ends up dead.
 fn outage(policy: &Policy, jitter: f64) -> (Vec<u64>, Death) {
     let (mut history, mut tries) = (History::default(), Vec::new());
     loop {
@@ -136,7 +137,7 @@ fn a_forwards_job_that_is_only_ever_deferred_is_given_up_in_time_and_a_functions
     assert_eq!(deferred(&forward, Some(540)), Transition::Defer { wait: secs(60), ends: true });
     assert_eq!(deferred(&forward, Some(541)), given_up(600));
     assert_eq!(deferred(&function, Some(9_999_999)), Transition::Defer { wait: secs(60), ends: false });
-    // If only attempts are limited, the default time limit applies: a deferral uses no attempt.
+    // If the policy limits only attempts, deferrals get the default time limit, because they never use up attempts.
     let counted = Policy { give_up_after: None, ..forward };
     assert_eq!(deferred(&counted, Some(600)), Transition::Defer { wait: secs(60), ends: true });
     assert_eq!(deferred(&counted, Some(3 * 86_400)), given_up(3 * 86_400));
