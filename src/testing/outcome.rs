@@ -1,4 +1,5 @@
-//! The outcome that a handler's test sees. Programs match it exhaustively, so it gets no new variants, unlike the engine's.
+//! The outcome type for handler tests. Users match on it exhaustively, so unlike the internal `job::Outcome`, it must
+//! not gain variants.
 
 use std::time::Duration;
 
@@ -22,19 +23,20 @@ pub enum Outcome {
     Timeout,
     /// The handler panicked.
     Panic,
-    /// The handler snoozed the job, for instance because an earlier event has not arrived. Uses no attempt of the
-    /// budget.
+    /// The handler snoozed the job, for instance because an earlier event has not arrived. This does not count towards
+    /// the attempt limit.
     Snoozed {
-        /// The longest time to pass over the job. It ends sooner if another job of the lane ends.
+        /// The maximum length of the snooze. The job resumes sooner if another job in its lane finishes.
         wait: Duration,
     },
-    /// The handler can't be run for now: its breaker is open, or a forward's destination answered 429. Uses no attempt
-    /// of the budget.
+    /// The handler can't run now: its circuit breaker is open, or a forward's destination returned 429. This does not
+    /// count towards the attempt limit.
     Deferred {
         /// How long to wait.
         wait: Duration,
     },
-    /// The handler ended the transaction that was lent to it, so its effects can't be tied to its completion.
+    /// The handler committed or rolled back the job's transaction itself, so its writes can't commit atomically with
+    /// the job's result.
     Escaped,
 }
 

@@ -1,19 +1,19 @@
-//! Compares what runs of a handler left in the tables of its database.
+//! Compares the contents of the database's tables after different runs of a handler.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value};
 use sqlx::{AssertSqlSafe, PgConnection};
 
-/// Lists the tables that hookgate's migrations make. The schema can have tables of others too: it is the first in the search path of a
-/// role named `hookgate`.
+/// Lists the tables that hookgate's migrations create. The `hookgate` schema may also contain the user's tables,
+/// because it is the default schema for a database role named `hookgate`.
 const OWN: &str = include_str!("../../migrations/schema.golden");
 
 /// The rows of every table that is not hookgate's own.
 #[derive(Debug)]
 pub(super) struct Tables(BTreeMap<String, Vec<Map<String, Value>>>);
 
-/// Columns whose values differ between runs that did the same, such as times and generated ids.
+/// Columns whose values differ even between identical runs, such as timestamps and generated ids.
 #[derive(Debug)]
 pub(super) struct Volatile(BTreeSet<(String, String)>);
 

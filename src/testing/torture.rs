@@ -18,7 +18,8 @@ use crate::store::{JobKey, Token, handler_tx};
 
 /// The most attempts per event. Only the first is made to crash, so the second must succeed.
 const ATTEMPTS: u32 = 2;
-/// How long a stalled attempt is kept before it is dropped: the second attempt may need a mutex that it holds.
+/// The longest time that the second attempt may run while the first is stalled. The stalled attempt is then dropped,
+/// because it may hold a mutex that the second needs.
 const STALL: Duration = Duration::from_secs(10);
 
 /// Why a handler did not pass [`torture`].
@@ -46,7 +47,7 @@ pub enum Torn {
     Database(#[from] sqlx::Error),
 }
 
-/// Shows the text, because that is what a failed test prints.
+/// Prints the error message, because a failed test shows the `Debug` output.
 impl fmt::Debug for Torn {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -56,9 +57,10 @@ impl fmt::Debug for Torn {
     }
 }
 
-/// Runs the handler on one event again and again. Each time it crashes at another boundary of a step, the transaction or a message,
-/// and is then retried. At last, the event is replayed by force. After each of these, the tables of the database, the messages and the
-/// calls of steps must be the same as after one clean run. Returns the number of places at which the handler crashed.
+/// Tests that a handler is safe to retry, by running it repeatedly on one event. Each run crashes at a different point
+/// around a step, the transaction or a published message, and is then retried. Finally, the event is replayed by force.
+/// In every scenario, the database tables, published messages and step calls must match those of one clean run. Returns
+/// the number of crash points.
 ///
 /// Two more rounds come before the replay:
 ///
@@ -88,7 +90,7 @@ pub async fn torture(handler: &Handler, event: Event, pool: &PgPool) -> Result<u
         Some(difference) if !effects.is_held => Err(Torn::Differs { when, difference }),
         _ => Ok(()),
     };
-    // The first run was rolled back. If it left anything, that was written outside the job's transaction.
+    // The first run was rolled back, so any rows left from it were written outside the job's transaction.
     compare("it writes outside `cx.tx()` and ran twice".to_owned(), &again)?;
     for (number, boundary) in clean.reached.iter().enumerate() {
         let when = format!("it crashed {boundary}");
@@ -124,12 +126,14 @@ struct Effects {
     reached: Vec<String>,
     /// A step whose call took effect twice.
     repeated: Option<String>,
-    /// Whether the job waits for a person. Its effects are then incomplete, which is no fault.
+    /// Whether the job is waiting for a person's approval. Incomplete effects are then expected, and do not fail the
+    /// test.
     is_held: bool,
 }
 
 impl Effects {
-    /// The first difference from a clean run, which is `self`. With `exact`, the payloads of messages count.
+    /// Describes the first difference between `other` and the clean run `self`. Message payloads are compared only if
+    /// `exact` is set.
     fn difference(&self, other: &Self, volatile: &Volatile, exact: bool) -> Option<String> {
         if let Some(name) = &other.repeated {
             return Some(format!(
@@ -165,7 +169,8 @@ impl Victim<'_> {
         self.effects_from(1, &Arc::new(rehearsal), times, when).await
     }
 
-    /// Lets the first attempt stall at this boundary while a second one does the job. `None` if the handler returns before it.
+    /// Stalls the first attempt at `boundary` while a second attempt completes the job. Returns `None` if the handler
+    /// finishes without reaching that boundary.
     async fn rivalled(&self, boundary: usize, volatile: &Volatile, when: &str) -> Result<Option<Effects>, Torn> {
         let rehearsal = Arc::new(Rehearsal::crashing_at(boundary));
         let mut cx = Context::new(self.parts(&rehearsal, 0, 1, Token { worker: Uuid::now_v7(), n: 1 }));
