@@ -1,7 +1,8 @@
-//! Answers that handlers give to the senders of their requests, and the requests that wait for them.
+//! Passes a handler's answer to the HTTP requests that are waiting for it.
 //!
-//! Promise: an answer is relayed only after it was recorded together with its job's end. A worker of this process
-//! delivers it right after that commit. Answers from other processes are read from the table (`receive/respond.rs`).
+//! Promise: a sender gets an answer only after the answer has been committed together with the job's result. If the job
+//! ran in this process, the worker delivers the answer right after that commit. If the job ran in another process,
+//! `receive/respond.rs` reads the answer from the database.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -16,7 +17,7 @@ use uuid::Uuid;
 /// The largest body of an answer, in bytes.
 pub(crate) const LARGEST: usize = 256 * 1024;
 
-/// A recorded job's answer.
+/// The HTTP response that a handler produced, as stored with the job's result.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Answer {
     pub(crate) status: StatusCode,
@@ -91,7 +92,7 @@ impl std::fmt::Debug for Answers {
 }
 
 impl Answers {
-    /// At most `places` requests wait at once, and none once `stop` is cancelled.
+    /// Allows at most `places` requests to wait at once. Cancelling `stop` ends all waits.
     pub(crate) fn new(places: usize, stop: CancellationToken) -> Self {
         let places = Semaphore::new(places.min(Semaphore::MAX_PERMITS));
         Self { waiting: Mutex::default(), one_more: Notify::new(), places, stop }
@@ -128,7 +129,7 @@ impl Answers {
         self.one_more.notified().await;
     }
 
-    /// The awaited answers, each with its latest deadline.
+    /// Lists the answers that requests are waiting for, each with the latest deadline among those requests.
     pub(crate) fn wanted(&self) -> Vec<(AnswerKey, Instant)> {
         let waiting = self.lock();
         waiting.iter().filter_map(|(key, all)| Some((*key, all.iter().map(|one| one.until).max()?))).collect()
@@ -149,7 +150,7 @@ impl Drop for Leaves<'_> {
     fn drop(&mut self) {
         let mut waiting = self.answers.lock();
         if let Some(all) = waiting.get_mut(&self.key) {
-            // This request's receiver is dropped before this guard, so its sender counts as closed.
+            // This request's channel receiver was dropped before this guard, so `is_closed` is true for its entry.
             all.retain(|one| !one.told.is_closed());
             if all.is_empty() {
                 waiting.remove(&self.key);

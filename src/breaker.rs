@@ -1,5 +1,5 @@
-//! The life of a circuit breaker as a pure function. Each breaker belongs to one forward, or to one dependency that a
-//! function names. All gateways share it through its row.
+//! The state machine of a circuit breaker, as pure functions. Each breaker protects one forward, or one named
+//! dependency of Rust handlers. The state is stored in a database row, so all gateways share it.
 //!
 //! ```text
 //! closed    → open       too many failures in a row; open for a set time, or as long as the last 503 asked for
@@ -30,7 +30,7 @@ pub(crate) use shared::{Availability, Breakers};
 pub(crate) struct Policy {
     /// Failures in a row that open the breaker.
     pub(crate) failures: u32,
-    /// The longest time in which these failures may happen.
+    /// The time window within which these failures must occur to open the breaker.
     pub(crate) within: Duration,
     /// How long the breaker is open the first time.
     pub(crate) open_for: Duration,
@@ -38,19 +38,19 @@ pub(crate) struct Policy {
     pub(crate) longest: Duration,
 }
 
-/// The state of a destination, as far as an attempt shows it.
+/// An attempt's evidence about the health of its destination.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Report {
     /// The destination works, even if it refused this event.
     Succeeded,
     /// The destination is unreachable or answers with an error of its own.
     Failed {
-        /// The wait that it asked for in `Retry-After`.
+        /// The delay that the destination requested in `Retry-After`.
         unavailable_for: Option<Duration>,
     },
-    /// The destination answered 429: it works, but takes no more for now.
+    /// The destination answered 429: it is healthy, but is rate limiting requests.
     Limited {
-        /// How long nothing is sent to it.
+        /// How long to stop sending to the destination.
         pause: Duration,
     },
     /// The attempt shows nothing about the destination.
@@ -77,10 +77,10 @@ pub(crate) fn judge(outcome: &Outcome, status: Option<u16>) -> Report {
 
 impl Breaker {
     /// Returns the breaker's state after this report. While the breaker is open or half-open, only the probe's report
-    /// counts, because all other attempts began before it opened.
+    /// counts, because all other attempts began before the breaker opened.
     pub(crate) fn after(self, report: Report, by: Token, now: DateTime<Utc>, policy: &Policy) -> Self {
         let is_probe = self.probe.is_some_and(|probe| probe.by == by);
-        // A limit is no failure: a destination that answers 429 works.
+        // Rate limiting is not a failure: a destination that answers 429 is healthy.
         let report = if let Report::Limited { .. } = report { Report::Succeeded } else { report };
         match (self.state, report) {
             (State::Closed, Report::Succeeded) => Self { failures: 0, counting_since: None, ..self },
@@ -142,7 +142,7 @@ fn passed(since: DateTime<Utc>, now: DateTime<Utc>) -> Duration {
     (now - since).to_std().unwrap_or_default()
 }
 
-/// Adds `length` to `now`, up to the latest date that the type holds.
+/// Adds `length` to `now`, saturating at the maximum date.
 pub(crate) fn later(now: DateTime<Utc>, length: Duration) -> DateTime<Utc> {
     let length = chrono::TimeDelta::from_std(length).ok();
     length.and_then(|length| now.checked_add_signed(length)).unwrap_or(DateTime::<Utc>::MAX_UTC)

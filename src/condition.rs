@@ -1,8 +1,8 @@
-//! Conditions that an event must fulfil before a handler gets it. They look at the event's type, the request's headers and its
-//! JSON. Pure.
+//! Conditions that an event must meet to reach a handler. A condition tests the event type, a request header or a value
+//! in the JSON body. This module does no I/O.
 //!
-//! A [`Condition`] is written by an operator, in the configuration or in Rust, and stored in the database as written. A
-//! [`Filter`] is made from several conditions: they are checked once, and then tested against each event.
+//! An operator writes a [`Condition`] in the configuration or in Rust, and the database stores it unchanged. A
+//! [`Filter`] combines several conditions. The filter is validated once, and then evaluated for each event.
 
 mod decimal;
 mod filter;
@@ -17,7 +17,7 @@ pub(crate) use filter::{Filter, Subject};
 pub use pattern::Pattern;
 pub use scalar::Scalar;
 
-/// A condition on an event, for `Named::when`. The same as a table of `when` in the configuration.
+/// A condition on an event, for `Named::when`. It corresponds to one entry of `when` in the configuration.
 ///
 /// ```
 /// use hookgate::Condition;
@@ -67,19 +67,20 @@ impl Condition {
         Self { event: Some(Patterns::One(pattern.into())), ..Self::default() }
     }
 
-    /// Looks at a header of the request. The case of the name does not matter. If the header is repeated, any of its values may
-    /// match.
+    /// Selects a request header to test. The name is case-insensitive. If the header is repeated, one matching value is
+    /// enough.
     pub fn header(name: impl Into<String>) -> About {
         About(Self { header: Some(name.into()), ..Self::default() })
     }
 
-    /// Looks at the value at a JSON pointer (RFC 6901) in the event: in the request's JSON or, in a batch, in the event's
-    /// element. If a key is repeated, its last occurrence counts. If the body is not JSON, no value exists.
+    /// Selects a value to test by its JSON pointer (RFC 6901). The pointer is relative to the request's JSON body or,
+    /// in a batch, to the event's element. If a key is repeated, its last value is used. If the body is not JSON, the
+    /// value counts as missing.
     pub fn json(pointer: impl Into<String>) -> About {
         About(Self { json: Some(pointer.into()), ..Self::default() })
     }
 
-    /// This condition does not hold.
+    /// Negates a condition.
     #[expect(clippy::should_implement_trait, reason = "it stands beside `any` and `all`, which no operator writes")]
     pub fn not(condition: Self) -> Self {
         Self { not: Some(Box::new(condition)), ..Self::default() }
@@ -99,7 +100,7 @@ impl Condition {
     pub(crate) fn widen(&mut self, widened: &dyn Fn(&[String]) -> Vec<String>) {
         if let Some(patterns) = &mut self.event {
             let all = widened(patterns.each());
-            // The additions must not make a valid list so long that it would be refused.
+            // Skip the expansion if it would make the list too long to pass validation.
             if all.len() > patterns.each().len() && all.len() <= filter::MOST_VALUES {
                 *patterns = Patterns::Several(all);
             }
@@ -111,8 +112,8 @@ impl Condition {
 }
 
 impl About {
-    /// The value equals this text, number or boolean. Texts are compared exactly, numbers by value: 1, 1.0 and 1e0 are equal, but
-    /// the text "1" differs from the number.
+    /// The value equals this string, number or boolean. Strings are compared exactly. Numbers are compared by value, so
+    /// 1, 1.0 and 1e0 are equal. The string "1" does not equal the number 1.
     pub fn equals(self, value: impl Into<Scalar>) -> Condition {
         Condition { equals: Some(value.into()), ..self.0 }
     }
@@ -122,7 +123,7 @@ impl About {
         Condition { one_of: Some(values.into_iter().map(Into::into).collect()), ..self.0 }
     }
 
-    /// The value is a text with this prefix.
+    /// The value is a string with this prefix.
     pub fn starts_with(self, prefix: impl Into<String>) -> Condition {
         Condition { prefix: Some(prefix.into()), ..self.0 }
     }

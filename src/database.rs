@@ -21,7 +21,8 @@ pub(crate) use answered::{answered, is_spent, serves};
 pub(crate) use connections::{Kept, acquire, begin, begin_on, begin_snapshot, begin_with, single, single_on};
 pub(crate) use said::without_rows;
 
-/// Migrations go forward only. The docs say what each locks and whether the previous release can still run.
+/// Migrations can't be reverted. The docs say which locks each migration takes, and whether the previous release can
+/// still run afterwards.
 static MIGRATIONS: Migrator = sqlx::migrate!("./migrations");
 
 /// A connection that was idle for longer than this is checked before use.
@@ -29,17 +30,19 @@ const RESTED: Duration = Duration::from_secs(1);
 /// A connection that does not answer a health check within this time is closed. The limit leaves time for an abandoned
 /// query to finish first.
 const SILENT: Duration = Duration::from_secs(5);
-/// The health check's timeout for an idle connection. It is shorter, because there is no query to finish first.
+/// The timeout for the health check of an idle connection. It is shorter than `SILENT`, because an idle connection has
+/// no query to finish first.
 const SILENT_AT_REST: Duration = Duration::from_secs(1);
 
-/// The engine's connections: one claims, one settles, and one reads payloads and waits for locked lanes.
+/// The size of the engine's pool. One connection claims jobs, one stores results, and one reads payloads and waits for
+/// locked lanes.
 pub(crate) const ENGINE: u32 = 3;
 
 /// A separate pool for each purpose.
 #[derive(Debug, Clone)]
 pub(crate) struct Pools {
     pub(crate) ingest: PgPool,
-    /// For claiming, settling and reading payloads. Handlers never get one of these.
+    /// For claiming jobs, storing results and reading payloads. Handlers never use this pool.
     pub(crate) engine: PgPool,
     /// For handlers' transactions.
     pub(crate) worker: PgPool,
@@ -53,7 +56,7 @@ impl Pools {
         let pool = |connections, patience| pool(connections, Duration::from_secs(patience));
         // Ingest connections never expire: a server that is short of connections might refuse their replacements.
         let kept = pool(settings.ingest_connections, 2).idle_timeout(None).max_lifetime(None);
-        // Acquiring may take up to a day, because the handler's own timeout already limits the wait.
+        // The acquire timeout is a whole day, because the handler's own timeout already limits the wait.
         let mut lent = pool(settings.worker_connections, 24 * 3600);
         if !settings.pooler {
             // Reset each returned session, so that one handler's SET affects neither the next handler nor our
@@ -70,8 +73,8 @@ impl Pools {
         }
     }
 
-    /// Closes all connections, and waits at most this long for those in use. If one does not come back, its database
-    /// stopped answering or a handler blocks its thread. Such a connection ends with the process.
+    /// Closes all connections, waiting up to `within` for those in use. A connection may never be returned if the
+    /// database stopped responding or a handler blocks its thread. Such a connection closes when the process exits.
     pub(crate) async fn close(&self, within: Duration) {
         let closed = async {
             tokio::join!(self.ingest.close(), self.engine.close(), self.worker.close(), self.operator.close())
@@ -88,22 +91,23 @@ fn pool(connections: u32, patience: Duration) -> PgPoolOptions {
         .acquire_timeout(patience)
         // No warnings about slow acquires: a caller that gets no connection in time reports the error itself.
         .acquire_slow_threshold(patience)
-        // A check on every use would cost a round trip, so only connections that were idle are checked. They may have
-        // died meanwhile, or lead to a server that became a standby. If a request must not fail even so, its stage
-        // tries again.
+        // A health check on every use would cost a round trip, so only idle connections are checked before use. While
+        // idle, a connection may have broken, or its server may have become a standby. A broken connection can still
+        // get through, so callers that must not fail have their own retries.
         .test_before_acquire(false)
         .before_acquire(|connection, resting| {
             Box::pin(async move {
                 Ok(resting.idle_for <= RESTED || serves(connection, SILENT_AT_REST).await.unwrap_or(false))
             })
         })
-        // sqlx pings every returned connection without a timeout, so a vanished database host would hang them all and
-        // empty the pool. This check runs first and has a timeout. It also closes busy connections to a server that
-        // became a standby, which the check of idle connections would never see.
+        // sqlx pings every returned connection without a timeout. If the database host vanished, these pings would hang
+        // and exhaust the pool. So this check, which has a timeout, runs first. The check also closes connections to a
+        // server that became a standby, even if they are never idle long enough for the check above.
         .after_release(|connection, _| Box::pin(async move { Ok(serves(connection, SILENT).await.unwrap_or(false)) }))
 }
 
-/// Connects once, without a pool. A pool would try again until its timeout, and the reason would be lost.
+/// Checks that the database is reachable by connecting once, without a pool. A pool would retry and then report a
+/// timeout instead of the real error.
 pub(crate) async fn reach(options: &PgConnectOptions, settings: &config::Database) -> Result<(), Error> {
     const TEXT: &str = "the database can't be reached: check database.url, and that the server runs";
     let options = connections::OPERATOR.of_sessions(options, settings.pooler);
@@ -179,8 +183,8 @@ mod tests {
         }
     }
 
-    /// A busy connection skips the check for idle ones. Unless it is checked on release, it stays on a read-only server
-    /// after a failover.
+    /// A constantly used connection never gets the idle health check. Without a check on release, it would stay
+    /// connected to a read-only server after a failover.
     #[tokio::test]
     async fn a_connection_that_leads_to_a_standby_is_used_once() {
         let database = database().await;
@@ -202,7 +206,7 @@ mod tests {
         // Our sessions must also ignore a default isolation level that was set for another program.
         alter("set default_transaction_isolation = 'repeatable read'").await;
         for pool in [&pools.ingest, &pools.worker, &pools.operator] {
-            // The pool has only one connection, so this is a new one.
+            // The pool's only connection was closed on release, so this opens a new connection.
             let mut connection = pool.acquire().await.unwrap();
             assert!(may_write(&mut connection).await.unwrap(), "{pool:?}");
             let isolation: String =

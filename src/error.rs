@@ -66,7 +66,7 @@ impl Error {
         Self::transparent(Kind::Database, source)
     }
 
-    /// An error with the text and the causes of another one.
+    /// Wraps `inner`, keeping its message and its causes.
     fn transparent(kind: Kind, inner: impl StdError + Send + Sync + 'static) -> Self {
         Self { kind, text: inner.to_string(), source: Some(Box::new(inner)) }
     }
@@ -115,8 +115,8 @@ pub(crate) fn with_causes(error: &dyn StdError) -> String {
     })
 }
 
-/// Suggests the setting to change for a database error. A pooler shows in two ways: it refuses startup parameters, or
-/// it switches sessions, so that a prepared statement is missing or its name is taken.
+/// Suggests the setting to change for a database error. Two symptoms point to a connection pooler. Either startup
+/// parameters are refused, or a prepared statement is missing or already exists because the pooler switched sessions.
 fn hint(error: &sqlx::Error) -> Option<&'static str> {
     let names_option = |text: &str| text.contains("unsupported startup parameter");
     match Refusal::of(error)? {

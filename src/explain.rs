@@ -1,4 +1,5 @@
-//! Judges a captured or kept request as the gateway would. For a refusal it gives the reasons, the likeliest first.
+//! Verifies a captured or quarantined request as the gateway would. If the request would be refused, lists the possible
+//! reasons, most likely first.
 
 mod layouts;
 
@@ -23,11 +24,11 @@ pub(crate) struct Asked<'a> {
 /// How the gateway would treat the request.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Answer {
-    /// It is accepted as an event.
+    /// The request is accepted as an event.
     Delivery,
-    /// It is answered, but is not an event.
+    /// The request is a handshake: it gets a response, but creates no event.
     Handshake,
-    /// It is refused, for these reasons.
+    /// The request is refused, for these reasons.
     Refused(&'static str, Vec<Reason>),
 }
 
@@ -114,7 +115,8 @@ pub(crate) fn answer(asked: &Asked<'_>) -> Answer {
     Answer::Refused(refusal, reasons)
 }
 
-/// For provider "hmac": suggests that `[source.NAME.hmac]` is wrong rather than the secret, with a fix if one is found.
+/// For provider "hmac": reports that the fault may be in `[source.NAME.hmac]` and not in the secret. If other settings
+/// make the signature verify, the reason includes them.
 fn description(asked: &Asked<'_>) -> Reason {
     let fitting = layouts::fitting(asked);
     let is_certain = fitting.is_some();

@@ -69,16 +69,16 @@ impl Builder {
         self
     }
 
-    /// Uses this configuration. [`Builder::run_cli`] loads one itself. Without one, the gateway has no sources and listens on
-    /// loopback only.
+    /// Sets the configuration. This is not needed with [`Builder::run_cli`], which loads the configuration itself. A
+    /// gateway without a configuration has no sources and listens on loopback only.
     #[must_use]
     pub fn config(mut self, config: Config) -> Self {
         self.config = Some(config);
         self
     }
 
-    /// Reads the configuration again with this function at each reload. Without one, the gateway can't reload.
-    /// [`Builder::run_cli`] sets it.
+    /// Sets the function that reads the configuration at each reload. Without this function, the gateway can't reload.
+    /// [`Builder::run_cli`] provides the function itself.
     #[must_use]
     pub fn reload_with(
         mut self,
@@ -88,10 +88,10 @@ impl Builder {
         self
     }
 
-    /// Uses the database of this pool, instead of one that `database.url` names.
+    /// Uses the database that this pool connects to, instead of `database.url`.
     ///
-    /// hookgate opens connections of its own to it, as many as `[database]` says: a busy program can't delay an
-    /// acknowledgement, and the program's session settings do not apply to hookgate.
+    /// hookgate still opens its own connections, with the pool sizes in `[database]`. Your program's queries therefore
+    /// can't delay an acknowledgement by using up connections, and its session settings do not affect hookgate.
     #[must_use]
     pub fn pool(mut self, pool: &PgPool) -> Self {
         self.provided.pool = Some(pool.clone());
@@ -132,8 +132,8 @@ impl Builder {
         migrated
     }
 
-    /// Seals data keys and paired secrets again with the newest sealing key. With `forget`, data keys that can't be opened are
-    /// given up.
+    /// Re-encrypts data keys and paired secrets with the newest sealing key. With `forget`, data keys that can't be
+    /// decrypted are discarded.
     pub(crate) async fn rewrap(&self, forget: bool) -> Result<Rewrapped, Error> {
         let config = self.settings()?;
         if config.secrets.sealing_key.is_none() {
@@ -165,7 +165,8 @@ impl Builder {
     }
 }
 
-/// The settings of a program that gave none. Such a gateway has no sources, so no other machine needs to reach it.
+/// The default settings for a program that supplied no configuration. Its gateway has no sources, so listening on
+/// loopback is enough.
 fn unconfigured() -> Result<Config, Error> {
     tracing::warn!(
         "config.problem: the gateway has no configuration, so it has no sources and listens on loopback only: call \
@@ -275,8 +276,8 @@ fn bind(wanted: bool, setting: &str, address: SocketAddr) -> Result<Option<TcpLi
     listen(address).map(Some).map_err(|error| Error::listener(setting, address, error))
 }
 
-/// Most connections that wait to be accepted. Further ones are dropped silently, and their senders try again only after a second.
-/// The system may set a lower limit: `net.core.somaxconn`, 4096 on Linux.
+/// The maximum number of connections waiting to be accepted. The kernel silently drops further connection attempts, and
+/// their senders retry only after a second. `net.core.somaxconn` (4096 by default on Linux) may lower this limit.
 const BACKLOG: u32 = 4096;
 
 fn listen(address: SocketAddr) -> io::Result<TcpListener> {

@@ -1,4 +1,5 @@
-//! Stores received headers in one `bytea`: length-prefixed names and values, in order, with the values' bytes as received.
+//! Encodes received headers for one `bytea` column, as length-prefixed names and values. The order of the headers and
+//! the exact bytes of their values are preserved.
 //!
 //! `jsonb` would not do: header values are bytes, names may repeat, and the order matters.
 
@@ -8,8 +9,8 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 /// The header with the id of the operation that a published message belongs to.
 pub(crate) const OPERATION: &str = "hookgate-operation-id";
 
-/// A header or query parameter is sensitive if its name contains one of these. Each provider's definition also says where its own
-/// signatures and tokens are.
+/// A header or query parameter is sensitive if its name contains one of these strings. In addition, each provider's
+/// definition lists the locations of that provider's signatures and tokens.
 const SENSITIVE: [&str; 10] =
     ["authoriz", "cookie", "secret", "token", "key", "signature", "hmac", "passw", "credential", "auth"];
 

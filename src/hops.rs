@@ -1,31 +1,33 @@
-//! Counts the gateways that an event has passed through, to stop loops between forwards. Also counts messages that led to each other,
-//! to stop handlers that take their own messages.
+//! Stops event loops with two counters. The hop count is the number of gateways that an event has passed through, and
+//! stops loops between forwards. The message count is the length of a chain of published messages, and stops handlers
+//! that keep receiving their own messages.
 //!
-//! Every forward sends the number of gateways in a header. A gateway refuses events whose count is too high. Messages keep both numbers
-//! in headers of their stored delivery.
+//! Every forward sends the hop count in a header, and a gateway refuses events whose hop count is too high. A published
+//! message carries both counts in the headers of its stored delivery.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 pub(crate) const HEADER: &str = "hookgate-hops";
 
-/// Most gateways before an event is refused. If each gateway in a loop forwards every event twice, each hop doubles the number of
-/// events.
+/// The limit on the number of gateways that an event passes through. It is low because loops can grow exponentially: if
+/// each gateway forwards every event twice, each hop doubles the number of events.
 pub(crate) const MOST: u32 = 5;
 
 /// The header with a message's position in its chain of messages. Other deliveries don't have it.
 pub(crate) const MESSAGES: &str = "hookgate-messages";
 
-/// The longest chain of messages in which each one's handler publishes the next. This is enough for long workflows, and
-/// stops a loop that doubles its messages at about 65,000.
+/// The maximum length of a message chain, in which handling one message publishes the next. The limit is high enough
+/// for long workflows. A loop that doubles its messages in each round stops at about 65,000 messages.
 pub(crate) const MOST_MESSAGES: u32 = 16;
 
-/// The count in a request's headers; 0 if it was not forwarded by a gateway. If the header is repeated, the highest value counts.
+/// Reads the hop count from a request's headers, or returns 0 if no gateway forwarded the request. If the header is
+/// repeated, the highest value is used.
 pub(crate) fn so_far<'h>(headers: impl IntoIterator<Item = (&'h str, &'h [u8])>) -> u32 {
     counted(HEADER, headers)
 }
 
-/// The number of messages in a row that led to the delivery with these headers; 0 if it is no message.
+/// Reads the length of the message chain from a delivery's headers, or returns 0 if the delivery is not a message.
 pub(crate) fn messages_so_far<'h>(headers: impl IntoIterator<Item = (&'h str, &'h [u8])>) -> u32 {
     counted(MESSAGES, headers)
 }
@@ -52,7 +54,7 @@ impl Alarm {
     }
 
     fn is_due(&self, now: Instant) -> bool {
-        // After a panic in another thread the time is still correct.
+        // Ignore lock poisoning: the stored timestamp is still valid after a panic in another thread.
         let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let is_due = last.is_none_or(|last| now.duration_since(last) >= BETWEEN_ALARMS);
         if is_due {

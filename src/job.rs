@@ -1,4 +1,5 @@
-//! The life of a job as a pure function: what happened, under which policy, at what time → what changes.
+//! The state machine of a job, as pure functions. They compute the next state from an attempt's outcome, the job's
+//! history and the handler's policy.
 //!
 //! ```text
 //! ready   → running   claimed, or next in its lane
@@ -26,8 +27,8 @@
 //! dead    → ready     redriven, by a redelivery or an operator
 //! ```
 //!
-//! Nothing here reads a clock, a database or the environment. `deliver/settle.rs` carries the transition out.
-//! `attempt` never decides anything: it is a label. `failures` is the retry budget, `rescues` the poison budget.
+//! Nothing here reads a clock, a database or the environment. `deliver/settle.rs` applies the transition. The counter
+//! `attempt` is only informational. The retry limit applies to `failures`, and the crash limit to `rescues`.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -48,47 +49,48 @@ pub(crate) enum Outcome {
     Permanent,
     /// The payload does not decode into the type the handler takes.
     Undecodable,
-    /// The handler did not end within its timeout.
+    /// The handler did not finish within its timeout.
     Timeout,
     /// The handler panicked.
     Panic,
-    /// The handler snoozed the job, for instance because an earlier event has not arrived. Uses no attempt of the
-    /// budget.
+    /// The handler snoozed the job, for instance because an earlier event has not arrived. This does not count towards
+    /// the retry limit.
     Snoozed {
-        /// The longest time to pass over the job. It ends sooner if another job of the lane ends.
+        /// The maximum delay. The job runs sooner if another job in its lane finishes.
         wait: Duration,
     },
-    /// The handler can't be run for now: its breaker is open, or a forward's destination answered 429. Uses no attempt
-    /// of the budget.
+    /// The handler can't run for now: its breaker is open, or a forward's destination answered 429. This does not count
+    /// towards the retry limit.
     Deferred {
         /// How long to wait.
         wait: Duration,
     },
-    /// A person has to decide whether the job runs. Uses no attempt of the budget.
+    /// A person has to decide whether the job runs. This does not count towards the retry limit.
     Held {
         /// Whether this attempt may have had effects. If not, it is not counted.
         tried: bool,
-        /// Whether this attempt sent a request, and its answer did not come or was unclear.
+        /// Whether this attempt sent a request and got no response, or an ambiguous response.
         unanswered: bool,
     },
-    /// The handler ended the transaction that was lent to it, so its effects can't be tied to its completion.
+    /// The handler committed or rolled back the job's transaction itself, so its writes can't commit atomically with
+    /// the job's result.
     Escaped,
 }
 
 /// The limits that a job's handler sets.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Policy {
-    /// Number of failures that make the job dead. With [`UNBOUNDED`], only the time counts.
+    /// The job is dead after this many failures. With [`UNBOUNDED`], only `give_up_after` limits the retries.
     pub(crate) attempts: u32,
-    /// First wait; doubled (or multiplied by `factor`) with each failure.
+    /// The first retry delay, before jitter. Each further failure multiplies the delay by `backoff_factor`.
     pub(crate) backoff_base: Duration,
-    /// Growth of the wait.
+    /// The factor by which the retry delay grows with each failure.
     pub(crate) backoff_factor: u32,
-    /// The longest wait, for the schedule and for what a destination asks for.
+    /// The upper limit on the back-off delay, and on a retry delay that a destination requests.
     pub(crate) backoff_cap: Duration,
-    /// The waits one by one, instead of the back-off; the last one repeats. If empty, the back-off applies.
+    /// An explicit list of retry delays, whose last entry repeats. If the list is empty, exponential back-off is used.
     pub(crate) retry: Vec<Duration>,
-    /// How long after its first failure a job is still tried again. `None`: until its attempts are used up.
+    /// How long a job is retried, counted from its first failure. With `None`, only `attempts` limits the retries.
     pub(crate) give_up_after: Option<Duration>,
     /// How a lane behaves while its head fails.
     pub(crate) on_failure: OnFailure,
@@ -101,7 +103,7 @@ pub(crate) struct Policy {
     /// Whether `give_up_after` also applies to deferrals. True for forwards: a destination may answer 429 for ever.
     /// False for functions: a dependency's breaker keeps probing, and the deferred jobs run once it closes.
     pub(crate) ends_deferral: bool,
-    /// How long a held job waits for a person. Then it is rejected. `None`: for ever.
+    /// How long a held job waits for approval before it is rejected. `None` means no limit.
     pub(crate) hold_for: Option<Duration>,
 }
 
@@ -133,9 +135,9 @@ pub(crate) struct History {
     pub(crate) snoozed: Duration,
     /// How long this job has been its lane's failing head; `None` before its first failure or outside a lane.
     pub(crate) blocking: Option<Duration>,
-    /// Time since its first failure after it was queued; `None` before that.
+    /// Time since the job first failed, or `None` if the job has not failed since it was queued.
     pub(crate) failing: Option<Duration>,
-    /// Whether the job stands in a lane.
+    /// Whether the job is in a lane.
     pub(crate) in_lane: bool,
     /// Whether the handler has `order = "latest"`, so that newer jobs in the lane replace older ones.
     pub(crate) latest: bool,
@@ -144,9 +146,9 @@ pub(crate) struct History {
 /// Why a job is dead.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Death {
-    /// Every attempt of its budget failed.
+    /// The job failed as many times as `attempts` allows.
     Exhausted,
-    /// Its next try would have come after `give_up_after`.
+    /// The next retry would have been later than `give_up_after` allows.
     GivenUp {
         /// The `give_up_after` that applied.
         after: Duration,
@@ -155,11 +157,11 @@ pub(crate) enum Death {
     Permanent,
     /// Workers crashed too often while running the job.
     Poison,
-    /// The handler ended the transaction lent to it; running it again could repeat its effects.
+    /// The handler committed or rolled back the job's transaction itself. A retry could repeat the handler's writes.
     TransactionEscaped,
-    /// The payload does not decode into what the handler takes.
+    /// The payload does not decode into the handler's argument type.
     Undecodable,
-    /// An operator took it out of the queue.
+    /// An operator removed the job from the queue.
     Cancelled,
 }
 
@@ -176,7 +178,7 @@ impl Death {
         }
     }
 
-    /// The error shown to operators for this death. `error` is that of the last attempt.
+    /// The error that operators see for the dead job. `error` is the error of the last attempt.
     pub(crate) fn error_text(self, error: Option<&str>) -> Option<Cow<'_, str>> {
         match self {
             Self::GivenUp { after } => Some(Cow::Owned(format!(
@@ -202,31 +204,31 @@ const SHORTEST_SNOOZE: Duration = Duration::from_secs(1);
 pub(crate) enum Transition {
     /// running → done.
     Done,
-    /// running → waiting; in a lane, the lane waits with it.
+    /// running → waiting. If the job is in a lane, the lane waits too.
     Retry {
         /// The delay before the retry.
         wait: Duration,
     },
-    /// running → waiting outside its lane, which goes on without it; marked out of order.
+    /// running → waiting. The job leaves its lane and is marked as out of order. The lane continues.
     RetryOutside {
         /// The delay before the retry.
         wait: Duration,
     },
-    /// running → waiting, due at once: its lane halts until an operator lets it continue.
+    /// running → waiting. The job has no retry delay, but its lane halts until an operator resumes the lane.
     Halt,
-    /// running → waiting, keeping its place; the lane passes over it until it is due.
+    /// running → waiting. The job keeps its position in the lane, but is skipped until it is due.
     StepAside {
         /// The delay before the job is due again.
         wait: Duration,
     },
-    /// running → waiting; in a lane, the lane waits with it. Never counts as a failure.
+    /// running → waiting, without counting a failure. If the job is in a lane, the lane waits too.
     Defer {
         /// The delay before the job is due again.
         wait: Duration,
-        /// Whether this deferral starts the `give_up_after` timer, unless it is already running.
+        /// Whether this deferral starts the `give_up_after` timer. A running timer is not restarted.
         ends: bool,
     },
-    /// running → held; in a lane, the lane waits with it.
+    /// running → held. If the job is in a lane, the lane waits too.
     Hold {
         /// How long a person has to decide.
         expires_in: Option<Duration>,
@@ -271,13 +273,13 @@ pub(crate) enum LaneStep {
     GoesOn,
     /// The lane waits for its head's retry.
     Waits(Duration),
-    /// The lane waits for its newest job's retry, but starts a newer job at once.
+    /// The lane waits for its newest job's retry. If an even newer job arrives, that job starts at once.
     WaitsUnlessNewer(Duration),
     /// Nothing starts until an operator acts.
     Halts,
 }
 
-/// Decides what happens to the lane. With `on_failure = "halt"`, a dead head halts it, too.
+/// Decides what happens to the lane. With `on_failure = "halt"`, the lane also halts when its head is marked dead.
 pub(crate) fn decide_lane(transition: Transition, latest: bool, on_failure: OnFailure) -> LaneStep {
     match transition {
         Transition::Halt => LaneStep::Halts,
@@ -331,8 +333,8 @@ fn given_up(after: Duration, wait: Duration, history: History) -> Option<Transit
 fn scheduled(failures: u32, policy: &Policy, jitter: f64) -> Duration {
     let listed = policy.retry.get(failures.saturating_sub(1) as usize).or(policy.retry.last());
     match listed {
-        // Never sooner than the listed wait, and up to a tenth later: users rely on the listed times, and jobs that
-        // failed together should not all come back in one instant.
+        // Users rely on the listed delays, so never retry sooner. Add up to 10% of jitter, so that jobs that failed
+        // together are not all retried at the same instant.
         Some(wait) => {
             let later = wait.as_secs_f64() * 0.1 * jitter.clamp(0.0, 1.0);
             wait.saturating_add(Duration::try_from_secs_f64(later).unwrap_or_default())
@@ -345,7 +347,7 @@ fn scheduled(failures: u32, policy: &Policy, jitter: f64) -> Duration {
 fn backoff(failures: u32, policy: &Policy, jitter: f64) -> Duration {
     let growth = f64::from(policy.backoff_factor).powi(failures.saturating_sub(1).min(63) as i32);
     let ceiling = (policy.backoff_base.as_secs_f64() * growth).min(policy.backoff_cap.as_secs_f64());
-    // The longest allowed cap rounds to more than a `Duration` holds.
+    // The conversion can fail: as an `f64`, the largest allowed cap rounds up beyond `Duration::MAX`.
     Duration::try_from_secs_f64(ceiling * jitter.clamp(0.0, 1.0)).unwrap_or(policy.backoff_cap)
 }
 

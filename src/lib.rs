@@ -1,5 +1,6 @@
-//! Hookgate stands between webhook providers and your code: it verifies, deduplicates, stores, acknowledges, runs
-//! handlers in order with retries, and replays. See the README for the two commands to begin with.
+//! Hookgate is a gateway between webhook providers and your code. It verifies, deduplicates, stores and acknowledges
+//! webhooks, then runs your handlers in order and with retries. Stored webhooks can be replayed. See the README to get
+//! started.
 //!
 //! A gateway of your own, with handlers in Rust:
 //!
@@ -60,7 +61,7 @@ mod wake;
 #[doc(hidden)]
 pub use receive::fuzzed::receive_any;
 
-/// The crate that [`Context::tx`] belongs to, so that a program can use the same version.
+/// The database crate behind [`Context::tx`], re-exported so that your program can use the same version.
 pub use sqlx;
 
 #[doc(inline)]

@@ -1,12 +1,12 @@
-//! Turns the messages that handlers published into deliveries of the source [`OUTBOX`]. From there on they are events like all
-//! others: with jobs, retries, order, breakers and replays.
+//! Turns the messages that handlers published into deliveries of the source [`OUTBOX`]. Jobs, retries, ordering,
+//! breakers and replays then work as for any other event.
 //!
-//! Promise: a message is recorded if and only if its handler's transaction committed, and then once. Messages with the same key are
-//! recorded in the order in which they were published.
+//! Promise: a message is recorded exactly once if the publishing handler's transaction committed, and never otherwise.
+//! Messages with the same key are recorded in the order in which they were published.
 //!
-//! Every gateway runs this relay, but only one at a time. The gateway that locks the oldest message records the next
-//! messages and deletes their rows in the same transaction. If a handler publishes a message again later, its receipt
-//! deduplicates it.
+//! Every gateway runs this relay, but only the gateway that locks the oldest message proceeds. That gateway records a
+//! batch of messages and deletes their outbox rows in one transaction. If a handler later publishes the same message
+//! again, the stored receipt identifies the copy as a duplicate.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,11 +27,11 @@ use crate::telemetry::outage;
 use crate::telemetry::traces::Tracer;
 use crate::wake::Wake;
 
-/// How often to look for messages that another process published, or left behind when it ended.
+/// How often to poll for messages that another process published, or left behind when it exited.
 const POLL: Duration = Duration::from_secs(1);
-/// The time limit for one turn, which records one batch of messages.
+/// The timeout for recording one batch of messages.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// The most messages in one batch. The next constant is a batch's approximate size limit.
+/// The maximum number of messages in one batch. `BYTES_A_TURN` is a batch's approximate size limit.
 const A_TURN: i64 = 200;
 const BYTES_A_TURN: i64 = 4 << 20;
 
@@ -49,7 +49,7 @@ pub(crate) async fn run(pool: PgPool, data_keys: Arc<DataKeys>, wake: Arc<Wake>,
     }
 }
 
-/// The result of a turn: whether to begin the next one at once.
+/// Whether the relay should try to record another batch at once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Turn {
     /// There may be more messages, or the registry has changed.
@@ -74,7 +74,7 @@ impl Relay {
             None => self.plan().await?,
         };
         let turn = self.record(&planned).await?;
-        // Keep the plan unless the registry has changed (`None`). In that case the next turn loads a new one.
+        // Keep the plan for the next batch. If the registry has changed (`None`), drop the plan to force a reload.
         if turn.is_some() {
             *plan = Some(planned);
         }

@@ -1,8 +1,9 @@
-//! Sources, handlers and subscriptions as rows, with a generation number that rises with each change.
+//! The database's list of sources, handlers and subscriptions. Its generation number increases with each change.
 //!
-//! T1 creates jobs from the subscriptions of one generation, and writes only if the registry still has that generation.
-//! So even a gateway that does not contain a handler creates jobs for it: an ingest-only gateway, or the old one in a
-//! rolling deploy. A handler gets every event that is recorded after its declaration committed.
+//! The recording transaction (T1) creates jobs from a cached copy of the registry, and writes only if that copy's
+//! generation is still current. A gateway therefore also creates jobs for handlers that it does not run itself. This
+//! matters for ingest-only gateways, and for old gateways in a rolling deploy. Once a handler's declaration has
+//! committed, the handler gets every event that is recorded later.
 
 mod routing;
 
@@ -18,7 +19,8 @@ use crate::store::pauses;
 use crate::store::registry::{self as store, HandlerRow, Routing, SourceRow};
 pub(crate) use routing::{Placement, Received};
 
-/// The registry at one generation. T1 plans its jobs with it.
+/// A copy of the registry at one generation. The recording transaction (T1) uses the copy to decide which jobs to
+/// create.
 #[derive(Debug, Clone)]
 pub(crate) struct Plan {
     pub(crate) generation: i64,
@@ -91,7 +93,7 @@ impl Plan {
         self.sources.get(name)
     }
 
-    /// The distinct places where handlers of a source look for ordering keys and versions.
+    /// The distinct locations from which a source's handlers read ordering keys and versions.
     pub(crate) fn placements(&self, source: i32) -> Vec<&Placement> {
         let mut distinct: Vec<&Placement> = Vec::new();
         for placement in self.on(source).iter().filter_map(|subscription| subscription.placement.as_ref()) {
@@ -107,7 +109,7 @@ impl Plan {
         self.subscriptions.get(&source).map_or(&[], Vec::as_slice)
     }
 
-    /// All subscriptions of a handler. Inactive ones are included, because their jobs still wait.
+    /// All subscriptions of a handler. Inactive subscriptions are included, because they may still have queued jobs.
     pub(crate) fn of_handler<'a>(&'a self, handler: &'a str) -> impl Iterator<Item = &'a Arc<Subscription>> {
         self.subscriptions.values().flatten().filter(move |s| s.handler == handler)
     }
@@ -163,7 +165,7 @@ pub(crate) async fn declare_on(
     Ok(())
 }
 
-/// The row of a source whose deliveries hookgate makes itself, the same in all gateways.
+/// Builds the row of an internal source, whose deliveries hookgate creates itself. All gateways build the same row.
 pub(crate) fn internal_source(name: &str) -> SourceRow {
     SourceRow {
         name: name.to_owned(),
@@ -175,8 +177,8 @@ pub(crate) fn internal_source(name: &str) -> SourceRow {
     }
 }
 
-/// Whether a handler takes events from a source. Internal sources must be named explicitly: a wildcard handler does not
-/// expect their events, and would receive the messages that it publishes.
+/// Whether a handler's `from` pattern matches a source. Wildcards never match internal sources. Otherwise a wildcard
+/// handler would receive events that it does not expect, including its own published messages.
 fn takes(from: &str, source: &str) -> bool {
     if [OUTBOX, own::SOURCE].contains(&source) {
         return from == source;

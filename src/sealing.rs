@@ -1,9 +1,9 @@
-//! Encryption of stored secrets ("sealing"), with a key that the database never holds. Payloads are sealed with data
-//! keys, which are stored as such secrets: [`DataKeys`].
+//! Encrypts ("seals") stored secrets with a key that is never stored in the database. Payloads are encrypted with
+//! separate [`DataKeys`], which are themselves stored as sealed secrets.
 //!
-//! The cipher is XChaCha20-Poly1305 with a random nonce for each secret. The associated data names the row, so a sealed
-//! secret that is copied to another row or source does not open. A key's id is the start of its SHA-256: enough to find
-//! the right one of several keys, and useless for guessing 32 random bytes.
+//! The cipher is XChaCha20-Poly1305 with a random nonce for each secret. The associated data identifies the row, so a
+//! secret that is copied to another row or source can't be decrypted. A key's id is the first 8 bytes of its SHA-256
+//! hash. The id is enough to select the right key, but does not help to guess the key's 32 random bytes.
 
 mod data_keys;
 mod sealed_payload;
@@ -68,7 +68,7 @@ pub(crate) struct SealingKey {
 }
 
 impl SealingKey {
-    /// Reads a key: the base64 of 32 bytes. The error says how to make one.
+    /// Parses a key, which is 32 bytes in base64. The error explains how to generate a key.
     pub(crate) fn parse(text: &str) -> Result<Self, NoKey> {
         let bytes = BASE64_STANDARD.decode(text).map_err(|_| NoKey)?;
         let cipher = Cipher::new(&bytes).ok_or(NoKey)?;
@@ -90,7 +90,7 @@ impl fmt::Debug for SealingKey {
 #[error("it is not the base64 of 32 bytes: make one with `openssl rand -base64 32`")]
 pub(crate) struct NoKey;
 
-/// The sealing key in use, and earlier ones, which can still open secrets.
+/// The current sealing key, and older keys that are used only for decryption.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct SealingKeys {
     newest: Option<SealingKey>,
@@ -105,7 +105,7 @@ pub(crate) struct Sealed {
     pub(crate) bytes: Vec<u8>,
 }
 
-/// Why a sealed secret can't be opened.
+/// Why a sealed secret can't be decrypted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Unopened {
     #[error(
@@ -121,7 +121,7 @@ pub(crate) enum Unopened {
 }
 
 impl SealingKeys {
-    /// Without `newest` nothing can be sealed, but `older` keys still open secrets.
+    /// Without `newest` nothing can be encrypted, but the `older` keys can still decrypt secrets.
     pub(crate) fn new(newest: Option<SealingKey>, older: Vec<SealingKey>) -> Self {
         Self { newest, older }
     }
@@ -131,7 +131,7 @@ impl SealingKeys {
         self.newest.is_some()
     }
 
-    /// A secret that all gateways with the same newest key share.
+    /// The MAC key for operators' sessions. Gateways with the same newest sealing key derive the same MAC key.
     pub(crate) fn of_sessions(&self) -> Option<&[u8; 32]> {
         self.newest.as_ref().map(|key| &key.sessions)
     }
@@ -156,7 +156,7 @@ impl SealingKeys {
         Some(Sealed { key: key.id, bytes: key.cipher.seal(plain, row)? })
     }
 
-    /// Opens a secret that was sealed for this row.
+    /// Decrypts a secret that was sealed for this row.
     pub(crate) fn open(&self, key: &[u8], sealed: &[u8], row: &str) -> Result<Secret, Unopened> {
         Secret::new(self.open_bytes(key, sealed, row)?).map_err(|_| Unopened::Altered)
     }

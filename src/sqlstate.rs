@@ -1,4 +1,4 @@
-//! Reasons for which Postgres refuses a statement or a connection: the one table of SQLSTATEs. Pure.
+//! Classifies Postgres errors by SQLSTATE. The mapping is defined only here. This module does no I/O.
 //! <https://www.postgresql.org/docs/current/errcodes-appendix.html>
 
 /// Why Postgres refused something, in the groups that the callers tell apart.
@@ -6,7 +6,7 @@
 pub(crate) enum Refusal {
     /// The connection failed, or the server lacks a resource such as memory, connections or disk space.
     Unavailable,
-    /// The server starts, stops or crashed.
+    /// The server is starting, is shutting down or has crashed.
     Restarting,
     /// The server is a standby.
     ReadOnly,
@@ -16,11 +16,12 @@ pub(crate) enum Refusal {
     Conflict,
     /// A lock was not obtained in time. An immediate retry would wait again.
     Locked,
-    /// An object is not in the state that the statement needs. Another session may have changed it first.
+    /// A database object is not in the state that the statement needs, perhaps because another session changed the
+    /// object.
     OtherState,
     /// The statement took too long, or somebody cancelled it.
     Canceled,
-    /// No partition takes the row.
+    /// No partition exists for the row.
     NoPartition,
     /// A character that the database's encoding lacks.
     Character,
@@ -28,9 +29,9 @@ pub(crate) enum Refusal {
     Value,
     /// The value is too large for a row, an index or a document.
     TooLarge,
-    /// A trigger or function raised it. Its text may quote anything.
+    /// A trigger or function raised the error. The message may contain arbitrary data.
     Raised,
-    /// The prepared statement is missing, or another one has its name: a pooler gave the statement another session.
+    /// A prepared statement is missing or already exists, because a pooler switched to another server session.
     OtherSession,
     /// The password is wrong.
     Password,
@@ -40,7 +41,7 @@ pub(crate) enum Refusal {
     NoRight,
     /// Another error in the statement.
     Statement,
-    /// Not in this table.
+    /// Any other SQLSTATE.
     Other,
 }
 
@@ -81,7 +82,7 @@ impl Refusal {
         }
     }
 
-    /// Whether the server can't work for anybody at the moment.
+    /// Whether the error is an outage that affects all of the server's clients.
     pub(crate) fn is_outage(self) -> bool {
         matches!(self, Self::Unavailable | Self::Restarting | Self::ReadOnly)
     }

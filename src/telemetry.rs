@@ -50,13 +50,13 @@ pub enum TelemetryError {
     Recorder(#[from] BuildError),
 }
 
-/// Crates whose logs below level `info` are suppressed, because they may contain request data. How much they log
-/// depends on their versions and features, which another crate in the build can change.
+/// Crates whose `debug` and `trace` logs are suppressed, because those logs may contain request data. A crate's log
+/// output depends on its version and features, which other dependencies in the build can change.
 const CARRIERS: [&str; 10] =
     ["axum", "h2", "hyper", "hyper_rustls", "hyper_util", "reqwest", "rustls", "sqlx", "tokio_rustls", "tower"];
-/// The log target of messages from the database's triggers and functions. They may quote rows.
+/// The log target of notices from database triggers and functions. These notices may contain row data.
 const NOTICES: &str = "sqlx::postgres::notice";
-/// The NATS client's log target. Its errors about lost connections are redundant: the failed attempts record them too.
+/// The NATS client's log target. It is suppressed, because failed attempts already record connection errors.
 const NATS: &str = "async_nats";
 
 /// Starts logging to standard error, so that a command's output stays clean. A panic is logged with its location only,
@@ -80,14 +80,14 @@ pub fn init(format: Format, filter: &str) -> Result<(), TelemetryError> {
     Ok(())
 }
 
-/// Whether an event may be logged, whatever `log.level` says. This keeps payloads and secrets out of the log.
+/// Filters out log events that may contain payloads or secrets, regardless of `log.level`.
 fn is_discreet(event: &Metadata<'_>) -> bool {
     let from = event.target().split("::").next().unwrap_or_default();
     event.target() != NOTICES && from != NATS && (*event.level() <= Level::INFO || !CARRIERS.contains(&from))
 }
 
-/// Whether a character can make a line read differently from its content: it moves a terminal's cursor, or shows the
-/// text after it right to left.
+/// Whether a character can disguise the content of a line. Control characters can move a terminal's cursor, and
+/// bidirectional formatting characters can reverse the displayed text.
 pub(crate) fn misleads(c: char) -> bool {
     c.is_control() || matches!(c, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
@@ -147,16 +147,17 @@ pub const INTAKE_OLDEST_SECONDS: &str = "hookgate_intake_oldest_seconds";
 pub const INTAKE_SET_ASIDE: &str = "hookgate_intake_set_aside";
 /// Events that a handler did not get because of its condition. Label: `handler`.
 pub const FILTERED: &str = "hookgate_filtered_total";
-/// Requests that waited for the answer of their handler. Labels: `source`, `outcome` (`answered`; `nothing`: no answer,
-/// or a failure; `late`; `full`: too many wait; `stopping`).
+/// Requests that waited for their handler's answer. Labels: `source`, `outcome`. The outcome is `answered`, `nothing`
+/// (the handler failed or gave no answer), `late`, `full` (too many requests were waiting) or `stopping`.
 pub const RESPONSES: &str = "hookgate_responses_total";
-/// Further arrivals of recorded events. Labels: `source`, `act`.
+/// Duplicates of events that were already recorded. Labels: `source`, `act`.
 pub const DUPLICATES: &str = "hookgate_duplicates_total";
-/// Provider ids that came again with another body. Label: `source`.
+/// Requests with a known event id but a different body. Label: `source`.
 pub const CONFLICTS: &str = "hookgate_conflicts_total";
-/// Signed content that came again under another id. Labels: `source`, `held` (whether no handler gets it).
+/// Requests that repeat earlier signed content under a new id. Labels: `source`, `held` (whether the request is
+/// withheld from handlers).
 pub const REPEATS: &str = "hookgate_repeats_total";
-/// Attempts ended. Labels: `handler`, `outcome`.
+/// Finished attempts. Labels: `handler`, `outcome`.
 pub const ATTEMPTS: &str = "hookgate_attempts_total";
 /// How long an attempt took.
 pub const ATTEMPT_SECONDS: &str = "hookgate_attempt_seconds";
@@ -170,17 +171,17 @@ pub const SETTLES_REFUSED: &str = "hookgate_settles_refused_total";
 pub const RESCUED: &str = "hookgate_rescued_total";
 /// Lanes whose job counter was wrong and was corrected.
 pub const LANES_REPAIRED: &str = "hookgate_lanes_repaired_total";
-/// Attempts whose row could not be written although they were settled.
+/// Attempts whose result was stored, but whose row in the attempt log could not be written.
 pub const ATTEMPT_LOG_FAILURES: &str = "hookgate_attempt_log_failures_total";
 /// Claims that failed.
 pub const CLAIM_FAILURES: &str = "hookgate_claim_failures_total";
-/// Jobs put back by an operator. Label `how`: `queued`, `redriven`, `hastened`, `redriven_to` (another handler).
+/// Jobs requeued by an operator. Label `how`: `queued`, `redriven`, `hastened`, `redriven_to` (another handler).
 pub const REPLAYED: &str = "hookgate_replayed_total";
-/// Unfinished jobs that an operator ended.
+/// Unfinished jobs that an operator cancelled.
 pub const CANCELLED: &str = "hookgate_cancelled_total";
 /// Pauses in force. Label `scope`: `all`, `source`, `handler`, `subscription`.
 pub const PAUSED: &str = "hookgate_paused";
-/// Unfinished jobs of handlers that no live worker has had for a minute. Label: `handler`.
+/// Unfinished jobs whose handler has had no live worker for a minute. Label: `handler`.
 pub const UNSERVED_JOBS: &str = "hookgate_unserved_jobs";
 /// Unfinished jobs. Labels: `handler`, `state`.
 pub const JOBS: &str = "hookgate_jobs";
@@ -198,7 +199,7 @@ pub const BREAKERS: &str = "hookgate_breakers";
 pub const OLDEST_SNAPSHOT_SECONDS: &str = "hookgate_oldest_snapshot_seconds";
 /// Workers whose last heartbeat is no older than their lease.
 pub const WORKERS: &str = "hookgate_workers";
-/// Samples of the gauges that failed; the gauges then keep their last value.
+/// Failed attempts to sample the gauges. After a failure, the gauges keep their previous values.
 pub const SAMPLE_FAILURES: &str = "hookgate_sample_failures_total";
 
 /// Each counter with its description.

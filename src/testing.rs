@@ -129,8 +129,8 @@ impl Event {
     }
 }
 
-/// Replaces the hosts from which a gateway fetches providers' keys and confirms subscriptions with a test server. Every
-/// host name leads to `at`. That server speaks TLS with a certificate for the name, signed by `root_pem`.
+/// Redirects the gateway's key fetches and subscription confirmations to a test server. Every host name resolves to
+/// `at`. The test server must present a TLS certificate for the requested name, signed by `root_pem`.
 #[must_use]
 pub fn with_key_hosts(builder: Builder, at: SocketAddr, root_pem: &[u8]) -> Builder {
     builder.seam(Seam { at, root: root_pem.to_vec() })
@@ -147,13 +147,13 @@ pub fn with_names(builder: Builder, lead: impl Fn(&str) -> Vec<IpAddr> + Send + 
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Report {
-    /// The outcome that the delivery stage would have received.
+    /// The outcome that a real worker would have received from the handler.
     pub outcome: Outcome,
     /// The error with its causes, as the attempt's record would show it.
     pub error: Option<String>,
     /// The idempotency key for downstream calls that the handler was given.
     pub idempotency_key: String,
-    /// The handler's answer to the request, if it succeeded and gave one.
+    /// The handler's answer to the request. `None` if the handler failed or did not answer.
     pub answer: Option<Answer>,
     /// The messages that the handler published, in order, if it succeeded.
     pub messages: Vec<Message>,
@@ -192,13 +192,13 @@ impl Message {
 
 /// Runs the handler once, and rolls back what it wrote through [`Context::tx`].
 ///
-/// The handler's timeout applies, and a panic is passed on to the test. The handler's patterns for source and event
-/// type are not checked. The error comes from the database, when the transaction can't be opened or ended.
+/// The handler's timeout applies, and a panic propagates to the test. The handler's patterns for source and event type
+/// are not checked. Returns `Err` only if the transaction can't be opened, checked or rolled back.
 pub async fn run(handler: &Handler, event: Event, pool: &PgPool) -> Result<Report, sqlx::Error> {
     run_and_inspect(handler, event, pool, async |_: &mut PgConnection| ()).await.map(|(report, ())| report)
 }
 
-/// Like [`run`], but calls `inspect` on what the handler wrote before it is rolled back.
+/// Like [`run`], but calls `inspect` before the rollback, so that a test can query the handler's writes.
 ///
 /// `inspect` gets the handler's own transaction. If one of the handler's statements failed, Postgres refuses all later
 /// ones in that transaction, so look at the report's outcome first.
@@ -248,8 +248,8 @@ pub async fn run_and_inspect<T>(
     let Some(mut transaction) = cx.into_transaction() else {
         unreachable!("a context keeps the transaction it was made with");
     };
-    // Checked only after a success. After a failed statement Postgres would refuse this query, and production rolls
-    // back then.
+    // Check for an escaped transaction only if the handler succeeded. After a failed statement Postgres would refuse
+    // this query, and a real worker rolls back a failed handler's transaction anyway.
     if report.outcome == Outcome::Ok && !handler_tx::is_marked(&mut transaction, token).await? {
         report.outcome = Outcome::Escaped;
         report.error = Some("the handler ended the transaction that was lent to it".to_owned());

@@ -1,8 +1,8 @@
-//! Wakes workers when there may be work: by a poke within the process, and by LISTEN and NOTIFY between processes. The
-//! regular poll finds whatever these miss.
+//! Wakes workers when there may be work. An in-memory signal (a poke) wakes this process, and LISTEN/NOTIFY wakes other
+//! processes. If a signal is lost, the regular poll still finds the work.
 //!
-//! NOTIFY is never sent inside a data transaction, where it would serialise commits. A connection in autocommit mode
-//! sends it, at most a few times a second, however many deliveries there are.
+//! NOTIFY is never sent inside a data transaction, because that would serialise commits. It is sent separately in
+//! autocommit mode, at most once per `DEBOUNCE`, however many deliveries arrive.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,8 +18,8 @@ use crate::telemetry::outage;
 const CHANNEL: &str = "hookgate_wake";
 /// The shortest time between two notifications.
 const DEBOUNCE: Duration = Duration::from_millis(50);
-/// After this long without a notification, a listener checks its connection. Together with the two limits below, a dead
-/// connection is replaced within 15 seconds.
+/// After this long without a notification, a listener checks its connection. This interval, `PATIENCE` and `RETRY`
+/// together ensure that a dead connection is replaced within 15 seconds.
 const SILENCE: Duration = Duration::from_secs(5);
 /// How long sending a notification, or connecting to listen, may take.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -60,8 +60,8 @@ impl Wake {
     }
 }
 
-/// Passes this process's pokes on to the other processes, so that their workers need not wait for the poll. Uses the
-/// operators' connections: handlers may hold every worker connection for as long as they run.
+/// Sends this process's pokes to other processes with NOTIFY, so that their workers need not wait for the next poll.
+/// Uses the operator pool, because running handlers may occupy every connection in the worker pool.
 pub(crate) async fn announce(operators: PgPool, wake: Arc<Wake>) {
     loop {
         wake.outward.notified().await;
@@ -107,7 +107,7 @@ async fn listener(own: &PgPool) -> sqlx::Result<PgListener> {
     Ok(listener)
 }
 
-/// Sends a notification and waits to receive it: a dead socket may report no error.
+/// Tests the listener by sending a notification and waiting to receive it, because a dead socket may report no error.
 async fn still_hears(operators: &PgPool, listener: &mut PgListener) -> sqlx::Result<()> {
     session::notify(operators, CHANNEL).await?;
     listener.recv().await?;
