@@ -1,4 +1,5 @@
-//! Checks handlers' definitions. The builder runs these checks at start, so that a typo never costs an event.
+//! Validates handler definitions. The builder runs these checks at startup, so that a typo is reported before it causes
+//! events to be missed.
 
 use super::Handler;
 use crate::condition::Filter;
@@ -12,7 +13,7 @@ impl Handler {
         if self.name.parse::<Name>().is_err() {
             return Err(E::Name(name()));
         }
-        // `from` may be a pattern, so its stars are replaced with a letter before it is checked as a name.
+        // `from` may contain wildcards. Replace each `*` with a letter, so that the rest can be validated as a name.
         if self.from != OUTBOX && self.from.replace('*', "x").parse::<Name>().is_err() {
             return Err(E::From { handler: name(), from: self.from.clone() });
         }
@@ -86,7 +87,7 @@ impl Handler {
     }
 }
 
-/// Refuses two handlers that could both answer one event. Each must have passed its own check before.
+/// Returns an error if two handlers could both answer the same event. Call `check` on each handler first.
 pub(crate) fn refuse_two_answers(handlers: &[Handler]) -> Result<(), DefinitionError> {
     let responders: Vec<&Handler> = handlers.iter().filter(|handler| handler.responds).collect();
     for (index, one) in responders.iter().enumerate() {
@@ -104,7 +105,7 @@ pub(crate) fn refuse_two_answers(handlers: &[Handler]) -> Result<(), DefinitionE
     Ok(())
 }
 
-/// The first two of these patterns that a common text could match.
+/// Finds the first pair of patterns, one from each list, that can match the same string.
 fn overlap<'p>(ones: &'p [String], others: &'p [String]) -> Option<(&'p str, &'p str)> {
     let parsed = |text: &str| text.parse::<Pattern>().ok();
     let mut pairs = ones.iter().flat_map(|one| others.iter().map(move |other| (one.as_str(), other.as_str())));
@@ -114,7 +115,7 @@ fn overlap<'p>(ones: &'p [String], others: &'p [String]) -> Option<(&'p str, &'p
 /// Why a handler can't be registered.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DefinitionError {
-    /// The name is outside the grammar.
+    /// The name has an invalid length or contains an invalid character.
     #[error("handler name `{0}` is not allowed: use 1 to 64 of a-z, 0-9, `_` and `-`")]
     Name(String),
     /// `from` matches no valid source name.
@@ -147,7 +148,7 @@ pub enum DefinitionError {
         /// The reason.
         why: String,
     },
-    /// The handler answers requests, but its jobs run in order and wait for each other.
+    /// The handler both answers requests and uses ordering. A job that waits for other jobs would answer too late.
     #[error(
         "handler `{0}` is to respond and has an order: behind other jobs its answer would come too late, so use Order::None or \
          let another handler respond"
@@ -161,7 +162,7 @@ pub enum DefinitionError {
     TwoAnswers {
         /// The first handler.
         one: String,
-        /// The other.
+        /// The second handler.
         other: String,
     },
     /// An option that must be at least 1.

@@ -1,6 +1,7 @@
-//! Compensations: calls that undo the effect of a finished step if its job ends badly.
+//! Compensations: calls that undo a finished step's effect if the job is later marked dead or rejected.
 //!
-//! A compensation is a message. It is published in the transaction that ends the job, and its handler runs as a job of its own.
+//! A compensation is published as a message, in the transaction that marks the job dead or rejected. The compensation
+//! handler then processes the message in a separate job.
 
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -13,9 +14,10 @@ use crate::store::derived_keys as keys;
 use crate::store::durable_steps::Wanted;
 use crate::store::outbox::Message;
 
-/// The step to undo. This is the event of the handler that [`Step::compensate`](super::Step::compensate) names.
+/// The event that a compensation handler receives. It describes the step to undo.
 ///
-/// `P` is the type of the payload given there, and `R` the type of the step's result.
+/// `P` is the type of the payload passed to [`Step::compensate`](super::Step::compensate). `R` is the type of the
+/// step's result.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Compensation<P, R> {
     /// The step's name.
@@ -28,7 +30,7 @@ pub struct Compensation<P, R> {
     pub payload: P,
 }
 
-/// Starts a handler for compensations. [`Step::compensate`](super::Step::compensate) names it.
+/// Starts defining a compensation handler. Pass the same name to [`Step::compensate`](super::Step::compensate).
 ///
 /// The handler undoes a job's steps one at a time, last step first. It may run more than once for a step, so send
 /// [`Context::idempotency_key`] with each external call.
@@ -51,7 +53,7 @@ fn topic(handler: &str) -> String {
     format!("compensate.{handler}")
 }
 
-/// How a step is undone if its job ends badly.
+/// How to undo a step if its job is marked dead or rejected.
 pub(super) struct Undo {
     job: JobKey,
     handler: String,

@@ -1,4 +1,4 @@
-//! The context of a running handler: its transaction, its idempotency key, and the facts of this attempt.
+//! The context of a running handler: its transaction, its idempotency key and the attempt's metadata.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -24,12 +24,13 @@ use crate::store::{JobKey, Token, attempts, handler_tx, holds, once};
 use crate::telemetry::outage;
 use crate::telemetry::traces::SpanContext;
 
-/// The share of an attempt's remaining time that it waits for a connection. After that the job is postponed, which is no failure.
+/// The fraction of an attempt's remaining time that may be spent waiting for a connection. If the wait times out, the
+/// job is postponed without counting a failure.
 const TX_PATIENCE: f64 = 0.8;
 /// How long a job is postponed if it got no connection.
 const TX_WAIT: Duration = Duration::from_secs(1);
 
-/// An attempt, as its handler sees it.
+/// Gives a handler access to the current attempt.
 ///
 /// `Context` has no lifetime parameter, so that a plain `async fn` taking `&mut Context` is a handler.
 pub struct Context {
@@ -37,8 +38,8 @@ pub struct Context {
     downstream_key: Uuid,
     idempotency_key: String,
     transaction: Option<sqlx::Transaction<'static, Postgres>>,
-    /// Whether the handler has called [`Context::tx`]. An open transaction does not show this, since tests open it in
-    /// advance.
+    /// Whether the handler has called [`Context::tx`]. Checking `transaction` is not enough, because handler tests open
+    /// the transaction in advance.
     writes: bool,
     /// The names of the steps that this run has reached.
     steps: Mutex<BTreeSet<String>>,
@@ -64,7 +65,8 @@ pub(crate) struct ContextParts {
     /// When the attempt times out.
     pub(crate) deadline: Instant,
     pub(crate) handler: Arc<str>,
-    /// Part of the idempotency key. It is 0 until an operator orders a run that is *meant* to have new effects in other systems.
+    /// An input to the idempotency key, currently always 0. Other values are reserved for runs in which an operator
+    /// wants external effects to be repeated.
     pub(crate) intent: u32,
     pub(crate) state: Arc<State>,
     /// `None` if there are no breakers. Then every dependency may be called.
@@ -100,12 +102,12 @@ impl Context {
 
     /// The transaction in which this job completes, opened on first use.
     ///
-    /// Everything written through it commits together with the job's completion, or not at all. If the handler fails, panics,
-    /// times out or loses its claim, the transaction is rolled back. A handler can't commit it: a `COMMIT` in SQL makes the job
-    /// dead as `transaction_escaped`. A nested `begin` creates a savepoint.
+    /// Your writes commit together with the job's completion, or not at all. If the handler fails, panics, times out or
+    /// loses its claim, the transaction is rolled back. Do not commit the transaction yourself: a `COMMIT` in SQL marks
+    /// the job dead as `transaction_escaped`. A nested `begin` creates a savepoint.
     ///
-    /// The transaction holds no locks on hookgate's tables, so a slow handler delays neither ingest nor other jobs. It is opened
-    /// only by this call, so call other systems first.
+    /// The transaction holds no locks on hookgate's tables, so a slow handler delays neither ingest nor other jobs.
+    /// Call external systems before this method, so that the transaction is not open during those calls.
     pub async fn tx(&mut self) -> Result<&mut PgConnection, HandlerError> {
         if !std::mem::replace(&mut self.writes, true)
             && let Journal::Rehearsed(rehearsal) = &self.parts.journal
@@ -140,8 +142,8 @@ impl Context {
         Ok(done?)
     }
 
-    /// Notes in the handler's transaction that this business key is processed. Returns true the first time, and false if it was
-    /// processed before, by any delivery or run. `scope` names the kind of key; handlers with the same scope share its keys.
+    /// Marks a business key as processed. Returns true the first time, and false if any delivery or run has already
+    /// processed the key. `scope` is a namespace for keys, shared by all handlers that use the same scope.
     ///
     /// ```no_run
     /// # use hookgate::{Context, HandlerError};
@@ -153,8 +155,9 @@ impl Context {
     /// # }
     /// ```
     ///
-    /// The note commits together with the handler's writes, or not at all. It holds for forced replays too. If another run of the
-    /// same key is not finished, this waits for its end. Like [`Context::tx`], it opens the transaction, so call other systems first.
+    /// The key commits together with the handler's writes, or not at all. Even a forced replay sees it as processed. If
+    /// another run has marked the same key, this method waits for that run's transaction to finish. Like
+    /// [`Context::tx`], this method opens the transaction, so call external systems first.
     pub async fn once(&mut self, scope: &str, business_key: &str) -> Result<bool, HandlerError> {
         let key = keys::derived("hookgate once 1", &[scope.as_bytes(), business_key.as_bytes()]);
         let delivery = self.parts.delivery.id;
@@ -199,7 +202,7 @@ impl Context {
         self.undoable.store(true, Ordering::Relaxed);
     }
 
-    /// Whether the run has reached a step that is undone if its job ends badly.
+    /// Whether the run has reached a step that may have to be undone if the job is marked dead or rejected.
     pub(crate) fn has_undoable(&self) -> bool {
         self.undoable.load(Ordering::Relaxed)
     }
@@ -221,20 +224,20 @@ impl Context {
         self.downstream_key
     }
 
-    /// The idempotency key to send to other systems, so that they do the work only once. It stays the same on every retry, after
-    /// a crash, and when an operator replays the delivery. Other handlers and other events have other keys. It has 36 characters.
+    /// The 36-character idempotency key to send to external systems, so that they do the work only once. The key stays
+    /// the same across retries, crashes and replays. Each combination of handler and event has its own key.
     pub fn idempotency_key(&self) -> &str {
         &self.idempotency_key
     }
 
-    /// The number of this execution of the job, from 1. It rises with every start, also after a crash. Use it in logs, not for
-    /// decisions.
+    /// The attempt number, starting at 1. It increases each time the job starts, including after a crash. Use the
+    /// number for logging, not for decisions.
     pub fn attempt(&self) -> u32 {
         self.parts.attempt
     }
 
-    /// The value of the header `traceparent` for calls of other systems, so that their spans join the delivery's trace. `None`
-    /// if hookgate sends no traces.
+    /// The `traceparent` header value to send to external systems, so that their spans join the delivery's trace.
+    /// `None` if tracing is disabled.
     pub fn traceparent(&self) -> Option<String> {
         self.span.map(|span| span.to_string())
     }
@@ -253,20 +256,20 @@ impl Context {
         &self.parts.delivery
     }
 
-    /// The value of this type that was given to `Builder::state`. If there is none, the error is permanent and says so.
+    /// Returns the value of type `T` that was passed to `Builder::state`, or a permanent error if there is none.
     pub fn state<T: Send + Sync + 'static>(&self) -> Result<&T, HandlerError> {
         self.parts.state.get()
     }
 
-    /// A dependency: something that this handler calls and that may be unavailable, under a name of your choice. All gateways
-    /// share one circuit breaker for each name: see [`Dependency`]. For a URL the name is its scheme, host and port.
+    /// Returns a [`Dependency`], which guards calls to an external system with a circuit breaker. You choose the name,
+    /// and all gateways share one breaker per name. If the name is a URL, only its scheme, host and port are used.
     pub fn dependency(&self, name: impl Into<String>) -> Dependency {
         Dependency::new(name.into(), self.parts.breakers.clone(), self.parts.token, self.left())
     }
 
-    /// Sets the response to the request, which is used if this attempt succeeds. After several calls the last one counts. The
-    /// response is recorded together with the job's completion. The sender gets it if it still waits, or when it sends the same
-    /// event again.
+    /// Sets the HTTP response for the sender, replacing any response set earlier. If this attempt succeeds, the
+    /// response is stored together with the job's completion. A sender that is still waiting receives the response, and
+    /// so does a sender that later resends the event.
     ///
     /// Returns a permanent error in these cases:
     ///
@@ -288,8 +291,8 @@ impl Context {
         Ok(())
     }
 
-    /// Leaves a result, as JSON, for the caller of a command: a request to a source with the provider `api`. After several calls the
-    /// last one counts, and [`Context::respond`] is such a call, too. The result is recorded together with the job's completion.
+    /// Sets the JSON result of a command (a request to a source with the provider `api`). The result is stored together
+    /// with the job's completion. This method and [`Context::respond`] set the same value, so the last call wins.
     ///
     /// Returns a permanent error if the value can't be written as JSON, or has more than 256 kB.
     pub fn result(&mut self, value: &impl Serialize) -> Result<(), HandlerError> {
@@ -338,7 +341,7 @@ impl Context {
         self.status = Some(status);
     }
 
-    /// Returns the open transaction, in which the job is then settled. Dropping the context instead rolls it back.
+    /// Returns the open transaction, for storing the job's result. Dropping the context instead causes a rollback.
     pub(crate) fn into_transaction(self) -> Option<sqlx::Transaction<'static, Postgres>> {
         self.transaction
     }

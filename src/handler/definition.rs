@@ -1,4 +1,4 @@
-//! A handler as a value: which events it takes, under which policy, and what it runs.
+//! The definition of a handler: the events that it subscribes to, its policy and its code.
 
 use std::fmt;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ pub(crate) enum Kind {
     Rust,
     /// An HTTP request to another program.
     Forward,
-    /// A worker outside of the gateway, which asks for jobs.
+    /// An external worker, which fetches jobs over the API.
     Pull,
 }
 
@@ -83,7 +83,7 @@ impl Handler {
         &self.name
     }
 
-    /// Runs the handler once, or asks for the approval that it needs.
+    /// Runs the handler once. If a required approval is missing, returns an error that holds the job instead.
     pub(crate) async fn run(&self, cx: &mut Context) -> Result<(), HandlerError> {
         let needs_approval = match self.approval {
             Approval::None => false,
@@ -97,7 +97,7 @@ impl Handler {
         self.runner.run(cx).await
     }
 
-    /// The limit on this handler's job starts, over all processes, with its burst.
+    /// This handler's rate limit and burst size. They apply to job starts across all processes.
     pub(crate) fn limit(&self) -> Option<(Rate, Option<u32>)> {
         Some((self.rate?, self.burst))
     }

@@ -1,4 +1,4 @@
-//! The event that a handler processes, with everything known about it besides the typed payload.
+//! The raw request and metadata of the event that a handler processes.
 
 use std::fmt;
 
@@ -11,7 +11,7 @@ use uuid::Uuid;
 use crate::config::OUTBOX;
 use crate::headers::OPERATION;
 
-/// The stored request of an event, and the facts known about the event.
+/// An event's stored request and metadata.
 #[derive(Clone)]
 pub struct Delivery {
     pub(crate) id: Uuid,
@@ -50,13 +50,13 @@ impl Delivery {
         self.event.unsigned_abs()
     }
 
-    /// The configured source that received it.
+    /// The name of the source that received the request.
     pub fn source(&self) -> &str {
         &self.source
     }
 
-    /// The provider's own id of the event, which stays the same when the provider sends it again. `None` if the request has no
-    /// id.
+    /// The provider's id for the event. The id stays the same when the provider resends the event. `None` if the
+    /// request has no id.
     pub fn event_id(&self) -> Option<&str> {
         self.event_id.as_deref()
     }
@@ -87,38 +87,40 @@ impl Delivery {
         &self.body
     }
 
-    /// The ordering key, such as an invoice's id. Events with the same key belong in order. `None` if the provider has no such
-    /// key.
+    /// The ordering key, such as an invoice's id. Ordered handlers process events with the same key one at a time.
+    /// `None` if the event has no such key.
     pub fn ordering_key(&self) -> Option<&str> {
         self.ordering_key.as_deref()
     }
 
-    /// The version of the object that the event is about: the provider's own integer, or a date in microseconds. The higher
-    /// version is the newer state. `None` if the event has no version.
+    /// The version of the object that the event describes: the provider's version number, or a timestamp in
+    /// microseconds. A higher value means a newer state. `None` if the event has no version.
     pub fn version(&self) -> Option<i64> {
         self.version
     }
 
-    /// The job's position in its lane. It rises in received order, with gaps. `None` unless the handler runs in lanes.
+    /// The job's position in its lane. Positions increase in the order received, and may have gaps. `None` unless the
+    /// handler runs in lanes.
     pub fn sequence(&self) -> Option<i64> {
         self.sequence
     }
 
-    /// The id that follows this event's operation across systems. For a command, it is the caller's key. For a message,
-    /// it is the operation of the delivery whose handler published it. Otherwise it is this delivery's id.
+    /// The operation id, which correlates related events across systems. A command uses the caller's idempotency key. A
+    /// message inherits the operation id of the event whose handler published the message. Any other event uses its
+    /// delivery id.
     pub(crate) fn operation(&self) -> String {
         self.given_operation().map_or_else(|| self.id.to_string(), str::to_owned)
     }
 
-    /// The id of the operation, unless it is this delivery's id.
+    /// The operation id of a command or message. `None` for other events, which use their delivery id.
     pub(crate) fn given_operation(&self) -> Option<&str> {
-        // hookgate writes this header only for messages. In other requests, a sender may have set it.
+        // Trust this header only on messages, where hookgate wrote it. On other requests it comes from the sender.
         let stored = self.headers.get(OPERATION).filter(|_| self.source == OUTBOX).and_then(|id| id.to_str().ok());
         let key = self.event_id.as_deref().filter(|_| self.provider.takes_commands());
         stored.or(key)
     }
 
-    /// Whether an operator ordered this run, after the first one.
+    /// Whether this run is a replay that an operator requested.
     pub fn is_replay(&self) -> bool {
         self.replay
     }

@@ -9,14 +9,17 @@ use crate::breaker::{Breakers, Report, names};
 use crate::job::Outcome;
 use crate::store::Token;
 
-/// Added to the attempt's remaining time to get the deadline for a probe's report. After that another call may be the probe.
+/// A probe must report its result within the attempt's remaining time plus this margin. Otherwise another call may
+/// become the probe.
 const MARGIN: Duration = Duration::from_secs(5);
 
-/// Something that handlers call and that may be unavailable: made by [`Context::dependency`](super::Context::dependency).
+/// An external system that handlers call through a circuit breaker. Created by
+/// [`Context::dependency`](super::Context::dependency).
 ///
-/// All gateways on one database share one circuit breaker for each name. It opens after a number of failures in a row
-/// (`[breaker]` in the configuration). While it is open, calls are refused without being made, and the job waits without using up
-/// an attempt. Then one call, of all gateways together, probes whether the dependency works again.
+/// All gateways on one database share one circuit breaker per name. The breaker opens after several consecutive
+/// failures (see `[breaker]` in the configuration). While the breaker is open, no calls are made, and jobs wait without
+/// using up attempts. After the open period, a single call across all gateways probes whether the dependency has
+/// recovered.
 ///
 /// ```no_run
 /// # use hookgate::{Context, HandlerError};
@@ -40,9 +43,9 @@ impl Dependency {
         Self { name: names::of_dependency(name), breakers, by, left }
     }
 
-    /// Makes a call, unless the breaker is open. An error that means *try again* counts as a failure of the dependency, and so
-    /// does a call that the handler's timeout cancels. A [`permanent`](super::Fail::permanent) error or a snooze is due to the
-    /// event, and does not count.
+    /// Makes a call, unless the breaker is open. The breaker counts a failure if the call returns a retryable error, or
+    /// if the handler times out during the call. A [`permanent`](super::Fail::permanent) error or a snooze is blamed on
+    /// the event, so the breaker does not count it as a failure.
     pub async fn call<T, E, Called>(&self, call: impl FnOnce() -> Called) -> Result<T, HandlerError>
     where
         E: Into<HandlerError>,
@@ -62,8 +65,8 @@ impl Dependency {
         }
     }
 
-    /// Begins a call whose result you report yourself, for code that does not fit into [`call`](Self::call). The error means that
-    /// the breaker is open; return it from the handler with `?`.
+    /// Begins a call whose result you report yourself. Use this method if your code does not fit [`call`](Self::call).
+    /// Fails if the breaker is open or the name is invalid. Return that error from the handler with `?`.
     pub async fn begin(&self) -> Result<DependencyCall, HandlerError> {
         if self.name.is_empty() || self.name.len() > names::LONGEST {
             let (longest, len) = (names::LONGEST, self.name.len());
@@ -86,8 +89,8 @@ impl Dependency {
     }
 }
 
-/// A call of a [`Dependency`] that has begun. If it is dropped without a report, it counts as failed: that is what happens when
-/// the handler's timeout cancels it.
+/// A call to a [`Dependency`] that is in progress. Dropping this value without reporting a result counts as a failure.
+/// This happens, for example, when the handler times out.
 #[must_use = "a call that is dropped without a word counts as failed"]
 pub struct DependencyCall {
     is_probe: bool,

@@ -1,4 +1,5 @@
-//! The errors that handlers return. With `?` the job is retried on its schedule; other reactions are requested explicitly.
+//! The errors that handlers return. An error returned with `?` causes a normal retry. A handler must request any other
+//! behaviour explicitly.
 
 use std::error::Error;
 use std::fmt;
@@ -8,8 +9,9 @@ use crate::job::Outcome;
 
 /// Why a handler did not finish, and what should happen next.
 ///
-/// `?` converts any error into this type, `anyhow::Error` and `Box<dyn Error + Send + Sync>` included. It then means *try again on
-/// the schedule*. Request another meaning with [`Fail`]: `.permanent()`, `.retry_after(..)`, `.snooze(..)`.
+/// `?` converts any error into this type, including `anyhow::Error` and `Box<dyn Error + Send + Sync>`. The job is then
+/// retried on its normal schedule. For other behaviour, use the methods of [`Fail`]: `.permanent()`, `.retry_after(..)`
+/// or `.snooze(..)`.
 ///
 /// This type does not implement [`Error`] itself. Otherwise `?` could not convert every error type.
 pub struct HandlerError {
@@ -38,21 +40,21 @@ impl HandlerError {
         Self { meaning: Meaning::Retry { after: None }, cause: Cause::Text(text.into()) }
     }
 
-    /// Postpones the job for `wait`, at least a second, or until another job of the same lane ends. Use it for an event that
-    /// arrived before the one it builds on. It uses up no attempt, and the lane continues meanwhile. Snoozing for too long in
-    /// total counts as a failure.
+    /// Postpones the job for `wait` (at least a second), or until another job in the same lane finishes. Use this
+    /// method when an event depends on another event that has not arrived yet. Snoozing uses up no attempt and does not
+    /// block the lane. If the job's total snooze time would exceed the limit, the snooze counts as a failure.
     pub fn snooze(wait: Duration) -> Self {
         Self { meaning: Meaning::Snooze { wait }, cause: Cause::Text("stepped aside".to_owned()) }
     }
 
-    /// Says that no retry can help. The job is dead at once, until an operator acts.
+    /// Marks the error as permanent. The job is dead at once, without automatic retries.
     #[must_use]
     pub fn permanent(self) -> Self {
         Self { meaning: Meaning::Permanent, ..self }
     }
 
-    /// Retries the job, but not before `wait` is over. The wait is never shorter than the schedule's, and at most the schedule's
-    /// longest.
+    /// Retries the job after `wait` or after the normal retry delay, whichever is longer. `wait` is limited to the
+    /// handler's back-off cap.
     #[must_use]
     pub fn retry_after(self, wait: Duration) -> Self {
         Self { meaning: Meaning::Retry { after: Some(wait) }, ..self }
@@ -63,7 +65,7 @@ impl HandlerError {
         Self { meaning: Meaning::Defer { wait }, cause: Cause::Text(text) }
     }
 
-    /// A person has to decide whether the job runs again, because it may have had its effect.
+    /// Holds the job because an attempt may already have taken effect. A person must decide whether to retry.
     pub(crate) fn held(text: String) -> Self {
         Self { meaning: Meaning::Hold { tried: true, unanswered: false }, cause: Cause::Text(text) }
     }
@@ -106,7 +108,7 @@ impl HandlerError {
                 let mut source = error.source();
                 while let Some(cause) = source {
                     let text = cause.to_string();
-                    // Many errors include their source's text in their own. It is not repeated.
+                    // Many error messages already end with their source's message. Don't append it twice.
                     if !told.ends_with(&text) {
                         told.push_str(": ");
                         told.push_str(&text);
@@ -131,7 +133,7 @@ impl fmt::Debug for HandlerError {
     }
 }
 
-/// Gives a failure a meaning other than *try again on the schedule*.
+/// Chooses how a failure is handled, if the normal retry schedule is not what you want.
 ///
 /// Works on errors, on text, on [`HandlerError`], and on the `Err` of a `Result`:
 ///
@@ -153,18 +155,19 @@ pub trait Fail<Via>: Sized {
     /// [`HandlerError`], or a `Result` with it.
     type Failed;
 
-    /// Says that no retry can help. The job is dead at once, until an operator acts.
+    /// Marks the error as permanent. The job is dead at once, without automatic retries.
     fn permanent(self) -> Self::Failed;
 
     /// Retries the job, but not before `wait` is over.
     fn retry_after(self, wait: Duration) -> Self::Failed;
 
-    /// Postpones the job for `wait`, at least a second, or until another job of the same lane ends. Uses up no attempt.
+    /// Postpones the job for `wait` (at least a second), or until another job in the same lane finishes. Snoozing uses
+    /// up no attempt.
     fn snooze(self, wait: Duration) -> Self::Failed;
 }
 
-/// Markers that tell the implementations of [`Fail`] apart. Without them they would overlap, since a text type could also be an
-/// error.
+/// Marker types that distinguish the implementations of [`Fail`]. The implementations would otherwise overlap, because
+/// a string type could also be an error type.
 #[doc(hidden)]
 #[allow(unreachable_pub, reason = "user code infers these types, and privacy is checked there too")]
 pub mod via {

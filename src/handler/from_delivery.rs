@@ -12,19 +12,20 @@ use serde_path_to_error::Segment;
 
 use super::{Delivery, HandlerError};
 
-/// The longest pointer in an error, in bytes. A sender chooses the keys of a map, so longer pointers are cut.
+/// The maximum length of a JSON pointer in an error message, in bytes. Longer pointers are truncated, because they can
+/// contain map keys that the sender chose.
 const LONGEST_POINTER: usize = 200;
 
 /// The types that a handler's function may take as its first argument: any type that serde decodes from JSON, or [`Raw`].
 ///
-/// `Via` lets the compiler tell the two apart. User code never names it.
+/// `Via` lets the compiler distinguish the two implementations. You never need to specify this parameter.
 pub trait FromDelivery<Via>: Sized {
     /// Decodes the event. An error makes the job dead, since the same bytes always decode the same way.
     fn from_delivery(delivery: &Delivery) -> Result<Self, HandlerError>;
 }
 
-/// The event's bytes as the sender wrote them, for handlers that decode them themselves: the request's body, decompressed if
-/// necessary, or this event's element of a batch. [`Delivery::body`] has the whole request as received.
+/// The event's raw bytes, for handlers that do their own parsing. The bytes are the request's body, decompressed if
+/// necessary. In a batch, they are only this event's element. [`Delivery::body`] returns the whole body as received.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Raw(pub Bytes);
 
@@ -78,7 +79,7 @@ fn decode<E: DeserializeOwned>(delivery: &Delivery) -> Result<E, String> {
     }
 }
 
-/// The element's own text. Elements are located as they were when the request was recorded.
+/// Returns the JSON text of one batch element, using the same lookup as when the request was recorded.
 fn element<'d>(document: &'d [u8], pointer: &str) -> Result<&'d str, String> {
     hookgate_providers::element(document, pointer).ok_or_else(|| format!("there is nothing at {pointer}"))
 }
@@ -95,14 +96,15 @@ fn request<'d>(delivery: &'d Delivery, headers: &'d Headers) -> Request<'d> {
     Request { method: "POST", url: "", headers, body: &delivery.body }
 }
 
-/// The event's JSON document. Some providers send it in a form field; if the provider names none, `payload` is used, as most do.
+/// Extracts the event's JSON document. Some providers send the JSON in a form field. Unless the provider's definition
+/// names that field, the most common name, `payload`, is assumed.
 fn document<'d>(delivery: &Delivery, request: &Request<'d>) -> Cow<'d, [u8]> {
     let form_payload = delivery.provider.form_payload.or(Some("payload"));
     hookgate_providers::document(&Provider { form_payload, ..*delivery.provider }, request)
 }
 
-/// Decodes JSON. serde refuses a repeated key in a struct, so a failed text is decoded again with only the last value of each
-/// key. The last value also counted when the event's id and type were read.
+/// Decodes JSON. serde rejects duplicate keys in a struct, so after a failure this function retries with only the last
+/// value of each key. Ingest also uses the last value when it reads the event's id and type.
 pub(super) fn from_json<E: DeserializeOwned>(json: &[u8], root: &str) -> Result<E, String> {
     let json = json.strip_prefix("\u{feff}".as_bytes()).unwrap_or(json);
     serde_json::from_slice(json).or_else(|error| {
@@ -132,8 +134,9 @@ fn pointer<E: DeserializeOwned>(json: &[u8]) -> String {
     pointer
 }
 
-/// Describes where the payload does not fit the type, and how. serde_json's own text quotes the wrong value, and payloads must
-/// not get into attempts and logs. The name of a missing field comes from the handler's type, so it may be shown.
+/// Describes where and how the payload does not fit the type. serde_json's message is not used, because it quotes the
+/// offending value, and payloads must stay out of attempt records and logs. A missing field's name is safe to show,
+/// because the name comes from the handler's type.
 fn misfit<E: DeserializeOwned>(error: &serde_json::Error, json: &[u8], root: &str) -> String {
     let position = format!("line {}, column {}", error.line(), error.column());
     match error.classify() {

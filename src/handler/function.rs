@@ -9,8 +9,8 @@ use super::{Context, FromDelivery, Handler, HandlerError, Named, Run};
 
 /// An async function that takes a payload and `&mut Context`.
 ///
-/// Implemented for every such function. The returned future borrows the context, and only a trait with a lifetime parameter can
-/// express that for every lifetime.
+/// This trait is implemented for every such function. It exists because the returned future borrows the context, which
+/// a plain `Fn` bound can't express for all lifetimes.
 pub trait HandlerFn<'a, E>: Send + Sync + 'static {
     /// The future that the function returns.
     type Future: Future<Output = Result<(), HandlerError>> + Send + 'a;
@@ -34,7 +34,7 @@ where
 impl Named {
     /// Completes the handler with a closure that captures values and returns its future in a box.
     ///
-    /// [`Named::run`] takes functions, and `async` closures that capture nothing.
+    /// For a function, or an `async` closure that captures nothing, use [`Named::run`] instead.
     ///
     /// ```
     /// # use std::sync::Arc;

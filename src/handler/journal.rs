@@ -16,7 +16,8 @@ use crate::store::durable_steps::{self as store, Begun, Ended, Wanted};
 /// Where the steps of a run are recorded.
 #[derive(Clone)]
 pub(crate) enum Journal {
-    /// Each record commits by itself. Results are sealed as payloads are.
+    /// In the database. Each record commits independently of the handler's transaction. Results are encrypted in the
+    /// same way as payloads.
     Stored { pool: PgPool, data_keys: Arc<DataKeys> },
     /// For tests of handlers, whose database may not have hookgate's tables.
     Rehearsed(Arc<Rehearsal>),
@@ -25,7 +26,7 @@ pub(crate) enum Journal {
 /// The state of a step that a run has reached.
 #[derive(Debug)]
 pub(super) enum StepState {
-    /// The call may be made now, and is claimed for this job.
+    /// This job has claimed the step and may make the call now.
     Begun(Begun),
     /// The call was made. The bytes are its result as JSON.
     Ended(Vec<u8>),
@@ -36,7 +37,7 @@ pub(super) enum StepState {
 }
 
 impl Journal {
-    /// Claims the step for at most this long, or finds its result.
+    /// Claims the step for up to `at_most`. If the step has already finished, returns its stored result instead.
     pub(super) async fn begin(&self, wanted: Wanted<'_>, at_most: Duration) -> sqlx::Result<StepState> {
         let (pool, data_keys) = match self {
             Self::Stored { pool, data_keys } => (pool, data_keys),
@@ -51,8 +52,9 @@ impl Journal {
         Ok(standing)
     }
 
-    /// Stores the result, unless another run has stored one before. Returns the stored result. Transaction: the result
-    /// and the compensation commit together, so a job can't end badly between the two.
+    /// Stores the step's result, unless another run stored a result first, and returns the stored result. Transaction:
+    /// the result and the compensation commit together. Otherwise the job could be marked dead in between, and the step
+    /// would never be undone.
     pub(super) async fn finish(
         &self,
         wanted: Wanted<'_>,
@@ -87,7 +89,7 @@ impl Journal {
         Ok(counts)
     }
 
-    /// Whether a handler takes the compensations with this name.
+    /// Whether a handler is registered for this compensation.
     pub(super) async fn can_undo(&self, undo: &Undo) -> sqlx::Result<bool> {
         let Self::Stored { pool, .. } = self else { return Ok(true) };
         compensations::is_taken(&mut *single(pool).await?, undo.handler(), undo.topic()).await
@@ -107,7 +109,7 @@ impl Journal {
         conn.done().await
     }
 
-    /// Lets other jobs make the call.
+    /// Releases the claim on the step, so that another job can make the call.
     pub(super) async fn release(&self, wanted: Wanted<'_>) -> sqlx::Result<()> {
         let Self::Stored { pool, .. } = self else { return Ok(()) };
         let mut conn = single(pool).await?;
@@ -136,7 +138,7 @@ async fn relied(
     result: Vec<u8>,
     undo: &Undo,
 ) -> sqlx::Result<StepState> {
-    // An empty result means that it was erased. The job will fail, so no compensation is registered.
+    // An empty value means that the result was erased. The job will fail, so no compensation is registered.
     if result.is_empty() {
         return Ok(StepState::Ended(result));
     }

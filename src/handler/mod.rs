@@ -1,10 +1,10 @@
 //! The API for writing handlers: an async function, or a forward in the configuration.
 //!
-//! Both become a [`Handler`]: a value that says which events to take, under which policy, and what to run. The delivery stage
-//! knows nothing else about them.
+//! Both kinds become a [`Handler`], which holds the event patterns, the policy and the code to run. The delivery stage
+//! works only with this type.
 //!
-//! A running handler gets a [`Context`], which can lend it a transaction. The handler's writes in that transaction commit
-//! together with the job's completion, or not at all.
+//! A running handler gets a [`Context`], through which it can open a transaction. The handler's writes in that
+//! transaction commit together with the job's completion, or not at all.
 
 mod app_state;
 mod check;
@@ -47,7 +47,7 @@ pub use step::Step;
 
 use futures_util::future::BoxFuture;
 
-/// An execution of a handler, whatever its kind.
+/// The common interface for running any kind of handler.
 pub(crate) trait Run: Send + Sync {
     /// Runs the handler once. The caller adds the timeout and the panic guard, and cancels by dropping the future.
     fn run<'a>(&'a self, cx: &'a mut Context) -> BoxFuture<'a, Result<(), HandlerError>>;

@@ -11,10 +11,10 @@ use crate::condition::Condition;
 use crate::config::{self, HandlerPolicy, OnFailure, Order, Rate};
 use crate::job::Policy;
 
-/// Starts a handler for events of a source.
+/// Starts defining a handler for a source's events.
 ///
-/// `from` is a source's name or a pattern of names; `events` are event types or patterns. In both, `*` matches any run of
-/// characters, dots included; everything else is exact.
+/// `from` is a source name, and `events` lists event types. Both may contain the wildcard `*`, which matches any
+/// sequence of characters, including dots. All other characters must match exactly.
 ///
 /// ```
 /// # use hookgate::{Context, HandlerError};
@@ -46,8 +46,8 @@ pub struct On {
 impl On {
     /// Names the handler: 1 to 64 of `a-z`, `0-9`, `_`, `-`.
     ///
-    /// Queued jobs and idempotency keys depend on this name, so it is never derived from code that may be renamed. A changed name
-    /// makes a new handler.
+    /// Queued jobs and idempotency keys depend on this name, so changing the name creates a new handler. For that
+    /// reason the name is explicit, and not derived from a function name that a refactoring might change.
     pub fn name(self, name: impl Into<String>) -> Named {
         Named {
             from: self.from,
@@ -70,7 +70,7 @@ impl On {
     }
 }
 
-/// A named handler; every option has a default. [`Named::run`] completes it.
+/// A builder for a handler that has a name. Every option has a default. Finish with [`Named::run`].
 #[derive(Debug, Clone)]
 #[must_use = "a handler needs something to run"]
 pub struct Named {
@@ -99,14 +99,14 @@ impl Named {
         self
     }
 
-    /// The number of failures after which a job is dead, however long they take. Default: no fixed number; the job is retried for
-    /// the time that [`Named::give_up_after`] sets, or three days.
+    /// Marks a job dead after this many failed attempts. By default the number is unlimited, and the job is retried for
+    /// three days, or for the time set with [`Named::give_up_after`].
     pub fn attempts(mut self, attempts: u32) -> Self {
         self.attempts = Some(attempts);
         self
     }
 
-    /// The longest time for one attempt. After that it is cancelled and counts as failed. Default 30 s.
+    /// The time limit for one attempt. An attempt that takes longer is cancelled and counts as failed. Default 30 s.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
         self
@@ -118,22 +118,23 @@ impl Named {
         self
     }
 
-    /// The number of this handler's jobs that start in a period, over all processes that share the database. A retry counts like
-    /// any other start. The period is a second, a minute or an hour. Default: no limit.
+    /// Limits how many of this handler's jobs start per period, across all processes that share the database. Retries
+    /// count towards the limit. The period is a second, a minute or an hour. Default: no limit.
     pub fn rate(mut self, jobs: u32, per: Duration) -> Self {
         self.rate = Some(Rate { jobs, per });
         self
     }
 
-    /// The number of jobs that may start at once after a quiet time, for a handler with a rate. Default: as many as the rate
-    /// allows in a second.
+    /// The number of jobs that may start at once after an idle period. Requires a rate limit. Default: as many jobs as
+    /// the rate allows in one second.
     pub fn burst(mut self, jobs: u32) -> Self {
         self.burst = Some(jobs);
         self
     }
 
-    /// The wait between attempts: up to `base` after the first failure, `factor` times longer after each further one, and never
-    /// more than `cap`. The actual wait is drawn at random below that. Default 5 s, 2, 1 h.
+    /// Sets the exponential back-off. Each retry delay is random, between zero and an upper bound. The bound starts at
+    /// `base` and is multiplied by `factor` after each further failure, up to `cap`. Defaults: `base` 5 s, `factor` 2,
+    /// `cap` 1 h.
     pub fn backoff(mut self, base: Duration, factor: u32, cap: Duration) -> Self {
         self.policy.backoff_base = base;
         self.policy.backoff_factor = factor;
@@ -141,17 +142,17 @@ impl Named {
         self
     }
 
-    /// The waits between attempts, one by one, instead of the back-off. Each is up to a tenth longer. There is one attempt more
-    /// than there are waits. If [`Named::attempts`] is then set higher, the last wait repeats.
+    /// Replaces the back-off with an explicit list of retry delays. The job gets one retry per entry, and jitter adds
+    /// up to 10% to each delay. If you then allow more retries with [`Named::attempts`], the last delay repeats.
     pub fn retry(mut self, waits: &[Duration]) -> Self {
         self.policy.retry = waits.to_vec();
         self.attempts = config::listed(waits).or(self.attempts);
         self
     }
 
-    /// How long after its first failure a job is retried. The job is dead as soon as its next attempt would be later than that. A
-    /// redrive starts afresh. Default: three days; with [`Named::attempts`] or [`Named::retry`], no limit until the attempts are
-    /// used up.
+    /// How long a job is retried, counted from its first failure. The job is marked dead as soon as its next retry
+    /// would fall outside this period. A redrive resets the period. The default is three days, or no time limit if you
+    /// set [`Named::attempts`] or [`Named::retry`].
     pub fn give_up_after(mut self, horizon: Duration) -> Self {
         self.give_up_after = Some(horizon);
         self
@@ -176,61 +177,66 @@ impl Named {
         self
     }
 
-    /// Where the ordering key is, instead of the source's location: `json:/pointer`, `header:NAME`, `form:FIELD`, `query:NAME`,
-    /// or several joined as `json:/account + json:/id`. The first location with a value counts. In a batch, pointers are relative
-    /// to the element. If no location has a value, the source's key is used.
+    /// Overrides where the ordering key is read from. A location is `json:/pointer`, `header:NAME`, `form:FIELD`,
+    /// `query:NAME`, or a combination such as `json:/account + json:/id`. In a batch, JSON pointers are relative to the
+    /// event's element.
+    ///
+    /// The first location that has a value is used. If none has a value, the source's ordering key is used.
     pub fn ordering_key(mut self, places: &[impl AsRef<str>]) -> Self {
         self.sequence.ordering_key = places.iter().map(|place| place.as_ref().to_owned()).collect();
         self
     }
 
-    /// Where the version is, instead of the source's location. Locations are written as in [`Named::ordering_key`]. The version
-    /// is a number that grows with each change of the object, or a date.
+    /// Overrides where the object's version is read from. Locations are written as in [`Named::ordering_key`]. The
+    /// version is either a date or a number that increases with each change to the object.
     pub fn version(mut self, places: &[impl AsRef<str>]) -> Self {
         self.sequence.version = places.iter().map(|place| place.as_ref().to_owned()).collect();
         self
     }
 
-    /// Takes only events that also fulfil this condition. After several calls all conditions must hold. Other events are recorded
-    /// as `filtered` and can be replayed. The condition applies to events recorded from now on. Default: every event of the
-    /// handler's types.
+    /// Adds a condition that events must meet to reach this handler. If you add several conditions, all must hold.
+    /// Events that don't match are recorded as `filtered` and can be replayed. A new condition does not affect events
+    /// that are already recorded. By default, the handler gets every event of its types.
     pub fn when(mut self, condition: Condition) -> Self {
         self.when.push(condition);
         self
     }
 
-    /// Lets this handler answer requests: the sender gets the response set with [`Context::respond`](super::Context::respond) if
-    /// the handler is done before the provider's deadline. Otherwise the sender gets the source's usual response, and the job
-    /// continues. Can't be combined with an order, since a job that waits for others would answer too late.
+    /// Lets this handler answer requests with [`Context::respond`](super::Context::respond). If the handler finishes
+    /// before the provider's deadline, the sender gets the handler's response. Otherwise the sender gets the source's
+    /// usual response, and the job continues.
+    ///
+    /// This option can't be combined with ordering, because a job that waits for other jobs would answer too late.
     pub fn respond(mut self) -> Self {
         self.responds = true;
         self
     }
 
-    /// Holds each job until a person approves it: for effects that can't be undone. A person sees it in the dashboard or with
-    /// `hookgate held list`, and approves or rejects it with a reason. Retries need no further approval; a forced replay does.
-    /// Later jobs of its lane wait with it.
+    /// Holds each job until a person approves it. Use this option for effects that can't be undone.
+    ///
+    /// Held jobs appear in the dashboard and in `hookgate held list`. A person approves or rejects each job and gives a
+    /// reason. Until then, later jobs in the same lane wait too. An approval covers retries, but not a forced replay.
     pub fn hold(mut self) -> Self {
         self.approval = Approval::All;
         self
     }
 
-    /// How long a held job waits for a person. After that it is rejected. Default: for ever.
+    /// How long a held job waits for approval before it is rejected. Default: no limit.
     pub fn hold_for(mut self, limit: Duration) -> Self {
         self.policy.hold_for = Some(limit);
         self
     }
 
-    /// Requires approval for all jobs except commands. The forward holds a command only after a try that may have had
-    /// its effect.
+    /// Requires approval for all jobs except commands. A forward holds a command only after an attempt that may have
+    /// taken effect.
     pub(crate) fn hold_but_commands(mut self, hold_for: Option<Duration>) -> Self {
         self.approval = Approval::ButCommands;
         self.policy.hold_for = hold_for;
         self
     }
 
-    /// Sets all options from the configuration. Options that have no effect with the handler's order are ignored here, since they
-    /// were inherited. If a handler sets one explicitly, the configuration refuses it.
+    /// Sets all options from the configuration. Options that don't apply to the handler's `order` are ignored. They can
+    /// only be inherited defaults, because validation rejects such options when they are set on the handler itself.
     pub(crate) fn policy(mut self, policy: &HandlerPolicy) -> Self {
         self.policy.block_for = policy.block_for;
         self.give_up_after = policy.give_up_after;
@@ -253,8 +259,9 @@ impl Named {
 
     /// Completes the handler with an `async fn(payload, &mut Context) -> Result<(), HandlerError>`.
     ///
-    /// The payload is decoded from the event's JSON. If it does not fit the type, the job is dead at once, since no retry can
-    /// change that. Take [`Raw`](super::Raw) for the bytes, or `serde_json::Value` for any JSON.
+    /// The payload is decoded from the event's JSON. If the JSON does not fit the payload type, the job is dead at
+    /// once, because a retry would fail too. Use [`Raw`](super::Raw) to get the bytes, or `serde_json::Value` to accept
+    /// any JSON.
     pub fn run<F, E, Via>(self, function: F) -> Handler
     where
         F: for<'a> HandlerFn<'a, E>,

@@ -20,16 +20,16 @@ const LONGEST_TOPIC: usize = 200;
 pub struct Publish<'a> {
     cx: &'a mut Context,
     topic: String,
-    /// JSON, or why there is none.
+    /// The payload as JSON, or the serialization error.
     payload: Result<String, serde_json::Error>,
     key: Option<String>,
 }
 
 impl Context {
-    /// Publishes a message in the handler's transaction. If the handler fails, nothing is sent. Once the transaction has committed,
-    /// the message is sent, even if the process ends right then.
+    /// Publishes a message in the handler's transaction. If the handler fails, nothing is sent. Once the transaction
+    /// has committed, the message will be sent, even if the process crashes immediately afterwards.
     ///
-    /// Forwards and handlers take it from the source `@outbox`, with the topic as event type:
+    /// Forwards and handlers receive the message from the source `@outbox`, with the topic as the event type:
     ///
     /// ```no_run
     /// # use hookgate::{Context, HandlerError, Raw, on};
@@ -41,8 +41,9 @@ impl Context {
     /// let ship = on("@outbox", &["order.paid"]).name("ship").run(ship);
     /// ```
     ///
-    /// The payload is anything that serde writes as JSON. The message has the same id however often the handler runs, so a replay does
-    /// not send it again. Like [`Context::tx`], this opens the transaction, so call other systems first.
+    /// The payload can be any value that serializes to JSON. The message gets the same id each time the handler runs,
+    /// so a replay does not send a duplicate. Like [`Context::tx`], this method opens the transaction, so call external
+    /// systems first.
     pub fn publish(&mut self, topic: impl Into<String>, payload: impl Serialize) -> Publish<'_> {
         let key = self.delivery().ordering_key().map(str::to_owned);
         Publish { cx: self, topic: topic.into(), payload: serde_json::to_string(&payload), key }
@@ -50,8 +51,8 @@ impl Context {
 }
 
 impl Publish<'_> {
-    /// Sets the ordering key. Handlers with an order take messages with the same key one at a time, in the order in which they were
-    /// published. The default is the ordering key of the event that is being handled.
+    /// Sets the ordering key. Ordered handlers process messages with the same key one at a time, in publishing order.
+    /// The default is the ordering key of the event that is being handled.
     pub fn key(mut self, key: impl Into<String>) -> Self {
         self.key = Some(key.into());
         self
@@ -72,7 +73,7 @@ impl Publish<'_> {
             HandlerError::because(format!("the message on `{topic}` can't be written as JSON ({kind:?})")).permanent()
         })?;
         let received = || cx.delivery().headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes()));
-        // hookgate writes this header only for messages. In other requests, a sender may have set it.
+        // Trust the chain length only on messages, where hookgate wrote the header. Elsewhere a sender could forge it.
         let before = if cx.delivery().source == OUTBOX { hops::messages_so_far(received()) } else { 0 };
         if before >= hops::MOST_MESSAGES {
             let why = format!(
@@ -87,7 +88,7 @@ impl Publish<'_> {
         let message = Message {
             id: keys::derived("hookgate message 1", &[cx.downstream_key().as_bytes(), topic.as_bytes(), &number]),
             topic,
-            // Postgres stores no U+0000.
+            // Postgres can't store U+0000 in text.
             ordering_key: key.map(|key| key.replace('\0', "\u{2400}")),
             payload,
             operation: cx.delivery().operation(),

@@ -1,4 +1,4 @@
-//! The built-in handler whose jobs are run by workers outside of the gateway. They ask for jobs and report how these ended.
+//! The built-in pull handler. External workers fetch its jobs, run them and report the results.
 
 use std::sync::Arc;
 
@@ -32,7 +32,7 @@ impl Run for Elsewhere {
     }
 }
 
-/// An event as a worker outside of the gateway gets it. No `Debug`: it contains the payload.
+/// An event as an external worker receives it. This type has no `Debug`, because it contains the payload.
 pub(crate) struct Pulled {
     pub(crate) delivery: Delivery,
     pub(crate) idempotency_key: Uuid,
@@ -49,12 +49,12 @@ impl Pulled {
     }
 }
 
-/// The id under which a worker's claim is stored. It is the same whenever the worker sends the claim again.
+/// Derives the id under which a worker's claim is stored. A retried claim request gets the same id.
 pub(crate) fn claimant(handler: &str, claim: &str) -> Uuid {
     keys::derived("hookgate pull 1", &[handler.as_bytes(), claim.as_bytes()])
 }
 
-/// A result for the caller of a command. Fails if it is too large.
+/// Encodes a command's result for the caller. Fails if the result is too large.
 pub(crate) fn result(value: &impl Serialize) -> Result<Answer, HandlerError> {
     context::result(value)
 }

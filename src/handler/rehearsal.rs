@@ -1,4 +1,4 @@
-//! Stands in for hookgate's tables in tests of handlers, and can let a run crash between two effects.
+//! An in-memory replacement for hookgate's tables in handler tests. It can simulate a crash between two side effects.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -17,7 +17,7 @@ const LONG_AGO: f64 = 100.0 * 365.0 * 86_400.0;
 #[derive(Default)]
 pub(crate) struct Rehearsal {
     records: Mutex<Records>,
-    /// The number of the boundary at which a run crashes.
+    /// The index of the boundary (a point between two side effects) at which to simulate a crash.
     crashes_at: Option<usize>,
     crashed: Notify,
     resumed: Notify,
@@ -27,7 +27,7 @@ pub(crate) struct Rehearsal {
 
 #[derive(Default)]
 struct Records {
-    /// The results of finished steps. Like calls, they are not part of any transaction.
+    /// The results of finished steps. Like `calls`, they survive a rollback.
     steps: HashMap<Uuid, Vec<u8>>,
     calls: BTreeSet<(String, Uuid)>,
     /// The names of the steps whose calls took effect, whether or not their results were stored.
@@ -54,7 +54,7 @@ impl Written {
 }
 
 impl Rehearsal {
-    /// Lets the first run that reaches this boundary crash there.
+    /// Simulates a crash in the first run that reaches this boundary.
     pub(crate) fn crashing_at(boundary: usize) -> Self {
         Self { crashes_at: Some(boundary), ..Self::default() }
     }
@@ -69,7 +69,8 @@ impl Rehearsal {
         self.resumed.notify_one();
     }
 
-    /// Marks a boundary between two effects. If the run crashes here, this returns only after [`Self::resume`].
+    /// Marks a boundary between two side effects. If a crash is simulated here, suspends the run until [`Self::resume`]
+    /// is called.
     pub(crate) async fn reach(&self, boundary: String) {
         let crashes = {
             let mut records = self.records();
@@ -116,7 +117,7 @@ impl Rehearsal {
         counts
     }
 
-    /// Notes a business key in the open transaction. Returns false if it was noted before.
+    /// Records a business key in the open transaction. Returns false if the key was already recorded.
     pub(super) async fn once(&self, key: Uuid) -> bool {
         let is_new = {
             let mut records = self.records();
@@ -126,7 +127,7 @@ impl Rehearsal {
         is_new
     }
 
-    /// Adds a message to the open transaction, unless it was published before.
+    /// Adds a message to the open transaction, unless the message was already published.
     pub(super) async fn publish(&self, message: Message) {
         let boundary = format!("after a message on `{}` was published", message.topic);
         {
@@ -138,7 +139,7 @@ impl Rehearsal {
         self.reach(boundary).await;
     }
 
-    /// Ends the open transaction.
+    /// Commits or rolls back the simulated transaction.
     pub(crate) fn end(&self, commits: bool) {
         let mut records = self.records();
         let open = std::mem::take(&mut records.open);

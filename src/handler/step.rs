@@ -1,4 +1,4 @@
-//! Durable steps: calls of other systems that are not repeated once their result is stored.
+//! Durable steps: calls to external systems. A call is not repeated once its result is stored.
 
 use std::fmt;
 use std::pin::Pin;
@@ -16,8 +16,8 @@ use crate::config::show_duration;
 use crate::store::derived_keys as keys;
 use crate::store::durable_steps::{Begun, Wanted};
 
-/// How long other systems remember an idempotency key, unless the step says otherwise. Stripe, for one, removes keys after at
-/// least 24 hours: <https://docs.stripe.com/api/idempotent_requests>.
+/// The default for how long an external system is assumed to remember an idempotency key. Stripe, for example, keeps
+/// keys for at least 24 hours: <https://docs.stripe.com/api/idempotent_requests>.
 const KEY_TTL: Duration = Duration::from_secs(24 * 3600);
 /// How long a job is postponed while another job runs the step that they share.
 const BUSY: Duration = Duration::from_secs(1);
@@ -27,7 +27,7 @@ const LONGEST_NAME: usize = 200;
 type Call<'a, T> = Box<dyn FnOnce(String) -> Answer<'a, T> + Send + 'a>;
 type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, HandlerError>> + Send + 'a>>;
 
-/// A call of another system, made by [`Context::step`]. It happens when the step is awaited.
+/// A call to an external system, created by [`Context::step`]. The call is made when you await the step.
 #[must_use = "a step does nothing until it is awaited"]
 pub struct Step<'a, T> {
     cx: &'a Context,
@@ -44,12 +44,13 @@ pub struct Step<'a, T> {
 impl Context {
     /// Calls another system once, though the handler may run several times.
     ///
-    /// A record is committed before `call` runs, and its result after it. If the handler runs again, it gets the stored result and
-    /// `call` does not run. `call` gets the idempotency key to pass on: it has 36 characters and stays the same on every retry,
-    /// after a crash, and in a replay.
+    /// hookgate records the step's start, runs `call`, and stores the result. If the handler runs again, the step
+    /// returns the stored result without running `call`. The argument of `call` is a 36-character idempotency key to
+    /// send to the external system. The key stays the same across retries, crashes and replays.
     ///
-    /// If an attempt ended before the result was stored, nobody knows whether the call took effect. The step then runs again with
-    /// the same key for as long as the other system remembers it: see [`Step::key_ttl`] and [`Step::verify`].
+    /// If an attempt stops before the result is stored, the call may or may not have taken effect. The next attempt
+    /// repeats the call with the same key, provided that the external system still remembers the key. See
+    /// [`Step::key_ttl`] and [`Step::verify`].
     ///
     /// ```no_run
     /// # use hookgate::{Context, HandlerError};
@@ -62,8 +63,8 @@ impl Context {
     /// # }
     /// ```
     ///
-    /// The result can be any type that serde writes as JSON and reads back. An error of `call` becomes the handler's error, with
-    /// its meaning.
+    /// The result can be any type that serde converts to and from JSON. If `call` fails, the step returns the error
+    /// unchanged, so a permanent error stays permanent.
     ///
     /// The step fails permanently in these cases:
     ///
@@ -83,30 +84,32 @@ impl Context {
 }
 
 impl<'a, T> Step<'a, T> {
-    /// Derives the idempotency key from what the call means to the business, such as `.for_key("refund", &order_id)`. So two
-    /// deliveries with the same meaning make one call, and both get its result. While one of them makes the call, the other waits
-    /// without using up an attempt.
+    /// Derives the idempotency key from a business key, as in `.for_key("refund", &order_id)`. Jobs with the same
+    /// business key then share one call and its result, even across deliveries. While one job makes the call, the
+    /// others wait without using up an attempt.
     ///
-    /// `scope` names the kind of business key. Handlers that use the same scope, key and name of the step share the call.
+    /// `scope` is a namespace for business keys. Handlers share a call if their scope, key and step name all match.
     pub fn for_key(mut self, scope: impl Into<String>, business_key: impl Into<String>) -> Self {
         self.intent = Some((scope.into(), business_key.into()));
         self
     }
 
-    /// Sets how long the other system remembers idempotency keys. The default is 24 hours. With [`Duration::ZERO`] it ignores
-    /// them.
+    /// Sets how long the external system remembers idempotency keys. The default is 24 hours. Use [`Duration::ZERO`] if
+    /// the system does not support idempotency keys.
     ///
-    /// The time counts from the step's first start. After it, a call whose outcome is unknown is not simply made again.
+    /// The period begins when the step first starts. Once the period is over, a call with an unknown outcome is
+    /// repeated only after a `verify` check or a person's approval.
     pub fn key_ttl(mut self, ttl: Duration) -> Self {
         self.key_ttl = ttl;
         self
     }
 
-    /// Looks whether a call with this key took effect. It runs only if that is unknown and the other system may have forgotten the
-    /// key. Return the result that the call had, or `None` if there was no call: then it is made.
+    /// Sets a function that checks whether the call with a given idempotency key took effect. The function runs only if
+    /// an earlier call's outcome is unknown and `key_ttl` has passed. Return the earlier call's result if the call took
+    /// effect. Otherwise return `None`, and the step makes the call again.
     ///
-    /// Without `verify`, the job waits for a person in this case, and its error says what to look up. Once the person approves it, the
-    /// call is made again.
+    /// Without `verify`, such a job is held, and its error explains what to check in the external system. If a person
+    /// then approves the job, the call is made again.
     pub fn verify<Called>(mut self, verify: impl FnOnce(String) -> Called + Send + 'a) -> Self
     where
         Called: Future<Output = Result<Option<T>, HandlerError>> + Send + 'a,
@@ -117,9 +120,9 @@ impl<'a, T> Step<'a, T> {
 }
 
 impl<T> Step<'_, T> {
-    /// Undoes the call if the job ends badly later: if it is dead, or a person rejects it. The handler that
-    /// [`compensation`](super::compensation()) starts under this name then gets a [`Compensation`](super::Compensation) with the
-    /// result and this payload.
+    /// Names a handler that undoes the call if the job is later marked dead or rejected. Define that handler with
+    /// [`compensation`](super::compensation()). The handler receives a [`Compensation`](super::Compensation) that
+    /// contains the step's result and `payload`.
     ///
     /// ```no_run
     /// # use hookgate::{Context, HandlerError};
@@ -131,11 +134,14 @@ impl<T> Step<'_, T> {
     /// # }
     /// ```
     ///
-    /// Each finished step is undone once, the last one first. A job that was cancelled keeps its effects, since it may be queued
-    /// again. A step that several jobs share by [`Step::for_key`] is undone when all of them have ended badly, including those
-    /// without a compensation of their own. After that, the step fails permanently wherever it is reached.
+    /// Finished steps are undone once each, in reverse order. A cancelled job's steps are not undone, because the job
+    /// may be requeued.
     ///
-    /// The step fails permanently before the call if no handler takes its compensation.
+    /// If jobs share a step through [`Step::for_key`], the step is undone only when all those jobs are dead or
+    /// rejected. This includes jobs that set no compensation. Any job that later reaches the undone step fails
+    /// permanently.
+    ///
+    /// If the compensation handler is not registered, the step fails permanently without making the call.
     pub fn compensate(mut self, handler: impl Into<String>, payload: impl Serialize) -> Self {
         self.undo = Some((handler.into(), serde_json::to_string(&payload)));
         self
@@ -242,7 +248,8 @@ fn unknown(name: &str, key: Uuid, begun: Begun) -> HandlerError {
     ))
 }
 
-/// Fails if no handler takes the compensation. This is checked before the call has any effect.
+/// Prepares a step's compensation, and fails if the compensation handler is not registered. This runs before the step
+/// makes its call.
 async fn undoable(
     cx: &Context,
     name: &str,
