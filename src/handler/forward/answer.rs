@@ -13,13 +13,14 @@ use crate::config::Permanent;
 use crate::hops;
 use crate::telemetry::misleads;
 
-/// Most bytes read from an answer to keep its connection usable. Beyond that the connection is closed.
+/// The maximum number of bytes to read from a response body. Reading the whole body allows the connection to be reused.
+/// If the body is longer, the connection is closed instead.
 const LONGEST_READ: usize = 64 * 1024;
 
 /// Most bytes of a response's body that are kept for the operator.
 pub(super) const LONGEST_KEPT: usize = 1024;
 
-/// The result of a response's status and headers.
+/// The outcome of a request, judged by the response's status and headers.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     Accepted,
@@ -32,7 +33,7 @@ pub(super) enum Verdict {
         why: String,
         retry_after: Option<Duration>,
     },
-    /// Refused, with a status that the forward's settings call permanent.
+    /// Refused with a status that must not be retried, such as one listed in the forward's `permanent` setting.
     Final {
         why: String,
     },
@@ -61,13 +62,13 @@ impl Excerpt {
         self.ended = true;
     }
 
-    /// Masks these secrets. To be called before anybody reads the text.
+    /// Masks these secrets in the excerpt. Call this before `text`.
     pub(super) fn without(self, secrets: &Secrets) -> Self {
         Self { kept: secrets.mask(&self.kept), ..self }
     }
 
-    /// The text on one line, because a destination's answer must not move an operator's cursor or forge a log line.
-    /// Says if there was more.
+    /// Formats the excerpt as one line, with a note if the body was truncated. Control characters are removed, so that
+    /// a destination can't move an operator's cursor or forge a log line.
     pub(super) fn text(&self) -> String {
         let mut text = String::from_utf8_lossy(&self.kept)
             .split(|c: char| c.is_whitespace() || misleads(c))

@@ -1,7 +1,8 @@
 //! The minimal HTTP client of one forward.
 //!
-//! It uses hyper's client, because reqwest gives no access to its connections. hookgate needs the bytes that a
-//! destination sent if they are no valid answer, or came before the request was sent. See `tapped_stream.rs`.
+//! This uses hyper directly, because reqwest gives no access to the underlying connections. hookgate needs that access
+//! to report invalid responses, and to read responses that arrive before the request is fully sent. See
+//! `tapped_stream.rs`.
 
 use std::time::Duration;
 
@@ -18,16 +19,16 @@ use super::connect::{BoxError, Connector, Via};
 use crate::config::{Connection, Http2};
 use crate::outbound::Resolver;
 
-/// Shorter than the 5 s after which Node's server closes an idle connection
-/// (<https://nodejs.org/api/http.html#serverkeepalivetimeout>). An attempt fails if it reuses a connection at the moment when the
-/// server closes it.
+/// How long an idle connection is kept. An attempt fails if it reuses a connection just as the server closes it, so
+/// this is shorter than Node's 5 s timeout (<https://nodejs.org/api/http.html#serverkeepalivetimeout>).
 const IDLE: Duration = Duration::from_secs(4);
 
-/// Sends requests to one destination. Follows no redirect, decodes nothing, and knows no proxy but the configured one: neither
-/// HTTP_PROXY nor NO_PROXY decides where payloads go.
+/// Sends requests to one destination, without following redirects or decompressing responses. Only the configured proxy
+/// is used. HTTP_PROXY and NO_PROXY are ignored, so they can't change where payloads go.
 pub(super) struct Client {
     http: legacy::Client<Connector, Full<Bytes>>,
-    /// Credentials for a proxy that reads the request itself. For a tunnel, the connector sends them.
+    /// Proxy credentials to add to each plain HTTP request. For HTTPS, the connector sends the credentials when it
+    /// opens the tunnel.
     proxy_auth: Option<HeaderValue>,
 }
 

@@ -1,8 +1,8 @@
-//! TLS with a destination, also with one whose certificate is in `tls.ca` itself.
+//! TLS for connections to destinations, with support for self-signed server certificates listed in `tls.ca`.
 //!
-//! A self-signed certificate made by `openssl req -x509` is marked as an authority. TLS libraries refuse an authority as a
-//! server's certificate, even one that is trusted explicitly. This verifier accepts it if the server shows exactly the listed
-//! certificate, with a valid name and date. All other certificates are verified as usual.
+//! `openssl req -x509` marks a self-signed certificate as a CA. The standard verifier rejects a CA certificate as a
+//! server certificate, even if it is explicitly trusted. This verifier accepts such a certificate if it is listed in
+//! `tls.ca` and its name and dates are valid. All other certificates are verified as usual.
 
 use std::sync::Arc;
 
@@ -17,8 +17,8 @@ use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootC
 use super::connect::BoxError;
 use crate::config::{ForwardTls, Http2};
 
-/// The TLS configuration of a forward. If `ca` is set, the system's authorities do not count: an operator who signs
-/// certificates trusts no other authority to vouch for the destination.
+/// Builds a forward's TLS configuration. If `ca` is set, it replaces the system's root certificates, so that only the
+/// operator's own CA can vouch for the destination.
 pub(super) fn config(tls: Option<&ForwardTls>, http2: Http2) -> Result<ClientConfig, BoxError> {
     let provider =
         CryptoProvider::get_default().cloned().unwrap_or_else(|| Arc::new(rustls::crypto::ring::default_provider()));

@@ -31,7 +31,7 @@ const PROBES: u32 = 3;
 
 pub(super) type BoxError = Box<dyn Error + Send + Sync>;
 
-/// The bytes of a connection, with TLS or without.
+/// A connection's byte stream, with or without TLS.
 pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
@@ -114,7 +114,7 @@ impl Connector {
     }
 }
 
-/// The name that a certificate must have. IPv6 addresses stand in brackets in a URL and without them in a certificate.
+/// The host name to check the certificate against. Strips the brackets that URLs put around IPv6 addresses.
 fn name(of: &Uri) -> Result<ServerName<'static>, BoxError> {
     let host = of.host().unwrap_or_default().trim_start_matches('[').trim_end_matches(']');
     Ok(ServerName::try_from(host.to_owned())?)

@@ -1,6 +1,6 @@
 //! Explains why a request got no answer, and what to do about it. Pure.
 //!
-//! All these errors are retried, since names, servers and certificates may work again later.
+//! All these errors are retryable, because DNS, server and certificate problems may be temporary.
 
 use std::error::Error;
 use std::io;
@@ -14,8 +14,8 @@ use super::echoed_secrets::Secrets;
 use super::tapped_stream::Heard;
 use crate::outbound::Unexpected;
 
-/// The sentence for an attempt's record. `host` is the called host, never with a path or query. `anonymous` means TLS
-/// without a client certificate. `secrets` are masked in the text that the destination sent.
+/// Builds the error message for an attempt's record. `host` is the destination's host, without path or query.
+/// `anonymous` means TLS without a client certificate. `secrets` are masked in any text quoted from the destination.
 pub(super) fn attempt_error(error: &legacy::Error, host: &str, anonymous: bool, secrets: &Secrets) -> String {
     let chain: Vec<&(dyn Error + 'static)> =
         std::iter::successors(error.source(), |error: &&(dyn Error + 'static)| (*error).source()).collect();
@@ -48,8 +48,8 @@ pub(super) fn attempt_error(error: &legacy::Error, host: &str, anonymous: bool, 
         }
         Trouble::Broken => {
             let why = format!("the connection to {host} broke before an answer came; {UNKNOWN}");
-            // In TLS 1.3, the client counts the connection as open before the server has checked its certificate. If
-            // the server then refuses, the client may notice the end of the connection before it reads the reason.
+            // In TLS 1.3, the client finishes the handshake before the server checks the client certificate. If that
+            // check fails, the client may see the connection close before it reads the server's alert.
             let hint = "; if it requires a client certificate, set `tls.client_cert` and `tls.client_key`";
             if anonymous { why + hint } else { why }
         }
@@ -83,7 +83,7 @@ fn heard(error: &legacy::Error) -> Vec<u8> {
     if is_http2(&heard) && !is_http1 { Vec::new() } else { heard }
 }
 
-/// Whether the bytes begin with a SETTINGS frame on stream 0, as every server of HTTP/2 does.
+/// Whether the bytes begin with a SETTINGS frame on stream 0, which every HTTP/2 server sends first.
 fn is_http2(heard: &[u8]) -> bool {
     matches!(heard, [0, 0, _, 4, _, 0, 0, 0, 0, ..])
 }
@@ -91,7 +91,7 @@ fn is_http2(heard: &[u8]) -> bool {
 /// Says which protocol the destination seems to use, if its first bytes show it.
 fn other_protocol(heard: &[u8]) -> &'static str {
     match heard {
-        // The record types of TLS for an alert and a handshake, and its version.
+        // A TLS alert (0x15) or handshake (0x16) record, followed by the major version 3.
         [0x15 | 0x16, 3, ..] => "; TLS is spoken there: `to` may have to begin with https://",
         _ if is_http2(heard) => "; HTTP/2 is spoken there: set `http2 = \"prior-knowledge\"`",
         _ => "",
@@ -120,7 +120,7 @@ fn kind(error: &legacy::Error, chain: &[&(dyn Error + 'static)]) -> Trouble {
             _ => Trouble::Tls,
         };
     }
-    // h2 keeps only the text of its connection's error.
+    // h2 converts connection errors to strings, so only the text can be checked.
     if chain.iter().any(|error| error.to_string().ends_with("received fatal alert: CertificateRequired")) {
         return Trouble::WantsCertificate;
     }
@@ -146,7 +146,8 @@ fn kind(error: &legacy::Error, chain: &[&(dyn Error + 'static)]) -> Trouble {
     if chain.iter().any(is_io(io::ErrorKind::ConnectionRefused)) { Trouble::Refused } else { Trouble::Unreachable }
 }
 
-/// Finds the TLS library's own error. It is wrapped in nested I/O errors, whose `source` skips the error inside.
+/// Finds the rustls error inside nested I/O errors. This needs `get_ref`, because `io::Error::source` skips the wrapped
+/// error.
 fn tls_error<'e>(error: &'e (dyn Error + 'static)) -> Option<&'e rustls::Error> {
     error.downcast_ref().or_else(|| tls_error(error.downcast_ref::<io::Error>()?.get_ref()?))
 }

@@ -1,5 +1,5 @@
-//! Finds the secrets that were sent to a destination, and masks them in its answers. Some destinations repeat what they received,
-//! and operators who may read answers may not know the secrets. Pure.
+//! Masks a request's secrets in the destination's response. Some destinations echo the request, and an operator who can
+//! read responses is not necessarily allowed to see the secrets. Pure.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -9,7 +9,7 @@ use reqwest::Url;
 use super::sign::Sign;
 use crate::headers::is_sensitive;
 
-/// The shortest secret that is masked. Shorter ones would match parts of any text.
+/// The minimum length of a secret to mask. Shorter secrets would often match unrelated text.
 const SHORTEST: usize = 4;
 /// Parts of a URL with at least this length count as secrets. Plain names, like `webhooks`, are shorter.
 const LONG: usize = 16;
@@ -50,8 +50,8 @@ impl Secrets {
     }
 }
 
-/// The forms in which a header's secret may be repeated: the whole value, the token without `Bearer`, and for `Basic` the decoded
-/// pair and its password.
+/// The forms in which a destination may echo a secret header: the whole value, or the token without its scheme. For
+/// `Basic`, this also returns the decoded `user:password` and the password alone.
 fn in_header(value: &HeaderValue) -> Vec<Vec<u8>> {
     let value = value.as_bytes();
     let token = value.rsplit(u8::is_ascii_whitespace).next().unwrap_or_default();
@@ -65,8 +65,8 @@ fn in_header(value: &HeaderValue) -> Vec<Vec<u8>> {
     found
 }
 
-/// The parts of the URL that may be secret. Others stay readable, since an answer like `Cannot POST /webhooks` says what is
-/// wrong.
+/// The parts of the URL that may be secret. The other parts are not masked, because a response such as
+/// `Cannot POST /webhooks` helps to diagnose the problem.
 fn in_url(to: &Url, all: bool) -> impl Iterator<Item = Vec<u8>> {
     let segments = to.path().split('/').filter(move |segment| all || is_no_name(segment)).map(str::to_owned);
     let as_written = to.query().into_iter().flat_map(|query| query.split('&')).map(|pair| {

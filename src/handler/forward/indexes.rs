@@ -1,7 +1,7 @@
-//! Writes the list of a batch's events that a forward should process as a header value. Pure.
+//! Formats the header value that tells a destination which events of a batch to process. Pure.
 
-/// Indexes from 0 in ascending order, with ranges as `first-last`: `0-2,5`. So a batch of only new events has a short value,
-/// whatever its size.
+/// Formats ascending, zero-based indexes, joining consecutive indexes into ranges: `0-2,5`. If all events in a batch
+/// are new, the value is one short range, however large the batch is.
 pub(super) fn ranges(indexes: &[i32]) -> String {
     let mut runs: Vec<(i32, i32)> = Vec::new();
     for &index in indexes {
@@ -20,7 +20,7 @@ mod tests {
     use proptest::prelude::*;
     use std::collections::BTreeSet;
 
-    /// Reads the value as docs/HANDLERS.md tells destinations to.
+    /// Parses the header value in the way that docs/HANDLERS.md specifies for destinations.
     fn read(text: &str) -> Vec<i32> {
         let run = |run: &str| {
             let (first, last) = run.split_once('-').unwrap_or((run, run));

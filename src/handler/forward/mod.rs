@@ -1,10 +1,10 @@
-//! The built-in handler for other programs: forwards each event by HTTP, with the bytes as received. If the destination is a NATS server,
-//! it publishes the event there.
+//! The built-in handler that forwards each event's original bytes to another program. Events are sent over HTTP, or
+//! published to a NATS server.
 //!
 //! Promises:
 //!
-//! - The body and the end-to-end headers arrive unchanged. Only if deliveries are traced, hookgate writes the trace headers.
-//! - One attempt is one request. It is never resent without the state machine.
+//! - The body and the end-to-end headers arrive unchanged. If tracing is enabled, hookgate replaces the trace headers.
+//! - An attempt sends the event at most once. Only the job's state machine decides on retries.
 //! - Only a 2xx is success.
 //! - Redirects are not followed: only the destination that the operator configured gets the data and the signature.
 //! - The destination's name may resolve only to addresses that `outbound` allows.
@@ -52,11 +52,11 @@ use sign::{AsProvider, Sign};
 use signature::Key;
 use thread::Thread;
 
-/// How long the rest of a 2xx response is read, in the background, so that the connection can be reused. It can't change the
-/// outcome.
+/// The time limit for draining a 2xx response's body in the background, so that the connection can be reused. The
+/// attempt has already succeeded, even if draining fails.
 const DRAIN: Duration = Duration::from_secs(1);
 
-/// How long the body of an error response is read, for its explanation.
+/// The time limit for reading an error response's body, which is quoted in the attempt's error.
 const EXPLAIN: Duration = Duration::from_secs(5);
 
 /// The settings of a forward.
@@ -116,7 +116,7 @@ pub(crate) struct Forward {
     called: String,
     relays: bool,
     repeats: Repeats,
-    /// Whether it connects over TLS without a client certificate.
+    /// Whether the forward uses TLS without a client certificate.
     anonymous: bool,
     client: Client,
     thread: Thread,
@@ -199,8 +199,8 @@ impl Forward {
 
     async fn send(&self, cx: &mut Context) -> Result<(), HandlerError> {
         self.wait_for_approval(cx).await?;
-        // Normally the open breaker keeps the worker from starting jobs during a pause. This check covers forwards without a
-        // breaker, and jobs that were about to start.
+        // During a pause after a 429, the breaker normally keeps the worker from starting jobs. This check covers
+        // forwards without a breaker, and jobs that were about to start when the pause began.
         let left = self.pace().left(Instant::now());
         if let Some(left) = left {
             let why = "not sent: the destination answered 429 to another event, and this forward pauses".to_owned();
@@ -246,7 +246,7 @@ impl Forward {
             self.pace().accepted();
         }
         let (left, status) = (cx.left(), response.status());
-        // Keep the response for commands too: their callers can fetch it as the result.
+        // Also store the response for a command, so that the caller can fetch it as the command's result.
         if (self.relays || delivery.provider.takes_commands()) && status.is_success() {
             self.keep_result(cx, response, left).await;
             return Ok(());
@@ -261,8 +261,8 @@ impl Forward {
         HandlerError::because(diagnosis::attempt_error(error, &self.called, self.anonymous, &secrets))
     }
 
-    /// Decides the attempt's outcome from the response status. An error's body is read only to explain the error, and
-    /// for at most half of the time `left`, so that the attempt does not time out.
+    /// Decides the attempt's outcome from the response status. An error response's body is read only for the error
+    /// message. Reading may use at most half of `left`, so that the attempt does not time out.
     async fn judge(
         &self,
         response: Response<Incoming>,

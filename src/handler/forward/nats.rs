@@ -3,8 +3,8 @@
 //! Promises:
 //!
 //! - An event is done when the stream has stored it.
-//! - All tries of an event have the same `Nats-Msg-Id`, so within its duplicate window the stream stores it once.
-//! - The server's name may resolve only to addresses that `outbound` allows. Other servers that it names are not used.
+//! - Every attempt sends the same `Nats-Msg-Id`, so the stream discards repeats within its duplicate window.
+//! - The server's name may resolve only to addresses that `outbound` allows. Advertised cluster peers are ignored.
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
@@ -32,15 +32,15 @@ use crate::error::with_causes;
 use crate::handler::{Context, Delivery, HandlerError, Run};
 use crate::outbound::Resolver;
 
-/// The header by which a stream recognises a message that it has stored.
+/// The header that JetStream uses to detect duplicate messages.
 const MESSAGE_ID: &str = "Nats-Msg-Id";
 
 /// The fraction of an attempt's time that the server has to answer. The rest is left for reporting the failure.
 const PART: f64 = 0.9;
 
-/// A subject on a NATS server, and the connection to it.
+/// A forward that publishes to a NATS subject, with its server connection.
 pub(super) struct Nats {
-    /// As configured, with `{event}` and `{source}`.
+    /// The configured subject template, which may contain `{event}` and `{source}`.
     subject: String,
     headers: HeaderMap,
     permanent: Permanent,
@@ -88,7 +88,7 @@ impl Nats {
             configured: &self.headers,
             traceparent: traceparent.as_deref(),
         };
-        // This fails only if the request can't be signed as the provider would sign it.
+        // Only signing can fail here, and NATS messages are not signed.
         let outgoing = outgoing_headers::outgoing(&delivery, facts)?;
         let mut headers = async_nats::HeaderMap::new();
         for (name, value) in outgoing.iter().filter(|(name, _)| ![CONTENT_LENGTH, USER_AGENT].contains(name)) {
@@ -126,14 +126,14 @@ struct Answer {
 }
 
 impl Link {
-    /// Publishes a message, and waits until a stream has stored it. That is a request whose answer comes from the stream
-    /// (<https://docs.nats.io/reference/reference-protocols/nats_api_reference>).
+    /// Publishes a message, and waits until a stream has stored it. In JetStream, publishing is a NATS request, and the
+    /// reply is the stream's acknowledgement (<https://docs.nats.io/reference/reference-protocols/nats_api_reference>).
     async fn request(&self, subject: String, headers: async_nats::HeaderMap, body: Bytes) -> Result<Answer, String> {
         let client = self.client().await.map_err(|error| {
             let server = self.to.as_str();
             format!("no connection to {server}: {}", with_causes(&*error))
         })?;
-        // The caller limits the time.
+        // The caller enforces the timeout.
         let request = Request::new().headers(headers).payload(body).timeout(None);
         match client.send_request(subject.clone(), request).await {
             Ok(message) => judge(&subject, &message.payload),
@@ -204,7 +204,8 @@ fn authenticated(options: ConnectOptions, header: &str) -> Result<ConnectOptions
     }
 }
 
-/// The subject of an event. Characters that have a meaning in subjects become `_`.
+/// Fills in the subject template for an event. In the inserted values, whitespace, control characters and the wildcards
+/// `*` and `>` become `_`.
 fn subject(configured: &str, delivery: &Delivery) -> Result<String, String> {
     let written =
         |text: &str| text.replace(|c: char| c.is_whitespace() || c.is_control() || ['*', '>'].contains(&c), "_");

@@ -13,12 +13,13 @@ use crate::handler::Delivery;
 use crate::hops;
 use crate::telemetry::traces::TRACEPARENT;
 
-/// The longest value. Longer ones are left out, since some servers refuse a whole request because of one huge header.
+/// The maximum length of a header value that hookgate generates. Longer headers are omitted, because some servers
+/// reject the whole request if one header is too large.
 const LONGEST_VALUE: usize = 1024;
 
-/// The facts that the headers need besides the delivery.
+/// The inputs for building the headers, other than the delivery.
 pub(super) struct Facts<'a> {
-    /// The idempotency key. It identifies the work, so it is also the message's id.
+    /// The job's idempotency key, which is also sent as `webhook-id`.
     pub(super) id: &'a str,
     pub(super) attempt: u32,
     /// Unix seconds.
@@ -31,10 +32,11 @@ pub(super) struct Facts<'a> {
     pub(super) configured: &'a HeaderMap,
 }
 
-/// The received end-to-end headers, then the configured ones, then hookgate's own. Later ones replace earlier ones.
+/// Merges the received end-to-end headers, the configured headers and hookgate's own headers, in that order. If names
+/// collide, the later group wins.
 ///
-/// An error names something that the request lacks and this provider's requests always have. It is permanent, since no later
-/// attempt can add it.
+/// Fails if the request lacks something that the provider's signature scheme needs. The error is permanent, because
+/// every retry uses the same stored request.
 pub(super) fn outgoing(delivery: &Delivery, facts: Facts<'_>) -> Result<HeaderMap, SignError> {
     let is_command = delivery.provider.takes_commands();
     let mut out = end_to_end(&delivery.headers, |name| {
@@ -56,7 +58,7 @@ pub(super) fn outgoing(delivery: &Delivery, facts: Facts<'_>) -> Result<HeaderMa
             out.insert(HeaderName::from_static(name), value);
         }
     };
-    // With a provider's own signature, hookgate's message id and timestamp are left out: they would contradict it.
+    // When signing as the provider, omit hookgate's id and timestamp headers, which would not match the signature.
     if !matches!(facts.sign, Sign::AsProvider(_)) {
         say("webhook-id", facts.id);
         say("webhook-timestamp", &facts.timestamp.to_string());
@@ -95,8 +97,8 @@ pub(super) fn outgoing(delivery: &Delivery, facts: Facts<'_>) -> Result<HeaderMa
     Ok(out)
 }
 
-/// The sender's headers that are meant for the destination. Leaves out those about the connection, the body's framing, and
-/// hookgate itself.
+/// Selects the sender's headers to forward. Drops hop-by-hop headers, body framing headers, and headers that are
+/// reserved for hookgate or addressed to it.
 fn end_to_end(received: &HeaderMap, is_ours: impl Fn(&HeaderName) -> bool) -> HeaderMap {
     let named_by_connection: Vec<&[u8]> = received
         .get_all(header::CONNECTION)
@@ -124,13 +126,14 @@ fn is_for_the_gateway(name: &HeaderName) -> bool {
     *name == header::AUTHORIZATION || name.as_str() == "prefer"
 }
 
-/// The sender's trace headers. The destination would pass `tracestate` and `baggage` on to everything that it calls: a
-/// stranger's text into your systems, or your own services' data to a third party.
+/// Whether this is a trace header. With tracing enabled, the sender's trace headers are dropped, because the
+/// destination would propagate `tracestate` and `baggage` to every service that it calls. That could inject untrusted
+/// text into your systems, or leak your services' data to a third party.
 fn is_of_trace(name: &HeaderName) -> bool {
     matches!(name.as_str(), TRACEPARENT | "tracestate" | "baggage")
 }
 
-/// `Accept-Encoding`: hookgate reads the answer, so the sender must not choose its encoding.
+/// `Accept-Encoding` is not forwarded: hookgate reads the response, so the sender must not choose the encoding.
 fn is_about_us(name: &HeaderName) -> bool {
     *name == header::ACCEPT_ENCODING
 }

@@ -14,7 +14,7 @@ const TELL_EVERY: Duration = Duration::from_secs(60);
 /// The state of a forward's pauses.
 #[derive(Debug, Default)]
 pub(super) struct Pace {
-    /// Nothing is sent before this.
+    /// When the current pause ends.
     until: Option<Instant>,
     /// The number of pauses since the last accepted request.
     pauses: u32,
@@ -26,7 +26,7 @@ pub(super) struct Pace {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Pause {
     pub(super) wait: Duration,
-    /// Whether to log it.
+    /// Whether to log this pause.
     pub(super) is_news: bool,
 }
 
@@ -42,11 +42,12 @@ impl Pace {
         self.pauses = 0;
     }
 
-    /// Starts a pause after a 429. `asked` is the wait that the destination asked for, if any. Until a request is
-    /// accepted, pauses double from one second to a minute; a longer `asked` counts instead. `longest` limits both.
+    /// Starts a pause after a 429. The first pause is one second. Each further pause doubles, up to a minute, until the
+    /// destination accepts a request. If the destination requested a longer delay (`asked`), that delay is used
+    /// instead. In both cases the pause is capped at `longest`, but lasts at least one second.
     pub(super) fn limited(&mut self, asked: Option<Duration>, longest: Duration, now: Instant) -> Pause {
         let left = self.left(now);
-        // Requests that were sent at the same time are refused at the same time. They count as one pause.
+        // Concurrent requests get their 429s together, so a 429 during a pause does not count as a new pause.
         if left.is_none() {
             self.pauses = self.pauses.saturating_add(1);
         }

@@ -10,11 +10,12 @@ use hyper::body::Incoming;
 
 use crate::answers::{Answer, LARGEST};
 
-/// Only headers about the body. Cookies, redirects and the like are meant for hookgate.
+/// The response headers that are relayed to the sender. They all describe the body. Other headers, such as cookies and
+/// redirects, are addressed to hookgate.
 const PASSED_ON: [HeaderName; 4] = [CONTENT_TYPE, CONTENT_ENCODING, CONTENT_LANGUAGE, CACHE_CONTROL];
 
-/// Reads a 2xx answer to its end. Returns `None` if it is too large, broken, or does not end in time. The sender then
-/// gets the usual answer, and the job is done in any case.
+/// Reads a whole 2xx response. Returns `None` if the body is too large, can't be read or takes longer than `limit`. If
+/// the response was to be relayed, the sender then gets the source's usual response, and the job still succeeds.
 pub(super) async fn answer(response: Response<Incoming>, limit: Duration) -> Option<Answer> {
     let status = response.status();
     let passed_on = |name: HeaderName| Some((name.clone(), response.headers().get(&name)?.clone()));

@@ -1,8 +1,8 @@
 //! Keeps a retry from repeating an effect at a destination that ignores `Idempotency-Key`.
 //!
 //! - `method = "PUT"`: the key is in the URL, so a second request replaces what the first one created.
-//! - `lookup`: before a second try, the destination is asked whether the first one had its effect.
-//! - `hold`: after a try that may have had its effect, the job waits until a person approves another one.
+//! - `lookup`: before a retry, hookgate asks the destination whether an earlier attempt took effect.
+//! - `hold`: if an attempt may have taken effect, the job waits until a person approves a retry.
 
 use std::time::Duration;
 
@@ -16,8 +16,8 @@ use crate::config::{self, Repeats};
 use crate::handler::{Context, HandlerError};
 use crate::store::attempts::Earlier;
 
-/// With `hold`, the part of an attempt's time that a request may take. So the request times out before the attempt
-/// does, and the job can be held.
+/// With `hold`, the fraction of an attempt's remaining time that a request may use. The request must time out before
+/// the attempt does, so that the forward can still hold the job.
 const PART: f64 = 0.95;
 
 /// The method of a forward's requests.
@@ -59,8 +59,8 @@ impl Forward {
             let answer = relay::answer(response, left / 2).await;
             let found_nothing = answer.as_ref().is_some_and(|answer| is_empty(&answer.body));
             let found = answer.filter(|_| !found_nothing);
-            // Nothing took effect if every try was clearly refused, or a person approved the job since. A replay needs
-            // that approval, because an earlier run may have succeeded.
+            // Assume no effect if all attempts were clearly refused, ignoring attempts before the last approval. A
+            // replay always needs an approval, because an earlier run may have succeeded.
             let had_no_effect = earlier.doubtful_ago.is_none() && (earlier.is_approved || !cx.delivery().is_replay());
             if found_nothing && had_no_effect {
                 return Ok(false);
@@ -75,7 +75,7 @@ impl Forward {
         self.judge(response, left, &headers, cx.handler()).await.map(|()| true)
     }
 
-    /// How much longer the destination may work on an earlier try.
+    /// The time left of `lookup_wait`, during which the destination may still be processing an earlier attempt.
     fn unsettled(&self, earlier: Earlier) -> Option<Duration> {
         let ago = Duration::try_from_secs_f64(earlier.doubtful_ago?).unwrap_or_default();
         self.repeats.lookup_wait?.checked_sub(ago).filter(|wait| !wait.is_zero())
@@ -88,12 +88,13 @@ impl Forward {
         }
     }
 
-    /// Refuses another try if any try since the last approval may have had its effect.
+    /// Holds the job if any attempt since the last approval may have taken effect.
     pub(super) async fn wait_for_approval(&self, cx: &Context) -> Result<(), HandlerError> {
         if !self.holds_repeats(cx) || cx.attempt() == 1 {
             return Ok(());
         }
-        // Earlier failures without a status are safe to retry: a sent but unanswered request is recorded as `held`.
+        // An earlier failure without an HTTP status is safe to retry, because its request was never sent. A request
+        // that was sent but not answered is recorded as `held` instead.
         let earlier = cx.earlier().await?;
         let has_gaps = !earlier.is_approved && earlier.logged + 1 < i64::from(cx.attempt());
         if earlier.is_unclear || has_gaps {
@@ -102,15 +103,14 @@ impl Forward {
         Ok(())
     }
 
-    /// Whether a person must approve another try of this event after one that may have had its effect. This applies
-    /// only to commands: their callers can see that the job waits. Destinations of webhooks already have to recognise
-    /// repeated events.
+    /// Whether a retry needs approval when an earlier attempt may have taken effect. This applies only to commands,
+    /// whose callers can see that the job is held. Webhook destinations have to handle duplicates anyway.
     fn holds_repeats(&self, cx: &Context) -> bool {
         self.repeats.hold && cx.delivery().is_command()
     }
 
-    /// The timeout of one request. If an unanswered request must hold the job, it expires before the attempt's own
-    /// timeout.
+    /// The timeout for one request. If an unanswered request must put the job on hold, this timeout is shorter than the
+    /// attempt's. Otherwise the attempt times out first.
     pub(super) fn patience(&self, cx: &Context) -> Duration {
         let left = cx.left();
         if self.holds_repeats(cx) { left.mul_f64(PART) } else { left.saturating_mul(2) }
@@ -128,8 +128,8 @@ fn is_second(cx: &Context) -> bool {
     cx.attempt() > 1 || cx.delivery().is_replay()
 }
 
-/// Whether the destination may have done the work. 302 and 303 often point to the object that a POST has created.
-/// `store/attempts.rs` has the same list.
+/// Whether the request may have taken effect despite this status. 302 and 303 are included because they often redirect
+/// to the object that a POST created. Keep this list in sync with `store/attempts.rs`.
 pub(super) fn is_unclear(status: StatusCode) -> bool {
     status.as_u16() >= 500 || matches!(status.as_u16(), 302 | 303 | 408)
 }
@@ -155,7 +155,7 @@ fn has_nothing(value: &Value) -> bool {
     }
 }
 
-/// The text for the person who decides about another try.
+/// The message for the person who decides whether to retry.
 fn question(why: &str) -> String {
     format!(
         "it may have had its effect: {why}. Look at the destination. If there was no effect, approve another try: `hookgate held list`"

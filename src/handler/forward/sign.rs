@@ -9,7 +9,7 @@ use super::signature::Key;
 pub(super) enum Sign {
     /// Standard Webhooks, with this key.
     StandardWebhooks(Key),
-    /// The provider's own kind of signature, made again. The destination can keep the code that it has for this provider.
+    /// A new signature in the provider's own scheme, so that the destination can keep its existing verification code.
     AsProvider(Box<AsProvider>),
     /// No signature.
     Not,
@@ -22,8 +22,8 @@ pub(super) struct AsProvider {
 }
 
 impl Sign {
-    /// Whether a received header belongs to the provider's signature scheme and must be kept, although its prefix is otherwise
-    /// reserved for hookgate.
+    /// Whether a received `webhook-*` header must be kept because the provider's signature scheme uses it. That prefix
+    /// is normally reserved for hookgate.
     pub(super) fn is_of_provider(&self, name: &HeaderName) -> bool {
         const RESERVED: &str = "webhook-";
         match self {

@@ -22,7 +22,7 @@ pub(crate) enum KeyError {
 }
 
 impl Key {
-    /// From `whsec_` and base64; the prefix may be missing, as in the reference libraries.
+    /// Parses a base64 secret. The prefix `whsec_` is optional, as in the reference libraries.
     pub(super) fn parse(secret: &SecretString) -> Result<Self, KeyError> {
         let text = secret.expose_secret().trim();
         let bytes = STANDARD.decode(text.strip_prefix("whsec_").unwrap_or(text)).map_err(|_| KeyError::NotBase64)?;

@@ -1,8 +1,8 @@
-//! The bytes of one connection to a destination, and the beginning of what it sent.
+//! Wraps a connection to a destination, and records the first bytes of each response.
 //!
-//! A destination may answer before it has read the whole request, and then close the connection: a 413 is the usual
-//! case. The next write then fails, and hyper gives up at the first write that fails, though the answer has arrived. So
-//! this wire hides failed writes for as long as something can be read. The bytes that are read decide the outcome.
+//! A destination may respond before reading the whole request, typically with 413, and then close the connection. The
+//! next write fails, and hyper would give up even though the response has arrived. This wrapper therefore hides write
+//! errors while the read side is open, so that the response decides the outcome.
 
 use std::io;
 use std::pin::Pin;
@@ -15,7 +15,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use super::answer::LONGEST_KEPT;
 use super::connect::Stream;
 
-/// Whether these bytes are the beginning of a request: `METHOD TARGET HTTP/1.1`. hyper writes the head of a request at once.
+/// Whether these bytes start with a request line: `METHOD TARGET HTTP/1.1`. hyper sends a request's head in a single
+/// write, so the line is not split.
 fn is_head(bytes: &[u8]) -> bool {
     let Some(line) = bytes.split(|byte| *byte == b'\r').next().and_then(|line| line.strip_suffix(b" HTTP/1.1")) else {
         return false;
@@ -45,7 +46,7 @@ impl Heard {
     }
 }
 
-/// The protocol of a connection, as hyper has to know it.
+/// The connection's protocol, which is reported to hyper.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Speaks {
     Http1,
@@ -80,8 +81,8 @@ impl Wire {
         }
     }
 
-    /// Called before each write. If these bytes begin a request, forgets what was read before. Then fails if an earlier
-    /// write failed, so that the request takes another connection.
+    /// Called before each write. At the start of a new request, clears the recorded response bytes. If an earlier write
+    /// failed, the new request gets an error, so that it does not use the broken connection.
     fn begins(&mut self, first: &[u8]) -> io::Result<()> {
         if is_head(first) {
             self.heard.forget();

@@ -1,8 +1,8 @@
-//! Runs the calls to each destination on a thread of their own.
+//! Runs each destination's requests on a dedicated thread.
 //!
-//! A destination can send `1xx` responses without end. hyper then keeps reading for seconds as long as bytes arrive, without
-//! yielding to other tasks. On the gateway's threads this would delay acknowledgements to all senders, and on a shared thread the
-//! events for all other destinations.
+//! A destination can send an endless stream of `1xx` responses. hyper may then read for seconds without yielding to
+//! other tasks. On the gateway's main threads, this would delay acknowledgements to all senders. On a thread shared by
+//! all forwards, it would delay events for the other destinations.
 
 use std::io;
 use std::panic::resume_unwind;
@@ -10,11 +10,11 @@ use std::panic::resume_unwind;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio_util::task::AbortOnDropHandle;
 
-/// The thread that runs the calls to one destination, and its connections.
+/// The thread that drives one destination's requests and connections.
 #[derive(Debug)]
 pub(super) struct Thread {
     calls: Handle,
-    /// `None` only while it is dropped.
+    /// `None` only during `drop`.
     runtime: Option<Runtime>,
 }
 
