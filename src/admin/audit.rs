@@ -39,7 +39,8 @@ pub(super) async fn list(
         before: parameters.time("before")?,
     };
     let mut reading = operator.read().await?;
-    // A filtered search scans at most `EXAMINED` rows. If the page is not full, the next starts where the scan ended.
+    // A filtered search scans at most `EXAMINED` rows. If the page is not full, the next page starts where the scan
+    // ended.
     let (end, examined) = match filter.is_open() {
         true => (None, limit + 1),
         false => (audit::nth(&mut reading, below, EXAMINED).await?, EXAMINED),
@@ -47,7 +48,7 @@ pub(super) async fn list(
     let mut items = audit::list(&mut reading, below, examined, &filter, limit + 1).await?;
     let more = items.len() as i64 > limit;
     items.truncate(limit as usize);
-    // If the examined range already reaches back past `after`, no older line can match, so there is no next page.
+    // If the scan already reached entries older than `after`, no further entry can match, so there is no next page.
     let end = end.filter(|(_, at)| filter.after.is_none_or(|after| *at >= after)).map(|(id, _)| id);
     let last = if more { items.last().map(|last| last.id) } else { end };
     Ok(Json(Page { items, next: last.map(cursor::of_number) }))

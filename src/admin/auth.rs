@@ -51,7 +51,7 @@ pub struct OperatorToken {
     pub secret: SecretString,
 }
 
-/// The identified caller. Handlers take it as an argument to show it.
+/// The authenticated caller. A route handler declares this argument to get the caller's name and role.
 #[derive(Debug, Clone)]
 pub(super) struct Caller {
     pub(super) name: Arc<str>,
@@ -74,8 +74,8 @@ impl<S: Sync> FromRequestParts<S> for Caller {
     }
 }
 
-/// Proof that the caller may operate. Every handler that changes something takes it as an argument. The table of routes
-/// can ask for a higher role.
+/// Proof that the caller has at least the role `operate`. Route handlers that change state take this proof as an
+/// argument. The route table can require a higher role.
 #[derive(Debug)]
 pub(super) struct MayOperate {
     /// The caller's name, for the audit trail.
@@ -157,7 +157,7 @@ pub(super) fn holder<'t>(tokens: &'t [OperatorToken], given: &[u8]) -> Option<&'
         let secret = token.secret.expose_secret();
         let known = TokenHash::parse(secret).unwrap_or_else(|| TokenHash::of(secret.as_bytes()));
         let same = known.0.ct_eq(&given.0);
-        // A token without a secret would accept a caller that sends an empty one.
+        // Never match a token whose secret is empty. Otherwise a caller could authenticate with an empty string.
         let set = Choice::from(u8::from(!secret.is_empty()));
         if bool::from(same & set) {
             found = Some(token);
@@ -166,10 +166,10 @@ pub(super) fn holder<'t>(tokens: &'t [OperatorToken], given: &[u8]) -> Option<&'
     found
 }
 
-/// Keeps web pages from using a listener that needs no token. A page whose own name resolves to loopback (DNS
-/// rebinding) is recognized by its Host header. A cross-site post is recognized by Origin, Sec-Fetch-Site and the
-/// content type, which a form can't set. With tokens this check is not needed: another page has no token, and
-/// changes with a session's cookie need its CSRF token too.
+/// Blocks requests from other websites when no tokens are configured. The Host header reveals DNS rebinding, where an
+/// attacker's domain resolves to loopback. A cross-site POST is detected by Origin, Sec-Fetch-Site and the content
+/// type, since a form can't send `application/json`. With tokens, this check is not needed: another site has no token,
+/// and a session cookie allows changes only together with the CSRF token.
 pub(super) async fn refuse_other_sites(
     State(operator): State<Arc<Operator>>,
     request: Request,

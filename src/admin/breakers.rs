@@ -20,7 +20,7 @@ use crate::steer::breakers::{self as orders, Order};
 use crate::store::search::Stamp;
 use crate::store::search::breakers::{self, BreakerRow};
 
-/// How long a breaker is opened if the request gives no time.
+/// How long a breaker stays open if the request specifies no duration.
 const OPEN: Duration = Duration::from_secs(600);
 const SHORTEST: Duration = Duration::from_secs(1);
 const LONGEST: Duration = Duration::from_secs(30 * 86_400);

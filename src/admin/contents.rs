@@ -56,7 +56,7 @@ impl Wanted {
         }
     }
 
-    /// Whether an event of the delivery has the value. In a batch, the pointer leads into each element.
+    /// Whether any event of the delivery has the wanted value. In a batch, the pointer is relative to each event.
     pub(super) fn is_in(&self, stored: &Stored) -> bool {
         let headers = headers::decode(&stored.headers);
         let provider = find(&stored.provider).unwrap_or(&Provider::DEFAULT);
@@ -78,7 +78,8 @@ impl Wanted {
     }
 }
 
-/// Whether the delivery's handlers get this operation id. It must agree with `Delivery::operation`.
+/// Whether `operation` is the operation id that the delivery's handlers receive. Keep this logic consistent with
+/// `Delivery::operation`.
 pub(super) fn belongs_to(stored: &Stored, operation: &str) -> bool {
     if stored.source == OUTBOX {
         headers::decode(&stored.headers).single(headers::OPERATION).ok().flatten() == Some(operation.as_bytes())
@@ -89,7 +90,7 @@ pub(super) fn belongs_to(stored: &Stored, operation: &str) -> bool {
     }
 }
 
-/// The newest `limit` matches in the range, as far as the time allows.
+/// Returns the newest `limit` matches in the range, or fewer if the time limit expires first.
 pub(super) async fn page(
     operator: &Operator,
     mut range: Range,
@@ -138,7 +139,7 @@ pub(super) async fn page(
     }
 }
 
-/// Divides the deliveries so that the bodies of each part fit into memory.
+/// Splits the deliveries into batches whose bodies fit into memory.
 fn batches(candidates: Vec<Summary>) -> Vec<Vec<Summary>> {
     let (mut batches, mut bytes) = (Vec::<Vec<Summary>>::new(), 0);
     for summary in candidates {

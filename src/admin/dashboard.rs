@@ -66,8 +66,8 @@ const FILES: &[(&str, &[u8])] = files! {
     "views.css"
 };
 
-/// Scripts, styles and data come from this listener only. Trusted types make the browser refuse text of a payload as
-/// HTML, even if a script had a mistake.
+/// The Content Security Policy. Scripts, styles and data may come only from this listener. Trusted Types stop the
+/// browser from parsing payload text as HTML, even if a dashboard script has a bug.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
                       require-trusted-types-for 'script'; trusted-types 'none'";

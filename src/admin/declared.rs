@@ -1,4 +1,4 @@
-//! `/handlers` and `/workers`. Each answer has all rows at once, because there are only as many as configured.
+//! `/handlers` and `/workers`. These lists are not paginated, because the configuration limits their size.
 
 use std::sync::Arc;
 
@@ -18,8 +18,8 @@ use crate::store::search::declared::{self, HandlerRow, WorkerRow};
 pub(super) struct ShownHandler {
     #[serde(flatten)]
     row: HandlerRow,
-    /// The URL to which it forwards, without credentials and query. Null for a function, and for a forward that this
-    /// process does not configure.
+    /// The forward's destination URL, without credentials and query. Null for a Rust handler, and for a forward that is
+    /// not in this process's configuration.
     to: Option<String>,
 }
 

@@ -43,7 +43,7 @@ const EXAMINED_BODIES: i64 = 1_000;
 const PREVIEW: usize = 64 * 1024;
 /// Larger bodies are not checked for JSON.
 const EXAMINED_BYTES: usize = 1024 * 1024;
-/// How many rows of each kind (jobs, attempts, …) a delivery is shown with.
+/// The maximum number of rows of each kind (jobs, attempts, …) in a delivery's details.
 pub(super) const ROWS: i64 = 1_000;
 
 pub(super) const SEARCH: &[Parameter] = &[
@@ -140,7 +140,7 @@ async fn page(
     filter: &Filter,
     limit: i64,
 ) -> Result<Page<Summary>, ApiError> {
-    // A filtered search scans at most `most` rows. If the page is not full, the next starts where the scan ended.
+    // A filtered search scans at most `most` rows. If the page is not full, the next page starts where the scan ended.
     let most = if filter.search.is_some() { EXAMINED_BODIES } else { EXAMINED };
     let end = if filter.is_open() { None } else { search::nth_newest(reading, range, most).await? };
     let examined = if filter.is_open() { limit + 1 } else { most };
@@ -149,7 +149,7 @@ async fn page(
     Ok(cut(found, limit, end))
 }
 
-/// Makes a page of the rows found. One row more than `limit` shows that there are more.
+/// Builds a page from up to `limit` + 1 rows. The extra row only shows that there is a next page.
 fn cut(mut found: Vec<Summary>, limit: i64, examined_to: Option<Uuid>) -> Page<Summary> {
     let more = found.len() as i64 > limit;
     found.truncate(limit as usize);
@@ -167,7 +167,7 @@ pub(super) struct Shown {
     target: String,
     /// The index (from 0) of the source's secret that verified the request.
     secret_index: i16,
-    /// Whether a receipt deduplicates this delivery. Without a provider's id, a copy can't be recognized.
+    /// Whether duplicates of this delivery are detected. Detection needs an event id from the provider.
     deduplicated: bool,
     headers: Vec<HeaderLine>,
     body: BodyShown,
@@ -193,9 +193,9 @@ pub(super) struct BodyShown {
     preview: String,
     /// `utf-8` or `base64`.
     encoding: &'static str,
-    /// Whether there is more.
+    /// Whether the body is longer than the preview.
     truncated: bool,
-    /// Whether the body has JSON, in which ids, types and keys are looked up. Null above 1 MB.
+    /// Whether the body contains JSON from which ids, event types and keys can be read. Null for a body above 1 MB.
     parsed: Option<bool>,
 }
 

@@ -55,10 +55,10 @@ enum Kind {
     /// The request needs a higher role.
     #[serde(rename = "urn:hookgate:problem:role-too-low")]
     RoleTooLow,
-    /// Without tokens: the client is not local.
+    /// The gateway has no tokens, so it accepts only local clients, and this client is not local.
     #[serde(rename = "urn:hookgate:problem:other-site")]
     OtherSite,
-    /// A change with a session's cookie lacks its `hookgate-csrf`.
+    /// A state-changing request has a session cookie, but no valid `hookgate-csrf` header.
     #[serde(rename = "urn:hookgate:problem:csrf-token-missing")]
     CsrfTokenMissing,
     /// The path or the resource does not exist.
@@ -76,13 +76,13 @@ enum Kind {
     /// The body is larger than 64 kB.
     #[serde(rename = "urn:hookgate:problem:body-too-large")]
     BodyTooLarge,
-    /// It conflicts with the current state; `detail` says how.
+    /// The request conflicts with the current state; `detail` says how.
     #[serde(rename = "urn:hookgate:problem:conflict")]
     Conflict,
     /// The configuration could not be reloaded; `problems` has each reason.
     #[serde(rename = "urn:hookgate:problem:configuration-refused")]
     ConfigurationRefused,
-    /// This gateway lacks the key to the payload; `detail` names it.
+    /// This gateway lacks the key that decrypts the payload; `detail` names the key.
     #[serde(rename = "urn:hookgate:problem:sealed")]
     Sealed,
     /// The search was stopped after 5 s.
@@ -127,7 +127,7 @@ struct Reason {
     sentence: String,
 }
 
-/// A problem and the status of its answer.
+/// A problem and the HTTP status of its response.
 struct Problem {
     kind: Kind,
     title: &'static str,

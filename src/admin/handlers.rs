@@ -19,7 +19,7 @@ use crate::steer::{self, Chosen, Redriven, Retired};
 #[serde(deny_unknown_fields)]
 #[schemars(rename = "RetireRequest")]
 pub(super) struct Retiring {
-    /// Retire it even if it may still have to undo steps of jobs.
+    /// Retire the handler even if it may still have to undo durable steps of jobs.
     #[serde(default)]
     force: bool,
     /// The number of jobs that you expect. If it is off by more than a tenth, nothing changes and the status is 409.
@@ -79,14 +79,14 @@ pub(super) struct Handover {
     from: String,
     to: String,
     dry_run: bool,
-    /// Jobs of the old handler that ended. On a dry run: jobs that were examined.
+    /// The number of jobs that were removed from the old handler. On a dry run: the number that were examined.
     moved: i64,
-    /// New jobs of the new handler.
+    /// The number of jobs that were created for the new handler.
     made: i64,
     /// Jobs that were not moved, for one of these reasons: the new handler does not take the event type, the payload is
     /// gone, the job has not been approved, or the job made external calls that were not undone.
     left: i64,
-    /// Jobs of the old handler that are running. They stay.
+    /// The number of the old handler's jobs that are running. These jobs are not moved.
     running: i64,
     /// Whether jobs are left, so that the client should repeat the request.
     more: bool,

@@ -84,8 +84,8 @@ pub(super) async fn ready(State(operator): State<Arc<Operator>>) -> Readiness {
     let mut checks = looked.unwrap_or_else(|_| vec![failed("database", "did not answer within 1 s; the log says why")]);
     let (log, spools) = operator.intake.as_ref().map(|held| spooling(&held.look())).unzip();
     checks.extend(log);
-    // An unready process gets no traffic. So it stays ready while its intake log can store requests for an unreachable
-    // database.
+    // If the database is unreachable but the intake log can still buffer requests, report the process as ready.
+    // Otherwise the process would get no traffic.
     let is_spooled = |check: &Check| spools == Some(true) && ["database", "recording"].contains(&check.name);
     let ready = checks.iter().all(|check| check.ok || is_spooled(check));
     Readiness { ready, checks }

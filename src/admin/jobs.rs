@@ -46,7 +46,8 @@ pub(super) async fn list(
     let below = parameters.get("cursor").map(cursor::job).transpose()?.unwrap_or(LAST);
     let mut reading = operator.read().await?;
     let filter = filter(&mut reading, &parameters).await?;
-    // A filtered search scans at most `EXAMINED` rows. If the page is not full, the next starts where the scan ended.
+    // A filtered search scans at most `EXAMINED` rows. If the page is not full, the next page starts where the scan
+    // ended.
     let (end, examined) = match filter.is_open() {
         true => (None, limit + 1),
         false => (search::nth_newest(&mut reading, below, EXAMINED).await?, EXAMINED),
@@ -84,9 +85,9 @@ async fn filter(conn: &mut PgConnection, parameters: &Parameters) -> Result<Filt
 pub(super) struct Asked {
     /// The delivery whose jobs are cancelled. Without it, `handler` or `source` is needed.
     delivery: Option<String>,
-    /// Only this event of the delivery, from 0.
+    /// Cancel only jobs of the delivery's event with this index, counted from 0.
     event: Option<i32>,
-    /// Only this run of the delivery: 0 is the live one.
+    /// Cancel only jobs of this run of the delivery. Run 0 is the original run, before any replay.
     run: Option<i32>,
     handler: Option<String>,
     source: Option<String>,

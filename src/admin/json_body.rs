@@ -13,7 +13,7 @@ use super::openapi::{Description, Reads};
 
 /// A type that a request's body is read as.
 pub(super) trait Asking: DeserializeOwned + JsonSchema {
-    /// A body that works. Errors and `/openapi.json` show it.
+    /// An example of a valid body, shown in errors and in `/openapi.json`.
     const EXAMPLE: &'static str;
     /// Whether an empty body means `{}`.
     const IS_OPTIONAL: bool = false;
@@ -34,7 +34,7 @@ pub(super) trait Asking: DeserializeOwned + JsonSchema {
     }
 }
 
-/// The body of a request, read as `T`. It is a handler's last argument.
+/// Extracts the request body as `T`. This extractor must be the route handler's last argument.
 #[derive(Debug)]
 pub(super) struct Body<T>(pub(super) T);
 

@@ -46,7 +46,7 @@ pub(super) struct Shown {
     pausing: bool,
     /// The number of its unfinished jobs.
     pending: i32,
-    /// When a worker looks at the lane next, while the lane is ready.
+    /// If the lane is ready, the time from which a worker may claim it.
     due: Stamp,
     /// The version of the newest handled event, if the handler keeps track of versions.
     version: Option<i64>,

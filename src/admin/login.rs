@@ -1,9 +1,9 @@
 //! Sessions of browsers. `POST /login` exchanges a token for a cookie that scripts can't read.
 //!
-//! Sessions are not stored. The cookie holds its expiry time and a MAC of that time, keyed with the token's secret. So
-//! it is valid on every gateway that has the token, until the token is removed or its secret changes. A token's hash is
-//! no safe key, since anyone who reads the configuration knows it. If the gateway has only the hash, the MAC also uses
-//! `secrets.sealing_key`, or else a random secret of this process.
+//! Sessions are not stored. The cookie holds its expiry time and a MAC of that time, keyed with the token's secret. The
+//! cookie is therefore valid on every gateway that has the token, until the token is removed or changed. A gateway may
+//! have only the token's hash, which is not a safe key: anyone with the configuration can read the hash. In that case
+//! the MAC also uses `secrets.sealing_key` or, if that key is not set, a random per-process secret.
 
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -38,7 +38,8 @@ pub(super) const CSRF: &str = "hookgate-csrf";
 pub(super) struct Session {
     name: String,
     role: &'static str,
-    /// The value that each change must send as `hookgate-csrf`. Null if the caller has no cookie and needs none.
+    /// The CSRF token to send as `hookgate-csrf` with each state-changing request. Null if the caller uses no session
+    /// cookie, and so needs no CSRF token.
     csrf: Option<String>,
 }
 
@@ -63,7 +64,7 @@ impl Asking for Asked {
     const EXAMPLE: &'static str = r#"{"token": "…"}"#;
 
     fn read(body: &[u8]) -> Result<Self, ApiError> {
-        // The error's text is not repeated, because it could quote the token.
+        // Leave out the parser's error message, because it could quote the token.
         let wrong = |_| ApiError::Invalid(format!("the body must be JSON such as {}", Self::EXAMPLE));
         serde_json::from_slice(body).map_err(wrong)
     }
@@ -79,8 +80,8 @@ pub(super) async fn login(
     if settings.tokens.is_empty() {
         return Err(ApiError::Invalid("this gateway has no [[operator.token]], so nobody needs to log in".to_owned()));
     }
-    // Require JSON, which a cross-site form can't send. Otherwise another site could log the browser in with its own
-    // token.
+    // Require JSON, which a cross-site form can't send. Otherwise another site could log the browser in with an
+    // attacker's token.
     if !auth::is_json(&headers) {
         return Err(ApiError::Invalid("a login must be sent as application/json".to_owned()));
     }
@@ -96,7 +97,7 @@ pub(super) async fn logout(headers: HeaderMap) -> Result<LoggedOut, ApiError> {
     cookie("", Duration::ZERO, &headers).map(LoggedOut)
 }
 
-/// The answer to a logout, with the cookie that replaces the session's.
+/// The response to a logout. It sets an expired cookie, which deletes the session cookie.
 #[derive(Debug)]
 pub(super) struct LoggedOut(HeaderValue);
 
@@ -127,8 +128,8 @@ impl Caller {
     }
 }
 
-/// The caller whose session cookie the request has. Changes also need the session's CSRF token: browsers send the
-/// cookie with requests of every page on the same host, whatever its port.
+/// Identifies the caller by the session cookie. A state-changing request also needs the session's CSRF token, because
+/// browsers send the cookie from every page on the same host, even on another port.
 pub(super) fn caller(settings: &Settings, method: &Method, headers: &HeaderMap) -> Result<Caller, ApiError> {
     let now = Utc::now().timestamp();
     let caller = given(headers).and_then(|value| holder(settings, value, now)).ok_or(ApiError::Unauthorized)?;
@@ -153,7 +154,8 @@ fn holder(settings: &Settings, cookie: &str, now: i64) -> Option<Caller> {
 }
 
 fn mac(settings: &Settings, token: &OperatorToken, purpose: &str, end: i64) -> String {
-    /// The secret of a gateway without a sealing key. Its sessions end with the process.
+    /// The fallback MAC key if no sealing key is configured. Sessions signed with the fallback are invalid after a
+    /// restart.
     static OWN: LazyLock<[u8; 32]> = LazyLock::new(rand::random);
 
     let text = format!("hookgate {purpose} {end}");
@@ -168,7 +170,7 @@ fn mac(settings: &Settings, token: &OperatorToken, purpose: &str, end: i64) -> S
 }
 
 fn signed(key: &[u8], text: &[u8]) -> String {
-    // HMAC accepts keys of any length, so this error can't happen. `holder` accepts no empty MAC.
+    // HMAC accepts keys of any length, so this error can't happen. Even if it did, `holder` rejects an empty MAC.
     let Ok(mac) = Hmac::<Sha256>::new_from_slice(key) else {
         return String::new();
     };

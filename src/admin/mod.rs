@@ -84,7 +84,7 @@ pub use crate::receive::release::Receiving;
 pub use crate::sealing::DataKeys;
 use error::ApiError;
 
-/// The most bytes of a request's body.
+/// The maximum size of a request body, in bytes.
 const LARGEST_BODY: usize = 64 * 1024;
 
 /// Everything that the operator listener needs.
@@ -103,7 +103,7 @@ pub struct Operator {
     pub receiving: Receiving,
     /// This process's intake log, if it has one.
     pub intake: Option<Arc<Held>>,
-    /// Whether this process records what it receives.
+    /// Tracks whether this process is failing to store the requests that it receives.
     pub recording: Arc<Recording>,
     /// How long a worker may go without a heartbeat.
     pub lease: Duration,
@@ -111,11 +111,11 @@ pub struct Operator {
     pub expects_worker: bool,
     /// Computes a receipt's key from a provider's dedup key, as ingest does.
     pub receipt_key: fn(&str) -> [u8; 16],
-    /// The keys that open stored payloads.
+    /// The keys that decrypt stored payloads.
     pub data_keys: Arc<DataKeys>,
     /// Called when an operator queued, paused or freed work, so that the change does not wait for a worker's next poll.
     pub work_queued: Box<dyn Fn() + Send + Sync>,
-    /// This process's worker, which claims jobs for workers outside of it.
+    /// This process's worker, which claims jobs on behalf of external (pull) workers.
     pub pulls: Pulls,
     /// Reads this process's configuration again and applies it.
     pub reload: Reload,
@@ -181,8 +181,8 @@ fn span(request: &Request) -> Span {
     tracing::error_span!("request", method = %request.method(), route, id = id.map(tracing::field::display))
 }
 
-/// Adds headers to every answer. Answers contain text that senders chose, so no browser may run it and no cache may
-/// keep it. Only the dashboard's own files override these headers.
+/// Adds security headers to every response. Responses contain sender-controlled text, which browsers must not execute
+/// and caches must not store. Only the dashboard's own files override these headers.
 async fn as_data(mut response: Response) -> Response {
     let headers = response.headers_mut();
     headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));

@@ -1,7 +1,7 @@
 //! The API's description as OpenAPI 3.1, for programs and agents that are written against it.
 //!
-//! It is made from the table of routes and the handlers' own types, so it can't differ from what they read and answer.
-//! A handler whose types have no schema does not compile.
+//! The description is generated from the route table and the handlers' types, so it always matches the actual requests
+//! and responses. A handler whose types have no schema does not compile.
 
 mod typed;
 
@@ -45,7 +45,8 @@ impl Answers for File {
     }
 }
 
-/// Collects the schemas of all types. A type's input and output can differ, so each has its own schema.
+/// Collects the schemas of all types. Request and response schemas are generated separately, because a type can be
+/// deserialized and serialized in different forms.
 #[derive(Debug)]
 pub(super) struct Schemas {
     read: SchemaGenerator,
@@ -251,7 +252,7 @@ fn problems(route: &Route, may_fail: bool) -> Vec<StatusCode> {
     statuses
 }
 
-/// A name for the route in generated clients. It follows from method and path, which never change.
+/// The route's name in generated clients. The name is stable, because it is derived from the method and path.
 fn id(route: &Route) -> String {
     let path = route.path.strip_prefix(super::routes::API).unwrap_or(&route.path);
     let parts = path.split(['/', '.']).map(|part| part.trim_matches(['{', '}'])).filter(|part| !part.is_empty());

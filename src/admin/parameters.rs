@@ -1,5 +1,5 @@
-//! Query parameters. The table of routes says which ones a route takes. Each may be given once, and any other is refused
-//! by name.
+//! Query parameters. The route table lists the parameters that each route accepts. An unknown or repeated parameter is
+//! refused with an error that names it.
 
 use std::str::FromStr;
 
@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 use super::error::ApiError;
 
-/// How many rows a page has by default. `LONGEST_PAGE` is the limit for clients.
+/// The default number of rows in a page. Clients may request up to `LONGEST_PAGE`.
 const PAGE: i64 = 50;
 const LONGEST_PAGE: i64 = 200;
 
@@ -46,7 +46,7 @@ impl Parameter {
         Self { name, says, form: Form::Text }
     }
 
-    /// A word from this list.
+    /// A parameter whose value must be one of `words`.
     pub(super) const fn word(name: &'static str, words: &'static [&'static str], says: &'static str) -> Self {
         Self { name, says, form: Form::Words(words) }
     }
@@ -129,7 +129,7 @@ impl Parameters {
         }
     }
 
-    /// The value of a parameter that must be one of its words.
+    /// The value of a parameter that has a fixed list of allowed values. Any other value is an error.
     pub(super) fn word(&self, name: &str) -> Result<Option<&'static str>, ApiError> {
         let Some(given) = self.get(name) else {
             return Ok(None);
@@ -176,7 +176,7 @@ fn moment(text: &str) -> Option<DateTime<Utc>> {
     DateTime::parse_from_rfc3339(&text.replace(' ', "+")).ok().map(|moment| moment.to_utc())
 }
 
-/// The first id of a moment's millisecond. Ids begin with 48 bits of milliseconds since 1970.
+/// The lowest possible id in the millisecond of `moment`. Ids begin with 48 bits of milliseconds since 1970.
 fn first_id(moment: DateTime<Utc>) -> Uuid {
     let ms = moment.timestamp_millis().clamp(0, (1 << 48) - 1);
     Uuid::from_u128((ms as u128) << 80)

@@ -26,7 +26,7 @@ impl Segment for String {
     }
 }
 
-/// The path's value, or its two values.
+/// Extracts the first path parameter as `T`.
 #[derive(Debug)]
 pub(super) struct Path<T>(pub(super) T);
 

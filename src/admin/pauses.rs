@@ -19,7 +19,7 @@ use crate::store::pauses::{self, PauseRow, Scope};
 /// The longest reason that is accepted, in characters.
 const REASON: usize = 500;
 
-/// The scope to pause or resume. An empty body is refused, so that everything is paused only on request.
+/// The scope to pause or resume. An empty body is refused, so that nobody pauses everything by accident.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[schemars(rename = "PauseRequest")]
@@ -98,7 +98,7 @@ fn scope(asked: &Asked) -> Result<Scope<'_>, ApiError> {
     }
 }
 
-/// A reason that can be stored and shown, without surrounding spaces.
+/// Trims an operator's reason, and checks that it is not too long and has no NUL. A blank reason becomes `None`.
 pub(super) fn reason(text: Option<&str>) -> Result<Option<&str>, ApiError> {
     match text.map(str::trim).filter(|text| !text.is_empty()) {
         Some(text) if text.chars().count() > REASON || text.contains('\0') => {

@@ -1,5 +1,5 @@
-//! `/pull/{name}/…`: workers outside of the gateway claim the jobs of a pull handler and report how these ended. `crate::deliver` does
-//! the work.
+//! `/pull/{name}/…`: external workers claim the jobs of a pull handler and report the results. `crate::deliver`
+//! implements these operations.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -138,7 +138,7 @@ pub(super) async fn claim(
 pub(super) struct Done {
     claim: String,
     job: String,
-    /// Any JSON, for the caller of a command.
+    /// The job's result, as any JSON value. If the job belongs to a command, the command's caller receives this result.
     #[schemars(with = "Option<serde_json::Value>")]
     result: Option<Box<RawValue>>,
 }
@@ -177,7 +177,7 @@ impl Asking for Failed {
     const EXAMPLE: &'static str = r#"{"claim": "id", "job": "id", "delay": "5m", "reason": "text"}"#;
 }
 
-/// The report was stored, now or before.
+/// Confirms that the job's result is stored, by this request or by an earlier one.
 #[derive(Serialize, JsonSchema)]
 #[schemars(rename = "JobReported")]
 pub(super) struct Reported {}
@@ -261,7 +261,7 @@ impl From<Refused> for ApiError {
     }
 }
 
-/// A ticket as workers see it: 40 bytes in base64.
+/// Encodes a ticket as the job id that external workers receive: 40 bytes in base64.
 fn written(Ticket { key, attempt, n }: Ticket) -> String {
     let numbers = [key.event, key.subscription, key.run, attempt].map(i32::to_be_bytes).concat();
     URL_SAFE_NO_PAD.encode([key.delivery.as_bytes().as_slice(), &numbers, &n.to_be_bytes()].concat())

@@ -140,7 +140,7 @@ pub(super) async fn show(
 pub(super) struct Asked {
     /// Selects the requests to release. Set at least one field.
     filter: Wanted,
-    /// The number of requests, as a confirmation. It is needed above 1,000, and may be off by a tenth.
+    /// The number of requests that you expect to release, accurate to within 10%. Required if more than 1,000 match.
     count: Option<i64>,
     /// The `next` of the previous answer.
     cursor: Option<String>,
@@ -154,10 +154,10 @@ struct Wanted {
     source: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     reason: Option<String>,
-    /// A time or an id, included.
+    /// The start of the range (inclusive), as a time or an id.
     #[serde(skip_serializing_if = "Option::is_none")]
     after: Option<String>,
-    /// A time or an id, excluded.
+    /// The end of the range (exclusive), as a time or an id.
     #[serde(skip_serializing_if = "Option::is_none")]
     before: Option<String>,
     /// 1 to 500 ids.
@@ -198,7 +198,8 @@ pub(super) struct Done {
 #[schemars(rename = "ReleasedItem")]
 struct Item {
     id: Uuid,
-    /// As in the answer to a sender: `accepted`, `duplicate` and so on; or `refused`.
+    /// The status that a sender would get, such as `accepted` or `duplicate`. `refused` if the request is still
+    /// refused.
     status: &'static str,
     delivery: Option<Uuid>,
     /// Why it is still refused.

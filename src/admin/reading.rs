@@ -16,8 +16,8 @@ const WAIT: Duration = Duration::from_secs(5);
 /// How long one statement of a read may take.
 const STATEMENT: Duration = Duration::from_secs(5);
 
-/// Limits concurrent reads to half of the pool. The other connections serve worker heartbeats, maintenance and
-/// readiness, which no number of dashboards may delay.
+/// Limits concurrent reads to half of the pool. The other half stays free for worker heartbeats, maintenance and
+/// readiness checks, so that dashboards can't delay these tasks.
 #[derive(Debug)]
 pub struct Searches(Semaphore);
 
@@ -51,7 +51,7 @@ impl DerefMut for Reading<'_> {
 }
 
 impl Operator {
-    /// A read-only snapshot in which no statement takes longer than 5 s. It ends when dropped.
+    /// Begins a read-only snapshot with a statement timeout of 5 s. Dropping the snapshot ends its transaction.
     ///
     /// The limits are set for the transaction, so that they also apply behind a pooler. Postgres enforces that a read
     /// can't write.
@@ -63,9 +63,9 @@ impl Operator {
         tokio::time::timeout(WAIT, reading).await.unwrap_or(Err(sqlx::Error::PoolTimedOut))
     }
 
-    /// Begins a snapshot on a connection that works. The pool does not test its connections, and after a restart of the
-    /// database all of them may be dead. A dead connection fails here and is discarded. Nothing was read yet, so the
-    /// next one is tried.
+    /// Begins a snapshot, and retries if the connection is dead. The pool does not test its connections, so after a
+    /// database restart all of them may be dead. A dead connection fails here and is discarded. Retrying on another
+    /// connection is safe, because nothing has been read yet.
     async fn begin(&self) -> sqlx::Result<Transaction<'static, Postgres>> {
         let mut dead_at_most = self.pool.size();
         loop {

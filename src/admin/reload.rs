@@ -30,7 +30,7 @@ pub(super) async fn reload(
 ) -> Result<Json<Reloaded>, ApiError> {
     let changes = (operator.reload)(caller.name.to_string()).await.map_err(|error| match error.is_configuration() {
         true => ApiError::NotReloaded(error.to_string()),
-        // Otherwise the database did not take the change. The cause has already been logged.
+        // Any other error means that the change could not be stored in the database. The cause is already logged.
         false => ApiError::Database(sqlx::Error::PoolTimedOut),
     })?;
     Ok(Json(Reloaded { changes }))

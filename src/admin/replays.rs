@@ -31,7 +31,7 @@ use crate::store::bulk_replays::{self as store, BulkReplay};
 use crate::store::partitions::{first_id_at, now};
 use crate::store::search::replayable::Range;
 
-/// Deliveries a second if the request sets no rate.
+/// The default rate of a replay, in deliveries per second.
 const RATE: i32 = 50;
 /// The highest rate that a request may set.
 const HIGHEST_RATE: i32 = 1_000;
@@ -47,7 +47,7 @@ pub(super) struct Asked {
     only: Only,
     /// Only these handlers run.
     handlers: Option<Vec<String>>,
-    /// Finished handlers run again, too. It needs `count`.
+    /// Also run finished handlers again. This option requires `count`.
     force: bool,
     /// Text for the audit trail, at most 500 characters.
     reason: Option<String>,
@@ -55,8 +55,8 @@ pub(super) struct Asked {
     rate: Option<i32>,
     /// Only count what would be done.
     plan: bool,
-    /// The number of deliveries, as a confirmation. It is needed above 1,000 and with `force`, and may be off by a
-    /// tenth.
+    /// The number of deliveries that you expect, accurate to within 10%. Required with `force`, or if more than 1,000
+    /// match.
     count: Option<i64>,
 }
 
@@ -107,7 +107,7 @@ pub(super) async fn start(
     }
 }
 
-/// Answers a repeated request with the replay that it started.
+/// Responds to a repeated request with the existing replay. Fails if the key was used for a different request.
 fn the_same(there: BulkReplay, request: &Value) -> Result<Started, ApiError> {
     if there.request == *request {
         return Ok(Started::Same(there));
@@ -208,8 +208,8 @@ pub(super) fn range(filter: &Filter, end: Uuid) -> Result<Range, ApiError> {
     Ok(Range { after: from.map_or(Uuid::nil(), just_before), last: just_before(below.map_or(end, |id| id.min(end))) })
 }
 
-/// Refuses large and forced replays that were not confirmed with their number. The number may be off by a tenth,
-/// because handlers keep running.
+/// Refuses a large or forced replay unless `count` confirms the number of deliveries. `count` may be off by 10%,
+/// because running handlers can change which deliveries match.
 fn confirm(expected: i64, force: bool, count: Option<i64>) -> Result<(), ApiError> {
     if is_confirmed(expected, count) || (expected <= UNCONFIRMED && !force) {
         return Ok(());

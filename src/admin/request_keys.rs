@@ -1,7 +1,7 @@
 //! `Idempotency-Key` on the routes that change something: a repeated request gets the first answer and changes nothing.
 //!
-//! Keys, fingerprints and problems come from `hookgate-idempotency`. A command may commit several transactions, so its key is
-//! claimed before them, as in that crate's effect mode.
+//! Keys, fingerprints and problems come from `hookgate-idempotency`. An operator's command may commit several
+//! transactions. The key is therefore claimed before the command starts, as in that crate's effect mode.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ use crate::headers;
 use crate::store::request_keys::{self as store, Earlier};
 use crate::telemetry::outage;
 
-/// After this many seconds without an answer, the first request's gateway has probably crashed.
+/// If a claimed key has no stored response after this many seconds, the gateway that claimed it has probably crashed.
 const LONGEST_RUN: f64 = 60.0;
 
 /// Whether this module handles `Idempotency-Key` for a route. Some are exempt: a bulk replay stores its key itself,
@@ -52,7 +52,7 @@ pub(super) async fn once(
     let body = to_bytes(body, LARGEST_BODY).await.map_err(|_| Problem::BodyTooLarge(LARGEST_BODY))?;
     let fingerprint = Covers::default().of(&parts, &body);
     let request = Request::from_parts(parts, body.into());
-    // A task of its own, so that the command ends and its answer is stored even if the caller disconnects.
+    // Run in a separate task, so that the command completes and its response is stored even if the caller disconnects.
     let run = async move {
         let mut conn = single(&operator.pool).await?;
         if !store::claim(&mut conn, id, fingerprint).await? {
@@ -68,7 +68,8 @@ pub(super) async fn once(
     tokio::spawn(run.in_current_span()).await.unwrap_or(Err(Problem::Uncertain))
 }
 
-/// Stores the answer, or frees the key of a refused request. If this fails, a repeated request can't learn the outcome.
+/// Stores the response, or releases the idempotency key if the response is a 4xx. If this write fails, a client that
+/// retries can't learn the outcome.
 async fn end(operator: &Operator, id: Uuid, answer: &http::response::Parts, body: &[u8]) -> sqlx::Result<()> {
     let mut conn = single(&operator.pool).await?;
     if answer.status.is_client_error() {

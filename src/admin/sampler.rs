@@ -1,4 +1,4 @@
-//! Gauges whose values only the database knows. They are read every few seconds.
+//! Gauges whose values come from the database. They are sampled every 15 seconds.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -16,8 +16,8 @@ use crate::telemetry::{self, outage};
 
 const EVERY: Duration = Duration::from_secs(15);
 
-/// A snapshot held for longer than this is logged. Until its transaction ends, dead rows can't be removed and slow down
-/// every query.
+/// A snapshot that is held for longer than this is logged. While the snapshot is open, Postgres can't vacuum dead rows,
+/// and these rows slow down every query.
 const LONG: Duration = Duration::from_secs(300);
 
 /// Updates the gauges until `shutdown`. A failed read is counted, and the gauges keep their values.
@@ -69,7 +69,8 @@ impl Sampler {
         Ok(())
     }
 
-    /// Returns the oldest snapshot if it is held for too long and its holder was not just logged.
+    /// Returns the oldest snapshot if it needs a warning: it is older than `LONG`, and the previous sample did not
+    /// already find the same holder over this limit.
     fn news(&mut self, oldest: Option<Oldest>) -> Option<Oldest> {
         let long = oldest.filter(|oldest| oldest.seconds > LONG.as_secs_f64());
         let holder = long.as_ref().map(|oldest| oldest.holder.clone());

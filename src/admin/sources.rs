@@ -1,6 +1,6 @@
 //! `/sources`: shows configured sources and paired secrets, opens the window for pairing, and forgets a secret.
 //!
-//! No answer holds a secret, sealed or not.
+//! No response contains a secret, not even an encrypted one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -30,7 +30,7 @@ use crate::store::search::declared::{self, SourceRow};
 use crate::store::search::pairing::{self, SecretRow, WindowRow};
 use crate::store::secret_uses::{self, UseRow};
 
-/// How long a pairing window is open if the request gives no time.
+/// How long a pairing window stays open if the request specifies no duration.
 const WINDOW: Duration = Duration::from_secs(600);
 const SHORTEST: Duration = Duration::from_secs(1);
 const LONGEST: Duration = Duration::from_secs(86_400);
@@ -63,7 +63,7 @@ struct ConfiguredSource {
 struct Address {
     /// Null if neither the source nor the server has a `public_url`.
     url: Option<String>,
-    /// A `url_key` in it is masked.
+    /// The path of the source's URL, with any `url_key` masked.
     path: String,
 }
 
@@ -118,7 +118,7 @@ fn plain(url: &Url) -> String {
 pub(super) struct Shown {
     #[serde(flatten)]
     row: SourceRow,
-    /// How many secrets this process's configuration has for the source. Null if it does not configure the source.
+    /// The number of secrets that are configured for the source. Null if this process does not configure the source.
     configured_secrets: Option<usize>,
     /// Null if this process does not configure the source.
     address: Option<Address>,
@@ -128,13 +128,15 @@ pub(super) struct Shown {
     offers_secrets: bool,
     /// The parts of a request that the signature protects. Null for a provider that this release does not know.
     signed: Option<Signed>,
-    /// When each live secret last verified a request: those of this process's configuration, then paired ones.
+    /// When each active secret last verified a request. Secrets from this process's configuration come first, then
+    /// paired secrets.
     secret_uses: Vec<SecretUse>,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
 struct SecretUse {
-    /// The secret's number, as deliveries show it: its place in the configuration, or from 100 for a paired one.
+    /// The secret's number, as shown on deliveries. Configured secrets are numbered by position from 0, and paired
+    /// secrets from 100.
     secret_index: i32,
     /// Its name in the configuration.
     name: Option<String>,
@@ -157,7 +159,7 @@ impl From<Coverage> for Signed {
     }
 }
 
-/// A source with its paired secrets, including forgotten ones, because deliveries refer to them.
+/// A source with its paired secrets. Forgotten secrets are listed too, because stored deliveries refer to them.
 #[derive(Debug, Serialize, JsonSchema)]
 #[schemars(rename = "SourceDetail")]
 pub(super) struct Detail {

@@ -17,7 +17,7 @@ pub(super) struct Moment {
     what: What,
 }
 
-/// The kind of event. `event`, `run` and `attempt` are those of the delivery's jobs.
+/// The kind of history entry. The fields `event`, `run` and `attempt` identify the job and attempt concerned.
 #[derive(Debug, PartialEq, Serialize, JsonSchema)]
 #[serde(tag = "what", rename_all = "snake_case")]
 enum What {

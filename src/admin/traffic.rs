@@ -1,4 +1,4 @@
-//! `/traffic` and `/backlog`: what sources received and handlers did over time, and what waits now.
+//! `/traffic` counts deliveries and attempts over time. `/backlog` counts the jobs that are unfinished or dead now.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,9 +20,9 @@ use crate::store::search::deliveries::{Range, nth_newest};
 use crate::store::search::traffic::{self, HandledRow, ReceivedRow};
 use crate::store::search::{Stamp, backlog};
 
-/// How many deliveries one page counts. It takes about 20 ms.
+/// The maximum number of deliveries counted for one page. Counting this many takes about 20 ms.
 const COUNTED: i64 = 10_000;
-/// How many of the oldest unfinished jobs are examined for the oldest event of each handler.
+/// The maximum number of unfinished jobs that are scanned, oldest first, to find each handler's oldest event.
 const EXAMINED: i64 = 5_000;
 const STEP: Duration = Duration::from_secs(60);
 const SHORTEST: Duration = Duration::from_secs(1);
@@ -84,7 +84,8 @@ pub(super) struct Backlog {
     dead: i64,
     /// Dead jobs that an operator cancelled. They are included in `dead`.
     cancelled: i64,
-    /// When the oldest event with an unfinished job was received. Null if many older ones wait for other handlers.
+    /// When the handler's oldest event with an unfinished job was received. Only the 5,000 oldest unfinished jobs of
+    /// all handlers are scanned. Null if this handler has no job among them.
     oldest_received_at: Option<Stamp>,
     /// How long the first due job has waited. Null if none is due.
     overdue_seconds: Option<f64>,

@@ -1,4 +1,4 @@
-//! Reads a route's description from the types of its handler: its arguments and its answer.
+//! Derives a route's OpenAPI description from its handler's argument types and return type.
 
 use axum::Json;
 use axum::extract::State;
@@ -12,17 +12,18 @@ use crate::admin::auth::{Caller, MayAdmin, MayOperate, MayWork};
 use crate::admin::error::ApiError;
 use crate::admin::parameters::Parameters;
 
-/// An argument of a handler. It says which part of the request it reads.
+/// An argument type of a route handler. The type documents which part of the request it reads.
 pub(in crate::admin) trait Reads {
     fn describe(_: &mut Description<'_>) {}
 }
 
-/// The answer of a handler.
+/// A return type of a route handler. The type documents its possible responses.
 pub(in crate::admin) trait Answers {
     fn describe(route: &mut Description<'_>);
 }
 
-/// A handler whose arguments and answer are described. `T` is the list of its arguments, as axum infers it.
+/// A route handler whose argument and return types can all be documented. `T` is the tuple of argument types that axum
+/// infers.
 pub(in crate::admin) trait Typed<T> {
     fn describe(route: &mut Description<'_>);
 }
