@@ -12,7 +12,7 @@ use super::duration;
 pub struct Breaker {
     /// Consecutive failures that open the breaker.
     pub failures: u32,
-    /// The longest time these failures may take.
+    /// The time window in which the consecutive failures must occur.
     #[serde(with = "duration")]
     pub within: Duration,
     /// How long the breaker stays open at first. The time doubles each time the next probe fails.

@@ -29,8 +29,8 @@ pub(crate) struct Changes {
 }
 
 impl Config {
-    /// Compares this configuration with the `next` one. Fails if a setting differs that a running gateway can't change,
-    /// and names each such setting.
+    /// Compares this configuration with `next`. Fails if any changed setting needs a restart; the error names each such
+    /// setting.
     pub(crate) fn changes_to(&self, next: &Config) -> Result<Changes, ConfigError> {
         let (before, after) = (self.to_json(), next.to_json());
         let mut complaints = Complaints::default();
@@ -82,12 +82,12 @@ type Seen = (Value, Hidden);
 type Hidden = BTreeMap<&'static str, Vec<Vec<u8>>>;
 
 fn seen(shown: &impl Serialize, hidden: Hidden) -> Seen {
-    // Settings are plain tables, so this can't fail. If it does, only the secrets are compared.
+    // Settings are plain tables, so serialization should never fail. The fallback compares only the secrets.
     (serde_json::to_value(shown).unwrap_or_default(), hidden)
 }
 
 impl Changes {
-    /// Adds a line for each part that is new, gone or different. Returns the names of the new and different ones.
+    /// Adds a line for each added, removed or changed entry. Returns the names of the added and changed entries.
     fn compare(
         &mut self,
         kind: &str,
@@ -110,7 +110,7 @@ impl Changes {
     }
 }
 
-/// The settings that differ. For a source's secrets, the text says how many are new and how many are gone.
+/// Lists the settings that differ. For a source's secrets, lists how many were added and removed instead.
 fn parts((shown, hidden): &Seen, (shown_now, hidden_now): &Seen) -> Vec<String> {
     let keys: BTreeSet<&str> = hidden.keys().chain(hidden_now.keys()).copied().collect();
     let mut parts: Vec<String> =
@@ -141,7 +141,7 @@ fn differing(before: &Value, after: &Value) -> Vec<String> {
     all.into_iter().filter(|key| before.get(key) != after.get(key)).collect()
 }
 
-/// The settings that differ and that no reload applies: section and key.
+/// The section and key of each changed setting that needs a restart.
 fn fixed(before: &Value, after: &Value) -> Vec<(String, String)> {
     let sections = differing(before, after).into_iter().filter(|section| !APPLIED.contains(&section.as_str()));
     let keys = sections.flat_map(|section| {

@@ -8,7 +8,7 @@ use serde::ser::Serializer;
 /// Longest first, so that printing picks the largest unit that divides evenly.
 const UNITS: [(&str, u64); 5] = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)];
 
-/// Reads a whole number and a unit. The error says what would be right.
+/// Reads a whole number and a unit. The error describes the expected format.
 pub fn parse(text: &str) -> Result<Duration, String> {
     let refused = || format!("`{text}` is not a duration: write a whole number and ms, s, m, h or d, as in \"30s\"");
     let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());

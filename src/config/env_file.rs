@@ -1,5 +1,5 @@
-//! Reads files of environment variables. hookgate reads values only from a file that `--env-file` names. If it finds a
-//! `.env` file, it reads only the names in it, to say where a missing variable is.
+//! Reads files of environment variables. Values are loaded only from the file given with `--env-file`. Other `.env`
+//! files are scanned only for variable names, so that the error for an unset variable can point to the file.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -16,8 +16,8 @@ fn name(line: &str) -> Option<&str> {
     (!name.is_empty() && name.chars().all(plain)).then_some(name)
 }
 
-/// The variables that this text sets, read as a shell would read them. Refuses what a shell would expand or what programs read
-/// differently. The error names the line and shows nothing of its value.
+/// Parses the variable assignments in `text` as a shell would. Refuses values that a shell would expand, or that
+/// different tools parse differently. The error gives the line number, but never the value.
 pub(super) fn values(text: &str) -> Result<BTreeMap<String, String>, String> {
     let mut values = BTreeMap::new();
     for (number, line) in
@@ -46,8 +46,8 @@ fn value(written: &str) -> Option<&str> {
     (is_plain(written) && !written.contains(splits)).then_some(written)
 }
 
-/// The variables set by `.env` in the working folder and beside the configuration, each with the path of its file.
-/// Every path contains a slash, because a shell looks for a name without one in its search path.
+/// Scans the `.env` files in the working directory and next to the configuration file. Maps each variable name to its
+/// file's path. Every path contains a slash, because the shell's `.` command searches `PATH` for a bare file name.
 pub(super) fn beside(file: Option<&str>) -> BTreeMap<String, String> {
     let folder = file.and_then(|file| Path::new(file).parent()).unwrap_or(Path::new(""));
     let mut found = BTreeMap::new();

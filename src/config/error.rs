@@ -32,7 +32,7 @@ impl ConfigError {
         Self { source: Some(source), ..Self::said(sentence) }
     }
 
-    /// The reasons, one sentence each. A sentence begins with its place in the configuration if that is known.
+    /// The reasons, one sentence each. A sentence begins with the file and line or the environment variable, if known.
     pub fn sentences(&self) -> impl Iterator<Item = String> + '_ {
         self.complaints.iter().map(Complaint::to_string)
     }

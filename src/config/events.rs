@@ -11,8 +11,8 @@ use hookgate_providers::{Locate, Provider};
 use super::phrase::{distance, nearest};
 use super::{Config, Pattern, Source};
 
-/// Expands the patterns. For a type's first part, such as `pull_request`, it adds a pattern for all types with that
-/// part. For a value of GitLab's event header, it adds the types sent under that value.
+/// Adds the patterns that shorthand names imply. The first part of an event type, such as `pull_request`, adds
+/// `pull_request.*`. A value of GitLab's event header, such as `Push Hook`, adds the event types sent with that value.
 pub(crate) fn widened(patterns: &[String], providers: &[&Provider]) -> Vec<String> {
     let mut all = patterns.to_vec();
     let added = patterns.iter().flat_map(|pattern| providers.iter().filter_map(|of| whole_event(of, pattern)));
@@ -35,8 +35,8 @@ fn whole_event(provider: &Provider, pattern: &str) -> Option<String> {
         .then(|| format!("{pattern}{between}*"))
 }
 
-/// The providers of the sources that a handler takes events from. If no configured source matches, as on a worker
-/// without `[source]` sections, the source is assumed to be named like its provider.
+/// The providers of the sources that match a handler's `from`. If no configured source matches, as on a worker without
+/// `[source]` sections, `from` is treated as a provider name.
 pub(crate) fn providers_of<'c>(config: &'c Config, from: &Pattern) -> Vec<&'c Provider> {
     let taken: Vec<&Provider> = config
         .sources
@@ -106,8 +106,8 @@ pub(crate) fn doubt(source: &Source, pattern: &str) -> Option<Doubt> {
     }
 }
 
-/// The known event name or prefix that was probably meant. If the list is incomplete, only one wrong letter counts as a
-/// typo: a name that differs by two may be a real, unlisted event.
+/// Suggests the known event name or prefix that `pattern` probably means. If `names` is incomplete, the suggestion may
+/// differ by only one letter, because a pattern that differs by two could be a real, unlisted event.
 fn misspelt(names: &[String], pattern: &str, is_complete: bool, matches: &dyn Fn(&str) -> bool) -> Option<String> {
     let (head, star) = pattern.strip_suffix('*').map_or((pattern, ""), |head| (head, "*"));
     if head.contains('*') || head.len() < 4 {

@@ -68,7 +68,7 @@ pub struct Forward {
     /// How the forward connects to its destination.
     #[serde(flatten)]
     pub connection: Connection,
-    /// The answers after which no retry is made.
+    /// The response statuses after which a job is not retried.
     pub permanent: Permanent,
     /// Conditions that an event must fulfil besides its type. Empty: none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -88,7 +88,8 @@ pub struct Forward {
 pub struct StaticHeader {
     /// Its name.
     pub name: HeaderName,
-    /// Its value. It is marked sensitive, and so hidden in `Debug`, unless it is written in the configuration itself.
+    /// The header's value. A credential, or a value from a variable or file, is marked sensitive so that `Debug` hides
+    /// it.
     pub value: HeaderValue,
     /// Where the value came from.
     pub reference: Reference,
@@ -179,7 +180,7 @@ pub(super) struct ForwardSettings {
     idempotent: bool,
 }
 
-/// `[forward_defaults]`. Read only so that a wrong value in it is refused even while no forward inherits it.
+/// `[forward_defaults]`. This type exists only to validate the section, even if no forward inherits from it.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a table of settings")]
 #[expect(dead_code, reason = "forwards inherit the table before this is read")]
@@ -194,8 +195,8 @@ pub(super) struct ForwardDefaults {
 }
 
 impl ForwardSettings {
-    /// `sources` holds all configured sources. The sources that a forward takes from decide which provider it can sign
-    /// as.
+    /// Validates the settings and builds the forward. `sources` holds all configured sources. With `sign = "provider"`,
+    /// the sources that match `from` determine the signature scheme.
     pub(super) fn resolve(
         self,
         sources: &BTreeMap<Name, Source>,
@@ -326,7 +327,7 @@ impl ForwardSettings {
 }
 
 pub(super) fn destination(prefix: &str, setting: &str, text: &str) -> Result<Url, String> {
-    // These errors do not repeat the text, because it may hold the very credentials that are refused.
+    // These errors do not quote the URL, because it may contain credentials.
     let url = Url::parse(text).map_err(|error| {
         format!("`{prefix}.{setting}` is not a URL ({error}): write http://host/path or https://host/path")
     })?;
@@ -347,9 +348,9 @@ pub(super) fn destination(prefix: &str, setting: &str, text: &str) -> Result<Url
     Ok(url)
 }
 
-/// Refuses an IPv4 address in an unusual form: every client reads `0x7f.1` and `2130706433` as 127.0.0.1. People who
-/// read the file must see where it leads. So must programs that write a configuration and check it for private
-/// addresses.
+/// Refuses an IPv4 address that is not in dotted decimal form. For example, HTTP clients read `0x7f.1` and `2130706433`
+/// as 127.0.0.1. Such forms hide the real destination from readers, and from tools that check a generated configuration
+/// for private addresses.
 fn written_out(key: &str, text: &str, url: &Url) -> Result<(), String> {
     let Some(address) = url.host_str().filter(|host| host.parse::<Ipv4Addr>().is_ok()) else {
         return Ok(());

@@ -1,4 +1,4 @@
-//! `[intake]`: the log that can store requests in front of the database.
+//! `[intake]`: the intake log, which buffers requests until the database can store them.
 
 use std::path::PathBuf;
 

@@ -53,7 +53,8 @@ impl LoadOptions {
         Self { file, env, mode }
     }
 
-    /// Adds the variables that this file sets. They replace those of the environment, so that a reload finds new values.
+    /// Adds the variables from this env file. They override the process environment, so that a reload picks up edits to
+    /// the file.
     pub(crate) fn with_env_file(mut self, file: &Path) -> Result<Self, ConfigError> {
         let shown = file.display();
         let text = std::fs::read_to_string(file).map_err(|error| {
@@ -132,7 +133,7 @@ fn find_file(options: &LoadOptions) -> Result<Option<(String, String)>, ConfigEr
     }
 }
 
-/// Merges defaults, file and environment, in this order. All inputs are arguments.
+/// Merges defaults, file and environment, in this order. The caller supplies the environment and the file reader.
 pub(super) fn from_layers(
     file: Option<(&str, &str)>,
     env: &BTreeMap<String, String>,

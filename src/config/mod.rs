@@ -116,7 +116,7 @@ pub struct Config {
     /// Built-in handlers, in the order written.
     #[serde(rename = "forward")]
     pub forwards: Vec<Forward>,
-    /// Handlers whose jobs are run by workers that ask for them, in the order written.
+    /// Pull handlers, whose jobs external workers fetch and run, in the order written.
     #[serde(rename = "pull", skip_serializing_if = "Vec::is_empty")]
     pub pulls: Vec<Pull>,
 }
@@ -138,7 +138,7 @@ impl Config {
         load::load(options)
     }
 
-    /// The address of the operator listener in this configuration, whose secrets need not be set.
+    /// Reads only the operator listener's address. This works even if the configuration's secrets are not set.
     pub(crate) fn operator_address(options: &LoadOptions) -> Result<std::net::SocketAddr, ConfigError> {
         load::operator_address(options)
     }

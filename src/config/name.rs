@@ -6,8 +6,8 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// The source of the messages that handlers publish. No configured source can have this name, and no pattern matches it: handlers name
-/// it in full.
+/// The source of the messages that handlers publish. No configured source can have this name. Wildcards do not match
+/// it, so a handler must subscribe with the exact name.
 pub(crate) const OUTBOX: &str = "@outbox";
 
 /// A checked name: 1 to 64 of `a-z`, `0-9`, `_` and `-`. It needs no escaping in a URL path, a log field or a header.

@@ -77,7 +77,8 @@ impl OperatorSettings {
     }
 }
 
-/// Requires a hash, or a token that is too long to guess, because the operator listener does not slow down guessing.
+/// Accepts only a token hash, or a token of at least 16 bytes. A shorter token could be guessed, because the operator
+/// listener does not rate-limit authentication attempts.
 fn usable(setting: &str, secret: Secret) -> Result<Secret, String> {
     if secret.expose().starts_with(TokenHash::PREFIX) {
         return match TokenHash::parse(secret.expose()) {
@@ -116,7 +117,7 @@ impl TokenHash {
         Self(Sha256::digest(token).into())
     }
 
-    /// Returns `None` if the text is a token itself.
+    /// Parses a `sha256:…` hash. Returns `None` for any other text, such as a plain token.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let mut hash = [0; 32];
         hex::decode_to_slice(text.strip_prefix(Self::PREFIX)?, &mut hash).ok()?;

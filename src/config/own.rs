@@ -6,7 +6,7 @@ pub(crate) const SOURCE: &str = "hookgate";
 /// The provider whose request format these events use.
 pub(crate) const PROVIDER: &str = "standard-webhooks";
 
-/// The types of its events, each with its severity as PagerDuty knows it.
+/// The built-in source's event types, each with its PagerDuty severity.
 pub(crate) const EVENTS: [(&str, &str); 10] = [
     ("job.dead", "error"),
     ("job.held", "warning"),

@@ -14,19 +14,20 @@ fn plain(wanted: &str) -> &str {
     }
 }
 
-/// Says what is wrong and what would be right. The value is not repeated, because it may be a secret in the wrong
-/// place.
+/// Rewrites a TOML error to say what is wrong and what is expected. A value of the wrong type is not quoted, because it
+/// may be a misplaced secret.
 pub(super) fn from_toml(message: &str) -> String {
     phrased(message, DEFAULT_TOML)
 }
 
-/// Like [`from_toml`], for files with other keys than the configuration. An unknown key is not looked up in its
-/// sections.
+/// Like [`from_toml`], but for TOML files other than the configuration. The error for an unknown key does not suggest a
+/// configuration section.
 pub(crate) fn from_other_toml(message: &str) -> String {
     phrased(message, "")
 }
 
-/// `defaults` has all sections with their keys. An unknown key may belong to another section.
+/// Rewrites a parser's message. `defaults` is the text of the default configuration, which is searched for the section
+/// that an unknown key belongs to.
 fn phrased(message: &str, defaults: &str) -> String {
     let message = message.trim_end();
     if let Some(rest) = message.strip_prefix("unknown field ") {

@@ -1,4 +1,4 @@
-//! Locations of a value in an event, as a handler's settings give them: one or several, kept as written.
+//! Handler settings that list one or more locations of a value in an event. The locations are stored unparsed.
 
 use hookgate_providers::{Locate, OneOrMore};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};

@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Rate, duration, places};
 
-/// How long a job is retried if neither `attempts` nor `give_up_after` is set. Providers retry for about as long, but
-/// they stopped when hookgate answered 2xx.
+/// How long a job is retried if neither `attempts` nor `give_up_after` is set. Providers retry for about as long. They
+/// stop once hookgate returns 2xx, so hookgate takes over the retries.
 pub(crate) const GIVE_UP_AFTER: Duration = Duration::from_secs(3 * 86_400);
 
 /// The value of `attempts` that means "no limit": only `give_up_after` ends the retries.
@@ -17,8 +17,8 @@ pub(crate) const UNBOUNDED: u32 = u32::MAX;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a table of settings")]
 pub struct HandlerPolicy {
-    /// Failures after which a job is dead. If this is not set, a list of waits in `retry` allows one attempt more than
-    /// it has waits. Without a list it is `u32::MAX`, and `give_up_after` limits the time.
+    /// The number of failures after which a job is dead. The default is the number of delays in `retry` plus one. If
+    /// `retry` is empty, the default is `u32::MAX`, and only `give_up_after` limits the retries.
     #[serde(default = "unbounded", skip_serializing_if = "is_unbounded")]
     pub attempts: u32,
     /// How long one attempt may take.
@@ -38,7 +38,8 @@ pub struct HandlerPolicy {
     /// The longest delay after any number of failures. It also limits a destination's Retry-After.
     #[serde(with = "duration")]
     pub backoff_cap: Duration,
-    /// The waits between attempts, instead of the back-off. The last one repeats while `attempts` allows more.
+    /// Explicit delays between attempts, which replace the exponential backoff. If `attempts` allows more retries than
+    /// the list has delays, the last delay repeats.
     #[serde(with = "duration::list")]
     pub retry: Vec<Duration>,
     /// How long after its first failure a job is still retried. Three days if neither this nor `attempts` nor `retry`
@@ -72,8 +73,8 @@ fn is_unbounded(attempts: &u32) -> bool {
     *attempts == UNBOUNDED
 }
 
-/// The limits for attempts and time. Without `attempts` a job is retried for three days, unless `give_up_after` is set.
-/// With `attempts` alone, the time is not limited.
+/// Returns the attempt limit and the time limit for retries. If neither is set, a job is retried for three days. If
+/// only one is set, the other is unlimited.
 pub(crate) fn bounds(attempts: Option<u32>, give_up_after: Option<Duration>) -> (u32, Option<Duration>) {
     let by_default = attempts.is_none().then_some(GIVE_UP_AFTER);
     (attempts.unwrap_or(UNBOUNDED), give_up_after.or(by_default))
@@ -84,8 +85,9 @@ pub(crate) fn listed(retry: &[Duration]) -> Option<u32> {
     (!retry.is_empty()).then(|| u32::try_from(retry.len()).unwrap_or(UNBOUNDED).saturating_add(1))
 }
 
-/// The limits that a section of the configuration sets. A list of waits determines the number of attempts, so a section
-/// with a list does not inherit a number ([`super::sheet`]).
+/// Returns the attempt limit and the time limit of a configuration section. Unless the section sets `attempts` itself,
+/// its `retry` list determines the attempt limit. A section with such a list does not inherit `attempts`
+/// ([`super::sheet`]).
 pub(super) fn written(
     attempts: Option<u32>,
     retry: &[Duration],
@@ -103,7 +105,7 @@ pub enum Order {
     None,
     /// Jobs run one at a time, in received order.
     Lane,
-    /// Jobs run one at a time, and only the newest version. Older versions are skipped.
+    /// Jobs run one at a time. Only the job with the newest version runs; older versions are skipped.
     Latest,
 }
 
@@ -122,8 +124,8 @@ impl Order {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum OnFailure {
-    /// The lane waits for the job's retry, for at most `block_for` in all. Then it continues, and the job is retried
-    /// outside it.
+    /// The lane waits while the job is retried, for at most `block_for` in total. After that, later jobs run, and the
+    /// failed job is retried outside the lane.
     Block,
     /// The lane continues at once, and the job is retried outside it.
     Skip,

@@ -16,9 +16,9 @@ impl Config {
         serde_json::to_value(self).unwrap_or_else(|error| serde_json::Value::String(error.to_string()))
     }
 
-    /// 16 hex digits that are equal for processes which treat a webhook alike. Listeners, roles, connections and
-    /// folders are left out, because they differ between machines by design. Secret values are left out, because a
-    /// digest that many people can see must not help to guess them.
+    /// A 16-digit hex digest of the settings that determine how webhooks are handled. Listeners, roles, connections and
+    /// folders are excluded, because they differ between machines by design. Secret values are excluded, because the
+    /// digest is widely visible and could be used to guess a secret.
     pub fn fingerprint(&self) -> String {
         let mut shown = self.to_json();
         if let Some(sections) = shown.as_object_mut() {

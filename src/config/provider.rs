@@ -80,8 +80,8 @@ fn tolerating(source: &str, mut provider: Provider, tolerance: Duration) -> Resu
     if seconds == 0 || tolerance > LONGEST_TOLERANCE {
         return Err(format!("`{source}.tolerance` is {}: it must be between 1s and 1d", show_duration(tolerance)));
     }
-    // Without a signed time the tolerance has no effect. That is no error, because `source_defaults.tolerance` reaches
-    // such sources too.
+    // If the provider signs no timestamp, the tolerance has no effect. This is not an error, because such sources also
+    // inherit `source_defaults.tolerance`.
     provider.tolerance_s = Some(seconds);
     Ok(provider)
 }
@@ -97,7 +97,7 @@ pub(super) fn key(setting: &str, provider: &Provider, secret: &Secret) -> Result
     Ok(key)
 }
 
-/// Refuses more secrets than verification tries.
+/// Fails if a source has more secrets than verification would try.
 pub(super) fn few_enough(setting: &str, secrets: usize) -> Result<(), String> {
     if secrets <= MAX_SECRETS {
         return Ok(());

@@ -1,4 +1,4 @@
-//! `[[pull]]`: a handler whose jobs are run by workers outside of the gateway, which ask for them.
+//! `[[pull]]`: a handler whose jobs are fetched and run by external workers.
 
 use std::time::Duration;
 
@@ -23,7 +23,8 @@ pub struct Pull {
     pub when: Vec<Condition>,
     /// Whether workers get no jobs for a while after many failures in a row.
     pub breaker: bool,
-    /// How the handler runs. `timeout` is the length of a lease, and `concurrency` the most jobs of a claim.
+    /// How the handler runs. `timeout` is the length of a lease, and `concurrency` is the maximum number of jobs per
+    /// claim.
     #[serde(flatten)]
     pub policy: HandlerPolicy,
 }

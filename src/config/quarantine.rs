@@ -9,11 +9,11 @@ use super::{Rate, size};
 #[serde(deny_unknown_fields, expecting = "a table of settings")]
 #[non_exhaustive]
 pub struct Quarantine {
-    /// Most requests of one source.
+    /// The maximum number of requests kept per source.
     pub requests: u32,
-    /// Most bytes of one source.
+    /// The maximum number of bytes kept per source.
     #[serde(with = "size")]
     pub size: usize,
-    /// Most requests of one source that are added per period.
+    /// The maximum rate at which each source's requests are added to the quarantine.
     pub rate: Rate,
 }

@@ -18,7 +18,7 @@ pub struct Rate {
 }
 
 impl Rate {
-    /// Reads a whole number, a slash and s, m or h. The error says what would be right.
+    /// Reads a whole number, a slash and s, m or h. The error describes the expected format.
     pub fn parse(text: &str) -> Result<Self, String> {
         let refused =
             || format!("`{text}` is not a rate: write a whole number, a slash and s, m or h, as in \"100/s\"");

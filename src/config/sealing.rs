@@ -1,4 +1,5 @@
-//! `[secrets]`: the keys that seal secrets from handshakes, and payloads, so that the database alone can't reveal them.
+//! `[secrets]`: the keys that encrypt payloads and handshake secrets, so that database access alone can't reveal this
+//! data.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,7 +12,7 @@ use crate::sealing::{SealingKey, SealingKeys};
 pub struct Secrets {
     /// The key that seals new data. `None`: no source can be paired.
     pub sealing_key: Option<Secret>,
-    /// Earlier keys. They still open the data that they sealed.
+    /// Previous keys, kept to decrypt existing data.
     pub sealing_key_old: Vec<Secret>,
     /// Whether new payloads are sealed, too.
     pub seal_payloads: bool,

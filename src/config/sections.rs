@@ -21,8 +21,8 @@ pub struct Server {
     pub operator: SocketAddr,
     /// The roles of this process.
     pub roles: BTreeSet<ProcessRole>,
-    /// The URL at which providers reach `ingest`. URL-signing providers sign a URL that begins with it, and hookgate
-    /// shows it in URLs to paste. `None` if it is not set.
+    /// The public base URL of the ingest listener, if set. It is used to verify signatures that cover the URL, and to
+    /// show operators which URL to give to a provider.
     pub public_url: Option<String>,
     /// Proxies whose forwarding headers are trusted. Those of other peers are ignored.
     pub trusted_proxies: Vec<Network>,
@@ -43,7 +43,7 @@ pub struct Server {
     pub keep_alive: Duration,
     /// Most connections at once, for each listener.
     pub connections: usize,
-    /// Most connections at once from one address. IPv6 addresses are counted by their network of 64 bits.
+    /// Most connections at once from one address. IPv6 addresses in the same /64 network count as one address.
     pub connections_per_peer: usize,
     /// Largest accepted request head in bytes.
     #[serde(with = "size")]
@@ -110,9 +110,9 @@ pub struct Recorder {
     /// Most body bytes in one transaction.
     #[serde(with = "size")]
     pub batch_bytes: usize,
-    /// Most requests waiting; the next one is answered 503.
+    /// The maximum number of queued requests. Further requests get 503.
     pub queue: usize,
-    /// Most body bytes waiting; the next one is answered 503.
+    /// The maximum total size of queued bodies, in bytes. A request that would exceed the limit gets 503.
     #[serde(with = "size")]
     pub queue_bytes: usize,
     /// Transactions in flight at once.
@@ -139,7 +139,7 @@ pub struct Worker {
     pub rescues: u32,
     /// Most jobs of one lane claimed at once.
     pub lane_claim: u32,
-    /// How long jobs of one lane may follow each other before other lanes get their turn.
+    /// How long a worker may keep running one lane's jobs before it yields to other lanes.
     #[serde(with = "duration")]
     pub lane_turn: Duration,
     /// How a handler's concurrency is divided between new events, retries and replays.
@@ -225,7 +225,8 @@ impl RetentionClass {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a table of settings")]
 pub struct Registry {
-    /// A process writes its sources and handlers only if this number is at least the database's.
+    /// A process writes its sources and handlers to the registry only if this number is at least the release number
+    /// stored there.
     pub release: i64,
 }
 

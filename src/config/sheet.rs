@@ -1,8 +1,8 @@
 //! Merges layers of settings and remembers where each value was written.
 //!
-//! The layers are treated as pieces of one long text, and each value keeps its position in it. Any error found after
-//! merging (an unknown key, a bad duration, a missing field) can so be traced to a file and line, or to an environment
-//! variable.
+//! The layers are treated as pieces of one long text, and each value keeps its offset in that text. An error found
+//! after merging (an unknown key, a bad duration, a missing field) can therefore be traced to a file and line, or to an
+//! environment variable.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -65,8 +65,8 @@ impl<'t> Sheet<'t> {
         Ok(())
     }
 
-    /// Removes `attempts` of the layer below if the new layer lists the waits between attempts without setting
-    /// `attempts`. The length of the list then determines the number.
+    /// If the new layer sets a `retry` list but not `attempts`, removes the `attempts` of earlier layers. The list's
+    /// length then determines the number of attempts.
     fn yield_attempts(&mut self, section: &str, laid: &DeValue<'t>) {
         if let DeValue::Table(laid) = laid
             && lists_waits(laid)
@@ -76,7 +76,7 @@ impl<'t> Sheet<'t> {
         }
     }
 
-    /// Sets one value from an environment variable. `text` is read as a TOML value or, if it is none, as a string.
+    /// Sets one value from an environment variable. If `text` is not a valid TOML value, it is used as a string.
     pub(super) fn lay_variable(&mut self, variable: &str, path: &[String], text: &'t str) -> Result<(), ConfigError> {
         let start = self.add_piece(Origin::Variable(variable.to_owned()), text);
         let span = start..start + text.len();
@@ -88,8 +88,8 @@ impl<'t> Sheet<'t> {
             .map_err(|sentence| ConfigError::at(Location::Variable(variable.to_owned()), sentence))
     }
 
-    /// Copies keys of `ancestor` into every table under `heirs` that lacks them. `heirs` is a table of tables or an
-    /// array of them.
+    /// Copies each setting of `ancestor` into the tables under `heirs` that lack the setting. `heirs` names a table of
+    /// tables or an array of tables.
     pub(super) fn inherit(&mut self, heirs: &str, ancestor: &str) {
         let Some(DeValue::Table(ancestor)) = self.table.get(ancestor).map(|v| v.get_ref().clone()) else {
             return;
@@ -148,7 +148,7 @@ fn lists_waits(table: &DeTable<'_>) -> bool {
     listed && !table.contains_key("attempts")
 }
 
-/// Merges two tables. Every other value replaces the old one.
+/// Sets `key` to the new value `above`. If the old and new values are both tables, they are merged recursively instead.
 fn merge<'t>(below: &mut DeTable<'t>, key: Spanned<Cow<'t, str>>, above: Spanned<DeValue<'t>>) {
     match (below.get_mut(&key).map(Spanned::get_mut), above) {
         (Some(DeValue::Table(below)), above) if matches!(above.get_ref(), DeValue::Table(_)) => {
@@ -162,8 +162,8 @@ fn merge<'t>(below: &mut DeTable<'t>, key: Spanned<Cow<'t, str>>, above: Spanned
     }
 }
 
-/// Puts `value` at `path`. In an array of tables, a segment is the `name` of an element. A variable's name can't
-/// contain `-`, so `_` also matches a key that has `-` there.
+/// Sets `value` at `path`. In an array of tables, a path segment selects the element with that `name`. Environment
+/// variable names can't contain `-`, so `_` in a segment also matches `-` in a key.
 fn place<'t>(
     table: &mut DeTable<'t>,
     path: &[String],

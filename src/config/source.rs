@@ -19,7 +19,7 @@ pub struct Source {
     /// The provider's rules, with this source's own settings applied.
     #[serde(serialize_with = "by_name")]
     pub provider: Provider,
-    /// Whether the source receives requests. A disabled source is answered like an unknown one.
+    /// Whether the source receives requests. If disabled, senders get the same response as for an unknown source.
     pub enabled: bool,
     /// Live secrets, any of which may match. There is at least one, unless the provider sends its secret in a
     /// handshake.
@@ -27,7 +27,7 @@ pub struct Source {
     /// The same secrets in the same order, ready for verification.
     #[serde(skip)]
     pub keys: Vec<Key>,
-    /// A part of the URL, behind the name, that nobody can guess. `None`: the URL has no such part.
+    /// A secret path segment after the source's name: `/in/{name}/{url_key}`. `None`: the URL has no such segment.
     pub url_key: Option<Secret>,
     /// Whether all paths below the source's own path belong to it too.
     pub subpaths: bool,
@@ -37,7 +37,7 @@ pub struct Source {
     pub tenant: Option<Name>,
     /// The source's share of a handler's concurrency, relative to the other sources of that handler.
     pub weight: u16,
-    /// The form in which a compressed body is signed. `None`: the provider's.
+    /// Whether the signature covers a compressed body before or after decompression. `None`: the provider's default.
     pub signed: Option<SignedForm>,
     /// How old or how far ahead a signed timestamp may be. `None`: the provider's limit.
     #[serde(with = "duration::optional")]
@@ -70,8 +70,8 @@ pub struct Source {
     pub version: Option<Vec<String>>,
     /// The acknowledgement that replaces the provider's usual one.
     pub reply: Option<Reply>,
-    /// How long a responding handler may take, counted from the request's head. `None`: a little less than the provider
-    /// waits.
+    /// How long a responding handler may take, measured from the arrival of the request's headers. `None`: slightly
+    /// less than the provider's timeout.
     #[serde(with = "duration::optional")]
     pub respond_within: Option<Duration>,
     /// How requests are signed, for provider `hmac`.
@@ -79,8 +79,8 @@ pub struct Source {
 }
 
 impl Source {
-    /// The path that providers call, including `url_key` in clear. Used to show it to the operator and to send requests
-    /// to ourselves.
+    /// The path that providers call, with `url_key` unmasked. Used for display to the operator, and for hookgate's own
+    /// requests to this source.
     pub fn ingest_path(&self) -> String {
         match &self.url_key {
             Some(key) => format!("/in/{}/{}", self.name, key.expose()),
@@ -117,9 +117,9 @@ impl OnConflict {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ReplayGuard {
-    /// It is linked to the first delivery and handled.
+    /// The repeat is linked to the first delivery and handled.
     Flag,
-    /// It is linked to the first delivery, but gets no jobs until an operator releases it.
+    /// The repeat is linked to the first delivery, but gets no jobs until an operator releases it.
     Park,
 }
 
@@ -160,7 +160,7 @@ fn by_name<S: Serializer>(provider: &Provider, out: S) -> Result<S::Ok, S::Error
     out.serialize_str(provider.name)
 }
 
-/// `[source_defaults]`. Read only so that a wrong value in it is refused even while no source inherits it.
+/// `[source_defaults]`. This type exists only to validate the section, even if no source inherits from it.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a table of settings")]
 #[expect(dead_code, reason = "sources inherit the table before this is read")]

@@ -17,7 +17,8 @@ pub struct Traces {
     /// Credentials for the collector, sent in the `authorization` header.
     #[serde(serialize_with = "as_shown", skip_serializing_if = "Option::is_none")]
     pub auth: Option<StaticHeader>,
-    /// The share of deliveries that are traced, from 0 to 1. It does not apply if the sender's `traceparent` decides.
+    /// The fraction of deliveries that are traced, from 0 to 1. A sampling decision in the sender's `traceparent` takes
+    /// precedence.
     pub sample: f64,
 }
 

@@ -1,4 +1,5 @@
-//! Checks counts and sizes: none may be zero, and a batch, body or connection must fit where it is held.
+//! Checks counts and sizes. None may be zero, and each limit must fit the limit above it: for example, a batch must fit
+//! into the queue.
 
 use super::Findings;
 use crate::config::{Config, IntakeLog, show_size as show};

@@ -30,7 +30,8 @@ fn repeats(forward: &Forward, commands: Option<&Source>, found: &mut Findings) {
     let ways = [
         ("method = \"PUT\"", repeats.method == Method::Put),
         ("lookup", repeats.lookup.is_some()),
-        // `hold` prevents a second try only for commands. Other events are held only before their first try.
+        // `hold` makes retries safe only for commands. Other events need approval before the first attempt, but not
+        // before retries.
         ("hold", repeats.hold && commands.is_some()),
         ("idempotent", repeats.idempotent),
     ];

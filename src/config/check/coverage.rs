@@ -23,7 +23,8 @@ pub(super) fn check(config: &Config, found: &mut Findings) {
     }
 }
 
-/// Notes the sources whose body is signed but whose id or event type is not. One note lists all sources of a kind.
+/// Notes the sources whose body is signed but whose id or event type is not. There is one note for all unsigned ids,
+/// and one for all unsigned event types.
 fn open_headers(config: &Config, found: &mut Findings) {
     let open = |warning: Warning| -> Vec<String> {
         let sources = config.sources.values().filter(|source| source.enabled && source.provider.covers.body);

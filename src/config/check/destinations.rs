@@ -1,5 +1,4 @@
-//! Checks where forwards lead, as far as the configuration shows: not to addresses that are off limits, and not back to
-//! this gateway.
+//! Checks that no forward points to a forbidden address or back to this gateway. Host names are not resolved here.
 
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 
@@ -24,7 +23,7 @@ pub(super) fn check(config: &Config, found: &mut Findings) {
         let name = &forward.name;
         let proxy = forward.connection.proxy.iter().map(|proxy| ("proxy", proxy));
         for (setting, url) in [("to", &forward.to)].into_iter().chain(proxy) {
-            // Host names are checked for each connection, when they are resolved.
+            // Only IP addresses are checked here. A host name is checked each time it is resolved for a connection.
             if let Some(Err(unexpected)) = address(url).map(|ip| permit(ip, config)) {
                 found.error(format!("`forward.{name}.{setting}` {unexpected}"));
             }
@@ -104,7 +103,7 @@ fn reaches(to: &Url, listener: SocketAddr) -> bool {
     }
 }
 
-/// Binds a socket to find out, because only an address of this machine can be bound.
+/// Whether `ip` belongs to this machine. The test is to bind a socket, which succeeds only for a local address.
 fn is_of_this_machine(ip: IpAddr) -> bool {
     ip.is_unspecified() || UdpSocket::bind((ip, 0)).is_ok()
 }

@@ -1,4 +1,4 @@
-//! Finds event patterns that no source of a handler ever sends.
+//! Finds a handler's event patterns that match no event of its sources.
 
 use super::Findings;
 use crate::config::events::{Doubt, doubt};
@@ -13,8 +13,8 @@ pub(super) fn check(config: &Config, found: &mut Findings) {
     }
 }
 
-/// Patterns that match no event of any of the handler's sources, as sentences. `true` means that the pattern is
-/// certainly wrong.
+/// Returns a message for each pattern that matches no event of the handler's sources. The flag beside the message is
+/// true if the pattern is certainly wrong.
 fn doubts(config: &Config, setting: &str, from: &Pattern, patterns: &[&str]) -> Vec<(bool, String)> {
     let sources: Vec<_> = config.sources.values().filter(|source| from.matches(source.name.as_str())).collect();
     let told = |pattern: &&str| {

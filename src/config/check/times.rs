@@ -94,11 +94,12 @@ fn policy(section: &str, policy: &HandlerPolicy, config: &Config, found: &mut Fi
     }
 }
 
-/// The longest retention. Dates before the earliest one of Postgres would make every purge fail.
+/// The maximum retention. It keeps the purge's cutoff date within the range that Postgres supports; outside that range,
+/// every purge would fail.
 const LONGEST_KEPT: Duration = Duration::from_secs(1000 * 366 * 24 * 3600);
 
-/// Receipts must be kept at least as long as payloads, because a payload that can be replayed or sent again needs its
-/// receipt.
+/// Checks that receipts are kept at least as long as payloads. Without its receipt, an event that is replayed or resent
+/// could be handled twice.
 fn horizons(config: &Config, found: &mut Findings) {
     let receipts = config.retention.receipts;
     if receipts > LONGEST_KEPT {

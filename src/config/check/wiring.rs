@@ -80,8 +80,8 @@ fn listeners(config: &Config, found: &mut Findings) {
     }
 }
 
-/// Checks `allow_from`. Senders are judged by the peer's address or, behind a trusted proxy, by the address that the
-/// proxy reports.
+/// Checks `allow_from`. That list is matched against the connection's peer address or, behind a trusted proxy, against
+/// the client address that the proxy reports.
 fn addresses(config: &Config, found: &mut Findings) {
     let server = &config.server;
     for source in config.sources.values().filter(|source| !source.allow_from.is_empty()) {
@@ -108,7 +108,7 @@ fn addresses(config: &Config, found: &mut Findings) {
     }
 }
 
-/// Checks that each `public_url` is a valid base URL. It is the prefix of the URL that some providers sign.
+/// Checks that each `public_url` is a valid base URL. Some providers sign the request URL, which begins with this base.
 fn public_urls(config: &Config, found: &mut Findings) {
     let of_sources = config.sources.values().map(|source| (format!("source.{}", source.name), &source.public_url));
     for (section, public_url) in [("server".to_owned(), &config.server.public_url)].into_iter().chain(of_sources) {
@@ -190,7 +190,7 @@ fn own_events(taker: &Taker<'_>, found: &mut Findings) {
 
 fn log_level(config: &Config, found: &mut Findings) {
     let level = &config.log.level;
-    // A single word that is no level would be read as a target's name, and nothing else would be logged.
+    // `EnvFilter` would treat a misspelt level as the name of a log target, and disable logging for all other targets.
     let is_misspelt = |part: &str| !part.contains(['=', ':', '[']) && part.trim().parse::<LevelFilter>().is_err();
     if tracing_subscriber::EnvFilter::try_new(level).is_err() || level.split(',').any(is_misspelt) {
         found.error(format!(

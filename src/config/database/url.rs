@@ -1,8 +1,7 @@
 //! `database.url`, read so that no piece of its password is mistaken for another part of the URL.
 //!
-//! In a URL the password ends at the first `/`, `?` or `#`. If a password holds one of these unescaped, the text after
-//! it becomes a path, a parameter or a fragment, and the text before it becomes a host. These pieces would be shown,
-//! logged and looked up.
+//! A URL parser splits a password at an unescaped `/`, `?` or `#`. The first part is read as the host or port, and the
+//! rest as the path, query or fragment. Parts of the password could then be displayed, logged or sent in a DNS query.
 
 use std::fmt;
 
@@ -36,8 +35,8 @@ impl DatabaseUrl {
         self.0.reference()
     }
 
-    /// The URL without the parameters that the Postgres client does not know, and the names of those parameters. The
-    /// client would log them with their values.
+    /// Removes the query parameters that the Postgres client does not know, because the client would log their values.
+    /// Returns the cleaned URL and the names of the removed parameters.
     pub(crate) fn known(&self) -> (String, Vec<String>) {
         let Ok(mut url) = Url::parse(self.expose()) else {
             return (self.expose().to_owned(), Vec::new());
@@ -115,8 +114,8 @@ impl Serialize for DatabaseUrl {
     }
 }
 
-/// Reads the setting. A URL written in the file is accepted, because many hold no password; a password in it is only
-/// masked.
+/// Reads `database.url`. Unlike other secrets, the URL may be a literal in the file, because many URLs have no
+/// password. A literal with a password is accepted too, and the password is masked in output.
 pub(super) fn fetch(keyring: &Keyring<'_>, setting: SecretSetting) -> Result<DatabaseUrl, String> {
     let secret = keyring.fetch_any("database.url", setting)?;
     let from = secret.reference();
@@ -135,8 +134,8 @@ pub(super) fn fetch(keyring: &Keyring<'_>, setting: SecretSetting) -> Result<Dat
     }
 }
 
-/// Whether an `@` is behind the host, which means that an unescaped password was split. The values of known parameters
-/// may hold an `@`.
+/// Whether an `@` appears after the host, a sign that the parser split an unescaped password. An `@` in the value of a
+/// known parameter does not count.
 fn is_torn(url: &Url) -> bool {
     let parameter = |pair: &str| pair.contains('@') && !is_known(pair.split('=').next().unwrap_or_default());
     url.path().contains('@')

@@ -1,7 +1,7 @@
 //! Known event names: the whole list for three providers, a part for Shopify, and the names of the samples for all others.
 //!
-//! The lists have one object or event per line, followed by its actions. They keep names that a provider has given up, because
-//! accounts with an older API version still get them.
+//! The lists have one object or event per line, followed by its actions. Retired event names stay listed, because
+//! accounts on an older API version still receive those events.
 //!
 //! - `stripe.txt`: the event types in Stripe's own Node packages, versions 8 to 23 with their previews. `v1.` and `v2.` begin the
 //!   names of thin events. <https://docs.stripe.com/api/events/types>

@@ -1,4 +1,4 @@
-//! `auth` and `proxy_auth` of a `[[forward]]`: credentials by reference, turned into the one header that carries them.
+//! `auth` and `proxy_auth` of a `[[forward]]`: fetches the referenced credentials and builds the authorization header.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -39,7 +39,8 @@ impl Auth {
 }
 
 impl Basic {
-    /// Builds the header of RFC 7617. The user name ends at the first colon, so it can't contain one.
+    /// Builds the Basic authentication header (RFC 7617). A colon separates the user name from the password, so the
+    /// user name can't contain a colon.
     pub(super) fn resolve(
         self,
         key: &str,

@@ -15,7 +15,7 @@ pub(super) fn is_meant(to: &str) -> bool {
 
 /// The server's address, always with its port.
 pub(super) fn server(prefix: &str, text: &str) -> Result<Url, String> {
-    // These errors do not repeat the text, because it may hold the very credentials that are refused.
+    // These errors do not quote the URL, because it may contain credentials.
     let mut url =
         Url::parse(text).map_err(|error| format!("`{prefix}.to` is not a URL ({error}): write nats://host:4222"))?;
     if !url.username().is_empty() || url.password().is_some() {
@@ -37,7 +37,7 @@ pub(super) fn server(prefix: &str, text: &str) -> Result<Url, String> {
     Ok(url)
 }
 
-/// The subject as written.
+/// Validates the subject and returns it unchanged.
 pub(super) fn subject(prefix: &str, subject: Option<String>) -> Result<String, String> {
     let subject = subject.ok_or_else(|| {
         format!(

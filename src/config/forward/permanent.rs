@@ -6,8 +6,8 @@ use std::str::FromStr;
 use serde::de::{self, Deserializer, SeqAccess, Visitor};
 use serde::{Deserialize, Serialize, Serializer};
 
-/// The response statuses that end a job at once. Statuses that ask for a later retry (408, 425, 429, 5xx) are never
-/// among them.
+/// The response statuses that mark a job as dead at once. Statuses that ask for a later retry (408, 425, 429, 5xx) are
+/// never among them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 #[serde(transparent)]
 pub struct Permanent(Vec<Statuses>);

@@ -1,5 +1,5 @@
-//! Headers of a forwarded request that only HTTP and hookgate may set, not the configuration and not the sender of the
-//! event.
+//! Reserved headers of a forwarded request. Only hookgate and its HTTP client may set them; the configuration and the
+//! event's sender may not.
 
 use std::borrow::Cow;
 
@@ -23,15 +23,15 @@ pub(crate) fn is_of_a_hop(name: &str) -> bool {
     )
 }
 
-/// Headers that only hookgate sets, so that nobody else can pass for hookgate.
+/// Headers that only hookgate sets, so that nobody else can impersonate hookgate.
 pub(crate) fn is_ours(name: &str) -> bool {
     let name = read(name);
     name.starts_with("hookgate-")
         || matches!(&*name, "webhook-id" | "webhook-timestamp" | "webhook-signature" | "idempotency-key")
 }
 
-/// The name as a destination may read it. CGI, WSGI and PHP turn headers into variables, where `webhook_id` equals
-/// `webhook-id`.
+/// Normalizes a header name by replacing `_` with `-`. CGI, WSGI and PHP convert headers to variables, and so can't
+/// distinguish `webhook_id` from `webhook-id`.
 fn read(name: &str) -> Cow<'_, str> {
     if name.contains('_') { name.replace('_', "-").into() } else { name.into() }
 }

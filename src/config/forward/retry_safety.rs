@@ -13,16 +13,18 @@ use super::{destination, duration};
 pub struct Repeats {
     /// The method of requests.
     pub method: Method,
-    /// A URL with `{key}` that is asked before any second try. 2xx means that the work is done, 404 that it is not.
+    /// A URL with `{key}` that hookgate queries before a retry. 2xx means that the destination already did the work,
+    /// and 404 means that it did not.
     #[serde(serialize_with = "as_written", skip_serializing_if = "Option::is_none")]
     pub lookup: Option<Url>,
-    /// How long the destination may still work on a try without a clear answer. Until then, a 404 of `lookup` is not trusted.
+    /// How long the destination may still be processing an attempt whose outcome is unknown. During this time, a 404
+    /// from `lookup` is not trusted.
     #[serde(with = "duration::optional", skip_serializing_if = "Option::is_none")]
     pub lookup_wait: Option<Duration>,
-    /// Whether a person approves each event before it is sent. For commands, whether a person approves each second try of a request
-    /// that may have had its effect.
+    /// Whether a person must approve each event before it is sent. For commands, approval is needed only to retry a
+    /// request that may already have taken effect.
     pub hold: bool,
-    /// How long a held job waits for a person. Then it is rejected. `None`: for ever.
+    /// How long a held job waits for approval before it is rejected. `None`: no limit.
     #[serde(with = "duration::optional", skip_serializing_if = "Option::is_none")]
     pub hold_for: Option<Duration>,
     /// Whether the destination honours `Idempotency-Key`.

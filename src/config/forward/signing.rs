@@ -15,12 +15,12 @@ use crate::config::{Name, Pattern, Source};
 #[derive(Debug, Clone, Serialize)]
 #[serde(tag = "sign", rename_all = "kebab-case")]
 pub enum Signing {
-    /// With Standard Webhooks and this `whsec_…` secret. Its base64 was checked.
+    /// Signed according to Standard Webhooks, with a `whsec_…` secret whose base64 has been validated.
     StandardWebhooks {
         /// The secret, including the prefix.
         secret: Secret,
     },
-    /// With the signature of the sources' provider, made anew for every attempt.
+    /// Signed with the same scheme as the sources' provider uses. Each attempt gets a new signature.
     Provider {
         /// The provider whose signature is used.
         #[serde(skip)]
@@ -113,7 +113,7 @@ fn standard_webhooks(prefix: &str, secret: SecretSetting, keyring: &Keyring<'_>)
     }
 }
 
-/// The provider of all these sources. Fails if they have different ones.
+/// The provider that these sources share. Fails if their providers differ.
 fn one_provider<'s>(prefix: &str, from: &Pattern, taken: &[&'s Source]) -> Result<&'s Provider, String> {
     let Some(first) = taken.first() else {
         return Err(format!(
@@ -121,7 +121,7 @@ fn one_provider<'s>(prefix: &str, from: &Pattern, taken: &[&'s Source]) -> Resul
              provider to sign as: add the source or correct `from`"
         ));
     };
-    // Two sources with provider "hmac" are of one kind only if their descriptions are equal.
+    // Two sources with provider "hmac" use the same signature scheme only if their `hmac` tables are equal.
     let kind = |source: &Source| (source.provider.name, source.provider.signed, source.hmac.clone());
     let same = |source: &&&Source| kind(source) == kind(first);
     match taken.iter().find(|source| !same(source)) {

@@ -158,7 +158,7 @@ fn has_certificates(pem: &[u8]) -> bool {
     found.peek().is_some() && found.all(|one| one.is_ok())
 }
 
-/// Reads the proxy's URL. The errors do not repeat the text, because it may hold the very credentials that are refused.
+/// Parses the proxy's URL. Errors do not quote the URL, because it may contain credentials.
 fn proxy(prefix: &str, text: &str) -> Result<Url, String> {
     let url =
         Url::parse(text).map_err(|error| format!("`{prefix}.proxy` is not a URL ({error}): write http://host:port"))?;

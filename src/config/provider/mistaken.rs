@@ -3,7 +3,7 @@
 //! The table holds only providers that generate the signing secret. A secret that people choose may begin with
 //! anything.
 
-/// (provider, how its other credentials begin, what these are, what is needed instead)
+/// The provider, the prefixes of a wrong kind of credential, a description of that kind, and the secret to use instead.
 type Mistake = (&'static str, &'static [&'static str], &'static str, &'static str);
 
 const MISTAKES: [Mistake; 7] = [
@@ -31,7 +31,7 @@ const MISTAKES: [Mistake; 7] = [
     ("resend", &["re_"], "an API key", "the webhook's signing secret, whsec_…"),
 ];
 
-/// Says what kind of credential this is and which one to write instead. `None`: it may be the right one.
+/// If `secret` is the wrong kind of credential, returns a message that names the kind and the secret to use instead.
 pub(super) fn mistaken(provider: &str, secret: &str) -> Option<String> {
     let (.., what, wanted) = MISTAKES
         .iter()

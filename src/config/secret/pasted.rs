@@ -3,8 +3,8 @@
 //! Without this check such a secret would be accepted, and every signature made with it would be wrong. White space at
 //! the ends is checked where the provider is known: [`hookgate_providers::Provider::check_secret`].
 
-/// Invisible characters that no secret contains. `JOINERS` may also stand inside emoji and words, so they are faults
-/// only at the ends.
+/// Invisible characters that are refused anywhere in a secret. `JOINERS` can legitimately occur inside emoji and words,
+/// so they are refused only at the start or end.
 const INVISIBLE: [char; 9] =
     ['\u{feff}', '\u{200b}', '\u{2060}', '\u{ad}', '\u{200e}', '\u{200f}', '\u{202a}', '\u{202c}', '\u{2028}'];
 const JOINERS: [char; 2] = ['\u{200c}', '\u{200d}'];
@@ -44,8 +44,8 @@ pub(crate) fn fault(secret: &str, variable: Option<&str>) -> Option<&'static str
     )
 }
 
-/// Whether the secret is a whole assignment, `GITHUB_SECRET=…`, with or without `export`. Base64 is not mistaken for
-/// one, because it has `=` only at its end.
+/// Whether the secret is a whole assignment, `GITHUB_SECRET=…`, with or without `export`. A base64 secret does not
+/// match, because base64 has `=` only at the end.
 fn names_itself(secret: &str, variable: Option<&str>) -> bool {
     let line = secret.strip_prefix("export ").unwrap_or(secret);
     let Some((name, value)) = line.split_once('=') else {
