@@ -11,7 +11,7 @@ use crate::error::with_causes;
 /// The variable that holds the bearer token unless `--token-env` names another.
 const TOKEN: &str = "HOOKGATE_TOKEN";
 
-/// The API's longest page.
+/// The API's maximum page size.
 const PAGE: usize = 200;
 
 /// How a command finds the operator API.
@@ -70,7 +70,8 @@ impl Client {
         json(self.send(self.request(Method::GET, path)?, query).await?).await
     }
 
-    /// Reads the pages of a list until it has `most` items. Returns them, and the cursor of the next page if there may be more.
+    /// Fetches up to `most` items of a paginated list. Returns the items and, if more may exist, the next page's
+    /// cursor.
     pub(super) async fn list(
         &self,
         path: &str,

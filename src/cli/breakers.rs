@@ -75,7 +75,7 @@ pub(super) async fn run(invocation: &Invocation, command: &Command) -> Result<Ex
     Ok(Exit::Done)
 }
 
-/// Lists the breakers that changed, if the given name stood for several.
+/// Lists the breakers that changed, if the given name matched more than one.
 fn list(screen: Screen, done: &Value) {
     let names: Vec<&str> = done["breakers"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
     if names.len() > 1 {

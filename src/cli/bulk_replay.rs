@@ -103,7 +103,8 @@ pub(super) async fn run(
     Ok(if replay["state"] == "done" { Exit::Done } else { Exit::No })
 }
 
-/// Shows the progress until the replay ends or is paused. The gateway carries it out, whether this command runs or not.
+/// Shows the progress until the replay ends or is paused. The replay runs in the gateway, and continues if this command
+/// exits.
 async fn watch(invocation: &Invocation, client: &Client, mut replay: Value) -> Result<Value, Failure> {
     let path = format!("replays/{}", replay["id"]);
     invocation.screen.line(format!("Replay {} runs in the gateway, also without this command.", replay["id"]));

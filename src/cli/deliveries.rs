@@ -16,7 +16,7 @@ use super::sources::secret_name;
 use super::table::{Table, tame};
 use crate::config::parse_duration;
 
-/// How long a search in bodies goes on.
+/// The time limit for a search that reads bodies, unless `--all` is given.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 #[derive(Debug, clap::Subcommand)]
@@ -102,7 +102,7 @@ pub(super) struct Filters {
     before: Option<String>,
 }
 
-/// The time this long ago, for the API.
+/// The current time minus `length`, in RFC 3339 for the API.
 pub(super) fn ago(length: Duration) -> Option<String> {
     let moment = chrono::Utc::now().checked_sub_signed(chrono::TimeDelta::from_std(length).ok()?)?;
     Some(moment.to_rfc3339_opts(chrono::SecondsFormat::Millis, true))
@@ -299,7 +299,7 @@ fn timeline(delivery: &Value) -> Table {
     table
 }
 
-/// The state, or `held`, `halted`, `paused` or `retrying` for a pending delivery.
+/// The state to display. `pending` is replaced by `held`, `halted`, `paused` or `retrying` where one of these applies.
 fn state(item: &Value) -> String {
     let state = text(item, "state");
     if state == "pending" && item["held"] == true {

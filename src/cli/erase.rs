@@ -136,7 +136,7 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
     Ok(if erasure["state"] == "done" { Exit::Done } else { Exit::No })
 }
 
-/// Waits until the erasure ends. The gateways carry it out, whether this command runs or not.
+/// Waits until the erasure ends. The erasure runs in the gateways, and continues if this command exits.
 async fn watch(invocation: &Invocation, client: &Client, mut erasure: Value) -> Result<Value, Failure> {
     let path = format!("erasures/{}", erasure["id"]);
     invocation.screen.line(format!("Erasure {} runs in the gateway, also without this command.", erasure["id"]));

@@ -92,7 +92,7 @@ impl fmt::Display for Failure {
     }
 }
 
-/// The sentences of a refused configuration already say what to change.
+/// Adds no advice, because configuration errors already say what to change.
 impl From<ConfigError> for Failure {
     fn from(error: ConfigError) -> Self {
         let sentences: Vec<String> = error.sentences().collect();

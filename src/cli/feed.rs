@@ -74,8 +74,8 @@ impl Feed {
         }
     }
 
-    /// Returns the deliveries in `found` (newest first) that were not seen before. The next search starts shortly
-    /// before the newest.
+    /// Returns the unseen deliveries of `found`, oldest first. `found` must be sorted newest first. The next search
+    /// starts `LATE` before the newest delivery.
     fn take(&mut self, found: Vec<Value>) -> Vec<Value> {
         let id = |delivery: &Value| text(delivery, "id").parse::<Uuid>().unwrap_or_default();
         let newest = found.first().and_then(|newest| DateTime::parse_from_rfc3339(&text(newest, "received_at")).ok());

@@ -150,7 +150,7 @@ fn table(items: &[Value]) -> Table {
     table
 }
 
-/// The handler's state. If several things are wrong with it, the gravest one.
+/// The handler's state. If several states apply, returns the most severe.
 fn state(handler: &Value) -> String {
     let (sources, paused) = (list(&handler["sources"]), list(&handler["paused"]));
     let unserved = &handler["handler_unserved"];

@@ -23,7 +23,7 @@ impl std::str::FromStr for Id {
 }
 
 impl Id {
-    /// Finds the delivery with this id. The result is a UUID, so it is safe in a path.
+    /// Resolves this id to a delivery's UUID. Unlike the user's input, the UUID is safe to put into a URL path.
     pub(super) async fn delivery(&self, client: &Client) -> Result<Uuid, Failure> {
         let query = [("id", self.0.clone()), ("limit", "5".to_owned())];
         let page = client.get("deliveries", &query).await?;
@@ -32,7 +32,8 @@ impl Id {
     }
 }
 
-/// Chooses one delivery. Several can have the same provider's id: those of two sources, or of a conflict.
+/// Picks the delivery that `asked` identifies, and fails if the id is ambiguous. Deliveries can share a provider's
+/// event id if they belong to different sources, or if they conflict.
 fn one(asked: &str, found: &[Value]) -> Result<Uuid, Failure> {
     let ids: Vec<Uuid> = found.iter().filter_map(|item| item["id"].as_str()?.parse().ok()).collect();
     let own = Uuid::parse_str(asked).ok();

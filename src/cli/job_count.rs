@@ -10,8 +10,9 @@ pub(super) struct JobCount {
 }
 
 impl JobCount {
-    /// Returns `request` with the count. Without the option the field is left out, because older gateways refuse it.
-    /// Only a command's first request has the count: later ones continue with the remaining jobs.
+    /// Returns `request` with a `count` field if `--count` was given. Otherwise the field is omitted, because older
+    /// gateways refuse it. Use this only for a command's first request: later requests see only the remaining jobs, so
+    /// the count would not match.
     pub(super) fn added_to(&self, request: &Value) -> Value {
         let mut request = request.clone();
         if let Some(count) = self.count {

@@ -64,7 +64,7 @@ pub(super) struct One {
     api: Api,
 }
 
-/// A lane's id. It holds only hexadecimal digits, so that nothing else becomes part of a path.
+/// A lane's id. Only hexadecimal digits are accepted, so the id is safe to put into a URL path.
 #[derive(Debug, Clone)]
 pub(super) struct LaneId(String);
 
@@ -112,7 +112,7 @@ async fn list(invocation: &Invocation, wanted: &List) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
-/// For a job in a halted or paused lane: a sentence with the commands that help.
+/// If the job's lane is halted or paused, returns a message with the commands that unblock the lane.
 pub(super) fn advice(job: &Value) -> Option<String> {
     let state = job["stopped"].as_str()?;
     let (key, handler, id) = (text(job, "lane"), text(job, "handler"), text(job, "lane_id"));

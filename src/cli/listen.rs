@@ -1,7 +1,8 @@
 //! `listen`: posts the deliveries of a source to a program on the developer's machine, in the order received.
 //!
-//! It only reads from the gateway, so the gateway's own handlers do not notice. The API never shows credentials and signatures,
-//! so the program gets none of the received ones. With the program's own secret, requests are signed anew.
+//! The command only reads from the gateway, so the gateway's handlers are not affected. The API masks the original
+//! credentials and signatures, so the local program does not receive them. With `--secret-env`, each request is signed
+//! again with the local program's secret.
 
 use std::time::Instant;
 
@@ -63,7 +64,7 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
     let mut new = feed.next(&listener.api).await?;
     invocation.screen.line(format!("Posting what {} receives to {}. Ctrl-C ends it.", args.source, args.to));
     loop {
-        // A conflict waits for an operator, and no handler gets it either.
+        // Skip conflicts: the gateway also withholds them from its handlers until an operator acts.
         for delivery in new.iter().filter(|delivery| delivery["state"] != "conflict") {
             let (status, took) = listener.pass_on(delivery).await?;
             let at =
@@ -81,7 +82,7 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
             }
         }
         tokio::time::sleep(LOOK).await;
-        // The gateway may be restarting. The next request reads what was missed.
+        // Ignore errors, because the gateway may be restarting. The next poll fetches the missed deliveries.
         new = feed.next(&listener.api).await.unwrap_or_default();
     }
 }

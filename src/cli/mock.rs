@@ -1,4 +1,4 @@
-//! `mock`: takes the place of an API that honours `Idempotency-Key`.
+//! `mock`: simulates an API that honours `Idempotency-Key`.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;

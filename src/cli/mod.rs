@@ -1,8 +1,8 @@
 //! The command line, built on the library's public API and the operator API.
 //!
 //! Standard output carries only the answer; with `--json` this is one JSON value. Standard error carries one sentence
-//! about what went wrong and what to do. The exit code is one of [`exit::Exit`]. A user's own binary gets every command
-//! through `Builder::run_cli`, together with its handlers.
+//! about what went wrong and what to do. The exit code is one of [`exit::Exit`]. With `Builder::run_cli`, a user's
+//! binary offers all of these commands and runs the user's handlers.
 
 mod api_client;
 mod audit;
@@ -170,7 +170,7 @@ enum Command {
 impl Builder {
     /// Turns the builder into a program: the whole `hookgate` command line, with the program's own handlers.
     ///
-    /// It starts a runtime, so call it from a plain `main`, not from an async one.
+    /// This method starts its own Tokio runtime, so call it from a synchronous `main`.
     pub fn run_cli(self) -> ExitCode {
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
         match runtime {
@@ -188,12 +188,12 @@ pub(crate) async fn run(builder: Builder, args: impl IntoIterator<Item = OsStrin
     let cli = match parse(args) {
         Ok(cli) => cli,
         Err(error) => {
-            // clap reports `--help` and `--version` as errors too. They end with code 0.
+            // clap reports `--help` and `--version` as errors too, but these two must exit with code 0.
             let _ = error.print();
             return if error.use_stderr() { Exit::Usage.into() } else { Exit::Done.into() };
         }
     };
-    // This fails only if the program has chosen a crypto provider already, and then that one is used.
+    // This call fails only if the program has already installed a crypto provider. That provider then stays in use.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let invocation = Invocation::new(cli.everywhere);
     let ended = match cli.command {
@@ -255,7 +255,7 @@ struct Variables {
 }
 
 impl Variables {
-    /// The configuration with these variables as they are now.
+    /// Loads the configuration. The env file, if any, is read again on each call.
     fn load(&self, options: LoadOptions) -> Result<Config, ConfigError> {
         Config::load(&match &self.env_file {
             Some(file) => options.with_env_file(file)?,
@@ -286,7 +286,7 @@ impl Invocation {
     }
 }
 
-/// The URL at which this machine reaches a listener. A listener on every address is reached on loopback.
+/// The URL at which this machine reaches a listener. A wildcard address (`0.0.0.0` or `::`) is replaced by loopback.
 fn local_url(listener: SocketAddr) -> Url {
     let ip = match listener.ip() {
         IpAddr::V4(ip) if ip.is_unspecified() => Ipv4Addr::LOCALHOST.into(),

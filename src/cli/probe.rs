@@ -1,4 +1,4 @@
-//! `probe`: checks that a service, or a client, does a repeated request once.
+//! `probe`: tests a service or a client, to check that a repeated request takes effect only once.
 
 use std::fs::{self, File};
 use std::io::Write as _;

@@ -1,5 +1,5 @@
-//! `refusals`: shows the requests that a gateway refused, and what to do about them. `kept` has the subcommands for
-//! those in the database.
+//! `refusals`: shows the requests that a gateway refused, and what to do about them. The module `kept` has the
+//! subcommands for refused requests that are stored in the database.
 
 mod kept;
 

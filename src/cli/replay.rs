@@ -115,7 +115,7 @@ fn paused(pause: &Value, source: &str, queued: &[&str]) -> Option<String> {
     is_about.then(|| format!("It does not start yet: {what}. `hookgate resume {scope}` starts it."))
 }
 
-/// Returns a warning if this breaker blocks one of the `queued` forwards. Their breakers are named `HOST#FORWARD`.
+/// Returns a warning if this breaker blocks one of the `queued` forwards. A forward's breaker is named `HOST#FORWARD`.
 fn left_alone(breaker: &Value, queued: &[&str]) -> Option<String> {
     let name = breaker["name"].as_str()?;
     let (_, forward) = name.rsplit_once('#')?;

@@ -28,7 +28,7 @@ pub(super) struct Wish<'a> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Signed {
     pub(super) method: &'static str,
-    /// The query at the end of the URL, with its `?`, or an empty text.
+    /// The URL's query string, including the `?`. Empty if there is no query.
     pub(super) query: String,
     pub(super) headers: Headers,
     pub(super) body: Vec<u8>,
@@ -153,7 +153,7 @@ fn filled(body: Vec<u8>, token: Option<&str>) -> Vec<u8> {
     }
 }
 
-/// A plain JSON event with id and type where the provider looks for them.
+/// Builds a generic JSON event. The id and event type go into the locations that the provider's rules specify.
 fn described(wish: &Wish<'_>) -> (Headers, Vec<u8>) {
     let mut headers = Headers::new();
     headers.push("content-type", "application/json");
@@ -186,8 +186,7 @@ fn name_in_header(headers: &mut Headers, provider: &Provider, place: &Locate, ev
     }
 }
 
-/// Sets a text at a JSON pointer, and creates the objects and arrays on the way. If a scalar is in the way, nothing
-/// changes.
+/// Writes `text` at a JSON pointer, creating missing parent objects and arrays. Does nothing if a parent is a scalar.
 pub(super) fn put(document: &mut Value, pointer: &str, text: &str) {
     let mut place = document;
     for key in pointer.split('/').skip(1) {

@@ -15,7 +15,8 @@ pub(super) struct Screen {
 }
 
 impl Screen {
-    /// `columns` is the terminal's width, as the shell gives it. Without a terminal nothing is cut.
+    /// `columns` is the terminal's width, from the variable `COLUMNS`. Tables are truncated only if standard output is
+    /// a terminal.
     pub(super) fn new(json: bool, columns: Option<&str>) -> Self {
         let told = columns.and_then(|columns| columns.parse().ok());
         let width = io::stdout().is_terminal().then_some(told).flatten();
@@ -41,7 +42,7 @@ impl Screen {
         }
     }
 
-    /// Prints one of many answers for programs, as one line. Without `--json` it prints nothing.
+    /// Prints one record of a stream as a line of JSON. Prints nothing without `--json`.
     pub(super) fn record(&self, value: &Value) {
         if self.json {
             let _ = writeln!(io::stdout(), "{value}");

@@ -45,8 +45,8 @@ pub(super) enum Telling {
     Events,
 }
 
-/// Starts the gateway, prints its addresses, and stops it gracefully on SIGTERM, ctrl-C or when its terminal closes. `read`
-/// reads the configuration, now and at each reload.
+/// Starts the gateway, prints its addresses, and stops it gracefully on SIGTERM, ctrl-C or when its terminal closes.
+/// The callback `read` loads the configuration at startup and at each reload.
 pub(super) async fn until_told(
     invocation: &Invocation,
     builder: Builder,
@@ -58,13 +58,14 @@ pub(super) async fn until_told(
     // are logged at start.
     config.refuse_contradictions()?;
     log(&config)?;
-    // Signals are handled from here on, so that one that comes during the start is not lost.
+    // Install the signal handlers before the gateway starts, so that a signal during startup is not lost.
     let (stop, hangups) = (Stop::listen()?, reloads()?);
     // Printing events needs a token for the operator API. A token configured only as a hash can't be sent.
     let tokens = || config.operator.tokens.iter().map(|token| token.secret.expose());
     let token = tokens().find(|token| TokenHash::parse(token).is_none()).map(str::to_owned);
     let may_ask = token.is_some() || tokens().next().is_none();
-    // Only later events are printed. Read the time before starting, because deliveries' timestamps can lag slightly.
+    // Only events after `begun` are printed. Take this time before the gateway starts: delivery timestamps can lag
+    // slightly, so a later cutoff could hide the first events.
     let begun = chrono::Utc::now();
     let running = builder.config(config).reload_with(read).start().await.map_err(refused)?;
     announce(invocation, &running);
@@ -85,7 +86,7 @@ pub(super) async fn until_told(
     end(running, Stop::again()?).await
 }
 
-/// Reloads the gateway at each SIGHUP. Its log has the result.
+/// Reloads the gateway at each SIGHUP. The gateway logs the result itself.
 async fn reload(running: &Running, hangups: Option<tokio::signal::unix::Signal>) {
     let Some(mut hangups) = hangups else { return std::future::pending().await };
     while hangups.recv().await.is_some() {
@@ -105,7 +106,8 @@ fn announce(invocation: &Invocation, running: &Running) {
     invocation.screen.value(&json!({"ingest": ingest, "operator": operator}));
 }
 
-/// Stops the gateway. A second signal ends the wait, and then other workers rescue the unfinished jobs.
+/// Stops the gateway gracefully. On a second signal, returns without waiting for running jobs; other workers then
+/// rescue those jobs.
 pub(super) async fn end(running: Running, again: Stop) -> Result<Exit, Failure> {
     tokio::select! {
         () = running.shutdown() => Ok(Exit::Done),
@@ -136,7 +138,7 @@ pub(super) fn say(line: impl std::fmt::Display) {
     let _ = writeln!(stderr(), "{line}");
 }
 
-/// The signals that stop a gateway: SIGTERM, ctrl-C, and SIGHUP in a terminal, which sends it when it closes.
+/// The signals that stop a gateway: SIGTERM, ctrl-C, and the SIGHUP that a closing terminal sends.
 pub(super) struct Stop {
     terminate: tokio::signal::unix::Signal,
     interrupt: tokio::signal::unix::Signal,
@@ -186,15 +188,16 @@ fn reloads() -> Result<Option<tokio::signal::unix::Signal>, Failure> {
 /// The meaning of SIGHUP for this process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum OnHangup {
-    /// The terminal closes.
+    /// Stop the gateway, because its terminal has closed.
     Stop,
-    /// A service without a terminal reads its configuration again.
+    /// Reload the configuration, as is usual for a service without a terminal.
     Reload,
     /// The process was started to outlive its terminal, as with `nohup`.
     Ignore,
 }
 
-/// Decides what SIGHUP means. Only the controlling terminal sends it, even if input and output are redirected.
+/// Decides how to handle SIGHUP. Opening `/dev/tty` detects a controlling terminal. Such a terminal sends SIGHUP on
+/// closing, even if the process's input and output are redirected.
 fn on_hangup() -> OnHangup {
     match File::open("/dev/tty") {
         _ if ignores_hangup() == Some(true) => OnHangup::Ignore,
@@ -204,8 +207,8 @@ fn on_hangup() -> OnHangup {
     }
 }
 
-/// Whether this process ignores SIGHUP. Only Linux reports this. Elsewhere, a process that neither reads from its
-/// terminal nor writes to it is assumed to outlive it.
+/// Whether this process ignores SIGHUP, as under `nohup`. Returns `None` on systems other than Linux. `on_hangup` then
+/// assumes `nohup` if both standard input and standard error are redirected away from the terminal.
 fn ignores_hangup() -> Option<bool> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"))?;

@@ -133,8 +133,8 @@ fn table(items: &[Value]) -> Table {
     table
 }
 
-/// Names the secret of an item's `secret_index`. A configured one is named by its place, because a bare number could
-/// count from 0 or from 1. A paired one has the number that `sources forget` takes.
+/// Formats an item's `secret_index`. A configured secret is shown as an ordinal (`1st`), because a bare number could
+/// count from 0 or from 1. A paired secret is shown with the number that `sources forget` accepts.
 pub(super) fn secret_name(item: &Value) -> String {
     match item["secret_index"].as_i64() {
         Some(0) => "1st".to_owned(),

@@ -90,8 +90,9 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
     Ok(if troubles.is_empty() { Exit::Done } else { Exit::No })
 }
 
-/// A lower bound of the events that are being retried. `recent` has those of the last hour; the backlog counts jobs of
-/// any age that failed twice. Nothing is retried in a `stopped` lane.
+/// A lower bound for the number of events that are being retried. It is the larger of two counts: retrying deliveries
+/// from the last hour (`recent`), and jobs of any age that failed at least twice (`backlog`). Jobs in `stopped` lanes
+/// are excluded, because they are not retried.
 fn retried(recent: &[Value], backlog: &[Value], stopped: &[Value]) -> i64 {
     let recent = recent.iter().filter(|delivery| delivery["stopped"].is_null()).count() as i64;
     let failing: i64 = backlog.iter().filter_map(|handler| handler["failing"].as_i64()).sum();

@@ -22,8 +22,8 @@ impl Table {
         self.rows.push(cells.into_iter().map(shown).collect());
     }
 
-    /// The aligned lines. A line longer than `width` is cut in its last column, because people copy ids and states from
-    /// the others.
+    /// Renders the aligned lines. If a line exceeds `width`, only its last column is truncated, because users copy ids
+    /// and states from the other columns.
     pub(super) fn lines(&self, width: Option<usize>) -> Vec<String> {
         let head: Vec<String> = self.head.iter().map(|name| (*name).to_owned()).collect();
         let all = || std::iter::once(&head).chain(&self.rows);
@@ -37,8 +37,8 @@ fn shown(cell: String) -> String {
     if cell.is_empty() { "-".to_owned() } else { tame(&cell) }
 }
 
-/// Replaces characters that could move a terminal's cursor or reverse a line. Event types, ids and errors come from
-/// outside.
+/// Replaces characters that could move a terminal's cursor or reverse the text direction. Event types, ids and errors
+/// are untrusted input, and may contain such characters.
 pub(super) fn tame(text: &str) -> String {
     text.chars().map(|c| if misleads(c) { ' ' } else { c }).collect()
 }

@@ -35,7 +35,7 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
     loop {
         new.iter().for_each(|delivery| screen.record(delivery));
         tokio::time::sleep(LOOK).await;
-        // The gateway may be restarting.
+        // Ignore errors, because the gateway may be restarting.
         new = feed.next(&api).await.unwrap_or_default();
     }
 }

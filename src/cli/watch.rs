@@ -1,7 +1,7 @@
 //! `dev` prints a line for each event of its gateway: received, refused, handled, failed.
 //!
-//! Everything comes from the operator API. If many events come at once, only some are printed. The log and the lists
-//! have the rest.
+//! Everything comes from the operator API. If many events come at once, only some are printed. The log and
+//! `hookgate deliveries list` show the others.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::time::Duration;
@@ -22,7 +22,8 @@ const SEEN: usize = 100;
 /// The most deliveries whose attempts are read at a time.
 const FOLLOWED: usize = 20;
 
-/// Prints events, or those of one source, until the future is dropped. A failed request is repeated; the gateway logs the reason.
+/// Prints the gateway's events, optionally only those of `source`, until the future is dropped. A failed API request is
+/// silently retried at the next poll; the gateway logs the cause.
 pub(super) async fn tell(screen: Screen, api: &Client, begun: DateTime<Utc>, source: Option<&str>) {
     let mut watch = Watch { begun, source: source.map(str::to_owned), ..Watch::default() };
     loop {
@@ -81,7 +82,8 @@ impl Watch {
             .collect()
     }
 
-    /// Notes the newest deliveries and returns lines for the new ones. `newest` begins with the newest.
+    /// Records the deliveries of this poll, which must be sorted newest first. Returns output lines for new deliveries
+    /// and new duplicates.
     fn received(&mut self, newest: &[Value]) -> Vec<String> {
         let mut lines = Vec::new();
         let mut known = HashMap::new();
@@ -142,13 +144,14 @@ fn event(item: &Value) -> String {
     text(item, "event_type")
 }
 
-/// The time of day in UTC. If the item has no such time, the current time.
+/// Formats `item[key]` as a UTC time of day. Uses the current time if the field is missing or invalid.
 fn clock(item: &Value, key: &str) -> String {
     let at = DateTime::parse_from_rfc3339(&text(item, key)).map_or_else(|_| Utc::now(), |at| at.to_utc());
     at.format("%H:%M:%SZ").to_string()
 }
 
-/// Explains why a delivery created no jobs, with a command to run it where one applies. Otherwise empty.
+/// Explains why a delivery created no jobs. For a conflict, the text includes the replay command. Returns an empty
+/// string if the delivery has jobs.
 fn fate(delivery: &Value) -> String {
     match text(delivery, "state").as_str() {
         "unhandled" => "; no handler takes this event".to_owned(),
@@ -160,8 +163,9 @@ fn fate(delivery: &Value) -> String {
     }
 }
 
-/// Explains why a delivery was parked (stored without jobs). If `conflict_with` is the delivery's own id, its event
-/// type contradicts its body. Any other id has two possible causes, so the text names both.
+/// Explains why a delivery was parked (stored without jobs). If `conflict_with` is the delivery's own id, the event
+/// type contradicts the body. If `conflict_with` is another delivery's id, two causes are possible, and the text names
+/// both.
 fn why_parked(delivery: &Value) -> &'static str {
     if !delivery["repeats"].is_null() {
         "its signed content came before under another id"
@@ -172,7 +176,7 @@ fn why_parked(delivery: &Value) -> &'static str {
     }
 }
 
-/// An attempt in words, with when the next one follows.
+/// Describes an attempt's outcome and, after a failure, what happens to the job next.
 fn happened(attempt: &Value, shown: &Value) -> String {
     let (handler, number) = (text(attempt, "handler"), text(attempt, "attempt"));
     let outcome = text(attempt, "outcome");

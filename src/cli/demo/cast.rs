@@ -1,5 +1,5 @@
-//! The demo's sources and handlers: a source for each of the best-known providers and one described by hand, with fresh
-//! secrets, and two handlers, one of which fails the first time.
+//! The demo's sources and handlers. There is a source for each of five well-known providers, and one with a custom
+//! `hmac` scheme. Secrets are generated for each run. One of the two handlers fails on its first attempt.
 
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpListener};
@@ -14,11 +14,11 @@ use crate::cli::exit::Failure;
 use crate::config::{Config, Mode};
 use crate::{Context, Handler, HandlerError, Raw, on};
 
-/// The demo has its own Postgres, apart from the one of `hookgate dev`. The demo's handlers are declared in the
-/// database. In your database they would collect events for which none of your workers has the code.
+/// The demo's Postgres data directory, separate from that of `hookgate dev`. The demo registers its handlers in the
+/// database. In the user's database, these handlers would accumulate jobs that no worker can run.
 const DATA: &str = "./hookgate-data/demo";
 const INTAKE: &str = "./hookgate-data/demo-intake";
-/// The source that is described in the configuration instead of built in.
+/// The source that uses a custom `hmac` scheme instead of a built-in provider.
 const DESCRIBED: &str = "partner";
 const DESCRIBED_EVENT: &str = "parcel.delivered";
 
@@ -85,7 +85,8 @@ pub(super) fn resolve(text: &str, pg_bin: Option<&str>) -> Result<Config, Failur
     Ok(Config::from_toml(text, &env, Mode::Dev)?)
 }
 
-/// Standard Webhooks requires base64 after `whsec_`. The other providers accept it as plain text.
+/// Generates a secret in the Standard Webhooks format: `whsec_` and base64. The other providers treat the whole secret
+/// as plain text.
 fn secret() -> String {
     let mut random = [0; 32];
     rand::rng().fill_bytes(&mut random);
@@ -122,7 +123,7 @@ async fn bill(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
     Ok(())
 }
 
-/// The usual port, or any free port if it is taken.
+/// A loopback address with `port`. If `port` is in use, the address has port 0, so that the system picks a free port.
 pub(super) fn address(port: u16) -> SocketAddr {
     let wanted = SocketAddr::from(([127, 0, 0, 1], port));
     match TcpListener::bind(wanted) {

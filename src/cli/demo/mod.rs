@@ -21,7 +21,7 @@ use cast::{Secrets, Sender};
 use story::Story;
 use verdict::{Act, Sent, differences};
 
-/// The file in which the demo's configuration is left, so that `send` and other commands can reach the demo.
+/// The file to which the demo writes its configuration, so that `send` and other commands can reach the demo.
 const LEFT: &str = "./hookgate-data/demo.toml";
 const PORTS: [u16; 2] = [8080, 8081];
 
@@ -45,7 +45,7 @@ pub(super) async fn run(invocation: &Invocation, exit: bool) -> Result<Exit, Fai
     let stop = Stop::listen()?;
     let show = async {
         let told = tell(screen, &running, &senders, &secrets).await;
-        // People who watch the demo want to look around afterwards, whatever the verdict.
+        // Keep running even if a step had an unexpected result, so that the user can explore the gateway.
         if told.is_ok() && !exit {
             screen.line("\nIt stays up. Ctrl-C ends it.");
             if let Some(operator) = running.operator_addr() {
@@ -135,7 +135,8 @@ fn commands(screen: Screen, operator: &str, sent: &[Sent]) {
     }
 }
 
-/// The command that starts this program from the current folder. Under `cargo run`, it is not on the search path.
+/// The command that starts this program from the current folder. Plain `hookgate` may not work: under `cargo run`, the
+/// binary is not in `PATH`.
 fn this_program() -> String {
     let here = std::env::current_dir().ok();
     let program = std::env::current_exe().ok();

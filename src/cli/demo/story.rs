@@ -22,8 +22,8 @@ use crate::cli::send;
 const DEADLINE: Duration = Duration::from_secs(30);
 /// Time between two requests to the API.
 const LOOK: Duration = Duration::from_millis(20);
-/// How long to wait for one sender's jobs before the next sender starts, so that lines appear in the order of their
-/// times.
+/// The maximum wait for one sender's jobs before the next sender starts. Waiting keeps the output in chronological
+/// order.
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// Prints the timeline as it happens. Every line comes from an answer or from the API.
@@ -110,7 +110,7 @@ impl Story {
         }
     }
 
-    /// Reads every delivery that is not done from the API, and prints the attempts that were not printed yet.
+    /// Fetches each unfinished delivery from the API, and prints its new attempts.
     async fn look(&mut self) -> Result<(), Failure> {
         let mut news = Vec::new();
         for sent in self.sent.iter_mut().filter(|sent| sent.act == Act::Deliver && sent.state() != "done") {

@@ -12,7 +12,7 @@ pub(super) struct Captured {
     pub(super) target: String,
     pub(super) headers: Headers,
     pub(super) body: Vec<u8>,
-    /// Signs that the capture changed the body. They are shown before any verdict.
+    /// Warnings that capturing may have altered the body. The warnings are printed before the verdict.
     pub(super) notes: Vec<String>,
 }
 
@@ -93,7 +93,7 @@ fn request_line(line: &[u8]) -> Option<(String, String)> {
     target.starts_with('/').then(|| (method.to_owned(), target.to_owned()))
 }
 
-/// Says what the text probably is instead of a request.
+/// Guesses what kind of text was given instead of an HTTP request, to choose a helpful error.
 fn misread(text: &[u8]) -> NotARequest {
     let text = text.trim_ascii_start();
     match text {
@@ -151,8 +151,8 @@ fn body(headers: &Headers, rest: &[u8], notes: &mut Vec<String>) -> Vec<u8> {
     }
 }
 
-/// Decodes a chunked body (RFC 9112 section 7.1) and ignores the trailer. `None` if the body is not in chunks, or is
-/// cut.
+/// Decodes a chunked body (RFC 9112 section 7.1) and ignores the trailer. `None` if the body is not chunked, or is
+/// truncated.
 fn dechunked(mut rest: &[u8]) -> Option<Vec<u8>> {
     let mut body = Vec::new();
     loop {

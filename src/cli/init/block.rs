@@ -90,8 +90,9 @@ pub(super) fn variable_for(name: &str) -> String {
     format!("{}_SECRET", name.to_ascii_uppercase().replace('-', "_"))
 }
 
-/// The line for .env. A secret that only the provider knows stays blank: hookgate refuses a blank secret and names it,
-/// but could not tell a forgotten placeholder from a secret. Single quotes keep a shell from changing `$` and `\`.
+/// The line for .env. If the provider generates the secret, the value is left blank. A blank secret causes a clear
+/// error, whereas a forgotten placeholder could be accepted as the secret. Single quotes stop a shell from interpreting
+/// `$` and `\`.
 pub(super) fn env_line(variable: &str, guide: &Guide, random: [u8; 32]) -> String {
     match guide.secret {
         Origin::Ours(Form::Hex) => format!("{variable}={}\n", hex::encode(random)),

@@ -1,4 +1,4 @@
-//! Adds to the two files that `init` writes, without changing what is in them.
+//! Appends to the configuration file and the env file for `init`, without changing their existing content.
 
 use std::collections::BTreeMap;
 use std::fs::OpenOptions;
@@ -17,7 +17,7 @@ use crate::config::env_file;
 #[derive(Debug, Default)]
 pub(super) struct Existing {
     file: toml::Table,
-    /// The environment's settings, by the variable's name in upper case and without its prefix.
+    /// The `HOOKGATE__…` environment variables, keyed by upper-case name without the prefix.
     variables: BTreeMap<String, String>,
 }
 
@@ -30,7 +30,7 @@ impl Existing {
         self.file.contains_key("source")
     }
 
-    /// The URL at which providers reach a source: its own, or the server's.
+    /// The source's `public_url`, or `server.public_url` if the source has none.
     pub(super) fn public_url_of(&self, source: &str) -> Option<Url> {
         let written = || self.file.get("source")?.get(source)?.get("public_url")?.as_str();
         let own = self.variable(&format!("source__{source}__public_url")).or_else(written);
@@ -82,8 +82,8 @@ pub(super) fn append(file: &Path, block: &str) -> Result<(), Failure> {
     add(file, block, 0o644, true)
 }
 
-/// Adds the variable's line unless the file already sets it, and returns whether it did. A new file is readable by its
-/// owner only.
+/// Appends the variable's line unless the file already sets the variable. Returns true if the line was added. A newly
+/// created file is readable only by its owner.
 pub(super) fn append_variable(file: &Path, variable: &str, line: impl FnOnce() -> String) -> Result<bool, Failure> {
     if env_file::names(&read(file)?).contains(variable) {
         return Ok(false);

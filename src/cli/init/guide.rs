@@ -17,9 +17,9 @@ pub(super) struct Guide {
 /// Where the secret comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Origin {
-    /// `init` generates it, because the receiver may choose it.
+    /// The provider lets the receiver choose the secret, so `init` generates one.
     Ours(Form),
-    /// The provider generates it and shows it at this place.
+    /// The provider generates the secret. The text says where the user finds it.
     Theirs(&'static str),
 }
 
@@ -77,8 +77,8 @@ const GUIDES: &[Guide] = &[
     },
 ];
 
-/// The guide for "hmac" or a built-in provider. A provider without an entry above gets a general one with its docs
-/// page.
+/// The guide for "hmac" or a built-in provider. A provider that is not in `GUIDES` gets a generic guide with a link to
+/// its documentation.
 pub(super) fn guide(name: &str, provider: Option<&'static Provider>) -> Option<Guide> {
     let written = GUIDES.iter().find(|guide| guide.name == name).copied();
     written.or(provider.map(|provider| Guide {

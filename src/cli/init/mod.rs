@@ -1,7 +1,7 @@
 //! `init`: adds a source to the configuration, and says what is left to do at the provider.
 //!
-//! It changes nothing that exists. A source of that name and a variable that is set are kept, and both files only grow
-//! at their end.
+//! The command only appends to the configuration file and the env file. It never overwrites an existing source or
+//! variable.
 
 mod block;
 mod files;

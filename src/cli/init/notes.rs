@@ -8,7 +8,7 @@ use hookgate_providers::{Provider, Warning};
 
 use crate::cli::sample::token_parameter;
 
-/// The sentences, most urgent first. They go into the source's comment and onto the screen.
+/// The setup notes for a provider, most urgent first. `init` prints them and writes them as comments above the source.
 pub(super) fn notes(provider: &Provider) -> Vec<String> {
     let mut notes = Vec::new();
     if let Some(form) = secret_form(&provider.scheme) {

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::config::{show_duration, show_size};
 
-/// The facts for people, as labels and texts in this order. No label is longer than [`LONGEST_LABEL`].
+/// The provider's facts as pairs of label and text, in display order. No label is longer than [`LONGEST_LABEL`].
 pub(super) fn facts(provider: &Provider) -> Vec<(&'static str, String)> {
     let mut facts = vec![
         ("docs", provider.docs.to_owned()),
@@ -83,7 +83,7 @@ fn reply(reply: &Acknowledgement) -> String {
     }
 }
 
-/// A handshake in words: when it happens, what proves it, and how it is answered.
+/// Describes a handshake: how hookgate recognizes it, authenticates it and responds to it.
 fn handshake(handshake: &Handshake) -> String {
     let when: Vec<String> = handshake
         .when

@@ -47,8 +47,8 @@ pub(super) fn unknown(name: &str) -> Failure {
     }
 }
 
-/// Whether the known name was probably meant: one name contains the other, or they share a third of their pairs of
-/// letters.
+/// Whether `written` is probably a misspelling of `known`: one name contains the other, or they share at least a third
+/// of their bigrams.
 fn alike(written: &str, known: &str) -> bool {
     let written = written.to_ascii_lowercase();
     if written.len() >= 3 && (known.contains(&written) || written.contains(known)) {
@@ -90,7 +90,7 @@ fn is_meant(provider: &Provider, query: &[String]) -> bool {
     query.iter().all(|word| text.contains(&word.to_ascii_lowercase()))
 }
 
-/// The warnings about faults that let somebody make up events. `show` also has the milder ones.
+/// Lists only the warnings about weaknesses that let an attacker forge events. `providers show` lists all warnings.
 fn worst(provider: &Provider) -> String {
     let makes_up =
         |warning: &Warning| matches!(warning, Warning::SecretInRequest | Warning::SecretInUrl | Warning::BodyNotSigned);

@@ -132,7 +132,7 @@ async fn show(invocation: &Invocation, client: &Client, id: Uuid) -> Result<Exit
     Ok(Exit::Done)
 }
 
-/// The gateway's verdict on the request as of now, in the words of `hookgate explain`.
+/// Formats whether the gateway would accept the request now, in the same wording as `hookgate explain`.
 fn explained(explanation: &Value, id: Uuid) -> Vec<String> {
     if explanation.is_null() {
         return vec![
@@ -165,7 +165,7 @@ async fn release(invocation: &Invocation, wanted: &Release) -> Result<Exit, Fail
     };
     let mut request = json!({"filter": filter, "count": wanted.count});
     let mut items = Vec::new();
-    // Each call works for some seconds, and the next one continues.
+    // One API call releases only a limited batch, so follow the cursor until all requests are processed.
     loop {
         let page = client.post("refusals/release", &request).await?;
         items.extend(page["items"].as_array().cloned().unwrap_or_default());

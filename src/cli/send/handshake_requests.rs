@@ -1,4 +1,5 @@
-//! Makes the handshake requests of a provider, so that people can see the answers before the provider does.
+//! Builds a provider's handshake requests, so that users can test the gateway's responses before they connect the
+//! provider.
 
 use hookgate_providers::handshake::{Answer, Handshake, Member, Proof, When};
 use hookgate_providers::{Headers, Locate, Provider, Secret, Unsigned, sign};
@@ -7,7 +8,7 @@ use serde_json::{Value, json};
 use crate::cli::exit::Failure;
 use crate::cli::sample::{Signed, put, query};
 
-/// 32 hex digits, a form that every provider's challenge may have.
+/// The challenge to send. A string of 32 hex digits is a valid challenge for every provider.
 const CHALLENGE: &str = "0123456789abcdef0123456789abcdef";
 
 /// The inputs of the requests.
@@ -79,7 +80,7 @@ fn request(handshake: &Handshake, wish: &Wish<'_>) -> Result<Signed, Failure> {
     Ok(signed)
 }
 
-/// The places in the request from which the answer takes its text.
+/// The locations of the request values from which the handshake response is built.
 fn asked_for(answer: &Answer) -> Vec<Locate> {
     match *answer {
         Answer::Json(_, place) | Answer::Text(place) | Answer::NamedMac(place) | Answer::Hashed(_, place) => {
@@ -130,7 +131,7 @@ impl Asked {
             query(&pairs.iter().map(|(name, value)| (*name, value.as_str())).collect::<Vec<_>>())
         };
         let method = self.method.or(provider.methods.first().copied()).unwrap_or("POST");
-        // For some providers a POST without a body is refused before anything else in it is checked.
+        // Send `{}` instead of an empty body. For some providers, an empty POST is refused before any other check.
         if method == "POST" && self.form.is_empty() && self.json.is_null() {
             self.json = json!({});
         }
@@ -161,7 +162,8 @@ mod tests {
     const URL: &str = "https://hooks.example.com/in/x";
     const NOW: i64 = 1_764_530_000;
 
-    /// Whether the test can make this provider's handshakes with the secret. It can't if they need a private key.
+    /// Whether the test can build this provider's handshakes: `secret` must have the right format, and signing must not
+    /// need a private key.
     fn is_made(provider: &Provider, secret: &Secret) -> bool {
         provider.check_secret(secret).is_ok() && super::super::unsignable::private_key(&provider.scheme).is_none()
     }

@@ -56,7 +56,8 @@ pub(super) struct Args {
 pub(super) struct Answer {
     pub(super) status: StatusCode,
     pub(super) body: String,
-    /// The header `hookgate-delivery-id`. It is there even if the provider expects a body without the id.
+    /// The `hookgate-delivery-id` header. The gateway sends this header even if the provider requires a response body
+    /// without the id.
     pub(super) delivery: Option<String>,
     pub(super) took: Duration,
 }
@@ -188,8 +189,8 @@ impl Plan<'_> {
     }
 }
 
-/// The first request that could be made, or else the first error. Some secrets can only verify, so the others are tried
-/// too.
+/// Returns the first successfully signed request, or the first error if all failed. Every secret is tried, because some
+/// secrets, such as public keys, can verify but not sign.
 fn first_made(made: impl Iterator<Item = Result<Signed, Unmade>>) -> Option<Result<Signed, Unmade>> {
     made.reduce(|first, other| if first.is_ok() || other.is_err() { first } else { other })
 }

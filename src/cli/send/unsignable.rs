@@ -1,4 +1,4 @@
-//! Advice for providers whose requests only they can sign.
+//! Advice for testing a source when `hookgate send` can't produce the provider's signature.
 
 use hookgate_providers::scheme::jwt::JwtAlgorithm;
 use hookgate_providers::scheme::{Algorithm, PublicKey, Scheme};
