@@ -20,7 +20,7 @@ const TOGETHER: usize = 4;
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Each line is a delivery as `deliveries show --json` has it, newest first, with its whole body as `body.base64`. \
-                  Credentials and signatures are left out."
+                  Credentials and signatures are left out. An erased delivery has `erased_at` and no `body.base64`."
 )]
 pub(super) struct Export {
     #[command(flatten)]
@@ -66,6 +66,9 @@ pub(super) async fn run(invocation: &Invocation, wanted: &Export) -> Result<Exit
 /// A delivery with its whole body instead of the preview.
 async fn whole(client: &Client, id: String) -> Result<Value, Failure> {
     let mut delivery = client.get(&format!("deliveries/{id}"), &[]).await?;
+    if delivery["erased_at"].is_string() {
+        return Ok(delivery);
+    }
     let body = client.bytes(&format!("deliveries/{id}/body")).await?;
     if let Some(shown) = delivery["body"].as_object_mut() {
         for key in ["preview", "encoding", "truncated"] {

@@ -65,7 +65,9 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
     invocation.screen.line(format!("Posting what {} receives to {}. Ctrl-C ends it.", args.source, args.to));
     loop {
         // Skip conflicts: the gateway also withholds them from its handlers until an operator acts.
-        for delivery in new.iter().filter(|delivery| delivery["state"] != "conflict") {
+        // Skip erased deliveries too, because they have no body.
+        for delivery in new.iter().filter(|delivery| delivery["state"] != "conflict" && delivery["erased_at"].is_null())
+        {
             let (status, took) = listener.pass_on(delivery).await?;
             let at =
                 DateTime::parse_from_rfc3339(&text(delivery, "received_at")).map(|at| at.to_utc()).unwrap_or_default();

@@ -197,3 +197,29 @@ async fn deliveries_are_exported_and_tailed_as_one_json_value_a_line() {
     assert_eq!(line["source"], "stripe");
     gateway.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_erased_delivery_stops_neither_export_nor_listen() {
+    let database = database().await;
+    let pool = database.pool().await;
+    let gateway = start(&database, "", vec![]).await;
+    let to = gateway.ingest_addr().unwrap();
+    let erased = Signed::stripe_event("evt_erased", "a.b", "in_1").send(to).await;
+    let kept = Signed::stripe_event("evt_kept", "a.b", "in_2").send(to).await;
+    let erasures = format!("http://{}/api/v1/erasures", gateway.operator_addr().unwrap());
+    let request = json!({"filter": {"ids": [erased.id()]}, "reason": "requested"});
+    client().post(erasures).json(&request).send().await.unwrap().error_for_status().unwrap();
+    eventually("one is erased", 1, async || count(&pool, "deliveries where erased_at is not null").await).await;
+
+    let mut export = hookgate(&gateway, "deliveries export --source stripe");
+    let exported = tokio::task::spawn_blocking(move || export.output()).await.unwrap().expect("it runs");
+    let lines = serde_json::Deserializer::from_slice(&exported.stdout).into_iter::<Value>();
+    let has_body: Vec<bool> = lines.map(|line| line.unwrap()["body"]["base64"].is_string()).collect();
+    assert_eq!((exported.status.code(), has_body), (Some(0), vec![true, false]));
+
+    let mut program = Destination::answering(&[]).await;
+    let listen = format!("listen --source stripe --since 1h --to {}", program.url());
+    let _listening = Program(hookgate(&gateway, &listen).spawn().expect("it starts"));
+    assert_eq!(program.next().await.header("hookgate-delivery-id").as_deref(), Some(kept.id()));
+    gateway.shutdown().await;
+}
