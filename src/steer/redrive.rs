@@ -66,7 +66,9 @@ pub(crate) async fn redrive(
         return Ok(done);
     }
     let mut after = FIRST;
-    for _ in 0..BATCHES {
+    // Only batches that move a job count. Each call starts at the first job, so it must get past those that stay.
+    let mut batches = 0;
+    while batches < BATCHES {
         let picked = pick(pool, &subscriptions, after, BATCH).await?;
         let Some(last) = picked.last() else {
             return Ok(done);
@@ -78,6 +80,7 @@ pub(crate) async fn redrive(
         let batch = Batch { keys, old: &old, new: &new, from, to };
         let (moved, made) = batch.move_all(&mut tx, &picked).await?;
         if moved > 0 {
+            batches += 1;
             let detail = json!({ "to": to, "moved": moved, "made": made });
             audit(&mut tx, actor, "handler.redrive", from, &detail).await?;
         }

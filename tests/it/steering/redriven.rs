@@ -162,3 +162,22 @@ async fn jobs_that_nobody_approved_or_whose_calls_are_not_undone_stay_with_their
     assert!(!calls.has_more());
     gateway.shutdown().await;
 }
+
+#[tokio::test]
+async fn a_redrive_gets_past_more_staying_jobs_than_one_request_may_move() {
+    let (database, pool) = database_with_effects().await;
+    let (old, new) = (puppet(on("stripe", &["*"]).name("old")).0, puppet(on("stripe", &["a.*"]).name("new")).0);
+    let gateway = start(&database, "", vec![old, new]).await;
+    post(&gateway, "pause", json!({"all": true})).await;
+    assert_eq!(Signed::stripe_event("evt_0", "x.y", "in_1").send(gateway.ingest_addr().unwrap()).await.status, 202);
+    execute(
+        &pool,
+        "insert into hookgate.jobs (delivery, event, subscription, run, retention, class)
+         select delivery, 0, subscription, n, retention, class from hookgate.jobs, generate_series(1, 4000) n",
+    )
+    .await;
+    deliver(&gateway, 1, "in_1").await;
+    let done = post(&gateway, "handlers/old/redrive", json!({"to": "new"})).await;
+    assert_eq!((&done["moved"], &done["left"], &done["more"]), (&json!(1), &json!(4001), &json!(false)));
+    gateway.shutdown().await;
+}
