@@ -22,6 +22,8 @@ const TIME: Duration = Duration::from_secs(10);
 #[derive(Debug, Default)]
 pub(super) struct Held {
     done: BTreeMap<Day, HoldCounts>,
+    /// The last examined delivery of each day whose deletion reached the time limit.
+    unfinished: BTreeMap<Day, (HoldCounts, Uuid)>,
 }
 
 impl Held {
@@ -31,10 +33,14 @@ impl Held {
             return Ok(true);
         }
         self.done.remove(day);
+        let unfinished = self.unfinished.remove(day).filter(|(holds, _)| *holds == standing);
         if !day.may_be_held(&mut *single(pool).await?).await? || !is_held(pool, day).await? {
             return Ok(false);
         }
-        if delete_others(pool, day).await? {
+        let after = unfinished.map_or(Uuid::nil(), |(_, last)| last);
+        if let Some(last) = delete_others(pool, day, after).await? {
+            self.unfinished.insert(day.clone(), (standing, last));
+        } else {
             tracing::info!(class = day.class, day = %day.day, "retention.held: only deliveries under a legal hold are left");
             self.done.insert(day.clone(), standing);
         }
@@ -54,15 +60,15 @@ async fn is_held(pool: &PgPool, day: &Day) -> sqlx::Result<bool> {
     }
 }
 
-/// Deletes the day's unprotected deliveries, and returns whether it finished within the time limit. Transaction: one
-/// per batch. A new legal hold waits until the current batch has committed.
-async fn delete_others(pool: &PgPool, day: &Day) -> sqlx::Result<bool> {
-    let (started, mut after) = (Instant::now(), Uuid::nil());
+/// Deletes the day's unprotected deliveries that follow `after`. At the time limit, returns the last examined one.
+/// Transaction: one per batch. A new legal hold waits until the current batch has committed.
+async fn delete_others(pool: &PgPool, day: &Day, mut after: Uuid) -> sqlx::Result<Option<Uuid>> {
+    let started = Instant::now();
     while started.elapsed() < TIME {
         let mut tx = begin(pool).await?;
         legal_holds::keep_out(&mut tx).await?;
         let next = day.next(&mut tx, after, BATCH).await?;
-        let Some((last, _)) = next.last() else { return Ok(true) };
+        let Some((last, _)) = next.last() else { return Ok(None) };
         after = *last;
         let others: Vec<Uuid> = next.iter().filter(|(_, held)| !held).map(|(id, _)| *id).collect();
         if !others.is_empty() {
@@ -70,5 +76,5 @@ async fn delete_others(pool: &PgPool, day: &Day) -> sqlx::Result<bool> {
         }
         tx.commit().await?;
     }
-    Ok(false)
+    Ok(Some(after))
 }
