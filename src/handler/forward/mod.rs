@@ -164,7 +164,8 @@ impl Forward {
         let sign = match spec.signing {
             Signing::StandardWebhooks { secret } => Sign::StandardWebhooks(Key::parse(&secret.expose().into())?),
             Signing::Provider { provider, key, .. } => {
-                Sign::AsProvider(Box::new(AsProvider { provider: *provider, secret: key }))
+                let method = retry_safety::method(&spec.repeats);
+                Sign::AsProvider(Box::new(AsProvider { provider: *provider, secret: key, method }))
             }
             Signing::None => Sign::Not,
         };

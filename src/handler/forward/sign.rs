@@ -19,6 +19,8 @@ pub(super) enum Sign {
 pub(super) struct AsProvider {
     pub(super) provider: Provider,
     pub(super) secret: Secret,
+    /// The forward's HTTP method, which some providers' signatures cover.
+    pub(super) method: http::Method,
 }
 
 impl Sign {
@@ -44,7 +46,7 @@ impl AsProvider {
     /// The headers as the provider would send them at `now` (Unix seconds) to this URL.
     pub(super) fn resign(&self, headers: &HeaderMap, to: &str, body: &[u8], now: i64) -> Result<HeaderMap, SignError> {
         let headers: Headers = headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())).collect();
-        let unsigned = Unsigned { method: "POST", url: to, headers: &headers, body, id: "", now };
+        let unsigned = Unsigned { method: self.method.as_str(), url: to, headers: &headers, body, id: "", now };
         let mut signed = HeaderMap::new();
         for (name, value) in resign(&self.provider, &unsigned, &self.secret)?.iter() {
             // This can't fail: names and values were either received as headers, or are tokens made by signing.
@@ -53,5 +55,21 @@ impl AsProvider {
             }
         }
         Ok(signed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_signature_that_covers_the_method_differs_for_put() {
+        let signed = |method| {
+            let provider = *hookgate_providers::find("hubspot").unwrap();
+            let signer = AsProvider { provider, secret: Secret::new("a-client-secret").unwrap(), method };
+            signer.resign(&HeaderMap::new(), "https://example.com/", b"[]", 1_700_000_000).unwrap()
+        };
+        assert_eq!(signed(http::Method::POST), signed(http::Method::POST));
+        assert_ne!(signed(http::Method::POST), signed(http::Method::PUT));
     }
 }

@@ -183,7 +183,7 @@ async fn what_a_destination_repeats_of_its_url_and_of_its_tokens_is_not_shown() 
     let key = hookgate_providers::Secret::new("own-key").expect("a secret");
     let mut forward =
         Forward::new(spec_to(&format!("http://{address}/hooks/T0KEN?key=letters"))).expect("a good forward");
-    forward.sign = Sign::AsProvider(Box::new(AsProvider { provider, secret: key }));
+    forward.sign = Sign::AsProvider(Box::new(AsProvider { provider, secret: key, method: http::Method::POST }));
     let error = forward.run(&mut context(sample())).await.expect_err("404");
     assert!(error.describe().ends_with(": Cannot POST /hooks/***?key=*** with ***"), "{error:?}");
 }
