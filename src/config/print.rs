@@ -25,7 +25,14 @@ impl Config {
             sections.retain(|section, _| {
                 matches!(
                     section.as_str(),
-                    "source" | "forward" | "outbound" | "handler_defaults" | "retention" | "registry" | "worker"
+                    "source"
+                        | "forward"
+                        | "pull"
+                        | "outbound"
+                        | "handler_defaults"
+                        | "retention"
+                        | "registry"
+                        | "worker"
                 )
             });
         }

@@ -139,4 +139,7 @@ fn the_fingerprint_follows_what_processes_must_agree_on_and_nothing_else() {
     assert_ne!(base, other);
     let other = load(&format!("{STRIPE}{BILLING}"), &SECRETS).unwrap().fingerprint();
     assert_ne!(base, other);
+    let pull = "[[pull]]\nname = \"worker\"\nfrom = \"stripe\"";
+    let other = load(&format!("{STRIPE}\n{pull}"), &SECRETS).unwrap().fingerprint();
+    assert_ne!(base, other);
 }
