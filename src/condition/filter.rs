@@ -75,7 +75,10 @@ impl Filter {
     pub(crate) fn stored(when: &serde_json::Value) -> Self {
         let conditions = serde_json::from_value::<Vec<Condition>>(when.clone()).map_err(|error| error.to_string());
         conditions.and_then(|conditions| Self::of("when", &conditions)).unwrap_or_else(|why| {
-            tracing::error!(why, "handler.condition_unreadable: it holds for nothing here");
+            tracing::error!(
+                why,
+                "handler.condition_unreadable: this process treats the condition as matching no event"
+            );
             Self { tests: vec![Test::Any(Vec::new())], pointers: Vec::new() }
         })
     }

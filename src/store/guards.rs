@@ -20,7 +20,7 @@ pub(crate) async fn purge(conn: &mut PgConnection, table: &'static str, end: Uui
         "delete from hookgate.{table}
           where ctid = any(array(select ctid from hookgate.{table} g
                                   where delivery < $1 and not exists (select from hookgate.jobs j where j.delivery = g.delivery) {and}
-                                    -- A scalar subquery is a look by key for each row, and never a join.
+                                    -- A scalar subquery makes one index lookup per row, and is never planned as a join.
                                     and (not exists (select from hookgate.legal_holds where released_at is null)
                                          or (select d.id from hookgate.deliveries d where d.id = g.delivery limit 1) is null)
                                   order by delivery limit $2 for update skip locked))"

@@ -292,7 +292,7 @@ with plan as materialized (
      order by lane
         on conflict (lane) do update
        set pending = l.pending + excluded.pending,
-           -- An erasure may have removed it.
+           -- An erasure may have removed the label.
            label = excluded.label,
            -- The row lock is held to the commit, so the order of numbers is the order of commits.
            next_seq = l.next_seq + excluded.pending,

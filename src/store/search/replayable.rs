@@ -1,6 +1,6 @@
 //! Finds and counts the deliveries that a bulk replay is for, oldest first.
 //!
-//! The only index on `deliveries` is the primary key (docs/DESIGN.md says why), so each search scans a limited number
+//! The only index on `deliveries` is the primary key, so each search scans a limited number
 //! of rows. The caller resumes from the last scanned id.
 
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
