@@ -104,7 +104,7 @@ impl Relay {
         for message in messages {
             let mut arrival = Arrival::published(clock.stamp(), OUTBOX.into(), message);
             arrival.place(plan);
-            arrival.route(plan);
+            arrival.apply_conditions(plan);
             arrival.seal(&self.data_keys).map_err(|why| sqlx::Error::Encode(why.into()))?;
             arrivals.push(arrival);
         }

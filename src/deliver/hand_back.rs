@@ -8,7 +8,7 @@ use super::Worker;
 use super::patience::answered;
 use super::savepoints;
 use crate::database::{begin, single};
-use crate::store::steps::{Fate, Release, Step, Waiting};
+use crate::store::steps::{Attempt, Fate, Release, Step, Waiting};
 use crate::store::{Held, JobKey, Token, jobs, lanes, workers};
 use crate::telemetry::outage;
 
@@ -40,7 +40,7 @@ impl Back {
             token,
             job: running.map(|key| (key, Fate::Back(waiting))),
             attempt: match self {
-                Self::Interrupted(why) => running.map(|_| savepoints::lost(why)),
+                Self::Interrupted(why) => running.map(|_| Attempt::lost(why)),
                 Self::NotStarted(_) => None,
             },
             release: in_lane.then_some(release),

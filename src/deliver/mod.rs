@@ -7,10 +7,10 @@
 //! revoke the worker's claims. A worker whose heartbeats fail stops starting jobs before its lease expires. A network
 //! partition therefore causes a retry, not a double run.
 
+#[cfg(test)]
+mod backlog_benchmark;
 mod bucket;
 pub(crate) mod claim;
-#[cfg(test)]
-mod crowd;
 mod execute;
 mod hand_back;
 mod heartbeat;

@@ -15,7 +15,7 @@ use super::savepoints;
 use crate::database::{begin, single, without_rows};
 use crate::job;
 use crate::store::jobs::{self, Lost};
-use crate::store::steps::{Fate, Release, Step, Waiting};
+use crate::store::steps::{Attempt, Fate, Release, Step, Waiting};
 use crate::store::{Held, JobKey, LaneKey, Token, compensations, lanes, partitions, workers};
 use crate::telemetry::{self, outage};
 
@@ -170,7 +170,7 @@ async fn orphaned(tx: &mut PgConnection, worker: Uuid, rescues: u32) -> sqlx::Re
 fn rescued(held: Held, token: Token, lost: Option<&Lost>, rescues: u32, halts: bool) -> Step {
     const TEXT: &str = "its worker fell silent";
     let fate = lost.map(|lost| match job::decide_rescue(lost.rescues.unsigned_abs(), rescues) {
-        // A forward runs our own code, which can't have ended the process.
+        // A forward runs no user code, so the crash does not count towards its job's `poison` limit.
         _ if lost.forwarded => Fate::Back(Waiting::Interrupted),
         Ok(()) => Fate::Back(Waiting::Rescued),
         Err(death) => Fate::Dead(death, Some(TEXT.to_owned())),
@@ -180,7 +180,7 @@ fn rescued(held: Held, token: Token, lost: Option<&Lost>, rescues: u32, halts: b
     Step {
         held,
         token,
-        attempt: lost.map(|_| savepoints::lost(TEXT)),
+        attempt: lost.map(|_| Attempt::lost(TEXT)),
         job: lost.map(Lost::key).zip(fate),
         release: matches!(held, Held::Lane(_)).then_some(release),
         mark: None,

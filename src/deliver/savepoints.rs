@@ -6,7 +6,7 @@ use sqlx::{Connection, PgConnection};
 use crate::answers::Answer;
 use crate::database::without_rows;
 use crate::sealing::DataKeys;
-use crate::store::steps::{self, Attempt, Ending, Moved, Step};
+use crate::store::steps::{self, Moved, Step};
 use crate::store::{JobKey, answers};
 use crate::telemetry;
 
@@ -40,9 +40,4 @@ pub(super) async fn keep(tx: &mut PgConnection, keys: &DataKeys, key: JobKey, an
         }
         Err(error) => Err(error),
     }
-}
-
-/// Builds the record of an attempt whose outcome is unknown.
-pub(super) fn lost(why: &str) -> Attempt {
-    Attempt { ending: Ending::Lost, started_at: None, status: None, error: Some(why.to_owned()) }
 }

@@ -166,7 +166,7 @@ impl Arrival {
 
     /// Evaluates the handlers' conditions to find out which events they filter out. The result is cached until the
     /// plan's generation changes. Later calls to `jobs` and `status` must pass the same plan.
-    pub(crate) fn route(&mut self, plan: &Plan) {
+    pub(crate) fn apply_conditions(&mut self, plan: &Plan) {
         if self.routed == Some(plan.generation) {
             return;
         }

@@ -152,7 +152,7 @@ pub fn receive_any(bytes: &[u8]) -> bool {
     let mut arrival = Arrival::new((Uuid::from_u128(7), DateTime::UNIX_EPOCH), "x".into(), wire, known);
     let plan = plan();
     arrival.place(plan);
-    arrival.route(plan);
+    arrival.apply_conditions(plan);
     let Some(source) = plan.source("x") else { return false };
     arrival.push_into(&mut Batch::default(), source, plan);
 

@@ -1,4 +1,5 @@
-//! Decides which handlers' conditions filter an event out. Pure. `Writer::prepare` runs this through `Arrival::route`
+//! Decides which handlers' conditions filter an event out. Pure. `Writer::prepare` runs this through
+//! `Arrival::apply_conditions`
 //! before the request is queued, so searching a large body delays only its own sender.
 
 use std::borrow::Cow;

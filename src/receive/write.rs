@@ -61,7 +61,7 @@ impl Writer {
     pub(crate) fn prepare(&self, arrival: &mut Arrival) -> Result<(), TooLarge> {
         let plan = self.plan();
         arrival.place(&plan);
-        arrival.route(&plan);
+        arrival.apply_conditions(&plan);
         arrival.seal(&self.data_keys)
     }
 
@@ -150,7 +150,7 @@ impl Writer {
             let plan = self.plan();
             let mut batch = Batch::default();
             for pending in &mut *pending {
-                pending.arrival.route(&plan);
+                pending.arrival.apply_conditions(&plan);
             }
             for pending in &*pending {
                 if let Some(source) = plan.source(&pending.arrival.source) {
@@ -197,7 +197,7 @@ impl Writer {
         note_repeats(&batch, &written.repeats);
         let (mut woke, mut known) = (false, Vec::new());
         for mut pending in batch {
-            pending.arrival.route(&plan);
+            pending.arrival.apply_conditions(&plan);
             let arrival = &pending.arrival;
             let Some(source) = plan.source(&arrival.source) else {
                 // The source's row was deleted, so nothing was written for the request.

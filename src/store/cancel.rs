@@ -122,7 +122,7 @@ pub(crate) struct Epitaph<'a> {
 /// Cancelling a running job revokes the claim on the job or its lane, so the worker can't store a result. Cancelling a
 /// waiting job does not count as running it: the lane's `done_seq` is unchanged, and the lane may continue at once.
 ///
-/// The caller has locked the lanes, and passes the jobs in key order.
+/// The caller must have locked the lanes. `jobs` must be sorted by primary key, so that rows are locked in one order.
 pub(crate) async fn cancel(
     conn: &mut PgConnection,
     jobs: &[JobKey],

@@ -128,6 +128,13 @@ pub(crate) struct Attempt {
     pub(crate) error: Option<String>,
 }
 
+impl Attempt {
+    /// An attempt whose result is unknown, because its worker stopped or crashed.
+    pub(crate) fn lost(why: &str) -> Self {
+        Self { ending: Ending::Lost, started_at: None, status: None, error: Some(why.to_owned()) }
+    }
+}
+
 /// When a released lane may be claimed again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Release {

@@ -28,7 +28,7 @@ const BODIES_ALARMING: i64 = 3;
 /// Looks the arrival's events up and answers it.
 pub(super) async fn settle(writer: &Arc<Writer>, mut pending: Pending) {
     let plan = writer.plan();
-    pending.arrival.route(&plan);
+    pending.arrival.apply_conditions(&plan);
     let Some(source) = plan.source(&pending.arrival.source) else {
         return pending.answer(Err(NotDurable::Unstorable));
     };

@@ -43,7 +43,7 @@ pub(super) async fn settle(writer: &Writer, mut arrivals: Vec<Pending>, step: St
     }
     let plan = writer.plan();
     for pending in &mut arrivals {
-        pending.arrival.route(&plan);
+        pending.arrival.apply_conditions(&plan);
     }
     let batch = Batch { writer, plan: &plan, step };
     let mut outcome = batch.look_up(acquire(&writer.pool).await, &arrivals).await;

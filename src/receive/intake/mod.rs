@@ -147,7 +147,7 @@ impl Intake {
 impl Spool {
     fn wants_an_answer(&self, arrival: &mut Arrival) -> bool {
         let plan = self.writer.plan();
-        arrival.route(&plan);
+        arrival.apply_conditions(&plan);
         plan.source(&arrival.source).is_some_and(|source| arrival.responder(source, &plan).is_some())
     }
 

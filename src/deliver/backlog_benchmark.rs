@@ -1,5 +1,5 @@
 //! Measures how much a large backlog slows other jobs. `docs/RELIABILITY.md` has the limits. To run it:
-//! `cargo test --release --lib deliver::crowd -- --ignored --nocapture`.
+//! `cargo test --release --lib deliver::backlog_benchmark -- --ignored --nocapture`.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
