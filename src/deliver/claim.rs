@@ -166,10 +166,12 @@ pub(super) async fn claim(
     let mut permits = Permits::lock(&mut tx, asked, token).await?;
     let groups = grouped(worker, asked, &permits, suspect.is_some());
     let (from, began) = (|queue| worker.low_water.of(queue, now), Instant::now());
-    let mut picked = pick::pick(&mut tx, &groups, from).await?;
-    // The query may return a live job twice: once among the new arrivals, and once from the job's queue.
+    let picked = pick::pick(&mut tx, &groups, from).await?;
+    // The query may return a live job twice: once among the new arrivals, and once from the job's queue. Both
+    // rows count towards the query's limits, so only `picked` shows whether the query stopped early.
     let mut seen = HashSet::new();
-    picked.retain(|picked| seen.insert((picked.lane.clone(), picked.job())));
+    let distinct: Vec<&Picked> =
+        picked.iter().filter(|picked| seen.insert((picked.lane.clone(), picked.job()))).collect();
     let took = began.elapsed();
     let lane_claim = |subscription| {
         let asked = asked.iter().find(|asked| asked.has(subscription));
@@ -182,12 +184,12 @@ pub(super) async fn claim(
         asked.is_some_and(|asked| job.rescues >= worker.suspects.begin_at(asked.handler()))
     };
     let mut makings = Vec::new();
-    let lanes: Vec<LaneKey> = picked.iter().filter_map(|picked| key_of(picked.lane.as_deref()?)).collect();
+    let lanes: Vec<LaneKey> = distinct.iter().filter_map(|picked| key_of(picked.lane.as_deref()?)).collect();
     if !lanes.is_empty() {
         let claimed = lanes::take(&mut tx, &lanes, token).await?;
         makings = start_lanes(&mut tx, claimed, token, lane_claim, is_suspect, &mut suspect).await?;
     }
-    let alone: Vec<JobKey> = picked.iter().filter_map(Picked::job).collect();
+    let alone: Vec<JobKey> = distinct.iter().filter_map(|picked| picked.job()).collect();
     if !alone.is_empty() {
         let jobs = jobs::take(&mut tx, &alone, token).await?;
         makings.extend(start_alone(&mut tx, jobs, token, is_suspect, &mut suspect).await?);
@@ -227,7 +229,7 @@ pub(super) async fn claim(
     });
     let made = by_turns(made);
     let got: Vec<Got> = asked.iter().map(|asked| got(asked, &groups, &picked, &permits)).collect();
-    let is_cut = is_hastened || asked.iter().zip(&got).any(|(asked, got)| is_cut(asked, got));
+    let is_cut = is_hastened || asked.iter().zip(&got).any(|(asked, got)| is_cut(asked, got, &picked));
     let read = asked.iter().zip(&got).flat_map(|(asked, got)| read(asked, got, &picked)).collect::<Vec<_>>();
     let front_in = worker.low_water.learn(&read, now, took);
     let again_in = sooner(Some(PUT_OFF_WAIT).filter(|_| is_cut), front_in).filter(|_| made.is_empty());
@@ -281,9 +283,9 @@ fn read(asked: &Asked, got: &Got, picked: &[Picked]) -> Vec<Read> {
 }
 
 /// Whether there may be more work than was picked.
-fn is_cut(asked: &Asked, got: &Got) -> bool {
+fn is_cut(asked: &Asked, got: &Got, picked: &[Picked]) -> bool {
     let most = asked.grabs.iter().zip(&got.taken).any(|(grab, taken)| *taken >= grab.at_most);
-    most || got.is_full && got.taken.iter().any(|taken| *taken > 0)
+    most || got.is_full && picked.iter().any(|picked| asked.has(picked.queue().subscription))
 }
 
 /// Builds claims for jobs that have no lane. The query has already marked these jobs as started. Only one suspect may

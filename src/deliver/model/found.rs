@@ -180,3 +180,46 @@ async fn lanes_free(options: PgConnectOptions) -> i64 {
     let free = "select count(*) from (select from hookgate.lanes for no key update skip locked) free";
     sqlx::query_scalar(free).fetch_one(&mut conn).await.expect("a count")
 }
+
+/// Regression test: during a backlog, a lane that had just become due could fill a claim query without having a
+/// runnable job. The worker then slept until the next poll, although older jobs were due.
+#[tokio::test]
+async fn a_fresh_lane_without_a_runnable_job_does_not_hide_the_backlog() {
+    use End::{Long, Snooze};
+    use Operation::{Beat, BesideRescue, Look, PassTime, Purge, Receive, Replay, Rescue, Settle};
+
+    let mut stage = Stage::set(postgres::database().await.options()).await.expect("a stage");
+    let both = |key| Sending::New { key, takers: Takers::Both };
+    let ordered = |key| Sending::New { key, takers: Takers::Ordered };
+    let history = [
+        Receive(vec![both(2), both(1), ordered(0)]),
+        Beat(0),
+        Settle(23, Snooze),
+        Look(1),
+        Settle(54, Snooze),
+        Settle(48, Long),
+        Replay { event: 34, force: false },
+        Rescue,
+        PassTime,
+        Settle(24, Snooze),
+        Look(0),
+        Receive(vec![both(1), both(1), ordered(0)]),
+        Settle(12, Long),
+        Settle(53, Snooze),
+        Look(0),
+        Look(0),
+        Settle(25, Snooze),
+        Settle(6, Snooze),
+        Settle(46, Snooze),
+        Settle(10, Snooze),
+        BesideRescue { slot: 56, end: Snooze },
+        Receive(vec![both(0), ordered(2)]),
+        PassTime,
+        PassTime,
+        Look(0),
+        Purge,
+        Settle(46, Snooze),
+        Look(0),
+    ];
+    history::run_operations(&mut stage, 5346, &history).await.expect("as the reference says");
+}
