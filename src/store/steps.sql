@@ -106,20 +106,6 @@ buried as (
            touched_at = clock_timestamp()
       from step s
      where l.ctid = s.lane_at and (s.delivery is not null or s.releases)
-), returned as (
-    -- Only the time for which a job was really snoozed counts: in a busy lane, snoozed jobs come back many times within
-    -- a second.
-    update hookgate.jobs j
-       set snoozed_ms = j.snoozed_ms - greatest(0, extract(epoch from j.snoozed_until - clock_timestamp()) * 1000)::bigint,
-           snoozed_until = null
-      from step s
-     cross join lateral (
-               select a.ctid
-                 from hookgate.jobs a
-                where a.lane = s.lane and a.snoozed_until is not null
-                  and (a.delivery, a.event, a.run) is distinct from (s.next_delivery, s.next_event, s.next_run)
-                  for no key update) a
-     where s.leaves and s.snoozed > 0 and j.ctid = a.ctid
 ), begun as (
     update hookgate.jobs j
        set state = 'running',
@@ -154,6 +140,22 @@ buried as (
     -- Returns the job's counters too, because it may have been cancelled and redriven since its claim read them.
     returning s.n, j.attempt, j.out_of_order, j.ambiguous, j.failures, j.snoozed_ms,
               (extract(epoch from clock_timestamp() - j.failing_since) * 1000)::bigint as failing_ms
+), returned as (
+    -- Only the time for which a job was really snoozed counts: in a busy lane, snoozed jobs come back many times within
+    -- a second.
+    update hookgate.jobs j
+       set snoozed_ms = j.snoozed_ms - greatest(0, extract(epoch from j.snoozed_until - clock_timestamp()) * 1000)::bigint,
+           snoozed_until = null
+      from step s
+     cross join lateral (
+               select a.ctid
+                 from hookgate.jobs a
+                where a.lane = s.lane and a.snoozed_until is not null
+                  -- A statement can update a row only once, so the next job is left out if `begun` has started it.
+                  and ((a.delivery, a.event, a.run) is distinct from (s.next_delivery, s.next_event, s.next_run)
+                       or s.n not in (select n from begun))
+                  for no key update) a
+     where s.leaves and s.snoozed > 0 and j.ctid = a.ctid
 ), --full
 --log
 logged as (

@@ -223,3 +223,39 @@ async fn a_fresh_lane_without_a_runnable_job_does_not_hide_the_backlog() {
     ];
     history::run_operations(&mut stage, 5346, &history).await.expect("as the reference says");
 }
+
+/// Regression test: if a redriven job kept a lane's next job from starting, that next job kept its old snooze time.
+#[tokio::test]
+async fn the_snooze_of_the_next_job_ends_even_if_that_job_does_not_start() {
+    use End::{Permanent, Snooze};
+    use Operation::{Beat, BesideRedrive, Look, PassTime, Receive, Replay, Settle, Stop, TwoCopies, Write};
+
+    let mut stage = Stage::set(postgres::database().await.options()).await.expect("a stage");
+    let ordered = |key| Sending::New { key, takers: Takers::Ordered };
+    let history = [
+        TwoCopies(60),
+        Receive(vec![ordered(0), ordered(2)]),
+        Look(1),
+        Write(41),
+        Receive(vec![ordered(0), Sending::New { key: 0, takers: Takers::Both }, Sending::Again(44)]),
+        Settle(16, Snooze),
+        Look(0),
+        Settle(1, Snooze),
+        Settle(31, Snooze),
+        Settle(1, Permanent),
+        Look(0),
+        Settle(43, Snooze),
+        Look(1),
+        Settle(38, Snooze),
+        PassTime,
+        Look(1),
+        Beat(0),
+        Look(1),
+        Settle(40, End::Ok),
+        Look(0),
+        Stop(0),
+        Replay { event: 20, force: true },
+        BesideRedrive(9),
+    ];
+    history::run_operations(&mut stage, 6426, &history).await.expect("as the reference says");
+}
