@@ -273,7 +273,8 @@ impl Worker {
     /// Searches for work once, for every handler that has free slots and is not blocked by a breaker or a rate limit.
     async fn look(self: &Arc<Self>, plan: &mut Option<Plan>) -> sqlx::Result<Looked> {
         if !self.pulse.is_fresh(self.settings.lease) {
-            return Ok(Looked::Nothing { again_in: None });
+            // Search again soon. This search may have used up a wake-up, and the next poll may be far away.
+            return Ok(Looked::Nothing { again_in: Some(AFTER_FAILURE) });
         }
         let plan = answered(self.patience(), self.current(plan)).await?;
         self.breakers.refresh().await;
