@@ -76,7 +76,7 @@ async fn g07_an_event_in_a_circle_of_two_gateways_ends_after_five_hops() {
 
     eventually("its end", vec!["permanent".to_owned()], async || deaths(&pool).await).await;
     assert_eq!((count(&pool, "deliveries").await, count(&other_pool, "deliveries").await), (3, 2));
-    assert_eq!((unfinished(&pool).await, unfinished(&other_pool).await), (0, 0));
+    eventually("no job is left", (0, 0), async || (unfinished(&pool).await, unfinished(&other_pool).await)).await;
     assert!(last_error(&pool).await.contains("already had this event"), "{}", last_error(&pool).await);
     assert_eq!(counter("hookgate_refusals_total{source=\"standard\",reason=\"circle\"}"), 1);
     other.shutdown().await;
