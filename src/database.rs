@@ -17,7 +17,7 @@ use crate::store::schema;
 use crate::store::session::forget;
 use crate::{Error, config};
 
-pub(crate) use answered::{answered, is_spent, serves};
+pub(crate) use answered::{answered, is_spent, polled, serves};
 pub(crate) use connections::{Kept, acquire, begin, begin_on, begin_snapshot, begin_with, single, single_on};
 pub(crate) use said::without_rows;
 

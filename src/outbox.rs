@@ -14,7 +14,7 @@ use std::time::Duration;
 use sqlx::PgPool;
 
 use crate::config::OUTBOX;
-use crate::database::{answered, begin, single};
+use crate::database::{answered, begin, polled, single};
 use crate::receive::arrival::Arrival;
 use crate::receive::database_clock::DatabaseClock;
 use crate::receive::record::Recorded;
@@ -66,7 +66,7 @@ struct Relay {
 
 impl Relay {
     async fn turn(&self, plan: &mut Option<Plan>) -> sqlx::Result<Turn> {
-        if !store::has_some(&mut *single(&self.pool).await?).await? {
+        if !polled(async { store::has_some(&mut *single(&self.pool).await?).await }).await? {
             return Ok(Turn::Nothing);
         }
         let planned = match plan.take() {

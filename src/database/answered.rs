@@ -24,6 +24,12 @@ pub(crate) async fn answered<T, E: From<sqlx::Error>>(
     })
 }
 
+/// Runs a quick query that checks for background work. Its timeout is short, because these queries share a pool with
+/// heartbeats. If the database's host vanishes, they would otherwise occupy all of that pool's connections.
+pub(crate) async fn polled<T>(query: impl Future<Output = sqlx::Result<T>>) -> sqlx::Result<T> {
+    answered(Duration::from_secs(4), query).await
+}
+
 /// Whether the connection's server accepts writes. After a failover, connections to the old primary stay open. Without
 /// this check, the pool would keep using them and never connect to the new primary.
 pub(crate) async fn serves(connection: &mut PgConnection, within: Duration) -> sqlx::Result<bool> {

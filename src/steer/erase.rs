@@ -15,7 +15,7 @@ use uuid::Uuid;
 use super::replay::{facts, job};
 use super::{Chosen, SteerError, cancel};
 use crate::config::OUTBOX;
-use crate::database::{answered, begin, single};
+use crate::database::{answered, begin, polled, single};
 use crate::receive::arrival::{NO_KEY, receipt_key};
 use crate::sealing::DataKeys;
 use crate::store::audit::audit;
@@ -116,7 +116,7 @@ pub(crate) async fn run(pool: PgPool, keys: Arc<DataKeys>) {
 
 /// Advances each running erasure once, even if another erasure fails. Returns whether any erasure was running.
 async fn turn(pool: &PgPool, keys: &DataKeys) -> sqlx::Result<bool> {
-    let running = store::running(&mut *single(pool).await?).await?;
+    let running = polled(async { store::running(&mut *single(pool).await?).await }).await?;
     let mut failed = None;
     for due in &running {
         if let Err(error) = carry_on(pool, keys, due).await {

@@ -14,7 +14,7 @@ use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
 
 use super::{Only, ReplayError, Request, within};
-use crate::database::{answered, begin, single};
+use crate::database::{answered, begin, polled, single};
 use crate::sealing::DataKeys;
 use crate::store::audit::audit;
 use crate::store::bulk_replays::{self as store, BulkReplay, Due, NewBulkReplay};
@@ -242,7 +242,7 @@ pub(crate) async fn run(pool: PgPool, keys: Arc<DataKeys>, wake: Arc<Wake>) {
 /// Advances each running replay once, even if another replay fails. Returns whether this gateway is working on any
 /// replay.
 async fn turn(pool: &PgPool, keys: &DataKeys, wake: &Wake) -> sqlx::Result<bool> {
-    let running = store::running(&mut *single(pool).await?).await?;
+    let running = polled(async { store::running(&mut *single(pool).await?).await }).await?;
     let (mut is_busy, mut failed) = (false, None);
     for due in &running {
         match carry_on(pool, keys, wake, due).await {
