@@ -86,7 +86,7 @@ pub(crate) async fn rescue(pool: &PgPool, lease: Duration, rescues: u32, contact
 async fn rescue_all_from(pool: &PgPool, worker: Uuid, lease: Duration, rescues: u32) -> sqlx::Result<usize> {
     let mut taken = 0;
     loop {
-        let now = answered(patience(lease), rescue_from(pool, worker, rescues)).await?;
+        let now = answered(patience(lease), rescue_from(pool, worker, lease, rescues)).await?;
         if now == 0 {
             break;
         }
@@ -103,9 +103,14 @@ async fn rescue_all_from(pool: &PgPool, worker: Uuid, lease: Duration, rescues: 
 
 /// Transaction: the revoked claims, the requeued jobs and the attempt records commit together. If Postgres refuses the
 /// batch, each claim is retried under its own savepoint, so that one bad row does not block the others.
-async fn rescue_from(pool: &PgPool, worker: Uuid, rescues: u32) -> sqlx::Result<usize> {
+async fn rescue_from(pool: &PgPool, worker: Uuid, lease: Duration, rescues: u32) -> sqlx::Result<usize> {
     let mut tx = begin(pool).await?;
     let steps = orphaned(&mut tx, worker, rescues).await?;
+    // The worker may have resumed and claimed again. It sends a heartbeat before it claims, so this check, made after
+    // locking the claims, can't miss that. Otherwise each round would revoke the new claims until the jobs are poison.
+    if steps.is_empty() || workers::has_valid_lease(&mut tx, worker, lease).await? {
+        return tx.rollback().await.map(|()| 0);
+    }
     let mut savepoint = tx.begin().await?;
     let all = take(&mut savepoint, &steps.iter().collect::<Vec<_>>()).await;
     let mut taken = steps.len();

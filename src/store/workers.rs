@@ -152,6 +152,19 @@ pub(crate) async fn silent(conn: &mut PgConnection, lease: Duration, leased: boo
     .await
 }
 
+/// Whether the worker is registered and its lease has not expired.
+pub(crate) async fn has_valid_lease(conn: &mut PgConnection, id: Uuid, lease: Duration) -> sqlx::Result<bool> {
+    sqlx::query_scalar(
+        "select exists (select from hookgate.workers
+                         where id = $1
+                           and coalesce(leased_until, heartbeat_at + $2 * interval '1 millisecond') >= clock_timestamp())",
+    )
+    .bind(id)
+    .bind(lease.as_millis() as f64)
+    .fetch_one(conn)
+    .await
+}
+
 /// Deletes the row of a worker whose lease has expired. If the worker still has claims, the row is kept until crash
 /// recovery has released them.
 pub(crate) async fn bury(conn: &mut PgConnection, id: Uuid, lease: Duration) -> sqlx::Result<()> {

@@ -85,3 +85,39 @@ async fn an_attempt_row_that_cannot_be_written_keeps_nothing_from_being_rescued(
         gateway.shutdown().await;
     }
 }
+
+#[tokio::test]
+async fn a_worker_that_resumes_during_a_rescue_keeps_its_claims() {
+    for (order, claims) in [(Order::None, "hookgate.jobs"), (Order::Lane, "hookgate.lanes")] {
+        let (database, pool) = database_with_effects().await;
+        let (handler, mut calls) = puppet(on("stripe", &["*"]).name("lost").order(order));
+        let gateway = start(&database, "", vec![handler]).await;
+        let mut held = Vec::new();
+        for id in ["1", "2"] {
+            Signed::stripe_event(id, "a.b", id).send(gateway.ingest_addr().unwrap()).await;
+            held.push(calls.next().await);
+        }
+        // Assigns each claim to a silent worker. Both workers resume at the moment when the first claim is revoked.
+        let setup = format!(
+            "update {claims} set worker = gen_random_uuid();
+             insert into hookgate.workers (id, host, release, config_hash, handlers, heartbeat_at)
+                 select worker, 'frozen', 0, '', '{{}}', now() - interval '1 hour' from {claims};
+             create function resume() returns trigger language plpgsql as $$ begin
+                 update hookgate.workers set heartbeat_at = now() + interval '1 hour' where host = 'frozen';
+                 return new;
+             end $$;
+             create trigger resume before insert on hookgate.attempts for each row execute function resume()"
+        );
+        execute(&pool, &setup).await;
+        calls.next().await.succeed();
+        // A later round deletes this row, which shows that the first round is over.
+        let expired = "insert into hookgate.workers (id, host, release, config_hash, handlers, leased_until)
+                       values (gen_random_uuid(), 'expired', 0, '', '{}', now())";
+        execute(&pool, expired).await;
+        let left = "select count(*) from hookgate.workers where host = 'expired'";
+        eventually("another round", 0, async || number(&pool, left).await).await;
+        assert_eq!(number(&pool, "select count(*) from hookgate.attempts where outcome = 'lost'").await, 1);
+        drop(held);
+        gateway.shutdown().await;
+    }
+}
