@@ -148,17 +148,34 @@ fn lanes(source: &Source, config: &Config, found: &mut Findings) {
     if !source.provider.ordering_key.is_empty() {
         return;
     }
-    let takes = |forward: &&crate::config::Forward| forward.from.matches(source.name.as_str());
-    let lacks_key = |forward: &&crate::config::Forward| {
-        forward.policy.order != Order::None && forward.policy.ordering_key.is_none()
-    };
-    for forward in config.forwards.iter().filter(takes).filter(lacks_key) {
+    let takers = config.takers().filter(|taker| taker.from.matches(source.name.as_str()));
+    for taker in takers.filter(|taker| taker.policy.order != Order::None && taker.policy.ordering_key.is_none()) {
         found.warning(format!(
-            "`forward.{}.order` is \"{}\" and `source.{}` has no `ordering_key`, nor does its provider declare one, so \
+            "`{}.order` is \"{}\" and `source.{}` has no `ordering_key`, nor does its provider declare one, so \
              all its events share one lane: say where the key is",
-            forward.name,
-            forward.policy.order.as_str(),
+            taker.section,
+            taker.policy.order.as_str(),
             source.name
         ));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use crate::config::{Config, Mode};
+
+    #[test]
+    fn an_ordered_pull_handler_without_a_key_gets_a_warning() {
+        let warns = |options: &str| {
+            let source = "[source.own]\nprovider = 'hmac'\nsecrets = ['a']\nhmac.header = 'x-a'";
+            let text = format!("{source}\n[[pull]]\nname = 'agent'\nfrom = 'own'\n{options}");
+            let problems = Config::from_toml(&text, &BTreeMap::new(), Mode::Dev).unwrap().contradictions();
+            problems.iter().any(|problem| problem.sentence.starts_with("`pull.agent.order`"))
+        };
+        assert!(warns("order = 'lane'"));
+        assert!(!warns("order = 'lane'\nordering_key = 'json:/id'"));
+        assert!(!warns("order = 'none'"));
     }
 }
