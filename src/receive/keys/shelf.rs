@@ -11,7 +11,8 @@ use tokio::time::Instant;
 use super::Unavailable;
 use super::outbound::Fetched;
 
-/// The maximum number of cache entries. At the maximum response size, a full cache uses a few dozen MB.
+/// The maximum number of cached keys. At the maximum response size, they use a few dozen MB. Entries without a key
+/// (pending or failed fetches) have a separate limit of the same size.
 const ROOM: usize = 128;
 /// Pause after a failure before the host is tried again.
 const FAILED: Duration = Duration::from_secs(10);
@@ -114,16 +115,20 @@ impl Shelf {
         }
     }
 
-    /// Evicts an entry if the cache is full. Returns `false` if every entry has a fetch in progress. Failed entries are
-    /// evicted first, so that requests for nonexistent keys mostly displace each other. Among entries of the same kind,
-    /// the least recently used is evicted.
+    /// Makes room to register a fetch. Never evicts a cached key, because any sender can trigger a fetch that fails.
+    /// Returns `false` if too many fetches are in progress.
     pub(super) fn make_room(&mut self, id: &str) -> bool {
-        if self.0.len() < ROOM || self.0.contains_key(id) {
+        self.0.contains_key(id) || self.evict_if_full(|entry| entry.kept.is_none())
+    }
+
+    /// If a group has `ROOM` entries, evicts its least recently used entry that has no fetch in progress. Returns
+    /// whether the group has room now.
+    fn evict_if_full(&mut self, is_in_group: fn(&Entry) -> bool) -> bool {
+        if self.0.values().filter(|entry| is_in_group(entry)).count() < ROOM {
             return true;
         }
-        let idle = self.0.iter().filter(|(_, entry)| entry.flight().is_none());
-        let Some(last) = idle.min_by_key(|(_, entry)| (entry.kept.is_some(), entry.used)).map(|(id, _)| id.clone())
-        else {
+        let idle = self.0.iter().filter(|(_, entry)| is_in_group(entry) && entry.flight().is_none());
+        let Some(last) = idle.min_by_key(|(_, entry)| entry.used).map(|(id, _)| id.clone()) else {
             return false;
         };
         self.0.remove(&last);
@@ -144,6 +149,10 @@ impl Shelf {
         fetched: Option<Fetched>,
         now: Instant,
     ) -> Result<Arc<[u8]>, Unavailable> {
+        if fetched.is_some() && self.0.get(id).is_some_and(|entry| entry.kept.is_none()) {
+            // A key can always be evicted, because far fewer than `ROOM` fetches run at once.
+            self.evict_if_full(|entry| entry.kept.is_some());
+        }
         let entry = self.0.get_mut(id).ok_or(Unavailable)?;
         entry.flight = None;
         let Some(fetched) = fetched else {
@@ -280,12 +289,28 @@ mod tests {
         for n in 0..10 * ROOM {
             fetch(&mut shelf, &format!("bogus {n}"), None, t0 + SECOND);
         }
-        assert_eq!(shelf.0.len(), ROOM);
+        assert_eq!(shelf.0.len(), ROOM + 1);
         assert_eq!(look(&mut shelf, "honest", t0 + SECOND), "fresh v");
         for n in 0..ROOM {
             assert!(shelf.make_room(&format!("slow {n}")));
             shelf.departed(format!("slow {n}"), under_way(), t0 + SECOND);
         }
         assert!(!shelf.make_room("one more"), "nothing that others wait for is dropped");
+    }
+
+    #[test]
+    fn a_full_cache_evicts_a_key_only_after_a_successful_fetch() {
+        let (mut shelf, t0) = (Shelf::default(), Instant::now());
+        fetch(&mut shelf, "oldest", Some("v"), t0);
+        for n in 1..ROOM {
+            fetch(&mut shelf, &format!("key {n}"), Some("v"), t0 + SECOND);
+        }
+        fetch(&mut shelf, "bogus", None, t0 + SECOND);
+        fetch(&mut shelf, "key 1", Some("v2"), t0 + SECOND);
+        assert!(shelf.0.contains_key("oldest"));
+        assert_eq!(look(&mut shelf, "bogus", t0 + SECOND), "failed");
+        fetch(&mut shelf, "new", Some("v"), t0 + SECOND);
+        assert!(!shelf.0.contains_key("oldest"));
+        assert_eq!(shelf.0.values().filter(|entry| entry.kept.is_some()).count(), ROOM);
     }
 }
