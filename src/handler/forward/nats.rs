@@ -18,7 +18,7 @@ use bytes::Bytes;
 use chrono::Utc;
 use futures_util::future::BoxFuture;
 use http::header::{CONTENT_LENGTH, USER_AGENT};
-use http::{HeaderMap, HeaderValue};
+use http::{HeaderMap, HeaderName, HeaderValue};
 use reqwest::Url;
 use serde::Deserialize;
 use tokio::sync::Mutex;
@@ -91,7 +91,7 @@ impl Nats {
         // Only signing can fail here, and NATS messages are not signed.
         let outgoing = outgoing_headers::outgoing(&delivery, facts)?;
         let mut headers = async_nats::HeaderMap::new();
-        for (name, value) in outgoing.iter().filter(|(name, _)| ![CONTENT_LENGTH, USER_AGENT].contains(name)) {
+        for (name, value) in outgoing.iter().filter(|(name, _)| is_published(name, &self.headers)) {
             if let Ok(value) = std::str::from_utf8(value.as_bytes()) {
                 headers.append(name.as_str(), value);
             }
@@ -189,6 +189,15 @@ impl Link {
         }
         Ok(options.connect(servers).await?)
     }
+}
+
+/// Whether a header goes into the message. NATS reserves the prefix `Nats-` for instructions such as `Nats-Rollup`, so
+/// only the configuration may use it. A configured header has already replaced the sender's header of the same name.
+fn is_published(name: &HeaderName, configured: &HeaderMap) -> bool {
+    if name.as_str().starts_with("nats-") {
+        return configured.contains_key(name);
+    }
+    ![CONTENT_LENGTH, USER_AGENT].contains(name)
 }
 
 /// Adds the credentials of `auth`, which the configuration holds as an HTTP `authorization` header.
@@ -293,5 +302,16 @@ mod tests {
         for other in ["", "ok", "{}", r#"{"stream":"S"}"#] {
             assert_eq!(status(other), None, "{other}");
         }
+    }
+
+    #[test]
+    fn a_senders_nats_headers_are_not_published() {
+        let mut configured = HeaderMap::new();
+        configured.insert("nats-ttl", HeaderValue::from_static("1h"));
+        let passes = |name: &str| is_published(&name.parse::<HeaderName>().unwrap(), &configured);
+        for name in ["Nats-Rollup", "nats-msg-id", "nats-expected-stream", "content-length", "user-agent"] {
+            assert!(!passes(name), "{name}");
+        }
+        assert!(passes("nats-ttl") && passes("content-type"));
     }
 }
