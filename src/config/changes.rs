@@ -14,7 +14,7 @@ const APPLIED: [&str; 9] =
 /// Settings of `[server]` that a reload can change, because they are applied per source.
 const APPLIED_OF_SERVER: [&str; 2] = ["public_url", "max_body"];
 
-/// A source's list of secrets.
+/// The name of the setting that lists a source's secrets.
 const SECRETS: &str = "secrets";
 
 /// The changes that a reload makes.
@@ -34,31 +34,32 @@ impl Config {
     pub(crate) fn changes_to(&self, next: &Config) -> Result<Changes, ConfigError> {
         let (before, after) = (self.to_json(), next.to_json());
         let mut complaints = Complaints::default();
-        for (section, key) in fixed(&before, &after).into_iter().chain(fixed_secrets(self, next)) {
-            complaints.say(format!("`{section}.{key}` changed, which needs a restart: undo that to reload the rest"));
+        for (section, key) in needing_restart(&before, &after).into_iter().chain(secrets_needing_restart(self, next)) {
+            complaints.push(format!("`{section}.{key}` changed, which needs a restart: undo that to reload the rest"));
         }
         let mut changes = Changes::default();
         let sources = |config: &Config| {
             config
                 .sources
                 .values()
-                .map(|source| (source.name.to_string(), seen(source, source_secrets(source))))
+                .map(|source| (source.name.to_string(), snapshot(source, source_secrets(source))))
                 .collect()
         };
         changes.sources = changes.compare("source", &sources(self), &sources(next));
         let forwards = |config: &Config| {
             let each = config.forwards.iter();
-            each.map(|forward| (forward.name.to_string(), seen(forward, forward_secrets(forward)))).collect()
+            each.map(|forward| (forward.name.to_string(), snapshot(forward, forward_secrets(forward)))).collect()
         };
         changes.forwards = changes.compare("forward", &forwards(self), &forwards(next));
         let pulls = |config: &Config| {
-            config.pulls.iter().map(|pull| (pull.name.to_string(), seen(pull, Hidden::new()))).collect()
+            config.pulls.iter().map(|pull| (pull.name.to_string(), snapshot(pull, Hidden::new()))).collect()
         };
         let pulls = changes.compare("pull", &pulls(self), &pulls(next));
         changes.forwards.extend(pulls);
         let tokens = |config: &Config| {
             let each = config.operator.tokens.iter();
-            each.map(|token: &Token| (token.name.to_string(), seen(token, value("secret", &token.secret)))).collect()
+            each.map(|token: &Token| (token.name.to_string(), snapshot(token, value("secret", &token.secret))))
+                .collect()
         };
         changes.compare("operator.token", &tokens(self), &tokens(next));
         for section in ["server", "breaker", "outbound", "retention", "registry"] {
@@ -81,7 +82,7 @@ impl Config {
 type Seen = (Value, Hidden);
 type Hidden = BTreeMap<&'static str, Vec<Vec<u8>>>;
 
-fn seen(shown: &impl Serialize, hidden: Hidden) -> Seen {
+fn snapshot(shown: &impl Serialize, hidden: Hidden) -> Seen {
     // Settings are plain tables, so serialization should never fail. The fallback compares only the secrets.
     (serde_json::to_value(shown).unwrap_or_default(), hidden)
 }
@@ -142,7 +143,7 @@ fn differing(before: &Value, after: &Value) -> Vec<String> {
 }
 
 /// The section and key of each changed setting that needs a restart.
-fn fixed(before: &Value, after: &Value) -> Vec<(String, String)> {
+fn needing_restart(before: &Value, after: &Value) -> Vec<(String, String)> {
     let sections = differing(before, after).into_iter().filter(|section| !APPLIED.contains(&section.as_str()));
     let keys = sections.flat_map(|section| {
         let keys = differing(&before[&section], &after[&section]);
@@ -151,8 +152,8 @@ fn fixed(before: &Value, after: &Value) -> Vec<(String, String)> {
     keys.filter(|(section, key)| section != "server" || !APPLIED_OF_SERVER.contains(&key.as_str())).collect()
 }
 
-/// Like [`fixed`], but compares the values of secrets, which can change while their references stay the same.
-fn fixed_secrets(before: &Config, after: &Config) -> Vec<(String, String)> {
+/// Like [`needing_restart`], but compares the values of secrets, which can change while their references stay the same.
+fn secrets_needing_restart(before: &Config, after: &Config) -> Vec<(String, String)> {
     let hidden = |config: &Config| {
         let url = config.database.url.as_ref().map(|url| url.expose().to_owned());
         let key = |secret: &Secret| secret.expose().to_owned();
@@ -165,7 +166,7 @@ fn fixed_secrets(before: &Config, after: &Config) -> Vec<(String, String)> {
             ("traces", "auth", config.traces.auth.iter().map(header).collect()),
         ]
     };
-    let shown = fixed(&before.to_json(), &after.to_json());
+    let shown = needing_restart(&before.to_json(), &after.to_json());
     let changed = hidden(before).into_iter().zip(hidden(after)).filter(|((.., was), (.., now))| was != now);
     let named = changed.map(|((section, key, _), _)| (section.to_owned(), key.to_owned()));
     named.filter(|named| !shown.contains(named)).collect()

@@ -30,11 +30,11 @@ pub struct Problem {
 /// How much a [`Problem`] matters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
-    /// Worth knowing.
+    /// The finding is only informational.
     Note,
-    /// Works, though probably not as meant.
+    /// The configuration works, but probably not as intended.
     Warning,
-    /// Cannot work, or loses data. The start is refused.
+    /// The configuration cannot work, or would lose data. The gateway refuses to start.
     Error,
 }
 
@@ -73,7 +73,7 @@ impl Config {
         let mut bearable = Vec::new();
         for problem in self.contradictions() {
             match problem.severity {
-                Severity::Error => complaints.say(problem.sentence),
+                Severity::Error => complaints.push(problem.sentence),
                 Severity::Warning | Severity::Note => bearable.push(problem),
             }
         }
@@ -83,7 +83,7 @@ impl Config {
 
 /// The settings that `[[forward]]` and `[[pull]]` have in common.
 struct Taker<'a> {
-    /// Such as `forward.billing`.
+    /// The handler's section in the configuration, such as `forward.billing`.
     section: String,
     name: &'a Name,
     from: &'a Pattern,

@@ -13,17 +13,17 @@ pub use url::DatabaseUrl;
 /// The Postgres to use, and how many connections to it.
 #[derive(Debug, Clone, Serialize)]
 pub struct Database {
-    /// The server to use. `None`: hookgate runs its own in `data`.
+    /// The server to use. If `None`, hookgate runs its own in `data`.
     pub url: Option<DatabaseUrl>,
     /// Folder of hookgate's own Postgres.
     pub data: PathBuf,
-    /// Folder of Postgres server binaries; `None`: look for them.
+    /// The folder with the Postgres server binaries. If `None`, hookgate searches for them.
     pub pg_bin: Option<PathBuf>,
-    /// Connections for recording.
+    /// The size of the connection pool that records deliveries.
     pub ingest_connections: u32,
-    /// Connections for claiming, settling and handlers' transactions.
+    /// The size of the connection pool for claiming jobs, storing their results and running handlers' transactions.
     pub worker_connections: u32,
-    /// Connections for the API and the dashboard.
+    /// The size of the connection pool for the API and the dashboard.
     pub operator_connections: u32,
     /// Whether to LISTEN for work from other processes. Workers poll in any case.
     pub listen: bool,

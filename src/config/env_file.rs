@@ -26,7 +26,10 @@ pub(super) fn values(text: &str) -> Result<BTreeMap<String, String>, String> {
         let name = name(line).ok_or_else(|| format!("line {number} does not have the form NAME=value"))?;
         let written = line.split_once('=').map_or("", |(_, written)| written.trim_end());
         let value = value(written).ok_or_else(|| {
-            format!("line {number}: write the value of {name} between single quotes, with nothing behind them")
+            format!(
+                "line {number}: write the value of {name} between single quotes, with nothing after the closing \
+                 quote"
+            )
         })?;
         values.insert(name.to_owned(), value.to_owned());
     }

@@ -24,12 +24,12 @@ impl ConfigError {
         Self { complaints: vec![Complaint { at: Some(location), sentence }], source: None }
     }
 
-    pub(super) fn said(sentence: String) -> Self {
+    pub(super) fn from_message(sentence: String) -> Self {
         Self { complaints: vec![Complaint { at: None, sentence }], source: None }
     }
 
     pub(super) fn because(source: std::io::Error, sentence: String) -> Self {
-        Self { source: Some(source), ..Self::said(sentence) }
+        Self { source: Some(source), ..Self::from_message(sentence) }
     }
 
     /// The reasons, one sentence each. A sentence begins with the file and line or the environment variable, if known.
@@ -72,10 +72,10 @@ pub(super) struct Complaints(Vec<Complaint>);
 impl Complaints {
     /// Returns the value, or records the complaint and returns `None`.
     pub(super) fn take<T>(&mut self, result: Result<T, String>) -> Option<T> {
-        result.map_err(|sentence| self.say(sentence)).ok()
+        result.map_err(|sentence| self.push(sentence)).ok()
     }
 
-    pub(super) fn say(&mut self, sentence: String) {
+    pub(super) fn push(&mut self, sentence: String) {
         self.0.push(Complaint { at: None, sentence });
     }
 

@@ -1,4 +1,4 @@
-//! Compares event patterns with the names that a provider gives its events. Pure.
+//! Compares event patterns with the names that a provider gives its events. This module does no I/O.
 //!
 //! Some types have two parts: GitHub's `pull_request.opened` joins a header and the body's `action`. People often write
 //! only the first part, which is the provider's own name for the event. Such a pattern matches all types with that

@@ -41,9 +41,9 @@ pub use transport::{Connection, ForwardTls, Http2};
 pub struct Forward {
     /// The handler's name.
     pub name: Name,
-    /// The sources that it takes events from.
+    /// The sources that the handler subscribes to.
     pub from: Pattern,
-    /// The event types that it takes.
+    /// The event types that the handler subscribes to.
     pub events: Vec<Pattern>,
     /// The destination: http or https, or the NATS server if there is a `subject`.
     #[serde(serialize_with = "as_text")]
@@ -70,7 +70,7 @@ pub struct Forward {
     pub connection: Connection,
     /// The response statuses after which a job is not retried.
     pub permanent: Permanent,
-    /// Conditions that an event must fulfil besides its type. Empty: none.
+    /// Conditions that an event must meet in addition to having a matching type. The list may be empty.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub when: Vec<Condition>,
     /// Whether the destination's answer goes to the sender.
@@ -86,7 +86,7 @@ pub struct Forward {
 /// A header added to every request of a forward.
 #[derive(Debug, Clone)]
 pub struct StaticHeader {
-    /// Its name.
+    /// The header's name.
     pub name: HeaderName,
     /// The header's value. A credential, or a value from a variable or file, is marked sensitive so that `Debug` hides
     /// it.
@@ -206,7 +206,7 @@ impl ForwardSettings {
         let prefix = format!("forward.{}", self.name);
         if self.events.is_empty() {
             complaints
-                .say(format!("`{prefix}.events` is empty, so nothing is forwarded: write [\"*\"] for everything"));
+                .push(format!("`{prefix}.events` is empty, so nothing is forwarded: write [\"*\"] for everything"));
         }
         let to_is_secret = !matches!(self.to.place, Place::Literal(_)) || shown::is_overridden(&self.name, keyring.env);
         let to = match &self.to.place {
@@ -234,7 +234,7 @@ impl ForwardSettings {
         let subject = match self.subject {
             subject if is_nats => Some(complaints.take(nats::subject(&prefix, subject))?),
             Some(_) => {
-                complaints.say(format!(
+                complaints.push(format!(
                     "`{prefix}.subject` is for NATS: write nats://host:4222 in `{prefix}.to`, or remove it"
                 ));
                 None
@@ -254,7 +254,7 @@ impl ForwardSettings {
         }
         let auth = self.auth.map(|auth| complaints.take(auth.resolve(&prefix, keyring)));
         if auth.is_some() && headers.iter().any(|header| header.name == http::header::AUTHORIZATION) {
-            complaints.say(format!(
+            complaints.push(format!(
                 "`{prefix}.auth` and `{prefix}.headers.authorization` both set the credentials: remove one of the two"
             ));
         }
@@ -270,12 +270,12 @@ impl ForwardSettings {
         let connection = wanted.resolve(keyring, complaints);
         let added: Vec<StaticHeader> = auth.iter().flatten().cloned().collect();
         if signing.iter().any(|signing| !signing.written_by_it(&added).is_empty()) {
-            complaints.say(format!(
+            complaints.push(format!(
                 "`{prefix}.auth` is a header that `{prefix}.sign` = \"provider\" writes itself: remove one of the two"
             ));
         }
         for name in signing.iter().flat_map(|signing| signing.written_by_it(&headers)) {
-            complaints.say(format!(
+            complaints.push(format!(
                 "`{prefix}.headers.{name}` is a header that `{prefix}.sign` = \"provider\" writes itself: remove one of the \
                  two"
             ));
@@ -383,7 +383,8 @@ fn header(prefix: &str, name: &str, setting: SecretSetting, keyring: &Keyring<'_
     let secret = keyring.fetch_any(&key, setting)?;
     let mut value: HeaderValue = secret.expose().parse().map_err(|_| {
         format!(
-            "`{key}` ({}) has a line break, a control character or a letter beyond ASCII in it, which a header can't hold",
+            "`{key}` ({}) has a line break, a control character or a non-ASCII character in it, which a header can't \
+             hold",
             secret.reference()
         )
     })?;

@@ -14,7 +14,7 @@ pub struct Intake {
     pub log: IntakeLog,
     /// The folder of a local log. Each gateway needs its own.
     pub folder: PathBuf,
-    /// The most bytes that the log holds. When it is full, requests are answered 503.
+    /// The maximum number of bytes that the log holds. When it is full, requests are answered 503.
     #[serde(with = "size")]
     pub size: usize,
     /// Whether the log also takes requests that do not fit into the recorder's queue.
@@ -25,8 +25,8 @@ pub struct Intake {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum IntakeLog {
-    /// Nowhere: requests are answered 503.
+    /// Requests are not stored, and get a 503 response.
     Off,
-    /// In a file on this machine's disk.
+    /// Requests are stored in a file on this machine's disk.
     Local,
 }

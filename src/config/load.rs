@@ -61,7 +61,7 @@ impl LoadOptions {
             let sentence = format!("the file {shown}, named by --env-file, cannot be read: {error}");
             ConfigError::because(error, sentence)
         })?;
-        self.env.extend(env_file::values(&text).map_err(|why| ConfigError::said(format!("{shown}, {why}")))?);
+        self.env.extend(env_file::values(&text).map_err(|why| ConfigError::from_message(format!("{shown}, {why}")))?);
         Ok(self)
     }
 }
@@ -123,7 +123,7 @@ fn find_file(options: &LoadOptions) -> Result<Option<(String, String)>, ConfigEr
         (Ok(text), _) => Ok(Some((path.display().to_string(), text))),
         (Err(error), None) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         (Err(error), None) => {
-            let sentence = format!("{DEFAULT_FILE} is here but cannot be read: {error}");
+            let sentence = format!("{DEFAULT_FILE} exists but cannot be read: {error}");
             Err(ConfigError::because(error, sentence))
         }
         (Err(error), Some((path, by))) => {

@@ -96,7 +96,7 @@ pub struct Config {
     pub worker: Worker,
     /// When the circuit breaker of a failing destination opens.
     pub breaker: Breaker,
-    /// How handlers run if they don't set it themselves.
+    /// The defaults for options that a handler does not set.
     pub handler_defaults: HandlerPolicy,
     /// Addresses that forwards may connect to.
     pub outbound: Outbound,

@@ -34,13 +34,13 @@ pub struct Token {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum TokenRole {
-    /// May read.
+    /// Allows read-only access.
     Read,
-    /// May also run the jobs of pull handlers, and nothing else.
+    /// Allows reading, and running the jobs of pull handlers.
     Work,
-    /// May also change things: replay, pause, cancel, retire, pair.
+    /// Also allows actions that change state: replay, pause, cancel, retire and pair.
     Operate,
-    /// May do everything. Only this role may erase, and release a legal hold.
+    /// Allows every action. Only this role may erase deliveries or release a legal hold.
     Admin,
 }
 
@@ -84,8 +84,8 @@ fn usable(setting: &str, secret: Secret) -> Result<Secret, String> {
         return match TokenHash::parse(secret.expose()) {
             Some(_) => Ok(secret),
             None => Err(format!(
-                "`{setting}` ({}) is no hash: behind sha256: come 64 hexadecimal digits; `hookgate token` makes a token and its \
-                 hash",
+                "`{setting}` ({}) is no hash: sha256: must be followed by 64 hexadecimal digits; `hookgate token` \
+                 makes a token and its hash",
                 secret.reference()
             )),
         };

@@ -17,18 +17,18 @@ fn plain(wanted: &str) -> &str {
 /// Rewrites a TOML error to say what is wrong and what is expected. A value of the wrong type is not quoted, because it
 /// may be a misplaced secret.
 pub(super) fn from_toml(message: &str) -> String {
-    phrased(message, DEFAULT_TOML)
+    rephrase(message, DEFAULT_TOML)
 }
 
 /// Like [`from_toml`], but for TOML files other than the configuration. The error for an unknown key does not suggest a
 /// configuration section.
 pub(crate) fn from_other_toml(message: &str) -> String {
-    phrased(message, "")
+    rephrase(message, "")
 }
 
 /// Rewrites a parser's message. `defaults` is the text of the default configuration, which is searched for the section
 /// that an unknown key belongs to.
-fn phrased(message: &str, defaults: &str) -> String {
+fn rephrase(message: &str, defaults: &str) -> String {
     let message = message.trim_end();
     if let Some(rest) = message.strip_prefix("unknown field ") {
         return unknown("key", rest, defaults);
@@ -68,7 +68,7 @@ fn unknown(what: &str, rest: &str, defaults: &str) -> String {
     let mut quoted = rest.split('`').skip(1).step_by(2);
     let found = quoted.next().unwrap_or_default();
     let known: Vec<&str> = quoted.collect();
-    let homes = homes(found, defaults);
+    let homes = sections_with_key(found, defaults);
     if let Some((last, others)) = homes.split_last() {
         let others = if others.is_empty() { String::new() } else { format!("{} or ", others.join(", ")) };
         return format!("unknown {what} `{found}` here; it belongs to {others}{last}");
@@ -81,7 +81,7 @@ fn unknown(what: &str, rest: &str, defaults: &str) -> String {
 }
 
 /// The sections that have this key in the file of defaults.
-fn homes(key: &str, defaults: &str) -> Vec<String> {
+fn sections_with_key(key: &str, defaults: &str) -> Vec<String> {
     let (mut section, mut homes) = (String::new(), Vec::new());
     for line in defaults.lines().map(|line| line.strip_prefix('#').unwrap_or(line)) {
         if line.starts_with('[') && line.ends_with(']') {

@@ -5,7 +5,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::provider::listed;
 
-/// The most locations that may be listed for one value.
+/// The maximum number of locations that may be listed for one value.
 pub(crate) const MOST: usize = 8;
 
 pub(super) fn serialize<S: Serializer>(places: &Option<Vec<String>>, out: S) -> Result<S::Ok, S::Error> {
@@ -22,7 +22,7 @@ pub(crate) fn check(places: &[String]) -> Result<(), String> {
         return Err("is an empty list: name a location or leave it out".to_owned());
     }
     if places.len() > MOST {
-        return Err(format!("names {} locations, and at most {MOST} are looked at", places.len()));
+        return Err(format!("names {} locations, but at most {MOST} are allowed", places.len()));
     }
     places
         .iter()

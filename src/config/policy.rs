@@ -24,11 +24,12 @@ pub struct HandlerPolicy {
     /// How long one attempt may take.
     #[serde(with = "duration")]
     pub timeout: Duration,
-    /// Most attempts of this handler running at once in one process.
+    /// The maximum number of attempts of this handler running at once in one process.
     pub concurrency: usize,
-    /// Most attempts started per period, over all processes. `None`: no limit.
+    /// The maximum number of attempts started per period, over all processes. If `None`, there is no limit.
     pub rate: Option<Rate>,
-    /// Most attempts started at once after a quiet time. `None`: as many as the rate allows in a second.
+    /// The maximum number of attempts started at once after a quiet time. The default is as many as the rate allows in
+    /// a second.
     pub burst: Option<u32>,
     /// The longest delay after the first failure. The actual delay is random, between zero and this limit.
     #[serde(with = "duration")]
@@ -57,10 +58,10 @@ pub struct HandlerPolicy {
     /// order.
     #[serde(with = "duration")]
     pub reorder_window: Duration,
-    /// Locations of the ordering key, as written. `None`: the source's.
+    /// Locations of the ordering key, as written. If `None`, the source's locations are used.
     #[serde(default, with = "places", skip_serializing_if = "Option::is_none")]
     pub ordering_key: Option<Vec<String>>,
-    /// Locations of the version. `None`: the source's.
+    /// Locations of the version. If `None`, the source's locations are used.
     #[serde(default, with = "places", skip_serializing_if = "Option::is_none")]
     pub version: Option<Vec<String>>,
 }

@@ -5,13 +5,13 @@ use sha2::{Digest, Sha256};
 use super::Config;
 
 impl Config {
-    /// As TOML, in the form of the file. A setting that is not set is left out.
+    /// Formats the configuration as TOML, with the same layout as the file. Unset settings are left out.
     pub fn to_toml(&self) -> String {
         // Serialising plain tables of strings and numbers can't fail. If it does, the error is shown.
         toml::to_string(self).unwrap_or_else(|error| format!("# cannot be shown: {error}\n"))
     }
 
-    /// As JSON. A setting that is not set is null.
+    /// Formats the configuration as JSON. Unset settings are null.
     pub fn to_json(&self) -> serde_json::Value {
         serde_json::to_value(self).unwrap_or_else(|error| serde_json::Value::String(error.to_string()))
     }

@@ -69,7 +69,8 @@ fn unknown(source: &str, name: &str) -> String {
             format!("`{source}.provider` is \"{name}\", which is unknown; did you mean \"{near}\"?")
         }
         None => format!(
-            "`{source}.provider` is \"{name}\", which is unknown: `hookgate providers list` shows the {} there are; \"hmac\" is for any other",
+            "`{source}.provider` is \"{name}\", which is unknown: `hookgate providers list` shows all {} built-in \
+             providers; use \"hmac\" for others",
             ALL.len()
         ),
     }

@@ -14,11 +14,11 @@ use crate::condition::{Condition, Filter, When};
 pub struct Pull {
     /// The handler's name.
     pub name: Name,
-    /// The sources that it takes events from.
+    /// The sources that the handler subscribes to.
     pub from: Pattern,
-    /// The event types that it takes.
+    /// The event types that the handler subscribes to.
     pub events: Vec<Pattern>,
-    /// Conditions that an event must fulfil besides its type. Empty: none.
+    /// Conditions that an event must meet in addition to having a matching type. The list may be empty.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub when: Vec<Condition>,
     /// Whether workers get no jobs for a while after many failures in a row.
@@ -74,7 +74,7 @@ impl PullSettings {
     pub(super) fn resolve(self, complaints: &mut Complaints) -> Pull {
         let prefix = format!("pull.{}", self.name);
         if self.events.is_empty() {
-            complaints.say(format!("`{prefix}.events` is empty, so there are no jobs: write [\"*\"] for everything"));
+            complaints.push(format!("`{prefix}.events` is empty, so there are no jobs: write [\"*\"] for everything"));
         }
         let when = self.when.map(|When(conditions)| conditions).unwrap_or_default();
         if !when.is_empty() {

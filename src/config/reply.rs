@@ -11,7 +11,7 @@ const LARGEST_BODY: usize = 4096;
 pub struct Reply {
     /// The status, 200 to 299. After any other status the sender would send again.
     pub status: u16,
-    /// The body. `None`: hookgate's own, with the delivery's id.
+    /// The response body. If `None`, hookgate sends its default body, which contains the delivery's id.
     pub body: Option<String>,
     /// The body's type. It is set only if there is a body that is not empty.
     pub content_type: Option<String>,
@@ -31,8 +31,8 @@ impl ReplySettings {
         let status = self.status.unwrap_or(200);
         if !(200..=299).contains(&status) {
             return Err(format!(
-                "`{setting}.status` is {status}: an acknowledgement is 200 to 299, since senders take anything else for a \
-                 failure and send again"
+                "`{setting}.status` is {status}: an acknowledgement is 200 to 299, since senders treat any other \
+                 status as a failure and retry"
             ));
         }
         let has_body = self.body.as_ref().is_some_and(|body| !body.is_empty());

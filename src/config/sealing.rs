@@ -10,7 +10,7 @@ use crate::sealing::{SealingKey, SealingKeys};
 /// The keys that seal secrets from handshakes, and payloads.
 #[derive(Debug, Clone, Serialize)]
 pub struct Secrets {
-    /// The key that seals new data. `None`: no source can be paired.
+    /// The key that seals new data. If `None`, no source can be paired.
     pub sealing_key: Option<Secret>,
     /// Previous keys, kept to decrypt existing data.
     pub sealing_key_old: Vec<Secret>,

@@ -24,7 +24,7 @@ pub struct Secret {
 }
 
 impl Secret {
-    /// A value that the program gives, not the configuration.
+    /// Wraps a value that comes from the embedding program instead of the configuration.
     pub(super) fn of_program(value: String) -> Self {
         Self { name: None, reference: Reference::Literal, value: value.into() }
     }
@@ -133,7 +133,7 @@ impl<'de> Visitor<'de> for SettingVisitor {
             (None, Some(path), None) => Place::File(path),
             (None, None, Some(text)) => Place::Literal(text.0),
             _ => {
-                return Err(de::Error::custom("a secret has one place: either `env` or `file`"));
+                return Err(de::Error::custom("a secret needs exactly one location: either `env` or `file`"));
             }
         };
         Ok(SecretSetting { name: keys.name, place })
@@ -218,8 +218,8 @@ impl Keyring<'_> {
         let unset = format!("`{setting}` refers to the environment variable {variable}, which is not set");
         if let Some(file) = self.in_env_file.get(variable) {
             return format!(
-                "{unset} here. It stands in {file}, which hookgate does not read: run `set -a; . {file}; set +a` in this \
-                 terminal first, or start the gateway with `--env-file {file}`"
+                "{unset} here. It is defined in {file}, which hookgate does not read: run `set -a; . {file}; set +a` \
+                 in this terminal first, or start the gateway with `--env-file {file}`"
             );
         }
         format!("{unset}: set it, or change the reference")

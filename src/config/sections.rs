@@ -41,20 +41,21 @@ pub struct Server {
     /// How long a connection may wait for its next request.
     #[serde(with = "duration")]
     pub keep_alive: Duration,
-    /// Most connections at once, for each listener.
+    /// The maximum number of connections at once, for each listener.
     pub connections: usize,
-    /// Most connections at once from one address. IPv6 addresses in the same /64 network count as one address.
+    /// The maximum number of connections at once from one address. IPv6 addresses in the same /64 network count as one
+    /// address.
     pub connections_per_peer: usize,
-    /// Largest accepted request head in bytes.
+    /// The largest accepted request head in bytes.
     #[serde(with = "size")]
     pub max_head: usize,
-    /// Largest accepted body in bytes, unless the source has its own limit.
+    /// The largest accepted body in bytes, unless the source has its own limit.
     #[serde(with = "size")]
     pub max_body: usize,
     /// Bytes of bodies held in memory at once, over all requests.
     #[serde(with = "size")]
     pub bytes_in_flight: usize,
-    /// The certificate of `ingest`. `None`: no TLS.
+    /// The certificate of the ingest listener. If `None`, the listener does not use TLS.
     pub tls: Option<ServerTls>,
 }
 
@@ -66,7 +67,7 @@ pub enum ProcessRole {
     Ingest,
     /// Runs handlers.
     Worker,
-    /// Answers operators.
+    /// Serves the operator API and the dashboard.
     Operator,
 }
 
@@ -105,9 +106,9 @@ impl std::str::FromStr for ProcessRole {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a table of settings")]
 pub struct Recorder {
-    /// Most deliveries in one transaction.
+    /// The maximum number of deliveries in one transaction.
     pub batch: usize,
-    /// Most body bytes in one transaction.
+    /// The maximum number of body bytes in one transaction.
     #[serde(with = "size")]
     pub batch_bytes: usize,
     /// The maximum number of queued requests. Further requests get 503.
@@ -115,7 +116,7 @@ pub struct Recorder {
     /// The maximum total size of queued bodies, in bytes. A request that would exceed the limit gets 503.
     #[serde(with = "size")]
     pub queue_bytes: usize,
-    /// Transactions in flight at once.
+    /// The number of writers, each of which runs one transaction at a time.
     pub writers: usize,
     /// How long a request waits for its commit before it is answered 503.
     #[serde(with = "duration")]
@@ -126,7 +127,7 @@ pub struct Recorder {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a table of settings")]
 pub struct Worker {
-    /// Longest time between two polls for work when nothing wakes the worker.
+    /// The longest time between two polls for work when nothing wakes the worker.
     #[serde(with = "duration")]
     pub poll: Duration,
     /// Time between two heartbeats.
@@ -137,7 +138,7 @@ pub struct Worker {
     pub lease: Duration,
     /// A job is dead (`poison`) when this many workers have died while running it.
     pub rescues: u32,
-    /// Most jobs of one lane claimed at once.
+    /// The maximum number of jobs of one lane claimed at once.
     pub lane_claim: u32,
     /// How long a worker may keep running one lane's jobs before it yields to other lanes.
     #[serde(with = "duration")]
@@ -150,11 +151,11 @@ pub struct Worker {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a table such as { live = 6, retry = 3, replay = 1 }")]
 pub struct Shares {
-    /// First attempts.
+    /// The share for first attempts.
     pub live: u32,
-    /// Retries.
+    /// The share for retries.
     pub retry: u32,
-    /// Replays, which an operator ordered.
+    /// The share for replays that an operator requested.
     pub replay: u32,
 }
 
@@ -173,13 +174,13 @@ pub struct Retention {
     /// How long a repeated delivery is still recognised.
     #[serde(with = "duration")]
     pub receipts: Duration,
-    /// Payloads and attempts of sources of class `short`.
+    /// How long payloads and attempts are kept for sources of class `short`.
     #[serde(with = "duration")]
     pub short: Duration,
-    /// Payloads and attempts of sources of class `standard`.
+    /// How long payloads and attempts are kept for sources of class `standard`.
     #[serde(with = "duration")]
     pub standard: Duration,
-    /// Payloads and attempts of sources of class `long`.
+    /// How long payloads and attempts are kept for sources of class `long`.
     #[serde(with = "duration")]
     pub long: Duration,
 }

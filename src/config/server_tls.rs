@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 pub struct ServerTls {
     /// The certificate, followed by the intermediate certificates.
     pub cert: PemFile,
-    /// Its private key.
+    /// The certificate's private key.
     pub key: PemFile,
 }
 
@@ -23,7 +23,7 @@ pub struct ServerTls {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a reference to a file: { file = \"path\" }")]
 pub struct PemFile {
-    /// Its path.
+    /// The file's path.
     pub file: PathBuf,
 }
 
@@ -34,13 +34,15 @@ impl ServerTls {
         let chain: Vec<_> = CertificateDer::pem_slice_iter(&pem("cert", cert)?).filter_map(Result::ok).collect();
         if chain.is_empty() {
             return Err(format!(
-                "`server.tls.cert` ({}) holds no certificate in PEM: it begins with -----BEGIN CERTIFICATE-----",
+                "`server.tls.cert` ({}) holds no certificate in PEM format: it must begin with -----BEGIN \
+                 CERTIFICATE-----",
                 cert.display()
             ));
         }
         let private = PrivateKeyDer::from_pem_slice(&pem("key", key)?).map_err(|_| {
             format!(
-                "`server.tls.key` ({}) holds no private key in PEM without a passphrase: it begins with -----BEGIN PRIVATE KEY-----",
+                "`server.tls.key` ({}) holds no private key in PEM format without a passphrase: it must begin with \
+                 -----BEGIN PRIVATE KEY-----",
                 key.display()
             )
         })?;

@@ -128,7 +128,7 @@ impl<'t> Sheet<'t> {
         let sentence = phrase::from_toml(error.message());
         let at = error.span().map(|span| span.start + start);
         match at.and_then(|at| self.pieces.iter().rev().find(|p| p.start <= at).map(|p| (p, at - p.start))) {
-            None => ConfigError::said(sentence),
+            None => ConfigError::from_message(sentence),
             Some((Piece { origin: Origin::Variable(name), .. }, _)) => {
                 ConfigError::at(Location::Variable(name.clone()), sentence)
             }
@@ -171,7 +171,7 @@ fn place<'t>(
     span: &Range<usize>,
 ) -> Result<(), String> {
     let Some((segment, rest)) = path.split_first() else {
-        return Err("the name ends before it names a setting".to_owned());
+        return Err("the variable's name is incomplete: append the name of a setting".to_owned());
     };
     let same = |name: &str| name == segment || name.replace('-', "_") == *segment;
     let key = table.keys().find(|key| same(key.get_ref())).map(|key| key.get_ref().clone());
@@ -195,7 +195,7 @@ fn place<'t>(
             });
             match named {
                 Some(inner) if rest.len() > 1 => place(inner, &rest[1..], value, span),
-                Some(_) => Err("the name ends before it names a setting".to_owned()),
+                Some(_) => Err("the variable's name is incomplete: append the name of a setting".to_owned()),
                 None => Err(format!("there is no `{segment}` named `{}` in the file to override", rest[0])),
             }
         }

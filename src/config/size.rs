@@ -15,7 +15,7 @@ pub fn parse(text: &str) -> Result<usize, String> {
     number.checked_mul(*bytes).ok_or_else(refused)
 }
 
-/// Writes what [`parse`] reads.
+/// Formats a size in the notation that [`parse`] reads.
 pub fn show(bytes: usize) -> String {
     let (unit, size) =
         UNITS.iter().find(|(_, size)| bytes >= *size && bytes.is_multiple_of(*size)).unwrap_or(&("B", 1));

@@ -27,29 +27,31 @@ pub struct Source {
     /// The same secrets in the same order, ready for verification.
     #[serde(skip)]
     pub keys: Vec<Key>,
-    /// A secret path segment after the source's name: `/in/{name}/{url_key}`. `None`: the URL has no such segment.
+    /// A secret path segment after the source's name: `/in/{name}/{url_key}`. If `None`, the URL has no such segment.
     pub url_key: Option<Secret>,
     /// Whether all paths below the source's own path belong to it too.
     pub subpaths: bool,
     /// The URL at which providers reach this source, instead of `server.public_url`.
     pub public_url: Option<String>,
-    /// The tenant that the events belong to. `None`: no tenant.
+    /// The tenant that the events belong to. If `None`, there is no tenant.
     pub tenant: Option<Name>,
     /// The source's share of a handler's concurrency, relative to the other sources of that handler.
     pub weight: u16,
-    /// Whether the signature covers a compressed body before or after decompression. `None`: the provider's default.
+    /// Whether the signature covers a compressed body before or after decompression. If `None`, the provider's default
+    /// applies.
     pub signed: Option<SignedForm>,
-    /// How old or how far ahead a signed timestamp may be. `None`: the provider's limit.
+    /// How old or how far ahead a signed timestamp may be. If `None`, the provider's limit applies.
     #[serde(with = "duration::optional")]
     pub tolerance: Option<Duration>,
-    /// Largest body in bytes; `None`: `server.max_body`.
+    /// The maximum body size in bytes. If `None`, `server.max_body` applies.
     #[serde(with = "size::optional")]
     pub max_body: Option<usize>,
-    /// Networks that may post. Empty: all networks.
+    /// The networks that may send requests. An empty list allows all networks.
     pub allow_from: Vec<Network>,
-    /// Most deliveries that one process accepts per period. `None`: no limit.
+    /// The maximum number of deliveries that one process accepts per period. If `None`, there is no limit.
     pub rate: Option<Rate>,
-    /// Most requests that one process accepts from one address per period, valid or not. `None`: no limit.
+    /// The maximum number of requests that one process accepts from one address per period, valid or not. If `None`,
+    /// there is no limit.
     pub peer_rate: Option<Rate>,
     /// How to treat a known id that comes with another body.
     pub on_conflict: OnConflict,
@@ -59,19 +61,19 @@ pub struct Source {
     pub quarantine: bool,
     /// How long payloads are kept.
     pub retention: RetentionClass,
-    /// Locations of the delivery id, as written. `None`: the provider's. This field, the next three and `hmac` are kept
-    /// for display only, because `provider` already includes them.
+    /// Locations of the delivery id, as written. If `None`, the provider's locations are used. This field, the next
+    /// three and `hmac` are kept for display only, because `provider` already includes them.
     pub delivery_id: Option<Vec<String>>,
-    /// Locations of the event type. `None`: the provider's.
+    /// Locations of the event type. If `None`, the provider's locations are used.
     pub event_type: Option<Vec<String>>,
-    /// Locations of the ordering key. `None`: the provider's.
+    /// Locations of the ordering key. If `None`, the provider's locations are used.
     pub ordering_key: Option<Vec<String>>,
-    /// Locations of the version. `None`: the provider's.
+    /// Locations of the version. If `None`, the provider's locations are used.
     pub version: Option<Vec<String>>,
     /// The acknowledgement that replaces the provider's usual one.
     pub reply: Option<Reply>,
-    /// How long a responding handler may take, measured from the arrival of the request's headers. `None`: slightly
-    /// less than the provider's timeout.
+    /// How long a responding handler may take, measured from the arrival of the request's headers. The default is
+    /// slightly less than the provider's timeout.
     #[serde(with = "duration::optional")]
     pub respond_within: Option<Duration>,
     /// How requests are signed, for provider `hmac`.
@@ -95,7 +97,7 @@ impl Source {
 pub enum OnConflict {
     /// The delivery is stored, but gets no jobs until an operator releases it.
     Park,
-    /// It is handled as a delivery of its own.
+    /// The request is handled as a separate delivery.
     Process,
 }
 
@@ -208,14 +210,14 @@ impl SourceSettings {
         };
         let provider = complaints.take(provider::resolve(&wanted))?;
         if is_empty && !provider.offers_secrets() {
-            complaints.say(format!(
+            complaints.push(format!(
                 "`{setting}` is empty: without a secret anyone could post to /in/{name}; add {{ env = \"VARIABLE\" }}"
             ));
         }
         for secret in secrets.iter().filter(|secret| provider.takes_commands() && secret.name().is_none()) {
-            complaints.say(format!(
-                "`{setting}` ({reference}) has no `name`, which says whose token it is: write {{ name = \"CALLER\", … }}, the same for \
-                 all tokens of one caller",
+            complaints.push(format!(
+                "`{setting}` ({reference}) has no `name`, which identifies the caller: write {{ name = \"CALLER\", … \
+                 }}, the same for all tokens of one caller",
                 reference = secret.reference()
             ));
         }

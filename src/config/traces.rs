@@ -11,7 +11,7 @@ use super::secret::Keyring;
 #[derive(Debug, Clone, Serialize)]
 #[non_exhaustive]
 pub struct Traces {
-    /// The base URL of a collector that takes OTLP over HTTP. `None`: nothing is traced.
+    /// The base URL of a collector that takes OTLP over HTTP. If `None`, nothing is traced.
     #[serde(serialize_with = "as_optional_text", skip_serializing_if = "Option::is_none")]
     pub otlp: Option<Url>,
     /// Credentials for the collector, sent in the `authorization` header.
@@ -33,7 +33,7 @@ pub(super) struct TracesSettings {
 impl TracesSettings {
     pub(super) fn resolve(self, keyring: &Keyring<'_>, complaints: &mut Complaints) -> Traces {
         if !(0.0..=1.0).contains(&self.sample) {
-            complaints.say(format!("`traces.sample` is {}: write a share from 0 to 1, such as 0.1", self.sample));
+            complaints.push(format!("`traces.sample` is {}: write a share from 0 to 1, such as 0.1", self.sample));
         }
         Traces {
             otlp: self.otlp.and_then(|text| complaints.take(destination("traces", "otlp", &text))),

@@ -11,8 +11,8 @@ pub(super) fn check(setting: &str, key: Secret) -> Result<Secret, String> {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_' | b'~');
     if !(SHORTEST..=LONGEST).contains(&text.len()) || !text.bytes().all(plain) {
         return Err(format!(
-            "`{setting}` ({}) must be {SHORTEST} to {LONGEST} of A-Z, a-z, 0-9, `-`, `.`, `_` and `~`, since it stands in \
-             a URL: `openssl rand -hex 16` makes one",
+            "`{setting}` ({}) must be {SHORTEST} to {LONGEST} of A-Z, a-z, 0-9, `-`, `.`, `_` and `~`, since it is \
+             part of a URL: `openssl rand -hex 16` makes one",
             key.reference()
         ));
     }

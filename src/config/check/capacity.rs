@@ -60,7 +60,7 @@ fn zeros(config: &Config, found: &mut Findings) {
     }
     if config.server.max_head < SMALLEST_HEAD {
         found.error(format!(
-            "`server.max_head` is {}, and honest requests need more: make it at least {}",
+            "`server.max_head` is {}, and normal requests need more: make it at least {}",
             show(config.server.max_head),
             show(SMALLEST_HEAD)
         ));
@@ -86,7 +86,7 @@ fn zeros(config: &Config, found: &mut Findings) {
 fn shares(config: &Config, found: &mut Findings) {
     for source in config.sources.values().filter(|source| !(1..=100).contains(&source.weight)) {
         found.error(format!(
-            "`source.{}.weight` is {}: make it 1 to 100; a source that is to receive nothing has `enabled = false`",
+            "`source.{}.weight` is {}: make it 1 to 100; to disable the source, set `enabled = false`",
             source.name, source.weight
         ));
     }
@@ -94,8 +94,8 @@ fn shares(config: &Config, found: &mut Findings) {
     let takers = config.takers().map(|taker| (taker.section, taker.policy));
     for (section, _) in handlers.into_iter().chain(takers).filter(|(_, h)| h.burst.is_some() && h.rate.is_none()) {
         found.error(format!(
-            "`{section}.burst` is set and `{section}.rate` is not, so there is nothing to burst above: add a rate such as \
-             \"100/s\" or remove the burst"
+            "`{section}.burst` is set and `{section}.rate` is not, but a burst needs a rate limit: add a rate such \
+             as \"100/s\" or remove the burst"
         ));
     }
 }
@@ -105,7 +105,7 @@ fn pooler(config: &Config, found: &mut Findings) {
     if database.pooler && database.listen {
         found.error(
             "`database.listen` is on and `database.pooler` too, but LISTEN needs a session of its own: set \
-             `database.listen` to false, and work is found by `worker.poll`"
+             `database.listen` to false, and workers will find jobs by polling (`worker.poll`)"
                 .to_owned(),
         );
     }
@@ -138,8 +138,8 @@ fn recorder(config: &Config, found: &mut Findings) {
     // An additional writer records large events.
     if recorder.writers + 1 > config.database.ingest_connections as usize {
         found.warning(format!(
-            "`recorder.writers` ({}) and the one for large events are more than `database.ingest_connections` ({}), so some \
-             wait for a connection: raise the connections or lower the writers",
+            "`recorder.writers` ({}) plus the extra writer for large events exceed `database.ingest_connections` \
+             ({}), so some wait for a connection: raise the connections or lower the writers",
             recorder.writers, config.database.ingest_connections
         ));
     }
@@ -149,8 +149,9 @@ fn connections(config: &Config, found: &mut Findings) {
     let (of_one, in_all) = (config.server.connections_per_peer, config.server.connections);
     if of_one >= in_all {
         found.warning(format!(
-            "`server.connections_per_peer` ({of_one}) is not less than `server.connections` ({in_all}), so one address can take \
-             every place: lower it, and list proxies of yours in `server.trusted_proxies`, which are not counted"
+            "`server.connections_per_peer` ({of_one}) is not less than `server.connections` ({in_all}), so one \
+             address can use all connections: lower it, and list your proxies in `server.trusted_proxies` to exempt \
+             them from the limit"
         ));
     }
 }
@@ -158,8 +159,8 @@ fn connections(config: &Config, found: &mut Findings) {
 fn overload(config: &Config, found: &mut Findings) {
     if config.intake.overload && config.intake.log == IntakeLog::Off {
         found.error(
-            "`intake.overload` is on and `intake.log` is \"off\", so there is no log for a burst to wait in: set `intake.log` to \
-             \"local\""
+            "`intake.overload` is on and `intake.log` is \"off\", so there is no log to buffer excess requests: set \
+             `intake.log` to \"local\""
                 .to_owned(),
         );
     }
@@ -169,8 +170,8 @@ fn body(setting: &str, max_body: usize, config: &Config, found: &mut Findings) {
     let in_flight = config.server.bytes_in_flight;
     if max_body <= in_flight && max_body.saturating_mul(2) > in_flight {
         found.error(format!(
-            "`{setting}` ({}) is more than half of `server.bytes_in_flight` ({}), and a body may hold no more than it leaves to \
-             others: raise `server.bytes_in_flight` or lower `{setting}`",
+            "`{setting}` ({}) is more than half of `server.bytes_in_flight` ({}), but a single body may use at most \
+             half: raise `server.bytes_in_flight` or lower `{setting}`",
             show(max_body),
             show(in_flight)
         ));
@@ -182,7 +183,7 @@ fn body(setting: &str, max_body: usize, config: &Config, found: &mut Findings) {
     }
     for (holder, bytes) in holders.into_iter().filter(|(_, bytes)| max_body > *bytes) {
         found.error(format!(
-            "`{setting}` ({}) is larger than `{holder}` ({}), so a body of that size could never be taken: raise \
+            "`{setting}` ({}) is larger than `{holder}` ({}), so a body of that size could never be accepted: raise \
              `{holder}` or lower `{setting}`",
             show(max_body),
             show(bytes)

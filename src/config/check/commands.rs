@@ -9,8 +9,8 @@ pub(super) fn check(config: &Config, found: &mut Findings) {
         for (setting, is_set) in [("delivery_id", source.delivery_id.is_some()), ("reply", source.reply.is_some())] {
             if is_set {
                 found.error(format!(
-                    "`source.{}.{setting}` has no effect with the provider \"api\", whose callers send an Idempotency-Key and get a \
-                     pointer: remove it",
+                    "`source.{}.{setting}` has no effect with the provider \"api\", whose callers send an \
+                     Idempotency-Key and get a status URL: remove it",
                     source.name
                 ));
             }
@@ -41,10 +41,10 @@ fn repeats(forward: &Forward, commands: Option<&Source>, found: &mut Findings) {
     }
     if let Some(source) = commands.filter(|_| chosen.is_empty()) {
         found.error(format!(
-            "`forward.{name}` takes the commands of `source.{}`, and a second try could have a second effect. Choose how to prevent \
-             that: `method = \"PUT\"` with {{key}} in `to`, `lookup` with a URL that answers 404 until {{key}} is done, or `hold = true`, \
-             and a person approves each second try. If the destination honours the header Idempotency-Key itself, write \
-             `idempotent = true`",
+            "`forward.{name}` takes the commands of `source.{}`, and a retry could repeat a command's effect. Choose \
+             how to prevent that: `method = \"PUT\"` with {{key}} in `to`, `lookup` with a URL that answers 404 until \
+             {{key}} is done, or `hold = true`, so that a person approves such retries. If the destination honours \
+             the header Idempotency-Key itself, write `idempotent = true`",
             source.name
         ));
     }

@@ -34,16 +34,16 @@ fn open_headers(config: &Config, found: &mut Findings) {
     let ids = open(Warning::IdNotSigned);
     if !ids.is_empty() {
         found.note(format!(
-            "{}: the delivery id is not signed, so whoever has seen one request can send it again under another id. Such a \
-             delivery is linked to the first; `replay_guard = \"park\"` keeps it from the handlers",
+            "{}: the delivery id is not signed, so anyone who captures a request can resend it under another id. \
+             Such a delivery is linked to the first; `replay_guard = \"park\"` keeps it from the handlers",
             ids.join(", ")
         ));
     }
     let types = open(Warning::EventTypeNotSigned);
     if !types.is_empty() {
         found.note(format!(
-            "{}: the event type is not signed, so whoever has seen one request can send it again as another event: let \
-             handlers look at the body, too",
+            "{}: the event type is not signed, so anyone who captures a request can resend it with another type: \
+             check the body in your handlers, too",
             types.join(", ")
         ));
     }

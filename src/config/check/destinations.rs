@@ -11,8 +11,8 @@ use crate::outbound::{Unexpected, Word, judge};
 pub(super) fn check(config: &Config, found: &mut Findings) {
     if config.outbound.allow.iter().any(Network::is_everybody) {
         found.warning(
-            "`outbound.allow` holds every address, so whoever owns the name of a destination can lead its forward to any \
-             machine of yours: name the networks that your destinations are in"
+            "`outbound.allow` holds every address, so anyone who controls a destination's DNS name can point the \
+             forward at any of your machines: list only the networks that your destinations are in"
                 .to_owned(),
         );
     }
@@ -30,14 +30,14 @@ pub(super) fn check(config: &Config, found: &mut Findings) {
         }
         if config.outbound.allow.is_empty() && forward.to.host_str().is_some_and(is_usually_private) {
             found.note(format!(
-                "`forward.{name}.to` has a name that others could own, so it may lead to public addresses only: if it is in your \
-                 network, add that to `outbound.allow`"
+                "`forward.{name}.to` has a host name that is not reserved for private use, so it may resolve only to \
+                 public addresses: if the host is in your network, add that network to `outbound.allow`"
             ));
         }
         for setting in own(forward, config) {
             found.error(format!(
-                "`forward.{name}.to` is hookgate's own `{setting}`, so deliveries would go in circles: point it at your \
-                 application"
+                "`forward.{name}.to` is hookgate's own `{setting}`, so deliveries would be forwarded in a loop: \
+                 point it at your application"
             ));
         }
     }

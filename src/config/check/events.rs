@@ -34,7 +34,8 @@ fn doubts(config: &Config, setting: &str, from: &Pattern, patterns: &[&str]) -> 
             Doubt::Unknown => (
                 false,
                 format!(
-                    "{setting} has \"{pattern}\", which matches no event of {title} that hookgate knows: is it spelt as there?"
+                    "{setting} has \"{pattern}\", which matches no event of {title} that hookgate knows: check the \
+                     spelling in the provider's documentation"
                 ),
             ),
         })

@@ -7,7 +7,7 @@ pub(super) fn check(config: &Config, found: &mut Findings) {
     limits("handler_defaults", &config.handler_defaults, found);
     for taker in config.takers() {
         limits(&taker.section, taker.policy, found);
-        useless(&taker.section, taker.policy, &config.handler_defaults, found);
+        ineffective_options(&taker.section, taker.policy, &config.handler_defaults, found);
     }
 }
 
@@ -28,13 +28,14 @@ fn limits(section: &str, policy: &HandlerPolicy, found: &mut Findings) {
 /// Reports options that have no effect with the forward's `order`. Options inherited from `handler_defaults` are not
 /// reported. The exception is `order = "latest"` with `on_failure` "skip" or "halt": these contradict each other
 /// wherever they were set.
-fn useless(section: &str, policy: &HandlerPolicy, defaults: &HandlerPolicy, found: &mut Findings) {
+fn ineffective_options(section: &str, policy: &HandlerPolicy, defaults: &HandlerPolicy, found: &mut Findings) {
     let order = policy.order.as_str();
     if policy.order == Order::Latest && policy.on_failure != OnFailure::Block {
         let said = if policy.on_failure == OnFailure::Skip { "skip" } else { "halt" };
         found.error(format!(
-            "`{section}.on_failure` is \"{said}\" and `{section}.order` is \"latest\", which has no head to {said}: its newest \
-             waits for its retry and gives way to a newer one; write on_failure = \"block\" or order = \"lane\""
+            "`{section}.on_failure` is \"{said}\" and `{section}.order` is \"latest\", which has no head to {said}: \
+             a failed job waits for its retry unless a newer version replaces it; write on_failure = \"block\" or \
+             order = \"lane\""
         ));
     }
     let options = [
@@ -46,7 +47,8 @@ fn useless(section: &str, policy: &HandlerPolicy, defaults: &HandlerPolicy, foun
     ];
     for (option, _) in options.into_iter().filter(|(_, said)| *said) {
         found.error(format!(
-            "`{section}.{option}` means nothing while `{section}.order` is \"{order}\": choose another order or remove it"
+            "`{section}.{option}` has no effect while `{section}.order` is \"{order}\": choose another order or \
+             remove it"
         ));
     }
 }

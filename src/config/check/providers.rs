@@ -25,8 +25,8 @@ fn pasted(source: &Source, found: &mut Findings) {
     }
     for secret in source.secrets.iter().filter(|secret| secret.expose().starts_with("whsec_")) {
         found.note(format!(
-            "`source.{}.secrets` ({}) begins with `whsec_`, as secrets of Stripe and of Standard Webhooks do: is it the one that {} \
-             shows?",
+            "`source.{}.secrets` ({}) begins with `whsec_`, as secrets of Stripe and of Standard Webhooks do: check \
+             that you copied the secret from {}",
             source.name,
             secret.reference(),
             provider.title
@@ -58,22 +58,22 @@ fn promises(source: &Source, config: &Config, found: &mut Findings) {
     let (name, provider) = (&source.name, &source.provider);
     if provider.delivery_id.is_empty() {
         found.warning(format!(
-            "`source.{name}` has no `delivery_id` and its provider \"{}\" declares none, so a repeated delivery is handled \
-             again: say where the id is",
+            "`source.{name}` has no `delivery_id` and its provider \"{}\" declares none, so a repeated delivery is \
+             handled again: set `delivery_id` to the location of the event's id",
             provider.name
         ));
     }
     if !provider.resends_automatically {
         if config.intake.log == IntakeLog::Off {
             found.warning(format!(
-                "`source.{name}`: {} does not send again by itself and `intake.log` is \"off\", so what comes while the \
-                 database is away has to be sent again by hand: set `intake.log` to \"local\"",
+                "`source.{name}`: {} does not send again by itself and `intake.log` is \"off\", so you must manually \
+                 resend webhooks that arrive during a database outage: set `intake.log` to \"local\"",
                 provider.title
             ));
         } else {
             found.note(format!(
-                "`source.{name}`: {} does not send again by itself, so what comes while hookgate is away has to be sent \
-                 again by hand",
+                "`source.{name}`: {} does not send again by itself, so you must manually resend webhooks that arrive \
+                 while hookgate is down",
                 provider.title
             ));
         }
@@ -81,8 +81,8 @@ fn promises(source: &Source, config: &Config, found: &mut Findings) {
     let receipts = config.retention.receipts;
     if receipts < provider.retry_horizon {
         found.error(format!(
-            "`retention.receipts` ({}) is shorter than `source.{name}`\'s provider may send again ({}), so a late copy \
-             would be handled twice: guards outlive what they guard, so raise it",
+            "`retention.receipts` ({}) is shorter than the retry period of `source.{name}`\'s provider ({}), so a \
+             late duplicate would be handled twice: guards outlive what they guard, so raise it",
             show(receipts),
             show(provider.retry_horizon)
         ));
@@ -97,7 +97,8 @@ fn promises(source: &Source, config: &Config, found: &mut Findings) {
     if let Some(within) = source.respond_within {
         if within.is_zero() {
             found.error(format!(
-                "`source.{name}.respond_within` is 0, so no handler could ever answer: give it some time or leave it out"
+                "`source.{name}.respond_within` is 0, so no handler could ever answer: set a duration above zero or \
+                 leave it out"
             ));
         }
         if within >= provider.ack_deadline {
@@ -114,8 +115,8 @@ fn promises(source: &Source, config: &Config, found: &mut Findings) {
     };
     if let Some(largest) = provider.max_body.filter(|largest| *largest > max_body) {
         found.warning(format!(
-            "`{setting}` ({}) is smaller than what `source.{name}`\'s provider may send ({}), which is then refused: raise \
-             it",
+            "`{setting}` ({}) is smaller than the largest body that `source.{name}`\'s provider may send ({}), so \
+             large requests would be refused: raise the limit",
             show_size(max_body),
             show_size(largest)
         ));
@@ -127,8 +128,8 @@ fn coverage(source: &Source, config: &Config, found: &mut Findings) {
     let (name, provider) = (&source.name, &source.provider);
     if !provider.covers.body && source.url_key.is_none() && !provider.takes_commands() {
         found.warning(format!(
-            "`source.{name}`: nothing that {} sends vouches for the body, so whoever has seen one request can write any \
-             other: set `source.{name}.url_key`, and keep the whole URL as secret as the secret",
+            "`source.{name}`: nothing that {} sends vouches for the body, so anyone who captures a request can forge \
+             others: set `source.{name}.url_key`, and keep the whole URL secret",
             provider.title
         ));
     }
@@ -137,8 +138,9 @@ fn coverage(source: &Source, config: &Config, found: &mut Findings) {
     let answers_with_url = provider.handshake.iter().any(|handshake| matches!(handshake.answer, Answer::Hashed(..)));
     if (provider.scheme.signs_url() || answers_with_url) && !url_is_known && config.server.trusted_proxies.is_empty() {
         found.warning(format!(
-            "`source.{name}`: {} vouches for the URL it calls, which hookgate does not know behind a proxy, and \
-             then refuses every request: set `server.public_url` or `source.{name}.public_url`, or else `server.trusted_proxies`",
+            "`source.{name}`: {} uses the request URL for verification. Behind a proxy, hookgate does not know that \
+             URL and refuses every request: set `server.public_url` or `source.{name}.public_url`, or else \
+             `server.trusted_proxies`",
             provider.title
         ));
     }
@@ -151,8 +153,8 @@ fn lanes(source: &Source, config: &Config, found: &mut Findings) {
     let takers = config.takers().filter(|taker| taker.from.matches(source.name.as_str()));
     for taker in takers.filter(|taker| taker.policy.order != Order::None && taker.policy.ordering_key.is_none()) {
         found.warning(format!(
-            "`{}.order` is \"{}\" and `source.{}` has no `ordering_key`, nor does its provider declare one, so \
-             all its events share one lane: say where the key is",
+            "`{}.order` is \"{}\" and `source.{}` has no `ordering_key`, nor does its provider declare one, so all \
+             its events share one lane: set `ordering_key` to the location of the key",
             taker.section,
             taker.policy.order.as_str(),
             source.name

@@ -6,8 +6,8 @@ use crate::config::Config;
 pub(super) fn check(config: &Config, found: &mut Findings) {
     if config.secrets.seal_payloads && config.secrets.sealing_key.is_none() {
         found.error(
-            "`secrets.seal_payloads` is on and `secrets.sealing_key` is not set, so there is nothing to seal with: make a key with \
-             `openssl rand -base64 32` and refer to it there"
+            "`secrets.seal_payloads` is on and `secrets.sealing_key` is not set, so payloads can't be encrypted: \
+             make a key with `openssl rand -base64 32` and refer to it there"
                 .to_owned(),
         );
     }

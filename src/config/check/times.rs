@@ -30,7 +30,7 @@ fn zeros(config: &Config, found: &mut Findings) {
     ];
     for (setting, duration) in settings {
         if duration.is_zero() {
-            found.error(format!("`{setting}` is 0: give it some time, as in hookgate.default.toml"));
+            found.error(format!("`{setting}` is 0: set a duration above zero, as in hookgate.default.toml"));
         }
     }
 }
@@ -51,7 +51,7 @@ fn breaker(config: &Config, found: &mut Findings) {
     let (open_for, longest) = (config.breaker.open_for, config.breaker.longest);
     if open_for > longest {
         found.error(format!(
-            "`breaker.open_for` ({}) is longer than `breaker.longest` ({}): lower the one or raise the other",
+            "`breaker.open_for` ({}) is longer than `breaker.longest` ({}): lower `open_for` or raise `longest`",
             show(open_for),
             show(longest)
         ));
@@ -61,12 +61,12 @@ fn breaker(config: &Config, found: &mut Findings) {
 fn policy(section: &str, policy: &HandlerPolicy, config: &Config, found: &mut Findings) {
     let grace = config.server.shutdown_grace;
     if policy.timeout.is_zero() {
-        found.error(format!("`{section}.timeout` is 0, so no attempt could succeed: give it some time"));
+        found.error(format!("`{section}.timeout` is 0, so no attempt could succeed: set a duration above zero"));
     }
     if policy.timeout > grace {
         found.warning(format!(
-            "`{section}.timeout` ({}) is longer than `server.shutdown_grace` ({}), so a stop can cut a running attempt \
-             off and it will run again: raise the grace or lower the timeout",
+            "`{section}.timeout` ({}) is longer than `server.shutdown_grace` ({}), so a shutdown can interrupt an \
+             attempt and the job will run again: raise the grace or lower the timeout",
             show(policy.timeout),
             show(grace)
         ));
@@ -79,8 +79,8 @@ fn policy(section: &str, policy: &HandlerPolicy, config: &Config, found: &mut Fi
         && horizon < *first
     {
         found.error(format!(
-            "`{section}.give_up_after` ({}) is shorter than the first wait of `{section}.retry` ({}), so nothing would be \
-             retried: raise the one or shorten the other",
+            "`{section}.give_up_after` ({}) is shorter than the first wait of `{section}.retry` ({}), so nothing \
+             would be retried: raise `give_up_after` or shorten that wait",
             show(horizon),
             show(*first)
         ));
@@ -112,7 +112,8 @@ fn horizons(config: &Config, found: &mut Findings) {
         let kept: Duration = config.retention.of(class);
         if kept.is_zero() {
             found.error(format!(
-                "`retention.{}` is 0, so payloads would go before they are handled: keep them at least a day",
+                "`retention.{}` is 0, so payloads would be deleted before they are handled: keep them at least a \
+                 day",
                 class.as_str()
             ));
         }

@@ -24,7 +24,7 @@ pub(super) fn check(config: &Config, found: &mut Findings) {
     for taker in config.takers() {
         if !names.insert(taker.name) {
             found.error(format!(
-                "two [[forward]]s or [[pull]]s have the `name` \"{}\", and it can only be that of one handler: rename one",
+                "two [[forward]]s or [[pull]]s have the `name` \"{}\", but handler names must be unique: rename one",
                 taker.name
             ));
         }
@@ -43,7 +43,8 @@ fn listeners(config: &Config, found: &mut Findings) {
     let is_shared = ingest.ip() == operator.ip() || ingest.ip().is_unspecified() || operator.ip().is_unspecified();
     if ingest.port() != 0 && ingest.port() == operator.port() && is_shared {
         found.error(format!(
-            "`server.ingest` ({ingest}) and `server.operator` ({operator}) are one port: give the operator listener another"
+            "`server.ingest` ({ingest}) and `server.operator` ({operator}) use the same port: choose another port \
+             for the operator listener"
         ));
     }
     let mut names = BTreeSet::new();
@@ -73,7 +74,7 @@ fn listeners(config: &Config, found: &mut Findings) {
     }
     if server.trusted_proxies.iter().any(Network::is_everybody) {
         found.warning(
-            "`server.trusted_proxies` holds every address, so anybody may say who they are and which URL they called: \
+            "`server.trusted_proxies` holds every address, so any sender can forge its address and the request URL: \
              name the networks of your proxies"
                 .to_owned(),
         );
@@ -87,11 +88,13 @@ fn addresses(config: &Config, found: &mut Findings) {
     for source in config.sources.values().filter(|source| !source.allow_from.is_empty()) {
         let setting = format!("source.{}.allow_from", source.name);
         if source.allow_from.iter().any(Network::is_everybody) {
-            found.warning(format!("`{setting}` holds every address, so it refuses nobody: name the sender's networks"));
+            found.warning(format!(
+                "`{setting}` holds every address, so it blocks no sender: name the sender's networks"
+            ));
         } else if server.trusted_proxies.iter().any(Network::is_everybody) {
             found.error(format!(
-                "`{setting}` is set and `server.trusted_proxies` holds every address, so anybody could write an address that is \
-                 allowed: name the networks of your proxies"
+                "`{setting}` is set and `server.trusted_proxies` holds every address, so any sender could forge an \
+                 allowed address: name the networks of your proxies"
             ));
         } else if server.trusted_proxies.is_empty() && server.ingest.ip().is_loopback() {
             found.warning(format!(
@@ -130,8 +133,8 @@ fn roles(config: &Config, found: &mut Findings) {
         .collect();
     if config.database.url.is_none() && !missing.is_empty() {
         found.error(format!(
-            "`server.roles` leaves out {} and `database.url` is not set, but hookgate's own Postgres serves one process \
-             that does it all: set `database.url` to a shared Postgres or give this process every role",
+            "`server.roles` leaves out {} and `database.url` is not set, but hookgate's own Postgres supports only a \
+             single process with all roles: set `database.url` to a shared Postgres or give this process every role",
             missing.join(" and ")
         ));
     }
@@ -143,16 +146,16 @@ fn responds(forward: &Forward, config: &Config, found: &mut Findings) {
         let both = other.events.iter().any(|event| forward.events.iter().any(|pattern| pattern.overlaps(event)));
         if both && other.from.overlaps(&forward.from) {
             found.error(format!(
-                "`forward.{}.respond` and `forward.{}.respond` are both true and their events overlap, and a request has one \
-                 answer: narrow the events of one of them, or let only one respond",
+                "`forward.{}.respond` and `forward.{}.respond` are both true and their events overlap, but a request \
+                 can have only one response: narrow the events of one of them, or let only one respond",
                 other.name, forward.name
             ));
         }
     }
     if forward.respond && forward.policy.order != Order::None {
         found.error(format!(
-            "`forward.{0}.respond` is true and `forward.{0}.order` is not \"none\": behind other jobs its answer would come too \
-             late, so remove one of the two",
+            "`forward.{0}.respond` is true and `forward.{0}.order` is not \"none\": a job that waits for other jobs \
+             would respond too late, so remove one of the two",
             forward.name
         ));
     }

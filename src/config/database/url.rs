@@ -124,8 +124,9 @@ pub(super) fn fetch(keyring: &Keyring<'_>, setting: SecretSetting) -> Result<Dat
     }
     let url = Url::parse(secret.expose()).ok().filter(|url| matches!(url.scheme(), "postgres" | "postgresql"));
     match url {
-        Some(url) if is_torn(&url) => Err(format!(
-            "`database.url` ({from}) has an @ behind its host, so its password probably holds a character that ends it: {ESCAPE}"
+        Some(url) if has_split_password(&url) => Err(format!(
+            "`database.url` ({from}) has an @ after its host, so its password probably contains an unescaped special \
+             character: {ESCAPE}"
         )),
         Some(_) => Ok(DatabaseUrl(secret)),
         None => Err(format!(
@@ -136,7 +137,7 @@ pub(super) fn fetch(keyring: &Keyring<'_>, setting: SecretSetting) -> Result<Dat
 
 /// Whether an `@` appears after the host, a sign that the parser split an unescaped password. An `@` in the value of a
 /// known parameter does not count.
-fn is_torn(url: &Url) -> bool {
+fn has_split_password(url: &Url) -> bool {
     let parameter = |pair: &str| pair.contains('@') && !is_known(pair.split('=').next().unwrap_or_default());
     url.path().contains('@')
         || url.fragment().is_some_and(|fragment| fragment.contains('@'))

@@ -48,7 +48,10 @@ impl Basic {
         keyring: &Keyring<'_>,
     ) -> Result<StaticHeader, String> {
         if self.user.contains(':') {
-            return Err(format!("`{key}.user` has a colon in it, where its password would begin: it cannot be sent"));
+            return Err(format!(
+                "`{key}.user` has a colon in it, which Basic authentication uses as a separator: choose another user \
+                 name"
+            ));
         }
         let password = keyring.fetch(&format!("{key}.password"), self.password)?;
         let pair = BASE64_STANDARD.encode(format!("{}:{}", self.user, password.expose()));

@@ -49,7 +49,7 @@ enum Statuses {
 impl Permanent {
     /// Whether a job is not retried after this status.
     pub fn holds(&self, status: u16) -> bool {
-        !says_later(status)
+        !is_retryable(status)
             && self.0.iter().any(|listed| match *listed {
                 Statuses::One(one) => one == status,
                 Statuses::Class(class) => class == status / 100,
@@ -59,14 +59,14 @@ impl Permanent {
 
 /// Whether the destination asks for a later retry: request timeout, too early, too many requests, or an error on its
 /// side.
-fn says_later(status: u16) -> bool {
+fn is_retryable(status: u16) -> bool {
     matches!(status, 408 | 425 | 429 | 500..)
 }
 
 impl Statuses {
     fn one(status: u64) -> Result<Self, String> {
         match u16::try_from(status) {
-            Ok(status) if (300..600).contains(&status) && !says_later(status) => Ok(Self::One(status)),
+            Ok(status) if (300..600).contains(&status) && !is_retryable(status) => Ok(Self::One(status)),
             Ok(200..300) => Err(format!("{status} is a success: nothing is retried after it anyway")),
             Ok(status @ 300..600) => {
                 Err(format!("{status} asks for another try later, so it is always retried: leave it out"))

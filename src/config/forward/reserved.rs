@@ -6,7 +6,7 @@ use std::borrow::Cow;
 /// Headers about the connection and the framing of the bytes. Each hop sets its own (RFC 9110 section 7.6.1).
 pub(crate) fn is_of_a_hop(name: &str) -> bool {
     matches!(
-        &*read(name),
+        &*normalize(name),
         "connection"
             | "keep-alive"
             | "proxy-connection"
@@ -25,13 +25,13 @@ pub(crate) fn is_of_a_hop(name: &str) -> bool {
 
 /// Headers that only hookgate sets, so that nobody else can impersonate hookgate.
 pub(crate) fn is_ours(name: &str) -> bool {
-    let name = read(name);
+    let name = normalize(name);
     name.starts_with("hookgate-")
         || matches!(&*name, "webhook-id" | "webhook-timestamp" | "webhook-signature" | "idempotency-key")
 }
 
 /// Normalizes a header name by replacing `_` with `-`. CGI, WSGI and PHP convert headers to variables, and so can't
 /// distinguish `webhook_id` from `webhook-id`.
-fn read(name: &str) -> Cow<'_, str> {
+fn normalize(name: &str) -> Cow<'_, str> {
     if name.contains('_') { name.replace('_', "-").into() } else { name.into() }
 }

@@ -24,7 +24,7 @@ pub struct Repeats {
     /// Whether a person must approve each event before it is sent. For commands, approval is needed only to retry a
     /// request that may already have taken effect.
     pub hold: bool,
-    /// How long a held job waits for approval before it is rejected. `None`: no limit.
+    /// How long a held job waits for approval before it is rejected. If `None`, there is no limit.
     #[serde(with = "duration::optional", skip_serializing_if = "Option::is_none")]
     pub hold_for: Option<Duration>,
     /// Whether the destination honours `Idempotency-Key`.
@@ -63,7 +63,7 @@ pub(super) fn as_written<S: Serializer>(url: &Option<Url>, out: S) -> Result<S::
     out.serialize_str(&url.as_ref().map(|url| with_key(url, KEY)).unwrap_or_default())
 }
 
-/// The settings as written.
+/// The forward's retry safety settings, before validation.
 pub(super) struct Wanted<'a> {
     pub(super) prefix: &'a str,
     pub(super) to: &'a Url,
@@ -111,14 +111,14 @@ impl Wanted<'_> {
         if let Some(lookup) = &lookup {
             if !has_key(lookup) {
                 return Err(format!(
-                    "`{prefix}.lookup` has no {KEY}: write a URL that answers 404 until this key has made its object, such as \
-                     https://api.example.com/charges/{KEY}"
+                    "`{prefix}.lookup` has no {KEY}: write a URL that answers 404 until the request with this key \
+                     has taken effect, such as https://api.example.com/charges/{KEY}"
                 ));
             }
             // The lookup gets the same credentials as `to`, so it must not lead to another host.
             if lookup.origin() != to.origin() {
                 return Err(format!(
-                    "`{prefix}.lookup` leads to another host than `{prefix}.to`: ask the destination itself"
+                    "`{prefix}.lookup` leads to another host than `{prefix}.to`: use the same scheme, host and port"
                 ));
             }
         }

@@ -9,7 +9,7 @@ use serde::{Serialize, Serializer};
 use super::{Forward, Name};
 
 impl Forward {
-    /// The destination for people to read.
+    /// Returns the destination URL for display. A secret path and query are hidden.
     pub(crate) fn shown_to(&self) -> Url {
         let mut url = self.to.clone();
         if self.to_is_secret {

@@ -55,7 +55,7 @@ pub(super) enum Sign {
 
 /// The signature settings of a forward.
 pub(super) struct Wanted<'a> {
-    /// `forward.NAME`.
+    /// The prefix of setting names in error messages: `forward.NAME`.
     pub(super) prefix: &'a str,
     pub(super) from: &'a Pattern,
     pub(super) sign: Sign,
@@ -155,8 +155,8 @@ fn as_provider(
         Err(SignError::Secret(error)) => return Err(malformed(error)),
         Err(error) => {
             return Err(format!(
-                "`{prefix}.sign` is \"provider\", and what {title} sends cannot be signed anew: {error}; write \
-                 sign = \"standard-webhooks\" or sign = \"none\""
+                "`{prefix}.sign` is \"provider\", but requests from {title} cannot be re-signed: {error}; write sign \
+                 = \"standard-webhooks\" or sign = \"none\""
             ));
         }
         Ok(()) => provider.check_secret(&key).map_err(malformed)?,

@@ -70,7 +70,7 @@ pub(super) struct TlsSettings {
 
 /// The connection settings of a forward.
 pub(super) struct Wanted<'a> {
-    /// `forward.NAME`.
+    /// The prefix of setting names in error messages: `forward.NAME`.
     pub(super) prefix: &'a str,
     /// Whether `to` is https. `None` if `to` was refused.
     pub(super) secure: Option<bool>,
@@ -85,14 +85,17 @@ impl Wanted<'_> {
     pub(super) fn resolve(self, keyring: &Keyring<'_>, complaints: &mut Complaints) -> Option<Connection> {
         let prefix = self.prefix;
         if self.connect_timeout.is_zero() {
-            complaints.say(format!("`{prefix}.connect_timeout` is 0, so nothing could be reached: give it some time"));
+            complaints.push(format!(
+                "`{prefix}.connect_timeout` is 0, so nothing could be reached: set a duration above zero"
+            ));
         }
         if self.tls.is_some() && self.secure == Some(false) {
-            complaints
-                .say(format!("`{prefix}.tls` needs an https:// address in `{prefix}.to`: without TLS it does nothing"));
+            complaints.push(format!(
+                "`{prefix}.tls` needs an https:// address in `{prefix}.to`: without TLS it does nothing"
+            ));
         }
         if self.proxy_auth.is_some() && self.proxy.is_none() {
-            complaints.say(format!("`{prefix}.proxy_auth` has no `{prefix}.proxy` to go to: write both or none"));
+            complaints.push(format!("`{prefix}.proxy_auth` has no `{prefix}.proxy` to go to: write both or none"));
         }
         let tls = self.tls.map(|tls| complaints.take(tls.resolve(&format!("{prefix}.tls"), keyring)));
         let proxy = self.proxy.map(|text| complaints.take(proxy(prefix, &text)));
@@ -146,7 +149,8 @@ impl TlsSettings {
         }
         if tls.client_key.as_ref().is_some_and(|pem| PrivateKeyDer::from_pem_slice(pem.expose().as_bytes()).is_err()) {
             return Err(format!(
-                "`{key}.client_key` is no private key in PEM without a passphrase: it begins with -----BEGIN PRIVATE KEY-----"
+                "`{key}.client_key` is not an unencrypted PEM private key: it must begin with -----BEGIN PRIVATE \
+                 KEY-----"
             ));
         }
         Ok(tls)
@@ -164,7 +168,7 @@ fn proxy(prefix: &str, text: &str) -> Result<Url, String> {
         Url::parse(text).map_err(|error| format!("`{prefix}.proxy` is not a URL ({error}): write http://host:port"))?;
     if !matches!(url.scheme(), "http" | "https") {
         return Err(format!(
-            "`{prefix}.proxy` has the scheme `{}`: only http and https proxies are spoken to",
+            "`{prefix}.proxy` has the scheme `{}`: only http and https proxies are supported",
             url.scheme()
         ));
     }

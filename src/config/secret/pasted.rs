@@ -1,4 +1,4 @@
-//! Finds secrets that were pasted with something around them, such as quotes. Pure.
+//! Finds secrets that were pasted with something around them, such as quotes. This module does no I/O.
 //!
 //! Without this check such a secret would be accepted, and every signature made with it would be wrong. White space at
 //! the ends is checked where the provider is known: [`hookgate_providers::Provider::check_secret`].
@@ -35,8 +35,8 @@ pub(crate) fn fault(secret: &str, variable: Option<&str>) -> Option<&'static str
             "is in quotes, which would be part of the secret: remove them (`docker --env-file` and systemd pass quotes on)",
         );
     }
-    if names_itself(trimmed, variable) {
-        return Some("begins with the name of a variable and `=`: keep only what is behind the `=`");
+    if is_assignment(trimmed, variable) {
+        return Some("begins with the name of a variable and `=`: keep only the value after the `=`");
     }
     is_reference(trimmed).then_some(
         "is a reference that nothing replaced, such as ${NAME}: put the secret itself there, or have your deployment \
@@ -46,7 +46,7 @@ pub(crate) fn fault(secret: &str, variable: Option<&str>) -> Option<&'static str
 
 /// Whether the secret is a whole assignment, `GITHUB_SECRET=…`, with or without `export`. A base64 secret does not
 /// match, because base64 has `=` only at the end.
-fn names_itself(secret: &str, variable: Option<&str>) -> bool {
+fn is_assignment(secret: &str, variable: Option<&str>) -> bool {
     let line = secret.strip_prefix("export ").unwrap_or(secret);
     let Some((name, value)) = line.split_once('=') else {
         return false;
