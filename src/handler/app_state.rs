@@ -1,4 +1,5 @@
-//! Values that the user's program shares with its handlers, such as clients, caches and settings. One value for each type.
+//! Values that the user's program shares with its handlers, such as clients, caches and settings. Each type has one
+//! value.
 
 use std::any::{Any, TypeId, type_name};
 use std::collections::HashMap;
@@ -6,7 +7,7 @@ use std::fmt;
 
 use super::HandlerError;
 
-/// Values by type.
+/// The shared values, keyed by their type.
 #[derive(Default)]
 pub(crate) struct State(HashMap<TypeId, Box<dyn Any + Send + Sync>>);
 

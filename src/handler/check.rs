@@ -120,8 +120,8 @@ pub enum DefinitionError {
     Name(String),
     /// `from` matches no valid source name.
     #[error(
-        "handler `{handler}` listens to `{from}`, which no source can be called: \
-         use a source's name, a pattern of a-z, 0-9, `_`, `-` and `*`, or `@outbox` for messages"
+        "handler `{handler}` listens to `{from}`, which is not a valid source name: use a source's name, a pattern \
+         of a-z, 0-9, `_`, `-` and `*`, or `@outbox` for messages"
     )]
     From {
         /// The handler.
@@ -150,14 +150,14 @@ pub enum DefinitionError {
     },
     /// The handler both answers requests and uses ordering. A job that waits for other jobs would answer too late.
     #[error(
-        "handler `{0}` is to respond and has an order: behind other jobs its answer would come too late, so use Order::None or \
-         let another handler respond"
+        "handler `{0}` both responds to requests and uses ordering: a job that waits for other jobs would respond \
+         too late, so use Order::None or let another handler respond"
     )]
     RespondsInOrder(String),
     /// Two handlers that would both answer a request.
     #[error(
-        "handlers {one} and {other} would both respond to one event, and a request has one answer: narrow the events of one of \
-         them, or let only one respond"
+        "handlers {one} and {other} would both respond to one event, but a request can have only one response: \
+         narrow the events of one of them, or let only one respond"
     )]
     TwoAnswers {
         /// The first handler.
@@ -174,14 +174,14 @@ pub enum DefinitionError {
         option: &'static str,
     },
     /// A burst without a rate.
-    #[error("handler `{0}` has a burst and no rate to burst above: give it a rate, or leave the burst out")]
+    #[error("handler `{0}` has a burst but no rate limit: give it a rate, or leave the burst out")]
     Burst(String),
     /// The back-off's base is longer than its cap.
     #[error("handler `{0}`: the back-off's base is above its cap; lower the base or raise the cap")]
     Backoff(String),
     /// An option that has no effect with this order.
     #[error(
-        "handler `{handler}`: {option} means nothing with order \"{order}\": choose an order that has it \
+        "handler `{handler}`: {option} has no effect with order \"{order}\": choose an order that has it \
          (`on_failure` and `block_for` are for \"lane\"), or leave it out"
     )]
     NoOrder {

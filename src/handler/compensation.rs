@@ -58,7 +58,7 @@ pub(super) struct Undo {
     job: JobKey,
     handler: String,
     topic: String,
-    /// JSON.
+    /// The compensation's payload, serialized as JSON.
     payload: String,
     operation: String,
 }

@@ -134,8 +134,8 @@ impl Context {
     pub(super) async fn patiently<T>(&self, work: impl Future<Output = sqlx::Result<T>>) -> Result<T, HandlerError> {
         let Ok(done) = tokio::time::timeout(self.left().mul_f64(TX_PATIENCE), work).await else {
             outage::failed("transaction", &sqlx::Error::PoolTimedOut);
-            let why =
-                "no connection for `cx.tx()` or `cx.step()` came free in time: raise `database.worker_connections`";
+            let why = "no connection for `cx.tx()` or `cx.step()` became available in time: raise \
+                 `database.worker_connections`";
             return Err(HandlerError::deferred(TX_WAIT, why.to_owned()));
         };
         outage::noted("transaction", &done);
@@ -282,7 +282,7 @@ impl Context {
     pub fn respond(&mut self, status: u16, content_type: &str, body: impl Into<Bytes>) -> Result<(), HandlerError> {
         if !self.parts.responds {
             return Err(HandlerError::because(
-                "cx.respond in a handler that does not respond: add .respond() where it is named",
+                "cx.respond in a handler that does not respond: add .respond() to the handler's definition",
             )
             .permanent());
         }
@@ -358,7 +358,7 @@ impl fmt::Debug for Context {
     }
 }
 
-/// A result for the caller of a command.
+/// Serializes a command's result as a JSON response for the caller.
 pub(super) fn result(value: &impl Serialize) -> Result<Answer, HandlerError> {
     let body = serde_json::to_vec(value).map_err(|error| HandlerError::from(error).permanent())?;
     let answer = answer(200, "application/json", body.into());
@@ -369,14 +369,14 @@ fn answer(status: u16, content_type: &str, body: Bytes) -> Result<Answer, String
     let status = StatusCode::from_u16(status)
         .ok()
         .filter(|status| status.is_success() || status.is_client_error())
-        .ok_or_else(|| format!("cx.respond with status {status}: an answer is 200 to 299 or 400 to 499"))?;
+        .ok_or_else(|| format!("cx.respond with status {status}: the status must be 200 to 299 or 400 to 499"))?;
     if body.len() > LARGEST {
-        return Err(format!("cx.respond with {} bytes: an answer has at most {} kB", body.len(), LARGEST / 1024));
+        return Err(format!("cx.respond with {} bytes: the body may have at most {} kB", body.len(), LARGEST / 1024));
     }
     let content_type = HeaderValue::from_str(content_type)
         .ok()
         .filter(|text| text.as_bytes().contains(&b'/'))
-        .ok_or_else(|| "cx.respond with a content type that is none: write one such as application/json".to_owned())?;
+        .ok_or_else(|| "cx.respond with an invalid content type: write one such as application/json".to_owned())?;
     Ok(Answer { status, headers: [(CONTENT_TYPE, content_type)].into_iter().collect(), body })
 }
 

@@ -30,7 +30,7 @@ const MARGIN: Duration = Duration::from_secs(5);
 ///     Ok(())
 /// }
 /// ```
-#[must_use = "a dependency guards only what is called through it"]
+#[must_use = "the circuit breaker protects only calls made through this dependency"]
 pub struct Dependency {
     name: String,
     breakers: Option<Arc<Breakers>>,
@@ -59,7 +59,7 @@ impl Dependency {
             }
             Err(error) => {
                 let error: HandlerError = error.into();
-                begun.tell(about(&error.outcome())).await;
+                begun.report(report_for(&error.outcome())).await;
                 Err(error)
             }
         }
@@ -91,7 +91,7 @@ impl Dependency {
 
 /// A call to a [`Dependency`] that is in progress. Dropping this value without reporting a result counts as a failure.
 /// This happens, for example, when the handler times out.
-#[must_use = "a call that is dropped without a word counts as failed"]
+#[must_use = "a call that is dropped without reporting a result counts as failed"]
 pub struct DependencyCall {
     is_probe: bool,
     name: String,
@@ -102,22 +102,22 @@ pub struct DependencyCall {
 impl DependencyCall {
     /// Reports that the dependency worked, even if it refused this event.
     pub async fn succeeded(self) {
-        self.tell(Report::Succeeded).await;
+        self.report(Report::Succeeded).await;
     }
 
     /// Reports that the dependency did not answer, or could not do its work.
     pub async fn failed(self) {
-        self.tell(Report::Failed { unavailable_for: None }).await;
+        self.report(Report::Failed { unavailable_for: None }).await;
     }
 
-    async fn tell(mut self, report: Report) {
+    async fn report(mut self, report: Report) {
         if let Some(breakers) = self.breakers.take() {
             breakers.report(&self.name, self.by, report, self.is_probe).await;
         }
     }
 }
 
-fn about(outcome: &Outcome) -> Report {
+fn report_for(outcome: &Outcome) -> Report {
     match outcome {
         Outcome::Failed { .. } => Report::Failed { unavailable_for: None },
         // Another dependency, called within this call, was unavailable.

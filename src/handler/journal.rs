@@ -67,13 +67,13 @@ impl Journal {
         };
         let Some(undo) = undo else {
             let mut conn = single(pool).await?;
-            let counts = finished(&mut conn, data_keys, wanted, result).await?;
+            let counts = store_result(&mut conn, data_keys, wanted, result).await?;
             conn.done().await?;
             return Ok(counts);
         };
         let mut tx = begin(pool).await?;
-        let counts = match finished(&mut tx, data_keys, wanted, result).await? {
-            StepState::Ended(result) => relied(&mut tx, data_keys, wanted, result, undo).await?,
+        let counts = match store_result(&mut tx, data_keys, wanted, result).await? {
+            StepState::Ended(result) => register_compensation(&mut tx, data_keys, wanted, result, undo).await?,
             other => other,
         };
         tx.commit().await?;
@@ -84,7 +84,7 @@ impl Journal {
     pub(super) async fn rely(&self, wanted: Wanted<'_>, result: Vec<u8>, undo: &Undo) -> sqlx::Result<StepState> {
         let Self::Stored { pool, data_keys } = self else { return Ok(StepState::Ended(result)) };
         let mut conn = single(pool).await?;
-        let counts = relied(&mut conn, data_keys, wanted, result, undo).await?;
+        let counts = register_compensation(&mut conn, data_keys, wanted, result, undo).await?;
         conn.done().await?;
         Ok(counts)
     }
@@ -118,7 +118,7 @@ impl Journal {
     }
 }
 
-async fn finished(
+async fn store_result(
     conn: &mut PgConnection,
     keys: &DataKeys,
     wanted: Wanted<'_>,
@@ -131,7 +131,7 @@ async fn finished(
     Ok(store::result(conn, keys, wanted).await?.map_or(StepState::Ended(result), StepState::from))
 }
 
-async fn relied(
+async fn register_compensation(
     conn: &mut PgConnection,
     keys: &DataKeys,
     wanted: Wanted<'_>,

@@ -77,8 +77,9 @@ impl Publish<'_> {
         let before = if cx.delivery().source == OUTBOX { hops::messages_so_far(received()) } else { 0 };
         if before >= hops::MOST_MESSAGES {
             let why = format!(
-                "`{topic}` would be message {} in a row, each published by the handler of the one before: handlers take each other's \
-                 messages, or their own, for ever. Let them publish to topics that lead to an end",
+                "`{topic}` would be message {} in a row, each published while handling the previous message. The \
+                 handlers probably trigger each other, or themselves, in an endless loop: change their topics to \
+                 break the loop",
                 before + 1
             );
             return Err(HandlerError::because(why).permanent());

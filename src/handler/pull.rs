@@ -28,7 +28,7 @@ struct Elsewhere;
 impl Run for Elsewhere {
     fn run<'a>(&'a self, _: &'a mut Context) -> BoxFuture<'a, Result<(), HandlerError>> {
         // The gateway's own worker never claims jobs of a pull handler.
-        Box::pin(async { Err(HandlerError::because("only workers that ask for this job can run it")) })
+        Box::pin(async { Err(HandlerError::because("only external workers can run the jobs of a pull handler")) })
     }
 }
 

@@ -36,7 +36,7 @@ pub struct Step<'a, T> {
     verify: Option<Call<'a, Option<T>>>,
     /// The handler that undoes the call, and the payload as JSON.
     undo: Option<(String, Result<String, serde_json::Error>)>,
-    /// Scope and business key.
+    /// The scope and business key that were passed to `for_key`.
     intent: Option<(String, String)>,
     key_ttl: Duration,
 }
@@ -242,9 +242,9 @@ fn is_forgotten(begun: Begun, key_ttl: Duration) -> bool {
 fn unknown(name: &str, key: Uuid, begun: Begun) -> HandlerError {
     let age = show_duration(Duration::from_secs(begun.age as u64));
     HandlerError::held(format!(
-        "step `{name}` began {age} ago, and its result was not stored. Look in the system that it calls whether the call with the \
-         idempotency key {key} took effect. If it did not, approve the job, and the call is made again: `hookgate held list`. With \
-         `.verify(…)` the step can look there itself"
+        "step `{name}` began {age} ago, and its result was not stored. Check in the external system whether the call \
+         with the idempotency key {key} took effect. If it did not, approve the job, and the call is made again: \
+         `hookgate held list`. With `.verify(…)` the step can check this automatically"
     ))
 }
 
@@ -285,8 +285,8 @@ fn ended<T: DeserializeOwned>(name: &str, counts: StepState) -> Result<T, Handle
 
 fn undone(name: &str) -> HandlerError {
     HandlerError::because(format!(
-        "step `{name}` was undone by its compensation after its job had ended badly, so this job can't continue from it. If the work \
-         is still wanted, start it again with a new event"
+        "step `{name}` was undone by its compensation after its job was marked dead or rejected, so this job can't \
+         continue from it. If the work is still wanted, start it again with a new event"
     ))
     .permanent()
 }
@@ -298,7 +298,8 @@ fn read<T: DeserializeOwned>(name: &str, result: &[u8]) -> Result<T, HandlerErro
     }
     from_json(result, "").map_err(|why| {
         HandlerError::because(format!(
-            "the stored result of step `{name}` does not fit its type: {why}. Let the type accept earlier results, too"
+            "the stored result of step `{name}` does not fit its type: {why}. Make the type compatible with results \
+             that were stored earlier"
         ))
         .permanent()
     })

@@ -1,4 +1,4 @@
-//! Decides what a destination's answer means. Pure.
+//! Decides what a destination's answer means. This module does no I/O.
 
 use std::ops::ControlFlow;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::telemetry::misleads;
 /// If the body is longer, the connection is closed instead.
 const LONGEST_READ: usize = 64 * 1024;
 
-/// Most bytes of a response's body that are kept for the operator.
+/// The maximum number of bytes of a response's body that are kept for the operator.
 pub(super) const LONGEST_KEPT: usize = 1024;
 
 /// The outcome of a request, judged by the response's status and headers.

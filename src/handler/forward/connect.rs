@@ -48,7 +48,7 @@ pub(super) struct Via {
 #[derive(Clone)]
 pub(super) struct Connector {
     tcp: HttpConnector<Names>,
-    /// `None`: neither the destination nor the proxy uses TLS.
+    /// If `None`, neither the destination nor the proxy uses TLS.
     tls: Option<Arc<ClientConfig>>,
     via: Option<Via>,
     /// How long connecting may take, including the proxy and the TLS handshakes.
@@ -155,7 +155,7 @@ impl Service<Name> for Names {
     fn call(&mut self, name: Name) -> Self::Future {
         match name.as_str().parse() {
             Ok(name) => self.0.resolve(name),
-            Err(_) => Box::pin(ready(Err("this is no name".into()))),
+            Err(_) => Box::pin(ready(Err("the host name is invalid".into()))),
         }
     }
 }

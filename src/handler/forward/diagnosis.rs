@@ -1,4 +1,4 @@
-//! Explains why a request got no answer, and what to do about it. Pure.
+//! Explains why a request got no answer, and what to do about it. This module does no I/O.
 //!
 //! All these errors are retryable, because DNS, server and certificate problems may be temporary.
 
@@ -22,14 +22,15 @@ pub(super) fn attempt_error(error: &legacy::Error, host: &str, anonymous: bool, 
     if let Some(unexpected) = chain.iter().find_map(|error| error.downcast_ref::<Unexpected>()) {
         return format!("{host} was not called, since its name {unexpected}");
     }
-    let heard = heard(error);
+    let heard = received_bytes(error);
     let why = match kind(error, &chain) {
         Trouble::Name => format!("the name of {host} could not be resolved: is `to` right, and does DNS answer here?"),
         Trouble::Refused => {
             format!("nothing listens at {host}: is the destination running, and is the port in `to` right?")
         }
         Trouble::Silent => format!(
-            "{host} could not be reached within `connect_timeout`: is it up, and does a firewall let us through?"
+            "{host} could not be reached within `connect_timeout`: is it up, and does the firewall allow the \
+             connection?"
         ),
         Trouble::UnknownAuthority => format!(
             "the certificate of {host} is signed by an unknown authority: if it is your own, name its certificate in `tls.ca`"
@@ -71,7 +72,7 @@ pub(super) fn attempt_error(error: &legacy::Error, host: &str, anonymous: bool, 
 const UNKNOWN: &str = "whether the destination handled it is not known";
 
 /// The first bytes that the destination sent instead of a complete answer.
-fn heard(error: &legacy::Error) -> Vec<u8> {
+fn received_bytes(error: &legacy::Error) -> Vec<u8> {
     let mut extensions = Extensions::new();
     if let Some(connected) = error.connect_info() {
         connected.get_extras(&mut extensions);

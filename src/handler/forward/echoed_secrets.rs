@@ -1,5 +1,5 @@
 //! Masks a request's secrets in the destination's response. Some destinations echo the request, and an operator who can
-//! read responses is not necessarily allowed to see the secrets. Pure.
+//! read responses is not necessarily allowed to see the secrets. This module does no I/O.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -14,7 +14,7 @@ const SHORTEST: usize = 4;
 /// Parts of a URL with at least this length count as secrets. Plain names, like `webhooks`, are shorter.
 const LONG: usize = 16;
 
-/// Sorted by length, longest first, since one secret may be part of another.
+/// The secrets to mask. They are sorted longest first, since one secret may be part of another.
 pub(super) struct Secrets(Vec<Vec<u8>>);
 
 impl Secrets {
@@ -68,17 +68,18 @@ fn in_header(value: &HeaderValue) -> Vec<Vec<u8>> {
 /// The parts of the URL that may be secret. The other parts are not masked, because a response such as
 /// `Cannot POST /webhooks` helps to diagnose the problem.
 fn in_url(to: &Url, all: bool) -> impl Iterator<Item = Vec<u8>> {
-    let segments = to.path().split('/').filter(move |segment| all || is_no_name(segment)).map(str::to_owned);
+    let segments = to.path().split('/').filter(move |segment| all || looks_like_secret(segment)).map(str::to_owned);
     let as_written = to.query().into_iter().flat_map(|query| query.split('&')).map(|pair| {
         let (name, value) = pair.split_once('=').unwrap_or(("", pair));
         (name.to_owned(), value.to_owned())
     });
     let decoded = to.query_pairs().map(|(name, value)| (name.into_owned(), value.into_owned()));
-    let values = as_written.chain(decoded).filter(move |(name, value)| all || is_sensitive(name) || is_no_name(value));
+    let values =
+        as_written.chain(decoded).filter(move |(name, value)| all || is_sensitive(name) || looks_like_secret(value));
     segments.chain(values.map(|(_, value)| value)).map(String::into_bytes)
 }
 
-fn is_no_name(part: &str) -> bool {
+fn looks_like_secret(part: &str) -> bool {
     part.len() >= LONG || part.bytes().any(|byte| byte.is_ascii_digit() || byte.is_ascii_uppercase())
 }
 

@@ -1,4 +1,4 @@
-//! Formats the header value that tells a destination which events of a batch to process. Pure.
+//! Formats the header value that tells a destination which events of a batch to process. This module does no I/O.
 
 /// Formats ascending, zero-based indexes, joining consecutive indexes into ranges: `0-2,5`. If all events in a batch
 /// are new, the value is one short range, however large the batch is.

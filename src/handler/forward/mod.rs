@@ -61,7 +61,7 @@ const EXPLAIN: Duration = Duration::from_secs(5);
 
 /// The settings of a forward.
 pub(crate) struct ForwardSpec {
-    /// `http` or `https`, without user name and password.
+    /// The destination's `http` or `https` URL, without a user name or password.
     pub(crate) url: String,
     /// Whether the whole path and query are a secret.
     pub(crate) url_is_secret: bool,
@@ -69,7 +69,7 @@ pub(crate) struct ForwardSpec {
     pub(crate) signing: Signing,
     /// Added to every request, replacing received headers of the same name. Used for the destination's own authentication.
     pub(crate) headers: HeaderMap,
-    /// How to connect.
+    /// The connection settings, such as TLS certificates and the proxy.
     pub(crate) connection: Connection,
     /// The statuses after which no retry is made.
     pub(crate) permanent: Permanent,
@@ -99,7 +99,7 @@ pub(crate) enum ForwardError {
          the certificate?"
     )]
     Client(#[source] BoxError),
-    #[error("no thread could be started for its calls")]
+    #[error("the thread for the forward's requests could not be started")]
     Thread(#[source] std::io::Error),
 }
 

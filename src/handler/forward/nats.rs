@@ -57,7 +57,7 @@ struct Link {
 }
 
 impl Nats {
-    /// Opens no connection yet.
+    /// Creates the forward. The connection is opened when the first event is published.
     pub(super) fn new(forward: &config::Forward, subject: &str, resolver: &Resolver) -> Result<Self, ForwardError> {
         let link = Link {
             to: forward.to.clone(),
@@ -152,7 +152,7 @@ impl Link {
         }
     }
 
-    /// The open connection, or a new one.
+    /// Returns the open connection, or connects if there is none.
     async fn client(&self) -> Result<Client, BoxError> {
         let mut kept = self.client.lock().await;
         if let Some(client) = kept.as_ref().filter(|client| client.connection_state() == State::Connected) {
@@ -226,7 +226,7 @@ fn subject(configured: &str, delivery: &Delivery) -> Result<String, String> {
         configured.replace("{event}", &event.unwrap_or_default()).replace("{source}", &written(&delivery.source));
     if subject.split('.').any(str::is_empty) {
         return Err(format!(
-            "`{}` is no subject: there is nothing between two dots, or at an end",
+            "`{}` is not a valid subject: its dot-separated parts must not be empty",
             subject.escape_debug()
         ));
     }
@@ -254,7 +254,7 @@ fn judge(subject: &str, answer: &[u8]) -> Result<Answer, String> {
             Ok(Answer { status, why: Some(format!("the stream refused the event: {description}")) })
         }
         Ok(Stored { stream: Some(_), seq: Some(_), .. }) => Ok(Answer { status: 200, why: None }),
-        _ => Err(format!("something answered on `{subject}` that is no stream: give it another subject")),
+        _ => Err(format!("the reply on `{subject}` did not come from a JetStream stream: choose another subject")),
     }
 }
 

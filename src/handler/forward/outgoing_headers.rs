@@ -1,4 +1,4 @@
-//! Builds the headers that a forward sends. Pure.
+//! Builds the headers that a forward sends. This module does no I/O.
 
 use std::fmt::Write;
 
@@ -22,7 +22,7 @@ pub(super) struct Facts<'a> {
     /// The job's idempotency key, which is also sent as `webhook-id`.
     pub(super) id: &'a str,
     pub(super) attempt: u32,
-    /// Unix seconds.
+    /// The time of the attempt, in Unix seconds.
     pub(super) timestamp: i64,
     pub(super) sign: &'a Sign,
     /// The attempt's span, if deliveries are traced.
@@ -53,40 +53,40 @@ pub(super) fn outgoing(delivery: &Delivery, facts: Facts<'_>) -> Result<HeaderMa
     if let Sign::AsProvider(signer) = facts.sign {
         out = signer.resign(&out, facts.to, &delivery.body, facts.timestamp)?;
     }
-    let mut say = |name: &'static str, text: &str| {
+    let mut set_header = |name: &'static str, text: &str| {
         if let Some(value) = header_value(text) {
             out.insert(HeaderName::from_static(name), value);
         }
     };
     // When signing as the provider, omit hookgate's id and timestamp headers, which would not match the signature.
     if !matches!(facts.sign, Sign::AsProvider(_)) {
-        say("webhook-id", facts.id);
-        say("webhook-timestamp", &facts.timestamp.to_string());
+        set_header("webhook-id", facts.id);
+        set_header("webhook-timestamp", &facts.timestamp.to_string());
     }
     if let Sign::StandardWebhooks(key) = facts.sign {
-        say("webhook-signature", &key.sign(facts.id, facts.timestamp, &delivery.body));
+        set_header("webhook-signature", &key.sign(facts.id, facts.timestamp, &delivery.body));
     }
     if let Some(traceparent) = facts.traceparent {
-        say(TRACEPARENT, traceparent);
+        set_header(TRACEPARENT, traceparent);
     }
-    say("idempotency-key", facts.id);
-    say("hookgate-source", &delivery.source);
+    set_header("idempotency-key", facts.id);
+    set_header("hookgate-source", &delivery.source);
     if let Some(event_type) = &delivery.event_type {
-        say("hookgate-event", event_type);
+        set_header("hookgate-event", event_type);
     }
     if !delivery.indexes.is_empty() {
-        say("hookgate-event-indexes", &indexes::ranges(&delivery.indexes));
+        set_header("hookgate-event-indexes", &indexes::ranges(&delivery.indexes));
     }
-    say("hookgate-delivery-id", &delivery.id.to_string());
-    say("hookgate-operation-id", &delivery.operation());
-    say("hookgate-attempt", &facts.attempt.to_string());
+    set_header("hookgate-delivery-id", &delivery.id.to_string());
+    set_header("hookgate-operation-id", &delivery.operation());
+    set_header("hookgate-attempt", &facts.attempt.to_string());
     let received = delivery.headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes()));
-    say(hops::HEADER, &(hops::so_far(received) + 1).to_string());
-    say("hookgate-replay", if delivery.replay { "true" } else { "false" });
+    set_header(hops::HEADER, &(hops::so_far(received) + 1).to_string());
+    set_header("hookgate-replay", if delivery.replay { "true" } else { "false" });
     if let Some(sequence) = delivery.sequence {
-        say("hookgate-sequence", &sequence.to_string());
+        set_header("hookgate-sequence", &sequence.to_string());
         if let Some(key) = &delivery.ordering_key {
-            say("hookgate-lane", key);
+            set_header("hookgate-lane", key);
         }
     }
     // hyper sends no length for an empty body, and some servers refuse a POST without one: RFC 9110 section 8.6.
@@ -111,7 +111,7 @@ fn end_to_end(received: &HeaderMap, is_ours: impl Fn(&HeaderName) -> bool) -> He
         .filter(|(name, _)| {
             !is_of_a_hop(name.as_str())
                 && !is_ours(name)
-                && !is_about_us(name)
+                && !is_accept_encoding(name)
                 && !named_by_connection.iter().any(|listed| listed.eq_ignore_ascii_case(name.as_str().as_bytes()))
         })
         .map(|(name, value)| (name.clone(), value.clone()))
@@ -134,7 +134,7 @@ fn is_of_trace(name: &HeaderName) -> bool {
 }
 
 /// `Accept-Encoding` is not forwarded: hookgate reads the response, so the sender must not choose the encoding.
-fn is_about_us(name: &HeaderName) -> bool {
+fn is_accept_encoding(name: &HeaderName) -> bool {
     *name == header::ACCEPT_ENCODING
 }
 

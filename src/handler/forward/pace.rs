@@ -1,4 +1,4 @@
-//! Computes how long a forward pauses when its destination answers 429. Pure.
+//! Computes how long a forward pauses when its destination answers 429. This module does no I/O.
 
 use std::time::{Duration, Instant};
 

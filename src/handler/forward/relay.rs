@@ -28,13 +28,15 @@ pub(super) async fn answer(response: Response<Incoming>, limit: Duration) -> Opt
                 continue;
             };
             if body.len() + chunk.len() > LARGEST {
-                return Err(format!("it has more than {} kB", LARGEST / 1024));
+                return Err(format!("the response body has more than {} kB", LARGEST / 1024));
             }
             body.extend_from_slice(&chunk);
         }
         Ok(())
     };
-    let read = tokio::time::timeout(limit, reading).await.unwrap_or_else(|_| Err("it does not end".to_owned()));
+    let read = tokio::time::timeout(limit, reading)
+        .await
+        .unwrap_or_else(|_| Err("reading the response body timed out".to_owned()));
     match read {
         Ok(()) => Some(Answer { status, headers, body: body.freeze() }),
         Err(why) => {

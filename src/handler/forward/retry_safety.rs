@@ -30,13 +30,14 @@ pub(super) fn method(repeats: &Repeats) -> Method {
 
 /// Parses a URL into the type that the HTTP client needs.
 pub(super) fn address(url: &str) -> Result<Uri, HandlerError> {
-    url.parse().map_err(|_| HandlerError::because("`to` is no URL with this key").permanent())
+    url.parse()
+        .map_err(|_| HandlerError::because("`to` is not a valid URL after the idempotency key is inserted").permanent())
 }
 
 impl Forward {
     /// Asks the `lookup` URL whether an earlier attempt took effect. If so, the response becomes the job's result.
     pub(super) async fn was_done(&self, cx: &mut Context) -> Result<bool, HandlerError> {
-        let Some(lookup) = self.repeats.lookup.as_ref().filter(|_| is_second(cx)) else { return Ok(false) };
+        let Some(lookup) = self.repeats.lookup.as_ref().filter(|_| is_retry_or_replay(cx)) else { return Ok(false) };
         // Read earlier attempts before the lookup, so that the lookup's duration does not count toward `lookup_wait`.
         let earlier = cx.earlier().await?;
         let key = cx.idempotency_key().to_owned();
@@ -51,8 +52,8 @@ impl Forward {
         if status == StatusCode::NOT_FOUND {
             let Some(wait) = self.unsettled(earlier) else { return Ok(false) };
             cx.set_status(status.as_u16());
-            let why =
-                "not sent: `lookup` answered 404, but the destination may still work on an earlier try (`lookup_wait`)";
+            let why = "not sent: `lookup` answered 404, but the destination may still be processing an earlier attempt \
+                 (`lookup_wait`)";
             return Err(HandlerError::deferred(wait, why.to_owned()));
         }
         if status.is_success() {
@@ -68,7 +69,7 @@ impl Forward {
             cx.set_status(status.as_u16());
             let why =
                 "the result of `lookup` is empty or can't be read; its URL must answer with the object or with 404";
-            cx.relay(found.ok_or_else(|| HandlerError::held(question(why)))?);
+            cx.relay(found.ok_or_else(|| HandlerError::held(approval_message(why)))?);
             return Ok(true);
         }
         cx.set_status(status.as_u16());
@@ -98,7 +99,7 @@ impl Forward {
         let earlier = cx.earlier().await?;
         let has_gaps = !earlier.is_approved && earlier.logged + 1 < i64::from(cx.attempt());
         if earlier.is_unclear || has_gaps {
-            return Err(HandlerError::held(question("an earlier attempt was cut off or got no clear answer")));
+            return Err(HandlerError::held(approval_message("an earlier attempt was cut off or got no clear answer")));
         }
         Ok(())
     }
@@ -119,12 +120,12 @@ impl Forward {
     /// Holds the job for approval if the request may have taken effect despite the error.
     pub(super) fn held_if_unclear(&self, error: HandlerError, is_unclear: bool, cx: &Context) -> HandlerError {
         let is_held = is_unclear && self.holds_repeats(cx);
-        if is_held { HandlerError::held_unanswered(question(&error.describe())) } else { error }
+        if is_held { HandlerError::held_unanswered(approval_message(&error.describe())) } else { error }
     }
 }
 
 /// Whether the destination may have seen this event before.
-fn is_second(cx: &Context) -> bool {
+fn is_retry_or_replay(cx: &Context) -> bool {
     cx.attempt() > 1 || cx.delivery().is_replay()
 }
 
@@ -156,7 +157,7 @@ fn has_nothing(value: &Value) -> bool {
 }
 
 /// The message for the person who decides whether to retry.
-fn question(why: &str) -> String {
+fn approval_message(why: &str) -> String {
     format!(
         "it may have had its effect: {why}. Look at the destination. If there was no effect, approve another try: `hookgate held list`"
     )

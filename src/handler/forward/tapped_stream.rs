@@ -30,7 +30,7 @@ fn is_head(bytes: &[u8]) -> bool {
 pub(super) struct Heard(Arc<Mutex<Vec<u8>>>);
 
 impl Heard {
-    /// The recorded bytes. One byte more than an excerpt's limit is kept, so that truncation can be detected.
+    /// The recorded bytes. The buffer holds one byte more than an excerpt's limit, so that truncation can be detected.
     pub(super) fn bytes(&self) -> Vec<u8> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
