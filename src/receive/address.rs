@@ -1,4 +1,4 @@
-//! Finds the source that a request's path names. Pure.
+//! Finds the source that a request's path names. This module does no I/O.
 //!
 //! The path is never percent-decoded, so a proxy and hookgate can't interpret it differently. Source names and URL keys
 //! need no escaping, and an escaped name or key matches nothing.
@@ -37,7 +37,7 @@ pub(crate) enum Missed {
 }
 
 impl Missed {
-    /// The word for metrics and operators.
+    /// Returns the label that appears in metrics and in the operator API.
     pub(crate) fn as_str(self) -> &'static str {
         match self {
             Self::WrongKey => "wrong_url_key",
@@ -92,7 +92,7 @@ impl Door {
     fn admit_rest(&self, rest: Option<&str>) -> Result<(), Missed> {
         match rest {
             None => Ok(()),
-            Some(rest) if self.subpaths && !rest.is_empty() && !climbs(rest) => Ok(()),
+            Some(rest) if self.subpaths && !rest.is_empty() && !has_path_traversal(rest) => Ok(()),
             Some(_) => Err(Missed::NoSuchPath),
         }
     }
@@ -113,7 +113,7 @@ impl std::fmt::Debug for UrlKey {
 
 /// Whether the path has a `.` or `..` segment, in any escaping and with any separator, and so could lead outside the
 /// source. Proxies resolve such segments, so the signed, received and intended paths could all differ.
-fn climbs(rest: &str) -> bool {
+fn has_path_traversal(rest: &str) -> bool {
     let mut plain = rest.to_ascii_lowercase();
     // Each iteration removes one layer of escaping. Legitimate senders never nest escapes deeper than this, so paths
     // with more layers are refused.

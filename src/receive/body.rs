@@ -32,7 +32,7 @@ pub(crate) enum Unread {
 }
 
 impl Unread {
-    /// The word for metrics and operators.
+    /// Returns the label that appears in metrics and in the operator API.
     pub(crate) fn as_str(self) -> &'static str {
         match self {
             Self::TooLarge => "too_large",

@@ -67,7 +67,7 @@ pub(crate) async fn keep(clock: Arc<DatabaseClock>, pool: PgPool) {
     let mut ticks = tokio::time::interval(TICK);
     loop {
         ticks.tick().await;
-        let asked = database::answered(TICK, ask(&pool)).await;
+        let asked = database::answered(TICK, query_time(&pool)).await;
         outage::noted("clock", &asked);
         if let Ok(now) = asked {
             clock.sync(now);
@@ -75,7 +75,7 @@ pub(crate) async fn keep(clock: Arc<DatabaseClock>, pool: PgPool) {
     }
 }
 
-async fn ask(pool: &PgPool) -> sqlx::Result<DateTime<Utc>> {
+async fn query_time(pool: &PgPool) -> sqlx::Result<DateTime<Utc>> {
     partitions::now(&mut *single(pool).await?).await
 }
 

@@ -36,9 +36,9 @@ pub(super) struct Duplicates {
 
 #[derive(Debug, Default)]
 struct Queue {
-    /// Not looked up yet.
+    /// Arrivals whose receipts have not been looked up yet.
     fresh: VecDeque<Pending>,
-    /// Copies whose jobs are dead or waiting.
+    /// Duplicates of events whose jobs are dead or waiting.
     reviving: VecDeque<Pending>,
     /// Arrivals that each need their own transaction: conflicts, expired receipts, and duplicates whose jobs could not
     /// be requeued in a batch.

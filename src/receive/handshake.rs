@@ -21,7 +21,7 @@ pub(super) const PACE: Pace = Pace::new(Duration::from_millis(100), 100);
 /// The result of a handshake.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Outcome {
-    /// Answered as the provider wants.
+    /// The handshake got the reply that the provider expects.
     Answered,
     /// The source's rate limit was reached.
     Limited,
@@ -40,7 +40,7 @@ pub(crate) enum Outcome {
 }
 
 impl Outcome {
-    /// The word for metrics and operators.
+    /// Returns the label that appears in metrics and in the operator API.
     pub(crate) fn as_str(self) -> &'static str {
         match self {
             Self::Answered => "handshake",

@@ -90,7 +90,7 @@ pub(crate) struct Ingest {
     pub(crate) pairing: Arc<Pairing>,
     pub(crate) circles: hops::Alarm,
     pub(crate) uses: Arc<Uses>,
-    /// `None`: nothing is traced.
+    /// If `None`, nothing is traced.
     pub(crate) tracer: Option<Tracer>,
 }
 

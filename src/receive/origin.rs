@@ -21,12 +21,12 @@ pub(crate) struct Origin {
     pub(crate) base: Option<String>,
 }
 
-/// The facts from one family of headers: `Forwarded`, or `X-Forwarded-*`.
+/// The origin that proxies report in one family of headers: either `Forwarded` or `X-Forwarded-*`.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Told {
+struct ReportedOrigin {
     client: Option<IpAddr>,
-    /// Whether the hop that called `client` has no known address.
-    hides: bool,
+    /// True if `client` is a trusted proxy that did not report the address from which it received the request.
+    sender_unknown: bool,
     scheme: Option<String>,
     host: Option<String>,
 }
@@ -50,33 +50,37 @@ pub(crate) fn origin(peer: SocketAddr, headers: &Headers, host: Option<&str>, tr
     let standard = list(headers, "forwarded", |line| unquoted(line, b','))
         .map(|hops| outermost_caller(&hops.iter().map(|h| forwarded(h)).collect::<Vec<_>>(), &is_trusted));
     let by_custom = x_forwarded(headers, &is_trusted);
-    let speaks = standard.is_some() || by_custom.is_some();
-    let told = match (standard, by_custom) {
+    let has_proxy_headers = standard.is_some() || by_custom.is_some();
+    let reported = match (standard, by_custom) {
         // A proxy that sets only `Forwarded` passes the sender's `X-Forwarded-*` through unchanged, and vice versa. If
         // the two disagree, there is no way to know which the proxy set.
         (Some(one), Some(other)) if one != other => {
             let client = one.client.filter(|_| one.client == other.client);
-            Told { client, hides: one.hides || other.hides, ..Told::default() }
+            ReportedOrigin {
+                client,
+                sender_unknown: one.sender_unknown || other.sender_unknown,
+                ..ReportedOrigin::default()
+            }
         }
-        (Some(told), _) | (None, Some(told)) => told,
-        (None, None) => Told::default(),
+        (Some(reported), _) | (None, Some(reported)) => reported,
+        (None, None) => ReportedOrigin::default(),
     };
-    let scheme = told.scheme.unwrap_or_else(|| "http".to_owned());
-    let host = told.host.or_else(|| host.map(str::to_owned)).filter(|host| is_authority(host));
+    let scheme = reported.scheme.unwrap_or_else(|| "http".to_owned());
+    let host = reported.host.or_else(|| host.map(str::to_owned)).filter(|host| is_authority(host));
     Origin {
-        client: told.client.unwrap_or(peer),
-        is_sender: (told.client.is_some() && !told.hides) || !speaks,
+        client: reported.client.unwrap_or(peer),
+        is_sender: (reported.client.is_some() && !reported.sender_unknown) || !has_proxy_headers,
         base: host.map(|host| format!("{scheme}://{host}")),
     }
 }
 
 /// The hop that called our outermost proxy: the rightmost one that is not trusted, or the leftmost if all are.
-fn outermost_caller(hops: &[Hop<'_>], is_trusted: &impl Fn(IpAddr) -> bool) -> Told {
-    let (mut caller, mut hides) = (None, false);
+fn outermost_caller(hops: &[Hop<'_>], is_trusted: &impl Fn(IpAddr) -> bool) -> ReportedOrigin {
+    let (mut caller, mut sender_unknown) = (None, false);
     for hop in hops.iter().rev() {
         // Entries to the left of a hop without an address can't be trusted.
         let Some(address) = hop.address else {
-            hides = true;
+            sender_unknown = true;
             break;
         };
         caller = Some(hop);
@@ -86,15 +90,15 @@ fn outermost_caller(hops: &[Hop<'_>], is_trusted: &impl Fn(IpAddr) -> bool) -> T
     }
     // A single entry without an address may still name the scheme and host.
     let caller = caller.or(if hops.len() == 1 { hops.first() } else { None });
-    caller.map_or_else(Told::default, |hop| Told {
+    caller.map_or_else(ReportedOrigin::default, |hop| ReportedOrigin {
         client: hop.address,
-        hides,
+        sender_unknown,
         scheme: hop.scheme.map(str::to_ascii_lowercase).filter(|scheme| matches!(&**scheme, "http" | "https")),
         host: hop.host.map(str::to_owned),
     })
 }
 
-fn x_forwarded(headers: &Headers, is_trusted: &impl Fn(IpAddr) -> bool) -> Option<Told> {
+fn x_forwarded(headers: &Headers, is_trusted: &impl Fn(IpAddr) -> bool) -> Option<ReportedOrigin> {
     let listed = |name| list(headers, name, |line| line.split(|byte| *byte == b',').collect());
     let [addresses, schemes, hosts] = ["x-forwarded-for", "x-forwarded-proto", "x-forwarded-host"].map(listed);
     if addresses.is_none() && schemes.is_none() && hosts.is_none() {
@@ -161,7 +165,7 @@ fn unquoted(text: &[u8], separator: u8) -> Vec<&[u8]> {
     parts
 }
 
-/// An IP address, with or without a port.
+/// Parses an IP address. A port is allowed and ignored.
 fn address(text: &str) -> Option<IpAddr> {
     let bare = text.strip_prefix('[').and_then(|text| text.strip_suffix(']')).unwrap_or(text);
     let address = bare.parse::<IpAddr>().ok().or_else(|| text.parse::<SocketAddr>().ok().map(|socket| socket.ip()));

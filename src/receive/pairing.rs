@@ -46,7 +46,7 @@ pub(crate) struct Pairing {
 /// The result of offering a secret.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Offer {
-    /// Committed now, or by an earlier attempt whose answer was lost.
+    /// The secret was stored, either now or by an earlier handshake whose response was lost.
     Taken,
     /// No pairing window is open.
     Closed,
@@ -168,7 +168,7 @@ impl Pairing {
         for row in &rows {
             match self.keys.open(&row.key_id, &row.sealed, &row_name(&row.source, row.number)) {
                 Ok(secret) => paired.entry(&row.source).or_default().push((row.number, secret)),
-                Err(why) => self.tell_once(row, why),
+                Err(why) => self.log_unreadable_once(row, why),
             }
         }
         let mut changed = false;
@@ -179,7 +179,7 @@ impl Pairing {
     }
 
     /// Logs an unreadable secret once, instead of after every read.
-    fn tell_once(&self, row: &pairing::Row, why: crate::sealing::Unopened) {
+    fn log_unreadable_once(&self, row: &pairing::Row, why: crate::sealing::Unopened) {
         let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
         if told.insert((row.source.clone(), row.number)) {
             tracing::error!(source = row.source, number = row.number, "pairing.secret_unreadable: {why}");

@@ -27,10 +27,10 @@ use crate::telemetry::{self, outage};
 
 /// The size limit for a quarantined request. Without it, a few large requests could evict all others of their source.
 const LARGEST: usize = 1 << 20;
-/// The most requests and bytes that wait to be written.
+/// The maximum number of requests and bytes that wait to be written.
 const QUEUE: usize = 1024;
 const QUEUE_BYTES: usize = 8 << 20;
-/// The most requests in one transaction.
+/// The maximum number of requests in one transaction.
 const BATCH: usize = 64;
 /// The timeout for one write transaction. On a timeout, the transaction's requests are discarded.
 const PATIENCE: Duration = Duration::from_secs(5);

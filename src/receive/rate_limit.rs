@@ -64,7 +64,7 @@ impl Paced {
     }
 }
 
-/// The same limit for each peer separately.
+/// A rate limit that applies to each peer separately.
 #[derive(Debug)]
 pub(crate) struct PacedPeers {
     pace: Pace,

@@ -70,7 +70,7 @@ impl Acknowledgement {
     }
 }
 
-/// For a recorded delivery: the source's own response, or 202 with the delivery's id and status.
+/// Builds the response for a recorded delivery. The default is 202 with the delivery's id and status.
 pub(crate) fn recorded(recorded: &Recorded, acknowledgement: &Acknowledgement) -> Response {
     let id = recorded.delivery.to_string();
     let (content_type, body) = acknowledgement.body.clone().unwrap_or_else(|| {
@@ -91,7 +91,7 @@ pub(crate) fn recorded(recorded: &Recorded, acknowledgement: &Acknowledgement) -
     response
 }
 
-/// For a recorded delivery whose handler has answered.
+/// Builds the response for a recorded delivery from its handler's answer.
 pub(crate) fn answered(recorded: &Recorded, answer: &Answer) -> Response {
     let mut response = bare(answer.status, answer.body.clone());
     response.headers_mut().extend(answer.headers.clone());
@@ -129,12 +129,12 @@ pub(crate) fn refused(refusal: &Acknowledgement) -> Response {
     }
 }
 
-/// The path names no source. Sent before the body is read.
+/// Builds the 404 response for a path that matches no source. It is sent before the body is read.
 pub(crate) fn unknown_source() -> Response {
     plain(StatusCode::NOT_FOUND, "not found")
 }
 
-/// The provider does not use this method. Sent before the body is read.
+/// Builds the 405 response for a method that the provider does not use. It is sent before the body is read.
 pub(crate) fn method_not_allowed(allow: &HeaderValue) -> Response {
     let mut response = bare(StatusCode::METHOD_NOT_ALLOWED, Bytes::new());
     response.headers_mut().insert(header::ALLOW, allow.clone());
@@ -148,7 +148,7 @@ pub(crate) fn unknown_coding() -> Response {
     response
 }
 
-/// A rate limit was reached.
+/// Builds the 429 response for a request that exceeds a rate limit.
 pub(crate) fn too_many(wait: Duration) -> Response {
     let mut response = plain(StatusCode::TOO_MANY_REQUESTS, "too many requests");
     let seconds = wait.as_secs() + u64::from(wait.subsec_nanos() > 0);
@@ -156,7 +156,7 @@ pub(crate) fn too_many(wait: Duration) -> Response {
     response
 }
 
-/// The body was not read.
+/// Builds the response for a request whose body could not be read.
 pub(crate) fn unread(why: Unread) -> Response {
     match why {
         Unread::TooLarge => plain(StatusCode::PAYLOAD_TOO_LARGE, "payload too large"),
@@ -166,7 +166,7 @@ pub(crate) fn unread(why: Unread) -> Response {
     }
 }
 
-/// An authentic batch with more events than can be recorded in time.
+/// Builds the 413 response for an authentic batch with more events than can be recorded in time.
 pub(crate) fn too_many_events() -> Response {
     let text = format!("too many events: a request may have {MAX_EVENTS}");
     (StatusCode::PAYLOAD_TOO_LARGE, [(header::CONTENT_TYPE, "text/plain; charset=utf-8")], text).into_response()

@@ -1,7 +1,7 @@
 //! Waits for a handler's answer, which becomes the HTTP response to a recorded request. The wait ends shortly before
 //! the provider's timeout.
 //!
-//! One task polls the database for answers from other processes, on behalf of all waiting requests. It uses one
+//! A single task polls the database for answers from other processes, on behalf of all waiting requests. It uses one
 //! connection at a time, so waiting requests can't use up the recorder's connections.
 
 use std::sync::Arc;
@@ -57,7 +57,7 @@ pub(crate) async fn look_out(answers: Arc<Answers>, keys: Arc<DataKeys>, pool: P
             if wanted.is_empty() {
                 break;
             }
-            match look(&pool, &keys, &wanted).await {
+            match query_answers(&pool, &keys, &wanted).await {
                 Ok(found) => found.into_iter().for_each(|(key, told)| answers.tell(key, told.map(Arc::new))),
                 // Waiting requests have a deadline, after which they get the usual response.
                 Err(error) => tracing::debug!(%error, "answers.look_failed"),
@@ -70,7 +70,7 @@ pub(crate) async fn look_out(answers: Arc<Answers>, keys: Arc<DataKeys>, pool: P
     }
 }
 
-async fn look(
+async fn query_answers(
     pool: &PgPool,
     keys: &DataKeys,
     wanted: &[(AnswerKey, Instant)],

@@ -14,7 +14,7 @@ pub(crate) struct LiveSecrets {
     live: RwLock<Arc<Live>>,
 }
 
-/// The secrets at one moment.
+/// A snapshot of a source's secrets.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Live {
     secrets: Vec<Secret>,

@@ -23,7 +23,7 @@ struct Open {
     sender: Option<SpanContext>,
     /// When the request's headers arrived, and the request's span. `None` for deliveries that hookgate itself creates.
     request: Option<(SystemTime, SpanContext)>,
-    /// The parent of all attempts.
+    /// The span for recording the delivery. It is the parent span of all attempts.
     recorded: SpanContext,
     verified: SystemTime,
     outcome: Option<Outcome>,

@@ -1,4 +1,4 @@
-//! Decides how to react to a database error. Pure.
+//! Decides how to react to a database error. This module does no I/O.
 
 use crate::sqlstate::Refusal;
 

@@ -77,7 +77,7 @@ impl Uses {
     }
 }
 
-/// Stores the uses until dropped.
+/// Writes the secrets' last-use times to the database in a loop, until the future is dropped.
 pub(crate) async fn keep(uses: Arc<Uses>, pool: PgPool) {
     loop {
         uses.news.notified().await;

@@ -89,7 +89,7 @@ pub(crate) enum NotAccepted {
 }
 
 impl NotAccepted {
-    /// The word for metrics and operators.
+    /// Returns the label that appears in metrics and in the operator API.
     pub(crate) fn as_str(self) -> &'static str {
         match self {
             Self::Refused(reject) => reject.as_str(),

@@ -257,8 +257,8 @@ fn note_repeats(batch: &[Pending], repeats: &[Repeat]) {
             metrics::counter!(telemetry::CONFLICTS, "source" => source.to_owned()).increment(1);
             tracing::warn!(
                 %source, %delivery,
-                "delivery.type_contradicted: the header names another event type than the signed body has, so no handler gets it: \
-                 `hookgate replay {delivery}` runs it"
+                "delivery.type_contradicted: the event type in the header does not match the signed body, so no \
+                 handler gets the delivery: `hookgate replay {delivery}` runs it"
             );
             continue;
         }

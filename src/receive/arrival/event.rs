@@ -1,4 +1,4 @@
-//! One event of a request, with the values that T1 writes for it.
+//! An event within a request, with the values that the recording transaction (T1) writes for it.
 
 use hookgate_providers::{Event, IdNames};
 use serde::{Deserialize, Serialize};
@@ -8,7 +8,7 @@ use super::hashes::{READABLE, first_16, object_key, receipt_key, short_hash};
 use crate::store::repeats::Guard;
 use crate::store::storable;
 
-/// One event, with its provider's values cut to a size and form that can be stored.
+/// An event whose id, type and ordering key are truncated and sanitized for storage.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct ArrivedEvent {
     pub(super) key: [u8; 16],

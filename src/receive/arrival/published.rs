@@ -1,4 +1,4 @@
-//! A message that a handler published, as an arrival.
+//! Converts a message that a handler published into an arrival.
 
 use std::sync::Arc;
 

@@ -66,13 +66,14 @@ impl Arrival {
     pub(crate) fn from_log(kept: &Kept, provider: Option<Provider>, keys: &DataKeys) -> Result<Self, String> {
         let Entry { source, received_at, bytes } = kept.entry();
         let mut rest = opened(bytes, &name(source), keys)?;
-        let version = take(&mut rest, 1).ok_or("it is empty")?[0];
+        let version = take(&mut rest, 1).ok_or("the entry is empty")?[0];
         if version != VERSION {
-            return Err(format!("it is of version {version}, which this release does not know"));
+            return Err(format!("the entry has format version {version}, which this release does not know"));
         }
-        let (facts, headers) = part(&mut rest).zip(part(&mut rest)).ok_or("it ends too early")?;
+        let (facts, headers) = part(&mut rest).zip(part(&mut rest)).ok_or("the entry is truncated")?;
         // serde's error message would quote request metadata, which must not reach the logs.
-        let unread = |error: serde_json::Error| format!("its facts can't be read from byte {} on", error.column());
+        let unread =
+            |error: serde_json::Error| format!("the entry's metadata can't be read from byte {} on", error.column());
         let facts: Facts<'_> = serde_json::from_slice(&facts).map_err(unread)?;
         let known = provider.filter(|provider| provider.name == facts.provider);
         let known = known.or_else(|| hookgate_providers::find(&facts.provider).copied());
@@ -104,7 +105,7 @@ fn name(source: &str) -> String {
 
 fn opened(bytes: &Bytes, name: &str, keys: &DataKeys) -> Result<Bytes, String> {
     let Some((&SEALED, rest)) = bytes.split_first() else { return Ok(bytes.clone()) };
-    let (key, sealed) = rest.split_first_chunk::<{ size_of::<KeyId>() }>().ok_or("it ends too early")?;
+    let (key, sealed) = rest.split_first_chunk::<{ size_of::<KeyId>() }>().ok_or("the entry is truncated")?;
     Ok(keys.open_on_disk(key, sealed, name).map_err(|why| why.to_string())?.into())
 }
 

@@ -44,9 +44,9 @@ use calls::Calls;
 pub(crate) use pointer::Pointer;
 use state::{CommandStatus, Found};
 
-/// The most requests that may wait for a command's result at the same time.
+/// The maximum number of requests that may wait for a command's result at the same time.
 const WAITERS: usize = 32;
-/// The most connections used to query the state of commands. The rest of the pool is left for recording.
+/// The maximum number of connections used to query the state of commands. The rest of the pool is left for recording.
 const LOOKS: usize = 1;
 /// How long a request waits for one of the `LOOKS` connections.
 const TURN: Duration = Duration::from_secs(2);
@@ -77,10 +77,10 @@ impl Commands {
     }
 
     /// Reads the state of a command. Polls for up to `wait`, until every handler has finished or needs a person.
-    async fn look(&self, source: &str, pointer: &Pointer, wait: Duration) -> Result<Found, Problem> {
+    async fn poll_state(&self, source: &str, pointer: &Pointer, wait: Duration) -> Result<Found, Problem> {
         let mut patience = contract::Patience::new(wait, &self.waiters);
         loop {
-            let found = self.look_once(source, pointer).await?;
+            let found = self.read_state(source, pointer).await?;
             let is_settled = !matches!(&found, Found::Known(standing) if !standing.is_settled());
             if is_settled || !patience.pause().await {
                 return Ok(found);
@@ -88,7 +88,7 @@ impl Commands {
         }
     }
 
-    async fn look_once(&self, source: &str, pointer: &Pointer) -> sqlx::Result<Found> {
+    async fn read_state(&self, source: &str, pointer: &Pointer) -> sqlx::Result<Found> {
         let place = tokio::time::timeout(TURN, self.looks.acquire()).await;
         let _place = place.ok().and_then(Result::ok).ok_or(sqlx::Error::PoolTimedOut)?;
         let mut conn = acquire(&self.writer.pool).await?;
@@ -183,7 +183,7 @@ pub(super) async fn post(ingest: &Ingest, call: &Call<'_>, body: Bytes, memory: 
     let wait = contract::preferred_wait(&call.parts.headers).min(call.source.respond_within);
     if !wait.is_zero()
         // The command is recorded. If its state can't be read now, the caller asks for it later.
-        && let Ok(Found::Known(standing)) = commands.look(&call.source.name, &pointer, wait).await
+        && let Ok(Found::Known(standing)) = commands.poll_state(&call.source.name, &pointer, wait).await
         && standing.is_settled()
     {
         response = shown(&standing, &pointer);
@@ -227,7 +227,7 @@ pub(super) async fn get(ingest: &Ingest, call: &Call<'_>) -> Answered {
 async fn state(ingest: &Ingest, call: &Call<'_>, tenant: &str, wait: Duration) -> Result<Response, Problem> {
     let (operation, key) = pointer::asked(pointer::behind(&call.kept_target, &call.source.name))?;
     let pointer = Pointer { tenant: tenant.to_owned(), operation: operation.to_owned(), key };
-    match ingest.commands.look(&call.source.name, &pointer, wait).await? {
+    match ingest.commands.poll_state(&call.source.name, &pointer, wait).await? {
         Found::Unknown => Err(Problem::KeyUnknown),
         Found::Gone => {
             let location = format!("{}{}", call.source.prefix(), call.parts.uri.path());
@@ -247,7 +247,7 @@ fn command(call: &Call<'_>, tenant: &str, body: &[u8]) -> Result<Command, Proble
     let (mut parts, ()) = http::Request::new(()).into_parts();
     parts.method = call.parts.method.clone();
     parts.uri =
-        format!("/{operation}{query}").parse().map_err(|_| Problem::OperationInvalid("the query is no valid one"))?;
+        format!("/{operation}{query}").parse().map_err(|_| Problem::OperationInvalid("the query string is invalid"))?;
     let fingerprint = Covers::default().of(&parts, &decoded(&request));
     Ok(Command { pointer: Pointer { tenant: tenant.to_owned(), operation, key }, fingerprint })
 }
@@ -266,7 +266,7 @@ fn json(status: StatusCode, delivery: &str, body: String) -> Response {
     (status, [("content-type", "application/json"), ("hookgate-delivery-id", delivery)], body).into_response()
 }
 
-/// The word for metrics and operators.
+/// Returns the label that appears in metrics and in the operator API.
 fn word(problem: &Problem) -> &'static str {
     match problem {
         Problem::KeyMissing => "key_missing",

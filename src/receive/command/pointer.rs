@@ -1,4 +1,4 @@
-//! The URL of a command, `/in/SOURCE/OPERATION/KEY`. Pure.
+//! The URL of a command, `/in/SOURCE/OPERATION/KEY`. This module does no I/O.
 //!
 //! A key may contain any printable character, but proxies decode `%2F` and resolve `..` in URLs. So a key that is not
 //! URL-safe is written as `=` followed by its base64url. Callers may also percent-encode any key.
@@ -52,7 +52,8 @@ pub(super) fn operation(behind: &str) -> Result<&str, Problem> {
     let is_segment = |segment: &str| !segment.is_empty() && segment.bytes().all(is_plain);
     if operation.len() > LONGEST || !operation.split('/').all(is_segment) {
         return Err(Problem::OperationInvalid(
-            "the path behind the source's name is the operation: use letters, digits, - _ . ~ : and /, at most 200 characters",
+            "the path after the source's name is the operation: use letters, digits, - _ . ~ : and /, at most 200 \
+             characters",
         ));
     }
     Ok(operation)

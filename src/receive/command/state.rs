@@ -12,7 +12,7 @@ use crate::answers::Answer;
 use crate::store::commands::Work;
 use crate::store::search::Stamp;
 
-/// The known facts about a command.
+/// The result of looking up a command.
 #[derive(Debug)]
 pub(super) enum Found {
     /// No such command was received, or its receipt is deleted.
@@ -22,7 +22,7 @@ pub(super) enum Found {
     Known(CommandStatus),
 }
 
-/// A command with the work of its handlers.
+/// A command, with the state and result of each of its handlers.
 #[derive(Debug)]
 pub(super) struct CommandStatus {
     pub(super) delivery: Uuid,
@@ -44,7 +44,7 @@ impl CommandStatus {
         self.state() != "pending"
     }
 
-    /// The answer's JSON.
+    /// Builds the JSON body of the status response.
     pub(super) fn shown(&self, Pointer { operation, key, .. }: &Pointer) -> String {
         let results = self.works.iter().map(Shown::of).collect();
         let state = self.state();

@@ -1,4 +1,4 @@
-//! Compares an arrival's events with the receipts that exist. Pure.
+//! Compares an arrival's events with the receipts that exist. This module does no I/O.
 
 use chrono::TimeDelta;
 use uuid::Uuid;

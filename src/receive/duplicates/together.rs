@@ -18,7 +18,7 @@ use crate::store::record::NewReceipt;
 use crate::store::{lanes, receipts, waiting};
 use crate::telemetry::{self, outage};
 
-/// The work that a transaction does for its copies.
+/// The work that a transaction does for a batch of duplicates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Step {
     /// Records duplicates whose jobs need no change. Never waits for a lock.
@@ -159,7 +159,7 @@ async fn revive(conn: &mut PgConnection, came: Vec<&mut Copy>) -> sqlx::Result<(
     }
     for (delivery, events) in dead {
         let redriven = dead::redrive(&mut *conn, &[delivery], Some(&events), None, Asking::Sender).await?;
-        // One job may cover several events of a batch. Only the first of these events is marked as requeued.
+        // A single job may cover several events of a batch. Only the first of these events is marked as requeued.
         let events: HashSet<i32> = events.into_iter().collect();
         requeued.extend(redriven.iter().filter_map(|job| job.first_of(&events)).map(|event| (delivery, event)));
     }

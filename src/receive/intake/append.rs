@@ -54,7 +54,7 @@ async fn run(log: Arc<dyn Log>, held: Arc<Held>, appended: Arc<Notify>, mut queu
         match &outcome {
             Ok(()) => appended.notify_one(),
             Err(error) => {
-                tracing::error!(%error, deliveries = taken.len(), "intake.append_failed: they are answered 503");
+                tracing::error!(%error, deliveries = taken.len(), "intake.append_failed: the requests get 503");
                 held.failed(taken.iter().map(|waiting| &waiting.entry));
             }
         }

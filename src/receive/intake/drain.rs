@@ -39,7 +39,7 @@ pub(super) struct Drain {
 }
 
 /// The result of T1 for one entry.
-enum Said {
+enum EntryOutcome {
     Recorded,
     /// The database will refuse this entry every time.
     Never(String),
@@ -93,8 +93,8 @@ impl Drain {
         }
         let said = self.write(&kept).await;
         // The first failed entry and all later entries are retried. T1 detects any that are already recorded.
-        let done = said.iter().position(|said| matches!(said, Said::NotNow)).unwrap_or(kept.len());
-        if said.iter().any(|said| matches!(said, Said::Recorded)) {
+        let done = said.iter().position(|said| matches!(said, EntryOutcome::NotNow)).unwrap_or(kept.len());
+        if said.iter().any(|said| matches!(said, EntryOutcome::Recorded)) {
             self.held.database_is_back();
         }
         let after = match done.checked_sub(1) {
@@ -103,13 +103,13 @@ impl Drain {
         };
         if done < kept.len() {
             self.held.database_is_away();
-            self.database_answers().await;
+            self.wait_for_database().await;
         }
         (after, done)
     }
 
     /// Runs T1 for a batch whose entries may have been recorded before.
-    async fn write(&self, kept: &[Kept]) -> Vec<Said> {
+    async fn write(&self, kept: &[Kept]) -> Vec<EntryOutcome> {
         let mut pending = Vec::with_capacity(kept.len());
         let mut told: Vec<Result<oneshot::Receiver<_>, String>> = Vec::with_capacity(kept.len());
         for kept in kept {
@@ -125,26 +125,28 @@ impl Drain {
             }));
         }
         let ids: Vec<Uuid> = pending.iter().map(|waiting| waiting.arrival.id).collect();
-        self.make_days(ids.iter().copied()).await;
+        self.create_old_partitions(ids.iter().copied()).await;
         self.writer.write(pending).await;
         let mut said = Vec::with_capacity(told.len());
         for told in told {
             said.push(match told {
-                Ok(told) => Said::of(told.await),
-                Err(why) => Said::Never(why),
+                Ok(told) => EntryOutcome::of(told.await),
+                Err(why) => EntryOutcome::Never(why),
             });
         }
         // If the erasures can't be updated, the entries stay in the log and are retried. T1 then detects that they are
         // already recorded.
-        if said.iter().any(|said| matches!(said, Said::Recorded)) && !self.tell_erasures(&ids).await {
-            said.iter_mut().filter(|said| matches!(said, Said::Recorded)).for_each(|said| *said = Said::NotNow);
+        if said.iter().any(|said| matches!(said, EntryOutcome::Recorded)) && !self.rescan_erasures(&ids).await {
+            said.iter_mut()
+                .filter(|said| matches!(said, EntryOutcome::Recorded))
+                .for_each(|said| *said = EntryOutcome::NotNow);
         }
         said
     }
 
     /// Makes erasures rescan this range of ids, which they may have scanned before these deliveries were recorded.
     /// Returns `false` if the update fails.
-    async fn tell_erasures(&self, ids: &[Uuid]) -> bool {
+    async fn rescan_erasures(&self, ids: &[Uuid]) -> bool {
         let (Some(first), Some(last)) = (ids.iter().min(), ids.iter().max()) else { return true };
         let told = answered(async {
             let mut conn = single(&self.writer.pool).await?;
@@ -168,7 +170,7 @@ impl Drain {
 
     /// Creates partitions for entries from before yesterday. Maintenance only creates partitions for the next few days,
     /// and the writer only for the days around today.
-    async fn make_days(&self, ids: impl Iterator<Item = Uuid>) {
+    async fn create_old_partitions(&self, ids: impl Iterator<Item = Uuid>) {
         let recent = self.writer.clock.now().date_naive() - Days::new(1);
         let days: BTreeSet<_> = ids.filter_map(partitions::stamped_at).map(|at| at.date_naive()).collect();
         for day in days.into_iter().filter(|day| *day < recent) {
@@ -178,16 +180,22 @@ impl Drain {
 
     /// Deletes recorded entries from the log, and sets aside entries that the database will never accept. Returns the
     /// position after which reading continues.
-    async fn forget(&self, done: &[Kept], said: Vec<Said>, after: Option<Position>) -> Option<Position> {
+    async fn forget(&self, done: &[Kept], said: Vec<EntryOutcome>, after: Option<Position>) -> Option<Position> {
         let mut apart = Vec::new();
         for (kept, said) in done.iter().zip(said) {
-            if let Said::Never(why) = said {
+            if let EntryOutcome::Never(why) = said {
                 let Entry { source, received_at, .. } = &kept.entry;
                 if self.is_erased(&kept.entry).await {
-                    tracing::info!(%source, %received_at, "intake.erased: the database refuses it, and an erasure covers it");
+                    tracing::info!(
+                        %source, %received_at,
+                        "intake.erased: an entry that can't be recorded is deleted, because an erasure covers it"
+                    );
                     continue;
                 }
-                tracing::error!(%source, %received_at, why, "intake.set_aside: it is tried again at the next start");
+                tracing::error!(
+                    %source, %received_at, why,
+                    "intake.set_aside: an entry can't be recorded; it is retried at the next start"
+                );
                 apart.push(Apart { position: kept.position, why });
             }
         }
@@ -213,7 +221,7 @@ impl Drain {
     }
 
     /// Waits until the database responds to a simple query. Retrying T1 instead would log errors throughout an outage.
-    async fn database_answers(&self) {
+    async fn wait_for_database(&self) {
         loop {
             tokio::time::sleep(PAUSE).await;
             self.held.show_age(self.writer.clock.now());
@@ -225,7 +233,7 @@ impl Drain {
     }
 }
 
-impl Said {
+impl EntryOutcome {
     fn of(told: Result<Result<Recorded, NotDurable>, oneshot::error::RecvError>) -> Self {
         match told {
             Ok(Ok(_)) => Self::Recorded,

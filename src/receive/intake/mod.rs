@@ -46,7 +46,7 @@ pub(crate) struct Intake {
     spool: Option<Spool>,
 }
 
-/// The log, and its counts.
+/// The state needed to append to the intake log and to track its size.
 #[derive(Debug)]
 struct Spool {
     appender: Appender,

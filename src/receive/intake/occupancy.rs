@@ -66,7 +66,7 @@ pub(crate) struct Look {
 }
 
 impl Held {
-    /// For a log of at most `limit` bytes that already has these contents.
+    /// Creates the counts from the log's existing contents. `limit` is the log's maximum size in bytes.
     pub(crate) fn new(limit: u64, Contents { sources, oldest }: Contents) -> Self {
         let deliveries: u64 = sources.values().map(|part| part.deliveries).sum();
         if deliveries > 0 {
@@ -76,7 +76,7 @@ impl Held {
             );
         }
         let bytes: u64 = sources.values().map(|part| part.bytes).sum();
-        sources.iter().for_each(|(source, part)| show(source, *part, bytes));
+        sources.iter().for_each(|(source, part)| update_gauges(source, *part, bytes));
         let since = (deliveries > 0).then(|| (Instant::now(), deliveries));
         let state = Mutex::new(State { sources, bytes, oldest, since, ..State::default() });
         Self { state, away: watch::Sender::new(false), limit }
@@ -107,7 +107,7 @@ impl Held {
         }
         state.add(entry);
         if why == Why::Away {
-            self.know_away(true);
+            self.set_unreachable(true);
         }
         true
     }
@@ -125,12 +125,12 @@ impl Held {
             state.remove(entry);
         }
         if state.sources.is_empty() {
-            self.know_away(false);
+            self.set_unreachable(false);
             state.oldest = None;
             metrics::gauge!(telemetry::INTAKE_OLDEST_SECONDS).set(0.0);
             if let Some((since, deliveries)) = state.since.take() {
                 let seconds = since.elapsed().as_secs();
-                tracing::info!(deliveries, seconds, "intake.empty: nothing waits in the intake log any more");
+                tracing::info!(deliveries, seconds, "intake.empty: the intake log is empty again");
             }
         }
     }
@@ -139,13 +139,13 @@ impl Held {
     pub(super) fn database_is_away(&self) {
         let state = self.lock();
         if !state.sources.is_empty() {
-            self.know_away(true);
+            self.set_unreachable(true);
         }
     }
 
     /// Marks the database as reachable again.
     pub(super) fn database_is_back(&self) {
-        self.know_away(false);
+        self.set_unreachable(false);
     }
 
     pub(super) fn set_aside(&self, more: u64) {
@@ -180,7 +180,7 @@ impl Held {
         }
     }
 
-    fn know_away(&self, is_away: bool) {
+    fn set_unreachable(&self, is_away: bool) {
         self.away.send_if_modified(|known| std::mem::replace(known, is_away) != is_away);
     }
 
@@ -198,7 +198,7 @@ impl State {
         self.bytes += size;
         self.oldest = self.oldest.or(Some(entry.received_at));
         self.since.get_or_insert((Instant::now(), 0)).1 += 1;
-        show(&entry.source, *part, self.bytes);
+        update_gauges(&entry.source, *part, self.bytes);
     }
 
     fn remove(&mut self, entry: &Entry) {
@@ -207,14 +207,14 @@ impl State {
         part.deliveries = part.deliveries.saturating_sub(1);
         part.bytes = part.bytes.saturating_sub(size);
         self.bytes = self.bytes.saturating_sub(size);
-        show(&entry.source, *part, self.bytes);
+        update_gauges(&entry.source, *part, self.bytes);
         if part.deliveries == 0 {
             self.sources.remove(&entry.source);
         }
     }
 }
 
-fn show(source: &str, part: Part, bytes: u64) {
+fn update_gauges(source: &str, part: Part, bytes: u64) {
     metrics::gauge!(telemetry::INTAKE_DELIVERIES, "source" => source.to_owned()).set(part.deliveries as f64);
     metrics::gauge!(telemetry::INTAKE_BYTES).set(bytes as f64);
 }

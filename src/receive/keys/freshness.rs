@@ -1,4 +1,4 @@
-//! How long a fetched key is fresh: as its host's `Cache-Control` says, within our bounds.
+//! Computes how long a fetched key stays fresh. The host's `Cache-Control` header decides, within fixed limits.
 
 use std::time::Duration;
 

@@ -7,7 +7,7 @@
 //!   is bounded.
 //! - Only public hosts are contacted, over https and without redirects.
 //! - If its host fails, a cached key stays in use for as long as the provider allows, a day at most.
-//! - Memory is bounded. The cache evicts failed fetches before it evicts fetched keys.
+//! - Memory is bounded. A failed fetch never evicts a cached key.
 //!
 //! Senders can trigger fetches. So `hookgate-providers` first checks everything it can without the key.
 
@@ -83,7 +83,7 @@ impl KeyStore {
     async fn obtain(self: &Arc<Self>, wanted: Wanted) -> Result<Arc<[u8]>, Unavailable> {
         let flight = {
             let mut shelf = self.shelf();
-            match shelf.look(&wanted.id, Instant::now()) {
+            match shelf.lookup(&wanted.id, Instant::now()) {
                 Found::Fresh(bytes) => return Ok(bytes),
                 Found::Stale { bytes, refresh } => {
                     if refresh {
@@ -116,10 +116,10 @@ impl KeyStore {
             if let Err(failure) = &fetched {
                 tracing::warn!(host = wanted.host(), error = failure as &dyn std::error::Error, "key.fetch_failed");
             }
-            store.shelf().landed(&wanted.id, fetched.ok(), Instant::now())
+            store.shelf().finish_fetch(&wanted.id, fetched.ok(), Instant::now())
         });
         let flight = async move { fetch.await.unwrap_or(Err(Unavailable)) }.boxed().shared();
-        shelf.departed(id, flight.clone(), Instant::now());
+        shelf.start_fetch(id, flight.clone(), Instant::now());
         Ok(flight)
     }
 

@@ -44,13 +44,13 @@ pub(super) struct Fetched {
 /// Why a fetch failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Failure {
-    /// Not a URL that may be fetched.
+    /// The URL is invalid or not allowed.
     #[error("not an https URL of a named host, without port, credentials and fragment")]
     Url,
     /// The client could not be created.
-    #[error("no client for https can be made; are CA certificates installed?")]
+    #[error("the HTTPS client could not be created; are CA certificates installed?")]
     Client(#[source] reqwest::Error),
-    /// No connection, or no answer in time.
+    /// The connection failed or the request timed out.
     #[error("the host can't be reached")]
     Unreachable(#[source] reqwest::Error),
     /// The status was not 200.

@@ -81,7 +81,7 @@ impl Entry {
 }
 
 impl Shelf {
-    pub(super) fn look(&mut self, id: &str, now: Instant) -> Found {
+    pub(super) fn lookup(&mut self, id: &str, now: Instant) -> Found {
         let Some(entry) = self.0.get_mut(id) else { return Found::Nothing };
         entry.used = now;
         let failed = entry.failed.is_some_and(|at| now < at + FAILED);
@@ -135,7 +135,7 @@ impl Shelf {
         true
     }
 
-    pub(super) fn departed(&mut self, id: String, flight: Flight, now: Instant) {
+    pub(super) fn start_fetch(&mut self, id: String, flight: Flight, now: Instant) {
         let entry =
             self.0.entry(id).or_insert_with(|| Entry { kept: None, flight: None, tried: now, failed: None, used: now });
         entry.flight = Some(flight);
@@ -143,7 +143,7 @@ impl Shelf {
     }
 
     /// Stores the outcome of a fetch. After a failure the previous answer is kept.
-    pub(super) fn landed(
+    pub(super) fn finish_fetch(
         &mut self,
         id: &str,
         fetched: Option<Fetched>,
@@ -186,14 +186,14 @@ mod tests {
 
     fn fetch(shelf: &mut Shelf, id: &str, answer: Option<&str>, now: Instant) {
         assert!(shelf.make_room(id));
-        shelf.departed(id.to_owned(), under_way(), now);
+        shelf.start_fetch(id.to_owned(), under_way(), now);
         let fetched = answer.map(|text| Fetched { bytes: text.into(), fresh_for: HOUR, usable_for: 25 * HOUR });
-        let _ = shelf.landed(id, fetched, now);
+        let _ = shelf.finish_fetch(id, fetched, now);
     }
 
-    fn look(shelf: &mut Shelf, id: &str, now: Instant) -> String {
+    fn lookup(shelf: &mut Shelf, id: &str, now: Instant) -> String {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        match shelf.look(id, now) {
+        match shelf.lookup(id, now) {
             Found::Fresh(bytes) => format!("fresh {}", text(&bytes)),
             Found::Stale { bytes, refresh: true } => format!("stale {}, refresh", text(&bytes)),
             Found::Stale { bytes, refresh: false } => format!("stale {}", text(&bytes)),
@@ -220,37 +220,37 @@ mod tests {
     #[test]
     fn a_key_is_fresh_then_stale_then_gone() {
         let (mut shelf, t0) = (Shelf::default(), Instant::now());
-        assert_eq!(look(&mut shelf, "k", t0), "nothing");
+        assert_eq!(lookup(&mut shelf, "k", t0), "nothing");
         fetch(&mut shelf, "k", Some("v1"), t0);
-        assert_eq!(look(&mut shelf, "k", t0 + HOUR - SECOND), "fresh v1");
-        assert_eq!(look(&mut shelf, "k", t0 + HOUR), "stale v1, refresh");
-        assert_eq!(look(&mut shelf, "k", t0 + 25 * HOUR - SECOND), "stale v1, refresh");
-        assert_eq!(look(&mut shelf, "k", t0 + 25 * HOUR), "nothing");
+        assert_eq!(lookup(&mut shelf, "k", t0 + HOUR - SECOND), "fresh v1");
+        assert_eq!(lookup(&mut shelf, "k", t0 + HOUR), "stale v1, refresh");
+        assert_eq!(lookup(&mut shelf, "k", t0 + 25 * HOUR - SECOND), "stale v1, refresh");
+        assert_eq!(lookup(&mut shelf, "k", t0 + 25 * HOUR), "nothing");
         fetch(&mut shelf, "k", Some("v2"), t0 + 2 * HOUR);
-        assert_eq!(look(&mut shelf, "k", t0 + 2 * HOUR), "fresh v2");
+        assert_eq!(lookup(&mut shelf, "k", t0 + 2 * HOUR), "fresh v2");
     }
 
     #[test]
     fn a_failure_stands_for_seconds_and_takes_nothing_away() {
         let (mut shelf, t0) = (Shelf::default(), Instant::now());
         fetch(&mut shelf, "k", None, t0);
-        assert_eq!(look(&mut shelf, "k", t0 + 9 * SECOND), "failed");
-        assert_eq!(look(&mut shelf, "k", t0 + 10 * SECOND), "nothing");
+        assert_eq!(lookup(&mut shelf, "k", t0 + 9 * SECOND), "failed");
+        assert_eq!(lookup(&mut shelf, "k", t0 + 10 * SECOND), "nothing");
         fetch(&mut shelf, "k", Some("v1"), t0);
         fetch(&mut shelf, "k", None, t0 + HOUR);
-        assert_eq!(look(&mut shelf, "k", t0 + HOUR + SECOND), "stale v1", "the host was asked a moment ago");
-        assert_eq!(look(&mut shelf, "k", t0 + HOUR + 10 * SECOND), "stale v1, refresh");
+        assert_eq!(lookup(&mut shelf, "k", t0 + HOUR + SECOND), "stale v1", "the host was asked a moment ago");
+        assert_eq!(lookup(&mut shelf, "k", t0 + HOUR + 10 * SECOND), "stale v1, refresh");
     }
 
     #[test]
     fn one_flight_serves_all_and_one_that_crashed_serves_none() {
         let (mut shelf, t0) = (Shelf::default(), Instant::now());
-        shelf.departed("k".to_owned(), under_way(), t0);
-        assert_eq!(look(&mut shelf, "k", t0), "awaited");
+        shelf.start_fetch("k".to_owned(), under_way(), t0);
+        assert_eq!(lookup(&mut shelf, "k", t0), "awaited");
         let crashed = std::future::ready(Err(Unavailable)).boxed().shared();
         let _ = crashed.clone().now_or_never();
-        shelf.departed("k".to_owned(), crashed, t0);
-        assert_eq!(look(&mut shelf, "k", t0), "nothing");
+        shelf.start_fetch("k".to_owned(), crashed, t0);
+        assert_eq!(lookup(&mut shelf, "k", t0), "nothing");
     }
 
     #[test]
@@ -272,7 +272,7 @@ mod tests {
         fetch(&mut shelf, "k", Some("v1"), t0);
         let known = kept(&shelf);
         assert_eq!(newer(&shelf, &known, t0, t0 + SECOND), "nothing");
-        shelf.departed("k".to_owned(), under_way(), t0 + HOUR);
+        shelf.start_fetch("k".to_owned(), under_way(), t0 + HOUR);
         assert_eq!(newer(&shelf, &known, t0 + HOUR + SECOND, t0 + HOUR + SECOND), "awaited");
         fetch(&mut shelf, "k", Some("v2"), t0 + HOUR);
         assert_eq!(newer(&shelf, &known, t0 + HOUR + SECOND, t0 + HOUR + SECOND), "there");
@@ -290,10 +290,10 @@ mod tests {
             fetch(&mut shelf, &format!("bogus {n}"), None, t0 + SECOND);
         }
         assert_eq!(shelf.0.len(), ROOM + 1);
-        assert_eq!(look(&mut shelf, "honest", t0 + SECOND), "fresh v");
+        assert_eq!(lookup(&mut shelf, "honest", t0 + SECOND), "fresh v");
         for n in 0..ROOM {
             assert!(shelf.make_room(&format!("slow {n}")));
-            shelf.departed(format!("slow {n}"), under_way(), t0 + SECOND);
+            shelf.start_fetch(format!("slow {n}"), under_way(), t0 + SECOND);
         }
         assert!(!shelf.make_room("one more"), "nothing that others wait for is dropped");
     }
@@ -308,7 +308,7 @@ mod tests {
         fetch(&mut shelf, "bogus", None, t0 + SECOND);
         fetch(&mut shelf, "key 1", Some("v2"), t0 + SECOND);
         assert!(shelf.0.contains_key("oldest"));
-        assert_eq!(look(&mut shelf, "bogus", t0 + SECOND), "failed");
+        assert_eq!(lookup(&mut shelf, "bogus", t0 + SECOND), "failed");
         fetch(&mut shelf, "new", Some("v"), t0 + SECOND);
         assert!(!shelf.0.contains_key("oldest"));
         assert_eq!(shelf.0.values().filter(|entry| entry.kept.is_some()).count(), ROOM);
