@@ -1,4 +1,4 @@
-//! `/audit`: what operators changed.
+//! `/audit`: lists the changes that operators made.
 
 use std::sync::Arc;
 
@@ -17,8 +17,8 @@ const EXAMINED: i64 = 10_000;
 
 pub(super) const SEARCH: &[Parameter] = &[
     Parameter::text("actor", "The name of a token, or `local`; `*` matches any characters"),
-    Parameter::text("action", "What was done, such as `lane.*`"),
-    Parameter::text("object", "What was changed, such as `handler billing`; `*` matches any characters"),
+    Parameter::text("action", "The action, such as `lane.*`"),
+    Parameter::text("object", "The changed object, such as `handler billing`; `*` matches any characters"),
     Parameter::time("after", "Changes from this time on"),
     Parameter::time("before", "Changes before this time"),
     LIMIT,

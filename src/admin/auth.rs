@@ -56,7 +56,7 @@ pub struct OperatorToken {
 pub(super) struct Caller {
     pub(super) name: Arc<str>,
     pub(super) role: Role,
-    /// The CSRF token of the caller's session. `None`: the caller sent a token, or needs none.
+    /// The CSRF token of the caller's session, or `None` if the caller sent a token, or needs none.
     pub(super) csrf: Option<String>,
 }
 
@@ -194,7 +194,7 @@ fn check_local(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<(), Ap
         return Ok(());
     }
     if headers.get("sec-fetch-site").is_some_and(|site| site != "same-origin" && site != "none") {
-        return Err(ApiError::OtherSite("the browser says that another site asks"));
+        return Err(ApiError::OtherSite("the request comes from another site"));
     }
     if let Some(origin) = headers.get(header::ORIGIN) {
         let origin = origin.to_str().ok().and_then(|origin| origin.parse::<Uri>().ok());

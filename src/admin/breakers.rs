@@ -49,7 +49,7 @@ impl Asked {
     fn meant(self) -> Result<(Meant, Option<String>), ApiError> {
         let meant = Meant::by(self.name);
         if meant.name().is_empty() || meant.name().len() > names::LONGEST || meant.name().contains('\0') {
-            return Err(ApiError::Invalid("a breaker's `name` has 1 to 255 bytes, none of them zero".to_owned()));
+            return Err(ApiError::Invalid("a breaker's `name` must be 1 to 255 bytes, without NUL".to_owned()));
         }
         Ok((meant, self.r#for))
     }
@@ -110,7 +110,7 @@ fn length(text: Option<&str>) -> Result<Duration, ApiError> {
         return Ok(length);
     }
     let given = text.unwrap_or_default();
-    Err(ApiError::Invalid(format!("a breaker is opened for 1s to 30d, and `{given}` is not between them")))
+    Err(ApiError::Invalid(format!("a breaker can be opened for 1s to 30d; `{given}` is outside this range")))
 }
 
 #[cfg(test)]

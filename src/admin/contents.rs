@@ -28,7 +28,7 @@ const BYTES: i64 = 8 << 20;
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Wanted {
     pointer: String,
-    /// `None`: any value.
+    /// If this is `None`, any value matches.
     equals: Option<String>,
 }
 
@@ -39,17 +39,17 @@ impl Wanted {
         let equals = parameters.get("equals").map(str::to_owned);
         match parameters.get("pointer") {
             None if equals.is_some() => {
-                invalid("equals needs the place of the value: add pointer, such as pointer=/data/object/id")
+                invalid("equals needs the location of the value: add pointer, such as pointer=/data/object/id")
             }
             None => Ok(None),
             Some(pointer) if !pointer.starts_with('/') => {
                 invalid("pointer must be a JSON pointer (RFC 6901), such as /data/object/id")
             }
             Some(_) if parameters.get("id").is_some() => {
-                invalid("an id finds its delivery by itself: leave pointer out")
+                invalid("id can't be combined with pointer: leave pointer out")
             }
             Some(_) if parameters.get("after").is_none() => invalid(
-                "a search with pointer reads every body in its time range: say where it begins with after, such as \
+                "a search with pointer reads every body in its time range: set the start time with after, such as \
                  after=2026-01-31T12:00:00Z",
             ),
             Some(pointer) => Ok(Some(Self { pointer: pointer.to_owned(), equals })),

@@ -61,7 +61,7 @@ pub(super) fn number(cursor: &str) -> Result<i64, ApiError> {
 fn bytes<const N: usize>(cursor: &str) -> Result<[u8; N], ApiError> {
     let decoded = URL_SAFE_NO_PAD.decode(cursor).ok().and_then(|bytes| bytes.try_into().ok());
     decoded.ok_or_else(|| {
-        ApiError::Invalid("cursor is none of this list's; take it from the 'next' of the page before".to_owned())
+        ApiError::Invalid("cursor is not valid for this list; use the 'next' of the previous page".to_owned())
     })
 }
 

@@ -72,7 +72,7 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
                       require-trusted-types-for 'script'; trusted-types 'none'";
 
-/// A file as it is sent.
+/// A dashboard file with its content type and ETag.
 struct File {
     media: &'static str,
     plain: &'static [u8],
@@ -123,7 +123,7 @@ pub(super) fn page(headers: &HeaderMap) -> Option<Response> {
     READY.get(PAGE).filter(|_| wants_page).map(|file| file.answer(headers))
 }
 
-/// A file that the page loads.
+/// Serves a static file of the dashboard.
 pub(super) async fn file(Path(path): Path<String>, headers: HeaderMap) -> Result<Response, ApiError> {
     let file = READY.get(path.as_str()).ok_or(ApiError::NotFound("the dashboard has no such file"))?;
     Ok(file.answer(&headers))

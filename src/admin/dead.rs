@@ -1,4 +1,4 @@
-//! `/dead`: jobs that failed for good and need an operator.
+//! `/dead`: lists jobs that failed permanently and need an operator.
 
 use std::sync::Arc;
 

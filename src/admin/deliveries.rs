@@ -50,13 +50,13 @@ pub(super) const SEARCH: &[Parameter] = &[
     SOURCE,
     Parameter::text("event", "An event type; `*` matches any characters"),
     Parameter::word("state", &STATES, "Deliveries in this state"),
-    Parameter::word("retrying", &["true", "false"], "Whether an attempt failed and another follows"),
-    Parameter::word("held", &["true", "false"], "Whether a job waits for a person"),
+    Parameter::word("retrying", &["true", "false"], "Whether a failed attempt will be retried"),
+    Parameter::word("held", &["true", "false"], "Whether a job is waiting for approval"),
     Parameter::text("id", "hookgate's delivery id, or the provider's id"),
     Parameter::text("operation", "A `hookgate-operation-id`: the webhook or command, its messages and compensations"),
     Parameter::text("search", "An id, an ordering key, a part of the event type, or text in a body"),
     Parameter::text("pointer", "Deliveries whose JSON has a value at this JSON pointer. It needs `after`"),
-    Parameter::text("equals", "With `pointer`: only if it is this value, written without quotes"),
+    Parameter::text("equals", "The value to match at `pointer`, written without quotes"),
     AFTER,
     BEFORE,
     LIMIT,
@@ -79,13 +79,13 @@ pub(super) async fn list(
     let (range, limit) = (range(&parameters)?, parameters.limit()?);
     let (id, text) = (parameters.get("id"), parameters.get("search"));
     if text.is_some() && (id.is_some() || parameters.get("pointer").is_some()) {
-        return Err(ApiError::Invalid("search finds ids and contents by itself: leave out id and pointer".to_owned()));
+        return Err(ApiError::Invalid("search already covers ids and contents: leave out id and pointer".to_owned()));
     }
     let wanted = contents::Wanted::of(&parameters)?;
     if let Some(operation) = parameters.get("operation").map(str::to_owned) {
         if id.or(text).is_some() || wanted.is_some() {
             return Err(ApiError::Invalid(
-                "operation finds its deliveries by itself: leave out id, search and pointer".to_owned(),
+                "operation can't be combined with other searches: leave out id, search and pointer".to_owned(),
             ));
         }
         filter.operation = Some(operation.clone());
@@ -180,18 +180,18 @@ pub(super) struct Shown {
     timeline: Vec<Moment>,
 }
 
-/// A body as it is shown. The preview of a compressed body shows its decoded content.
+/// A request body's metadata and preview. The preview of a compressed body shows its decoded content.
 #[derive(Debug, PartialEq, Eq, Serialize, JsonSchema)]
 #[schemars(rename = "Body")]
 pub(super) struct BodyShown {
-    /// Bytes as received.
+    /// The size of the received body in bytes.
     size: usize,
     content_type: Option<String>,
     /// The hash of the bytes as received.
     sha256: String,
     /// The first 64 KB, decompressed if `Content-Encoding` says so.
     preview: String,
-    /// `utf-8` or `base64`.
+    /// The encoding of `preview`: `utf-8` or `base64`.
     encoding: &'static str,
     /// Whether the body is longer than the preview.
     truncated: bool,
@@ -324,7 +324,7 @@ impl Answers for Download {
 }
 
 pub(super) const NO_DELIVERY: ApiError =
-    ApiError::NotFound("no delivery has this id, or it was purged when its retention was over");
+    ApiError::NotFound("no delivery has this id, or it was purged after its retention period");
 
 /// A delivery's id in the path.
 #[derive(Debug)]
@@ -343,7 +343,7 @@ impl Segment for DeliveryId {
 pub(super) fn delivery_id(text: &str) -> Result<Uuid, ApiError> {
     Uuid::parse_str(text).map_err(|_| {
         ApiError::Invalid(
-            "the path needs hookgate's delivery id, a UUID; GET /api/v1/deliveries?id=… finds it by the provider's"
+            "the path needs hookgate's delivery id, a UUID; GET /api/v1/deliveries?id=… looks up a provider's id"
                 .to_owned(),
         )
     })

@@ -41,9 +41,9 @@ pub(super) struct Asked {
     /// Also erase deliveries with waiting jobs, and cancel these jobs.
     unfinished: bool,
     reason: Option<String>,
-    /// Only count what would be done.
+    /// Only count the affected deliveries, without changing anything.
     plan: bool,
-    /// The number of deliveries, as a confirmation.
+    /// The number of deliveries that you expect, accurate to within 10%. Required if more than 1,000 match.
     count: Option<i64>,
 }
 
@@ -74,7 +74,7 @@ impl IntoResponse for Started {
 impl Answers for Started {
     fn describe(route: &mut Description<'_>) {
         let either = json!({"anyOf": [route.schema::<erase::Plan>(), route.schema::<Erasure>()]});
-        let says = "With `plan`, the counts; otherwise the same erasure, which was running";
+        let says = "The counts if `plan` is set; otherwise an identical erasure that is already running";
         route.answers(StatusCode::OK, says, Some(("application/json", either)));
         route.answers_json::<Erasure>(StatusCode::ACCEPTED);
     }
@@ -98,7 +98,7 @@ pub(super) async fn start(
     }
     let Some(plan) = erase::plan(&mut reading, &scope, unfinished).await? else {
         return Err(ApiError::Invalid(
-            "filter: it chooses too many deliveries to count in 20 s; narrow it with after and before".to_owned(),
+            "filter: it matches too many deliveries to count in 20 s; narrow it with after and before".to_owned(),
         ));
     };
     drop(reading);
@@ -108,7 +108,7 @@ pub(super) async fn start(
     let expected = plan.deliveries;
     if expected > UNCONFIRMED && !is_confirmed(expected, asked.count) {
         return Err(ApiError::Conflict(format!(
-            "this erases {expected} deliveries for good: confirm it with \"count\": {expected} (--count {expected})"
+            "this erases {expected} deliveries permanently: confirm it with \"count\": {expected} (--count {expected})"
         )));
     }
     let new = NewErasure { asked_by: &caller.name, reason, request: &request, unfinished, expected };
@@ -119,10 +119,10 @@ pub(super) async fn start(
 pub(super) async fn scope(conn: &mut PgConnection, filter: &Filter, end: Uuid) -> Result<Scope, ApiError> {
     let invalid = |text: &str| Err(ApiError::Invalid(text.to_owned()));
     if *filter == Filter::default() {
-        return invalid("filter: say which deliveries, by source, event, after, before, ordering_key or ids");
+        return invalid("filter: select deliveries by source, event, after, before, ordering_key or ids");
     }
     if filter.handler.is_some() || filter.state.is_some() {
-        return invalid("filter: handler and state choose jobs, and this is about deliveries: leave them out");
+        return invalid("filter: handler and state select jobs, not deliveries: leave them out");
     }
     if filter.ids.as_ref().is_some_and(|ids| ids.is_empty() || ids.len() > MOST_IDS) {
         return Err(ApiError::Invalid(format!("filter.ids must have 1 to {MOST_IDS} delivery ids")));

@@ -45,11 +45,11 @@ pub(crate) enum ApiError {
     Database(#[source] sqlx::Error),
 }
 
-/// The kinds of problems, as the member `type` names them.
+/// The possible values of a problem's `type` field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
 #[schemars(rename = "ProblemType")]
 enum Kind {
-    /// No token, or an unknown one.
+    /// The token is missing or unknown.
     #[serde(rename = "urn:hookgate:problem:unauthorized")]
     Unauthorized,
     /// The request needs a higher role.
@@ -163,21 +163,21 @@ impl ApiError {
                 title: "This token may not do that",
                 status: StatusCode::FORBIDDEN,
                 detail: format!("This needs the role '{needed}'."),
-                action: "Use a token whose role is at least that, or raise this one's in the configuration.",
+                action: "Use a token with at least that role, or raise this token's role in the configuration.",
             },
             Self::OtherSite(what) => Problem {
                 kind: Kind::OtherSite,
                 title: "Refused as a request from another site",
                 status: StatusCode::FORBIDDEN,
                 detail: format!("Without tokens the API answers local clients only; {what}."),
-                action: "Call it as http://127.0.0.1 or http://localhost, changes with \
+                action: "Call it as http://127.0.0.1 or http://localhost, and send changes with \
                          'Content-Type: application/json'; or configure an [[operator.token]].",
             },
             Self::NoCsrfToken => Problem {
                 kind: Kind::CsrfTokenMissing,
                 title: "Refused as a request from another page",
                 status: StatusCode::FORBIDDEN,
-                detail: "With a session's cookie, a change needs the session's CSRF token.".to_owned(),
+                detail: "A change made with a session cookie needs the session's CSRF token.".to_owned(),
                 action: "Send the 'csrf' of GET /api/v1/session as the header 'hookgate-csrf'.",
             },
             Self::NotFound(what) => Problem::not_found(what),
@@ -204,7 +204,7 @@ impl ApiError {
                 title: "The request can't be understood",
                 status: StatusCode::BAD_REQUEST,
                 detail: sentence(detail),
-                action: "Change what the detail names and send it again; GET /openapi.json has every parameter.",
+                action: "Fix the error in 'detail' and retry; GET /openapi.json lists every parameter.",
             },
             Self::TooLarge => Problem {
                 kind: Kind::BodyTooLarge,
@@ -218,7 +218,7 @@ impl ApiError {
                 title: "Conflicts with the current state",
                 status: StatusCode::CONFLICT,
                 detail: sentence(detail),
-                action: "Read it again with GET, and resolve what the detail names first.",
+                action: "Read the current state with GET, and resolve the conflict in 'detail' before you retry.",
             },
             Self::NotReloaded(sentences) => Problem {
                 kind: Kind::ConfigurationRefused,
@@ -229,7 +229,7 @@ impl ApiError {
             },
             Self::Database(error) if let Some(why) = missing_key(error) => Problem {
                 kind: Kind::Sealed,
-                title: "This gateway lacks the key to it",
+                title: "This gateway lacks the decryption key",
                 status: StatusCode::SERVICE_UNAVAILABLE,
                 detail: sentence(&format!("the payload can't be read: {why}")),
                 action: "Give this gateway the key that the detail names, and restart it.",
@@ -239,11 +239,11 @@ impl ApiError {
                 title: "The search took too long",
                 status: StatusCode::SERVICE_UNAVAILABLE,
                 detail: "The search was stopped after 5 s so that it does not slow down ingest.".to_owned(),
-                action: "Narrow it with after and before, or ask again when the database is less busy.",
+                action: "Narrow the search with after and before, or retry when the database is less busy.",
             },
             Self::Database(error) if is_our_mistake(error) => Problem {
                 kind: Kind::InternalError,
-                title: "hookgate made a mistake",
+                title: "Internal error in hookgate",
                 status: StatusCode::INTERNAL_SERVER_ERROR,
                 detail: "The request was understood but could not be answered.".to_owned(),
                 action: "The log has the cause; please report it with the version and the request's path.",
@@ -253,7 +253,7 @@ impl ApiError {
                 title: "The database did not answer",
                 status: StatusCode::SERVICE_UNAVAILABLE,
                 detail: "The database did not answer.".to_owned(),
-                action: "Ask again in a few seconds; GET /readyz says what is missing, the log says why.",
+                action: "Retry in a few seconds. GET /readyz shows which check fails, and the log has the cause.",
             },
         }
     }
@@ -263,8 +263,7 @@ impl From<sqlx::Error> for ApiError {
     fn from(error: sqlx::Error) -> Self {
         match Refusal::of(&error) {
             Some(Refusal::Character) => Self::Invalid(
-                "the filter contains a NUL character, which no stored text has: where a provider sent one, ␀ is stored"
-                    .to_owned(),
+                "the filter contains a NUL character, which hookgate stores as ␀: search for ␀ instead".to_owned(),
             ),
             _ => Self::Database(error),
         }
@@ -284,7 +283,7 @@ impl From<SteerError> for ApiError {
                 Self::NotFound("this handler has nothing to do with this source; GET /api/v1/handlers has its sources")
             }
             SteerError::Itself(name) => Self::Invalid(format!(
-                "the jobs are handler '{}'s already: name another one in \"to\", or replay the deliveries",
+                "the jobs already belong to handler '{}': name another handler in \"to\", or replay the deliveries",
                 name.escape_debug()
             )),
             SteerError::Undoes { handler, steps } => Self::Conflict(format!(

@@ -17,7 +17,7 @@ pub(super) struct Facts {
     retry_horizon_seconds: u64,
     /// The events that `hookgate send` can make.
     samples: Vec<&'static str>,
-    /// Facts about this provider that surprise people.
+    /// Notes on this provider's unusual behaviour.
     quirks: &'static str,
 }
 

@@ -37,7 +37,7 @@ pub(super) struct Retirement {
     /// Whether this request retired the handler. False if it was retired before.
     changed: bool,
     cancelled: i64,
-    /// Jobs that are running. They are not cancelled.
+    /// The number of running jobs. They are not cancelled.
     running: i64,
     /// Whether jobs are left, so that the client should repeat the request.
     more: bool,

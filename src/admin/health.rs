@@ -43,7 +43,7 @@ pub(super) async fn alive() -> Json<Alive> {
     Json(Alive { status: "ok" })
 }
 
-/// Metrics as text.
+/// The metrics in Prometheus text format.
 #[derive(Debug)]
 pub(super) struct Metrics(String);
 
@@ -79,7 +79,7 @@ pub(super) struct Readiness {
 }
 
 pub(super) async fn ready(State(operator): State<Arc<Operator>>) -> Readiness {
-    let looked = database::answered(PATIENCE, look(&operator)).await;
+    let looked = database::answered(PATIENCE, run_checks(&operator)).await;
     outage::noted("readiness", &looked);
     let mut checks = looked.unwrap_or_else(|_| vec![failed("database", "did not answer within 1 s; the log says why")]);
     let (log, spools) = operator.intake.as_ref().map(|held| spooling(&held.look())).unzip();
@@ -106,7 +106,7 @@ impl Answers for Readiness {
 }
 
 /// Runs the checks in order. Later checks are left out if the schema is missing, because they would fail.
-async fn look(operator: &Operator) -> sqlx::Result<Vec<Check>> {
+async fn run_checks(operator: &Operator) -> sqlx::Result<Vec<Check>> {
     let mut checks = Vec::new();
     if !session::may_write(&mut *database::single(&operator.pool).await?).await? {
         return Ok(vec![failed("database", "takes no writes: it is a standby, or was made read-only")]);

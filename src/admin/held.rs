@@ -21,7 +21,7 @@ use crate::steer::held::{self, Decision, HeldError};
 use crate::store::search::holds::{self as search, HoldRow, STATES};
 
 pub(super) const SEARCH: &[Parameter] =
-    &[Parameter::word("state", &STATES, "Jobs that wait, or about which somebody decided"), HANDLER, LIMIT, CURSOR];
+    &[Parameter::word("state", &STATES, "Held jobs in this state; `waiting` by default"), HANDLER, LIMIT, CURSOR];
 
 pub(super) async fn list(
     State(operator): State<Arc<Operator>>,
@@ -60,7 +60,7 @@ impl Segment for Decision {
         match text {
             "approve" => Ok(Self::Approve),
             "reject" => Ok(Self::Reject),
-            _ => Err(ApiError::NotFound("a held job takes approve and reject, and nothing else")),
+            _ => Err(ApiError::NotFound("the action on a held job must be approve or reject")),
         }
     }
 }
@@ -80,7 +80,7 @@ pub(super) async fn decide(
 ) -> Result<Json<Answer>, ApiError> {
     let state = decision.as_str();
     let Some(reason) = reason(Some(&asked.reason))? else {
-        return Err(ApiError::Invalid("the reason is empty: say why, since others read it later".to_owned()));
+        return Err(ApiError::Invalid("the reason is empty: explain the decision for other operators".to_owned()));
     };
     held::decide(&operator.pool, id, decision, &caller.name, Some(reason)).await.map_err(explain)?;
     (operator.work_queued)();

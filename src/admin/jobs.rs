@@ -99,7 +99,7 @@ pub(super) struct Asked {
     dry_run: bool,
     /// The number of jobs that you expect. If it is off by more than a tenth, nothing changes and the status is 409.
     count: Option<i64>,
-    /// Stored with each job, at most 500 characters.
+    /// The reason to store with each job, at most 500 characters.
     reason: Option<String>,
 }
 
@@ -111,9 +111,9 @@ impl Asking for Asked {
 #[schemars(rename = "Cancelled")]
 pub(super) struct Answer {
     dry_run: bool,
-    /// Cancelled jobs. On a dry run: jobs that would be cancelled.
+    /// The number of cancelled jobs. A dry run counts the jobs that would be cancelled.
     cancelled: i64,
-    /// Running jobs that were left alone.
+    /// The number of running jobs that were not cancelled.
     running: i64,
     /// Whether jobs are left, so that the client should repeat the request.
     more: bool,
@@ -143,10 +143,10 @@ pub(super) async fn cancel(
 fn chosen(asked: &Asked) -> Result<Chosen, ApiError> {
     let delivery = asked.delivery.as_deref().map(delivery_id).transpose()?;
     if delivery.is_none() && (asked.event.is_some() || asked.run.is_some()) {
-        return Err(ApiError::Invalid("\"event\" and \"run\" name jobs of a \"delivery\": give it too".to_owned()));
+        return Err(ApiError::Invalid("\"event\" and \"run\" can only be used with \"delivery\"".to_owned()));
     }
     if delivery.is_none() && asked.handler.is_none() && asked.source.is_none() {
-        return Err(ApiError::Invalid("say which jobs: of a \"delivery\", a \"handler\", a \"source\"".to_owned()));
+        return Err(ApiError::Invalid("select jobs by \"delivery\", \"handler\" or \"source\"".to_owned()));
     }
     Ok(Chosen {
         delivery,

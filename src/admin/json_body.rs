@@ -45,7 +45,7 @@ impl<S: Send + Sync, T: Asking> FromRequest<S> for Body<T> {
         let body =
             Bytes::from_request(request, state).await.map_err(|refused| match refused.into_response().status() {
                 StatusCode::PAYLOAD_TOO_LARGE => ApiError::TooLarge,
-                _ => ApiError::Invalid("the body did not arrive as a whole".to_owned()),
+                _ => ApiError::Invalid("the request body is incomplete".to_owned()),
             })?;
         T::read(&body).map(Self)
     }

@@ -26,7 +26,7 @@ use crate::store::search::lanes::{self as search, Filter, LaneRow, STATES};
 
 /// How many lanes one page may examine.
 const EXAMINED: i64 = 5000;
-const NO_LANE: &str = "there is no such lane; one without work is forgotten after a while";
+const NO_LANE: &str = "there is no such lane; idle lanes are deleted after a while";
 
 /// A lane in an API response.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -39,8 +39,8 @@ pub(super) struct Shown {
     handler: String,
     source: String,
     order: String,
-    /// `idle`; `ready`; `blocked`: its first job failed and waits for a retry; `claimed`: a worker has it; `halted`:
-    /// stopped by a failure; `paused`.
+    /// The state is `idle`, `ready`, `blocked` (the first job failed and waits for a retry), `claimed` (by a worker),
+    /// `halted` (stopped by a failure) or `paused`.
     state: String,
     /// The lane is claimed, and will be paused when its running job ends.
     pausing: bool,
@@ -68,7 +68,7 @@ struct Head {
     run: i32,
     attempt: i32,
     failures: i32,
-    /// Null while the job runs.
+    /// The time of the next attempt. Null while the job runs.
     next_try: Option<Stamp>,
     failing_since: Option<Stamp>,
     /// How long the job has blocked the lane.
@@ -225,8 +225,7 @@ impl Segment for Id {
     fn read(text: &str) -> Result<Self, ApiError> {
         let digits = text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
         let lane = u128::from_str_radix(text, 16).ok().filter(|_| digits);
-        let wrong =
-            || ApiError::Invalid("a lane's id is 32 hexadecimal digits, as GET /api/v1/lanes has them".to_owned());
+        let wrong = || ApiError::Invalid("a lane's id is 32 hexadecimal digits; see GET /api/v1/lanes".to_owned());
         lane.map(|lane| Self(lane.to_be_bytes())).ok_or_else(wrong)
     }
 }
@@ -240,7 +239,7 @@ impl Segment for Act {
 
     fn read(text: &str) -> Result<Self, ApiError> {
         let act = ACTS.into_iter().find(|known| known.as_str() == text);
-        act.ok_or(ApiError::NotFound("a lane takes pause, resume, skip and cancel, and nothing else"))
+        act.ok_or(ApiError::NotFound("the action on a lane must be pause, resume, skip or cancel"))
     }
 }
 

@@ -31,7 +31,7 @@ use crate::store::legal_holds::{self as store, LegalHold};
 pub(super) struct Asked {
     /// Selects the deliveries. Set at least one field; `handler` and `state` are not allowed.
     filter: Filter,
-    /// Why they must be kept, at most 500 characters.
+    /// Why the deliveries must be kept, at most 500 characters.
     reason: Option<String>,
 }
 

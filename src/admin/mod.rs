@@ -154,7 +154,7 @@ pub fn router(operator: Arc<Operator>) -> Router {
         .method_not_allowed_fallback(wrong_method)
         .layer(DefaultBodyLimit::max(LARGEST_BODY))
         .layer(from_fn_with_state(operator.clone(), auth::refuse_other_sites))
-        .layer(map_response(as_data))
+        .layer(map_response(add_security_headers))
         .layer(
             // This layer only makes the span, because hookgate logs and counts requests itself.
             TraceLayer::new_for_http().make_span_with(span).on_request(()).on_response(()).on_eos(()).on_failure(()),
@@ -183,7 +183,7 @@ fn span(request: &Request) -> Span {
 
 /// Adds security headers to every response. Responses contain sender-controlled text, which browsers must not execute
 /// and caches must not store. Only the dashboard's own files override these headers.
-async fn as_data(mut response: Response) -> Response {
+async fn add_security_headers(mut response: Response) -> Response {
     let headers = response.headers_mut();
     headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     headers.entry(header::CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));

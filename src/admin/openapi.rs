@@ -162,7 +162,7 @@ fn document(routes: &[Route]) -> Value {
         "components": {
             "schemas": schemas.all(),
             "responses": { "Problem": {
-                "description": "What is wrong, and what to do (RFC 9457)",
+                "description": "A description of the error and how to fix it (RFC 9457)",
                 "content": { "application/problem+json": { "schema": { "anyOf": [problem, of_key] } } },
             }},
             "securitySchemes": {
@@ -170,7 +170,7 @@ fn document(routes: &[Route]) -> Value {
                 "session": { "type": "apiKey", "in": "cookie", "name": login::COOKIE, "description": "From POST /login" },
                 "csrf": {
                     "type": "apiKey", "in": "header", "name": login::CSRF,
-                    "description": "With a session, each change repeats the `csrf` of GET /api/v1/session",
+                    "description": "The `csrf` of GET /api/v1/session; required for changes in a session",
                 },
             },
         },

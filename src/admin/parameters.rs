@@ -34,7 +34,8 @@ enum Form {
     Limit,
 }
 
-pub(super) const LIMIT: Parameter = Parameter { name: "limit", says: "The most rows of the page", form: Form::Limit };
+pub(super) const LIMIT: Parameter =
+    Parameter { name: "limit", says: "The maximum number of rows in the page", form: Form::Limit };
 pub(super) const CURSOR: Parameter = Parameter::text("cursor", "The `next` of the previous page");
 pub(super) const AFTER: Parameter = Parameter::bound("after", "From this time or delivery id on");
 pub(super) const BEFORE: Parameter = Parameter::bound("before", "Only before this time or delivery id");
@@ -144,7 +145,7 @@ impl Parameters {
         }
     }
 
-    /// The value of a parameter that is a time.
+    /// Parses the parameter as an RFC 3339 time.
     pub(super) fn time(&self, name: &str) -> Result<Option<DateTime<Utc>>, ApiError> {
         let wrong = || {
             ApiError::Invalid(format!("{name} must be a time such as 2026-01-31T12:00:00Z (RFC 3339, with an offset)"))

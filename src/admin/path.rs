@@ -32,7 +32,7 @@ pub(super) struct Path<T>(pub(super) T);
 
 async fn texts<S: Send + Sync>(parts: &mut Parts, state: &S) -> Result<Vec<String>, ApiError> {
     let raw = RawPathParams::from_request_parts(parts, state).await;
-    let raw = raw.map_err(|_| ApiError::Invalid("the path has bytes that are no UTF-8 text".to_owned()))?;
+    let raw = raw.map_err(|_| ApiError::Invalid("the path has bytes that are not valid UTF-8".to_owned()))?;
     Ok(raw.iter().map(|(_, text)| text.to_owned()).collect())
 }
 

@@ -64,7 +64,7 @@ pub(super) struct Claimed {
     jobs: Vec<Job>,
 }
 
-/// A job as its worker gets it.
+/// A job that an external worker has claimed.
 #[derive(Serialize, JsonSchema)]
 #[schemars(rename = "ClaimedJob")]
 struct Job {
@@ -83,7 +83,7 @@ struct Job {
     content_type: Option<String>,
     /// The event's bytes as text, or in base64.
     body: String,
-    /// `utf-8` or `base64`, as for a delivery.
+    /// The encoding of `body`: `utf-8` or `base64`.
     encoding: &'static str,
 }
 
@@ -94,7 +94,7 @@ impl Job {
             Err(_) => ("base64", STANDARD.encode(&body)),
         };
         Self {
-            job: written(ticket),
+            job: encode_ticket(ticket),
             attempt: ticket.attempt,
             idempotency_key,
             delivery: delivery.id,
@@ -168,7 +168,7 @@ pub(super) struct Failed {
     job: String,
     delay: Option<String>,
     reason: Option<String>,
-    /// No retry can help.
+    /// Whether the failure is permanent, so that the job must not be retried.
     #[serde(default)]
     permanent: bool,
 }
@@ -191,7 +191,7 @@ pub(super) async fn nack(
     let retry_after = delay.as_deref().map(|text| length("delay", text)).transpose()?;
     if permanent && retry_after.is_some() {
         return Err(ApiError::Invalid(
-            "a job that failed for good is not tried again: leave delay or permanent out".into(),
+            "a permanent failure is not retried: set either delay or permanent, not both".into(),
         ));
     }
     let outcome = if permanent { Outcome::Permanent } else { Outcome::Failed { retry_after } };
@@ -262,7 +262,7 @@ impl From<Refused> for ApiError {
 }
 
 /// Encodes a ticket as the job id that external workers receive: 40 bytes in base64.
-fn written(Ticket { key, attempt, n }: Ticket) -> String {
+fn encode_ticket(Ticket { key, attempt, n }: Ticket) -> String {
     let numbers = [key.event, key.subscription, key.run, attempt].map(i32::to_be_bytes).concat();
     URL_SAFE_NO_PAD.encode([key.delivery.as_bytes().as_slice(), &numbers, &n.to_be_bytes()].concat())
 }
@@ -288,8 +288,8 @@ mod tests {
     fn a_ticket_is_read_as_it_was_written() {
         let key = JobKey { delivery: Uuid::from_u128(7), event: 1, subscription: 2, run: -3 };
         let ticket = Ticket { key, attempt: 4, n: i64::MIN };
-        assert_eq!(read(&written(ticket)).expect("a ticket"), ticket);
-        for wrong in ["", "AAAA", "not base64!", &written(ticket)[1..]] {
+        assert_eq!(read(&encode_ticket(ticket)).expect("a ticket"), ticket);
+        for wrong in ["", "AAAA", "not base64!", &encode_ticket(ticket)[1..]] {
             assert!(read(wrong).is_err(), "{wrong}");
         }
     }

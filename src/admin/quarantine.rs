@@ -111,7 +111,7 @@ pub(super) async fn show(
 ) -> Result<Json<Shown>, ApiError> {
     let refusal = store::load(&mut *operator.read().await?, &operator.data_keys, id).await?;
     let refusal = refusal.ok_or(ApiError::NotFound(
-        "no refused request is kept under this id: it was released, its time is over, or newer ones took its place",
+        "no refused request is kept under this id: it was released, has expired, or was replaced by newer ones",
     ))?;
     let explanation = operator.receiving.explain(&refusal).await.map(Explanation::from);
     let provider = operator.settings().configured.provider(&refusal.source, &refusal.provider);
@@ -160,7 +160,7 @@ struct Wanted {
     /// The end of the range (exclusive), as a time or an id.
     #[serde(skip_serializing_if = "Option::is_none")]
     before: Option<String>,
-    /// 1 to 500 ids.
+    /// The ids of 1 to 500 refused requests.
     #[serde(skip_serializing_if = "Option::is_none")]
     ids: Option<Vec<Uuid>>,
 }
@@ -173,7 +173,7 @@ impl Asked {
     fn checked(self) -> Result<Self, ApiError> {
         if self.filter == Wanted::default() {
             return Err(ApiError::Invalid(
-                "filter: say which requests, by source, reason, after, before or ids".to_owned(),
+                "filter: select requests by source, reason, after, before or ids".to_owned(),
             ));
         }
         if self.filter.ids.as_ref().is_some_and(|ids| !(1..=MOST).contains(&ids.len())) {
@@ -202,7 +202,7 @@ struct Item {
     /// refused.
     status: &'static str,
     delivery: Option<Uuid>,
-    /// Why it is still refused.
+    /// Why the request is still refused.
     reason: Option<&'static str>,
 }
 
@@ -234,7 +234,8 @@ pub(super) async fn release(
     }
     if !operator.receiving.is_on() {
         return Err(ApiError::Conflict(
-            "this gateway does not receive, so it can't verify requests: ask one with the role ingest".to_owned(),
+            "this gateway does not receive webhooks, so it can't verify requests: use one with the role ingest"
+                .to_owned(),
         ));
     }
     let filter = Filter { source: wanted.source.clone(), reason: wanted.reason.clone(), ids: wanted.ids.clone() };
@@ -256,7 +257,8 @@ pub(super) async fn release(
     drop(reading);
     if let Some(missing) = wanted.ids.iter().flatten().find(|id| cursor.is_none() && !ids.contains(id)) {
         return Err(ApiError::Unknown(format!(
-            "filter.ids: no refused request is kept under {missing}: it was released, its time is over, or newer ones took its place"
+            "filter.ids: no refused request is kept under {missing}: it was released, has expired, or \
+             was replaced by newer ones"
         )));
     }
     let more = ids.len() > MOST;

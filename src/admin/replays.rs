@@ -43,7 +43,7 @@ pub(super) const MOST_IDS: usize = 1_000;
 pub(super) struct Asked {
     /// Selects the deliveries. Set at least one field.
     filter: Filter,
-    /// Which work is done again.
+    /// Selects the jobs to run by their state.
     only: Only,
     /// Only these handlers run.
     handlers: Option<Vec<String>>,
@@ -51,9 +51,9 @@ pub(super) struct Asked {
     force: bool,
     /// Text for the audit trail, at most 500 characters.
     reason: Option<String>,
-    /// Deliveries a second, 1 to 1,000; 50 by default.
+    /// The number of deliveries to replay per second, from 1 to 1,000. The default is 50.
     rate: Option<i32>,
-    /// Only count what would be done.
+    /// Only count the affected deliveries, without changing anything.
     plan: bool,
     /// The number of deliveries that you expect, accurate to within 10%. Required with `force`, or if more than 1,000
     /// match.
@@ -77,7 +77,7 @@ pub(super) async fn start(
     if !asked.plan
         && let Some(there) = store::same(&mut reading, key, &request).await?
     {
-        return the_same(there, &request);
+        return existing_replay(there, &request);
     }
     if let Some(Unknown { field, name }) = wanted.unknown(&mut reading).await? {
         let what = if field == "filter.source" { "source has this name" } else { "handler of this name takes events" };
@@ -87,7 +87,7 @@ pub(super) async fn start(
     let range = range(&wanted.filter, first_id_at(moment))?;
     let Some(plan) = plan(&mut reading, &wanted, range, rate).await? else {
         return Err(ApiError::Invalid(
-            "filter: it chooses too many deliveries to count in 20 s; narrow it with after and before".to_owned(),
+            "filter: it matches too many deliveries to count in 20 s; narrow it with after and before".to_owned(),
         ));
     };
     drop(reading);
@@ -102,18 +102,21 @@ pub(super) async fn start(
         // A concurrent request has just started the same replay.
         None => {
             let there = store::same(&mut *operator.read().await?, key, &request).await?;
-            the_same(there.ok_or(ApiError::Conflict("the same replay has just ended: ask again".to_owned()))?, &request)
+            existing_replay(
+                there.ok_or(ApiError::Conflict("the same replay has just ended: ask again".to_owned()))?,
+                &request,
+            )
         }
     }
 }
 
 /// Responds to a repeated request with the existing replay. Fails if the key was used for a different request.
-fn the_same(there: BulkReplay, request: &Value) -> Result<Started, ApiError> {
+fn existing_replay(there: BulkReplay, request: &Value) -> Result<Started, ApiError> {
     if there.request == *request {
         return Ok(Started::Same(there));
     }
     Err(ApiError::Conflict(format!(
-        "this Idempotency-Key started replay {}, which is another one: use a new key",
+        "this Idempotency-Key started replay {}, which has different parameters: use a new key",
         there.id
     )))
 }
@@ -127,7 +130,7 @@ impl Asked {
         let invalid = |text: &str| Err(ApiError::Invalid(text.to_owned()));
         if self.filter == Filter::default() {
             return invalid(
-                "filter: say which deliveries, by source, event, handler, state, after, before, ordering_key or ids",
+                "filter: select deliveries by source, event, handler, state, after, before, ordering_key or ids",
             );
         }
         if self.filter.state.as_deref().is_some_and(|state| !STATES.contains(&state)) {
@@ -140,7 +143,7 @@ impl Asked {
             return invalid("handlers must name at least one; without it, all handlers run");
         }
         if self.force && self.only != Only::All {
-            return invalid("force also runs finished work, so it goes only with \"only\": \"all\"");
+            return invalid("force also runs finished work, so it requires \"only\": \"all\"");
         }
         if self.rate.is_some_and(|rate| !(1..=HIGHEST_RATE).contains(&rate)) {
             return Err(ApiError::Invalid(format!("rate must be a whole number from 1 to {HIGHEST_RATE}")));
@@ -194,7 +197,7 @@ impl IntoResponse for Started {
 impl Answers for Started {
     fn describe(route: &mut Description<'_>) {
         let either = json!({"anyOf": [route.schema::<Plan>(), route.schema::<BulkReplay>()]});
-        let says = "With `plan`, the counts; otherwise the same replay, which was started before";
+        let says = "The counts if `plan` is set; otherwise an identical replay that was started earlier";
         route.answers(StatusCode::OK, says, Some(("application/json", either)));
         route.answers_json::<BulkReplay>(StatusCode::ACCEPTED);
     }
@@ -247,7 +250,7 @@ impl Segment for Act {
             "pause" => Ok(Self::Pause),
             "resume" => Ok(Self::Resume),
             "cancel" => Ok(Self::Cancel),
-            _ => Err(ApiError::NotFound("a replay takes pause, resume and cancel")),
+            _ => Err(ApiError::NotFound("the action on a replay must be pause, resume or cancel")),
         }
     }
 }
@@ -263,7 +266,7 @@ pub(super) fn page<T>(mut items: Vec<T>, limit: i64, id: impl Fn(&T) -> i64) -> 
 /// Reads `limit` and `cursor` for a list whose rows have numeric ids.
 pub(super) fn limits(parameters: &Parameters) -> Result<(i64, i64), ApiError> {
     let below = parameters.get("cursor").map(str::parse).transpose().map_err(|_| {
-        ApiError::Invalid("cursor is none of this list's; take it from the 'next' of the page before".to_owned())
+        ApiError::Invalid("cursor is not valid for this list; use the 'next' of the previous page".to_owned())
     })?;
     Ok((parameters.limit()?, below.unwrap_or(i64::MAX)))
 }

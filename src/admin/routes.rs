@@ -27,7 +27,7 @@ pub(super) struct Route {
     pub(super) path: String,
     /// A short sentence for `/` and `/openapi.json`.
     pub(super) says: &'static str,
-    /// The lowest role that may call it. `None`: no token is needed.
+    /// The lowest role that may call the route, or `None` if no token is needed.
     pub(super) role: Option<Role>,
     pub(super) parameters: &'static [Parameter],
     /// Builds the route's OpenAPI description from its handler's types.
@@ -126,7 +126,7 @@ async fn admit(
     Ok(next.run(request).await)
 }
 
-/// A line for each route.
+/// Formats the routes as text, one per line.
 pub(super) fn index(routes: &[Route]) -> String {
     routes.iter().fold(String::new(), |mut text, Route { method, path, says, parameters, .. }| {
         let parameters: String = parameters.iter().map(|parameter| format!(" {}=", parameter.name)).collect();

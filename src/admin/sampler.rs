@@ -40,7 +40,7 @@ pub async fn sample_forever(operator: Arc<Operator>, shutdown: CancellationToken
 struct Sampler {
     shown: HashSet<Series>,
     /// The database session last logged for holding a snapshot too long. Prevents repeating the warning.
-    told: Option<String>,
+    warned_holder: Option<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -58,11 +58,11 @@ impl Series {
 impl Sampler {
     async fn sample(&mut self, operator: &Operator) -> sqlx::Result<()> {
         let mut reading = operator.read().await?;
-        let mut found = look(&mut reading, operator.lease).await?;
+        let mut found = read_gauges(&mut reading, operator.lease).await?;
         let oldest = snapshots::oldest(&mut reading).await?;
         let age = oldest.as_ref().map_or(0.0, |oldest| oldest.seconds);
         found.push((Series { metric: telemetry::OLDEST_SNAPSHOT_SECONDS, labels: Vec::new() }, age));
-        if let Some(Oldest { holder, seconds }) = self.news(oldest) {
+        if let Some(Oldest { holder, seconds }) = self.snapshot_to_warn_about(oldest) {
             tracing::warn!(%holder, seconds, "snapshot.held: dead rows pile up until its transaction ends");
         }
         self.show(found);
@@ -71,11 +71,11 @@ impl Sampler {
 
     /// Returns the oldest snapshot if it needs a warning: it is older than `LONG`, and the previous sample did not
     /// already find the same holder over this limit.
-    fn news(&mut self, oldest: Option<Oldest>) -> Option<Oldest> {
+    fn snapshot_to_warn_about(&mut self, oldest: Option<Oldest>) -> Option<Oldest> {
         let long = oldest.filter(|oldest| oldest.seconds > LONG.as_secs_f64());
         let holder = long.as_ref().map(|oldest| oldest.holder.clone());
-        let is_new = holder != self.told;
-        self.told = holder;
+        let is_new = holder != self.warned_holder;
+        self.warned_holder = holder;
         long.filter(|_| is_new)
     }
 
@@ -91,7 +91,7 @@ impl Sampler {
     }
 }
 
-async fn look(conn: &mut PgConnection, lease: Duration) -> sqlx::Result<Vec<(Series, f64)>> {
+async fn read_gauges(conn: &mut PgConnection, lease: Duration) -> sqlx::Result<Vec<(Series, f64)>> {
     let mut found = Vec::new();
     let mut show = |metric, labels: &[(&'static str, &str)], value| {
         let labels = labels.iter().map(|(name, label)| (*name, (*label).to_owned())).collect();
@@ -142,7 +142,7 @@ mod tests {
         let mut sampler = Sampler::default();
         let mut hears = |seconds, holder: &str| {
             let oldest = Oldest { holder: holder.to_owned(), seconds };
-            sampler.news(Some(oldest)).is_some()
+            sampler.snapshot_to_warn_about(Some(oldest)).is_some()
         };
         assert!(!hears(299.0, "a report"));
         assert!(hears(301.0, "a report"));

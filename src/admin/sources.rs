@@ -105,7 +105,7 @@ impl Configured {
     }
 }
 
-/// Scheme, host, port and path of a URL. The rest may hold credentials.
+/// Returns only the scheme, host, port and path of a URL, because the rest may hold credentials.
 fn plain(url: &Url) -> String {
     let host = url.host_str().unwrap_or_default();
     let port = url.port().map(|port| format!(":{port}")).unwrap_or_default();
@@ -138,7 +138,7 @@ struct SecretUse {
     /// The secret's number, as shown on deliveries. Configured secrets are numbered by position from 0, and paired
     /// secrets from 100.
     secret_index: i32,
-    /// Its name in the configuration.
+    /// The secret's name in the configuration.
     name: Option<String>,
     /// When the secret last verified a request. Null if no use has been recorded.
     last_used_at: Option<Stamp>,
@@ -295,7 +295,7 @@ fn length(asked: Asked) -> Result<Duration, ApiError> {
     if (SHORTEST..=LONGEST).contains(&length) {
         return Ok(length);
     }
-    Err(ApiError::Invalid(format!("a window is open between 1s and 1d, and `{text}` is not between them")))
+    Err(ApiError::Invalid(format!("a pairing window must last between 1s and 1d; `{text}` is outside this range")))
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]

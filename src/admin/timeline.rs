@@ -56,7 +56,7 @@ enum What {
         status: Option<i16>,
         error: Option<String>,
     },
-    /// The job waits for a person.
+    /// The job is waiting for approval.
     Held {
         handler: String,
         event: i32,

@@ -39,7 +39,7 @@ pub(super) struct Traffic {
 }
 
 pub(super) const SEARCH: &[Parameter] =
-    &[AFTER, BEFORE, Parameter::text("step", "The length of a step, from 1s to 1d; 1m by default"), CURSOR];
+    &[AFTER, BEFORE, Parameter::text("step", "The length of each interval, from 1s to 1d; 1m by default"), CURSOR];
 
 pub(super) async fn show(
     State(operator): State<Arc<Operator>>,
