@@ -18,7 +18,7 @@ const PAGE: usize = 200;
 #[derive(Debug, Clone, clap::Args)]
 #[command(next_help_heading = "Operator API")]
 pub(super) struct Api {
-    /// Where the gateway's operator listener is [default: the configuration's server.operator]
+    /// The URL of the gateway's operator listener [default: the configuration's server.operator]
     #[arg(long, value_name = "URL")]
     pub(super) api: Option<Url>,
     /// The environment variable that holds the bearer token [default: HOOKGATE_TOKEN]
@@ -45,7 +45,7 @@ impl Client {
             Some(url) => url.clone(),
             None => {
                 let address = Config::operator_address(&invocation.options).map_err(|refused| {
-                    Failure::from(refused).advise("correct it, or say where the gateway is with --api URL")
+                    Failure::from(refused).advise("correct it, or give the gateway's address with --api URL")
                 })?;
                 super::local_url(address)
             }
@@ -116,7 +116,7 @@ impl Client {
     /// `path` is relative to `/api/v1/`.
     fn request(&self, method: Method, path: &str) -> Result<RequestBuilder, Failure> {
         let url = self.base.join("/api/v1/").and_then(|root| root.join(path));
-        let url = url.map_err(|error| Failure::usage(format!("{} is no base for the API: {error}", self.base)))?;
+        let url = url.map_err(|error| Failure::usage(format!("{} is not a valid API base URL: {error}", self.base)))?;
         let request = self.http.request(method, url);
         Ok(match &self.token {
             Some(token) => request.bearer_auth(token),
@@ -143,7 +143,7 @@ impl Client {
     }
 }
 
-/// A name as one segment of a path, escaped.
+/// Percent-encodes a name as one URL path segment.
 pub(super) fn segment(name: &str) -> String {
     let mut url = Url::parse("http://a/").ok();
     if let Some(mut segments) = url.as_mut().and_then(|url| url.path_segments_mut().ok()) {
@@ -159,7 +159,7 @@ pub(super) fn http() -> Result<reqwest::Client, Failure> {
         .no_proxy()
         .timeout(std::time::Duration::from_secs(60))
         .build()
-        .map_err(|error| Failure::no(format!("no HTTP client can be made: {}", with_causes(&error))))
+        .map_err(|error| Failure::no(format!("the HTTP client can't be created: {}", with_causes(&error))))
 }
 
 /// Turns a problem document (RFC 9457) into a failure.
@@ -170,7 +170,7 @@ fn refused(status: StatusCode, problem: Value) -> Failure {
         StatusCode::UNAUTHORIZED => Failure::new(Exit::NotAllowed, sentence)
             .advise(format!("put an operator token into {TOKEN}, or name its variable with --token-env")),
         StatusCode::FORBIDDEN => Failure::new(Exit::NotAllowed, sentence)
-            .advise("use a token whose role allows it: read sees, operate and admin also change things"),
+            .advise("use a token with a higher role: read can only view; operate and admin can also make changes"),
         status => {
             let exit = match status {
                 StatusCode::NOT_FOUND => Exit::NotFound,

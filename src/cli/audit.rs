@@ -13,7 +13,7 @@ use crate::config::parse_duration;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
-    /// Only changes with this token, by its name; * matches any characters
+    /// Only changes made by the token with this name; * matches any characters
     #[arg(long, value_name = "NAME")]
     by: Option<String>,
     /// Only changes of this kind, such as "lane.*"
@@ -22,7 +22,7 @@ pub(super) struct Args {
     /// Only changes of this object, such as "*billing*"
     #[arg(long)]
     object: Option<String>,
-    /// Only changes in the last 30m, 1h, 2d or the like
+    /// Only changes within this period before now, such as 30m, 1h or 2d
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, conflicts_with = "after")]
     since: Option<Duration>,
     /// Only changes from this time on (2026-01-31T12:00:00Z)
@@ -51,7 +51,7 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
     let filters: Vec<_> = filters.into_iter().filter_map(|(name, value)| Some((name, value.clone()?))).collect();
     let (items, next) = client.list("audit", &filters, args.limit).await?;
     if items.is_empty() {
-        invocation.screen.line("No operator has made such a change.");
+        invocation.screen.line("No audit entries match.");
     } else {
         invocation.screen.table(&table(&items));
     }

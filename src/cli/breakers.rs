@@ -50,7 +50,7 @@ pub(super) async fn run(invocation: &Invocation, command: &Command) -> Result<Ex
         }
         Command::Close { name, api } => {
             let done = Client::connect(invocation, api)?.post("breakers/close", &json!({ "name": name })).await?;
-            screen.line(format!("{name} is called again. Every gateway knows within a second."));
+            screen.line(format!("{name} is called again. Every gateway applies this within a second."));
             list(screen, &done);
             done
         }

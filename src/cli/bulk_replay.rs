@@ -30,7 +30,7 @@ pub(super) struct Many {
     /// Deliveries in this state
     #[arg(long, value_parser = ["unhandled", "filtered", "conflict", "pending", "dead", "done"])]
     state: Option<String>,
-    /// Deliveries received in the last 30m, 1h, 2d or the like
+    /// Deliveries received within this period before now, such as 30m, 1h or 2d
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, conflicts_with = "after")]
     since: Option<Duration>,
     /// Deliveries received from this time on (2026-01-31T12:00:00Z, or a delivery's id)
@@ -59,7 +59,7 @@ pub(super) struct Many {
     count: Option<u64>,
 }
 
-/// The options that choose deliveries. One of them is needed, or an id.
+/// The options that select deliveries. Without an id, at least one of them is required.
 pub(super) const FILTERS: [&str; 7] = ["source", "event", "state", "since", "after", "before", "key"];
 
 impl Many {
@@ -107,7 +107,7 @@ pub(super) async fn run(
 /// exits.
 async fn watch(invocation: &Invocation, client: &Client, mut replay: Value) -> Result<Value, Failure> {
     let path = format!("replays/{}", replay["id"]);
-    invocation.screen.line(format!("Replay {} runs in the gateway, also without this command.", replay["id"]));
+    invocation.screen.line(format!("Replay {} continues in the gateway if this command exits.", replay["id"]));
     let draws = !invocation.screen.json && io::stderr().is_terminal();
     while replay["state"] == "running" {
         if draws {

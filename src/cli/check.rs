@@ -7,7 +7,7 @@ use super::{Invocation, Variables};
 use crate::config::{LoadOptions, Mode, Problem, Severity};
 
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Ends with 0 when the gateway would start, and with 1 when it would refuse to.")]
+#[command(after_help = "Exits with 0 when the gateway would start, and with 1 when it would refuse to.")]
 pub(super) struct Args {
     /// Treat warnings as errors
     #[arg(long)]

@@ -13,7 +13,7 @@ use super::export::{self, Export};
 use super::id::Id;
 use super::lanes;
 use super::sources::secret_name;
-use super::table::{Table, tame};
+use super::table::{Table, sanitize};
 use crate::config::parse_duration;
 
 /// The time limit for a search that reads bodies, unless `--all` is given.
@@ -23,7 +23,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 pub(super) enum Command {
     /// List deliveries, newest first
     List(List),
-    /// Write deliveries in full, one JSON value a line
+    /// Write deliveries in full, one JSON value per line
     Export(Export),
     /// Show a delivery with its jobs, attempts and history
     Show {
@@ -61,7 +61,7 @@ pub(super) struct List {
     api: Api,
 }
 
-/// Chooses deliveries.
+/// The options that select deliveries.
 #[derive(Debug, clap::Args)]
 pub(super) struct Filters {
     /// Only deliveries of this source
@@ -76,7 +76,7 @@ pub(super) struct Filters {
     /// Only deliveries with a failed attempt that will be tried again
     #[arg(long)]
     retrying: bool,
-    /// Only deliveries with a job that waits for a person
+    /// Only deliveries with a job that waits for approval
     #[arg(long)]
     held: bool,
     /// Only deliveries with this id, the provider's or hookgate's
@@ -85,13 +85,13 @@ pub(super) struct Filters {
     /// Only the webhook or command with this hookgate-operation-id, and its messages and compensations
     #[arg(long, value_name = "ID", conflicts_with_all = ["id", "pointer"])]
     operation: Option<String>,
-    /// Only deliveries with a value at this place of their JSON, such as /data/object/id; needs --since or --after
+    /// Only deliveries with a value at this JSON pointer, such as /data/object/id; needs --since or --after
     #[arg(long, value_name = "JSON POINTER")]
     pointer: Option<String>,
     /// Only deliveries whose value at --pointer is this one
     #[arg(long, value_name = "VALUE", requires = "pointer")]
     equals: Option<String>,
-    /// Only deliveries received in the last 30m, 1h, 2d or the like
+    /// Only deliveries received within this period before now, such as 30m, 1h or 2d
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, conflicts_with = "after")]
     since: Option<Duration>,
     /// Only deliveries received from this time on (2026-01-31T12:00:00Z, or a delivery's id)
@@ -109,7 +109,7 @@ pub(super) fn ago(length: Duration) -> Option<String> {
 }
 
 pub(super) fn at_least_one(text: &str) -> Result<usize, String> {
-    text.parse().ok().filter(|n| *n > 0).ok_or_else(|| "write a number from 1 on, or use --all".to_owned())
+    text.parse().ok().filter(|n| *n > 0).ok_or_else(|| "give a number of at least 1, or use --all".to_owned())
 }
 
 pub(super) async fn run(invocation: &Invocation, command: &Command) -> Result<Exit, Failure> {
@@ -311,7 +311,7 @@ fn state(item: &Value) -> String {
     if state == "pending" && item["retrying"] == true { "retrying".to_owned() } else { state }
 }
 
-/// A member as text that is safe for a terminal. Empty if the member is null or missing.
+/// Formats `value[key]` as text that is safe for a terminal. The text is empty if the field is null or missing.
 pub(super) fn text(value: &Value, key: &str) -> String {
     word(&value[key])
 }
@@ -319,12 +319,12 @@ pub(super) fn text(value: &Value, key: &str) -> String {
 fn word(value: &Value) -> String {
     match value {
         Value::Null => String::new(),
-        Value::String(text) => tame(text),
+        Value::String(text) => sanitize(text),
         other => other.to_string(),
     }
 }
 
-/// A time for people, with milliseconds.
+/// Formats `value[key]` as a UTC time with milliseconds.
 pub(super) fn time(value: &Value, key: &str) -> String {
     let text = text(value, key);
     match chrono::DateTime::parse_from_rfc3339(&text) {

@@ -36,5 +36,5 @@ pub(super) async fn run(invocation: &Invocation, builder: Builder, args: &Args) 
     if read()?.sources.is_empty() {
         eprintln!("note: there is no source yet; add one with `hookgate init PROVIDER`");
     }
-    serve::until_told(invocation, builder, read, serve::Telling::Events).await
+    serve::run_until_signal(invocation, builder, read, serve::EventOutput::Events).await
 }

@@ -27,7 +27,7 @@ pub(super) struct Which {
     /// Event types that match this pattern, such as "invoice.*"
     #[arg(long)]
     event: Option<String>,
-    /// Deliveries received in the last 30m, 1h, 2d or the like
+    /// Deliveries received within this period before now, such as 30m, 1h or 2d
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, conflicts_with = "after")]
     since: Option<Duration>,
     /// Deliveries received from this time on (2026-01-31T12:00:00Z, or a delivery's id)
@@ -93,7 +93,7 @@ enum Command {
         #[command(flatten)]
         api: Api,
     },
-    /// Stop an erasure; what is erased stays erased
+    /// Stop an erasure; erased content is not restored
     Cancel {
         /// The erasure's number
         number: u32,
@@ -139,7 +139,7 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
 /// Waits until the erasure ends. The erasure runs in the gateways, and continues if this command exits.
 async fn watch(invocation: &Invocation, client: &Client, mut erasure: Value) -> Result<Value, Failure> {
     let path = format!("erasures/{}", erasure["id"]);
-    invocation.screen.line(format!("Erasure {} runs in the gateway, also without this command.", erasure["id"]));
+    invocation.screen.line(format!("Erasure {} continues in the gateway if this command exits.", erasure["id"]));
     while erasure["state"] == "running" {
         tokio::time::sleep(TICK).await;
         erasure = client.get(&path, &[]).await?;

@@ -1,4 +1,4 @@
-//! `deliveries export`: writes deliveries in full, one JSON value a line.
+//! `deliveries export`: writes deliveries in full, one JSON value per line.
 
 use std::path::PathBuf;
 
@@ -11,17 +11,16 @@ use super::Invocation;
 use super::api_client::{Api, Client};
 use super::deliveries::{Filters, text};
 use super::exit::{Exit, Failure};
-use super::serve::say;
+use super::serve::print_stderr;
 use crate::plural::counted;
 
 /// How many deliveries are read at once.
 const TOGETHER: usize = 4;
 
 #[derive(Debug, clap::Args)]
-#[command(
-    after_help = "Each line is a delivery as `deliveries show --json` has it, newest first, with its whole body as `body.base64`. \
-                  Credentials and signatures are left out. An erased delivery has `erased_at` and no `body.base64`."
-)]
+#[command(after_help = "Each line is a delivery as `deliveries show --json` prints it, newest first, with its \
+                  whole body as `body.base64`. \
+                  Credentials and signatures are left out. An erased delivery has `erased_at` and no `body.base64`.")]
 pub(super) struct Export {
     #[command(flatten)]
     filters: Filters,
@@ -58,7 +57,7 @@ pub(super) async fn run(invocation: &Invocation, wanted: &Export) -> Result<Exit
     }
     out.flush().map_err(unwritten)?;
     if let Some(file) = &wanted.output {
-        say(format!("{} in {}", counted(count, "delivery is", "deliveries are"), file.display()));
+        print_stderr(format!("{} in {}", counted(count, "delivery is", "deliveries are"), file.display()));
     }
     Ok(Exit::Done)
 }

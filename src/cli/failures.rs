@@ -14,7 +14,7 @@ use super::lanes;
 use super::table::Table;
 use crate::config::parse_duration;
 
-/// Deliveries that are read at the same time.
+/// How many deliveries are fetched concurrently.
 const TOGETHER: usize = 8;
 
 #[derive(Debug, clap::Args)]
@@ -28,7 +28,7 @@ pub(super) struct Args {
     /// Only event types that match this pattern, such as "invoice.*"
     #[arg(long)]
     event: Option<String>,
-    /// Only events received in the last 30m, 1h, 2d or the like
+    /// Only events received within this period before now, such as 30m, 1h or 2d
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     since: Option<Duration>,
     /// How many deliveries to show, newest first
@@ -73,7 +73,7 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
         screen.table(&table(&items));
         screen.line("\n`hookgate deliveries show ID` shows all attempts.");
         if items.iter().any(|item| item["stopped"].is_null()) {
-            screen.line("When the cause is gone, `hookgate replay ID` runs a dead or retrying event now.");
+            screen.line("After you fix the cause, `hookgate replay ID` runs a dead or retrying event now.");
         }
         for advice in items.iter().filter_map(lanes::advice).collect::<BTreeSet<_>>() {
             screen.line(advice);

@@ -12,7 +12,7 @@ use super::deliveries::text;
 use super::exit::Failure;
 
 /// Time between two requests to the API.
-pub(super) const LOOK: Duration = Duration::from_millis(500);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How far consecutive searches overlap. Ids are assigned before commit, so a delivery can appear after a newer one.
 const LATE: TimeDelta = TimeDelta::seconds(10);
 const PAGE: &str = "200";

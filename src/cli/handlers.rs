@@ -41,7 +41,7 @@ pub(super) enum Command {
         /// The handler that takes the jobs over
         #[arg(long, value_name = "NEW")]
         to: Name,
-        /// Only say how many jobs would move
+        /// Only show how many jobs would move
         #[arg(long)]
         dry_run: bool,
         #[command(flatten)]
@@ -64,7 +64,7 @@ pub(super) async fn run(invocation: &Invocation, command: &Command) -> Result<Ex
             let client = Client::connect(invocation, api)?;
             if !yes && is_served(&client, name).await? {
                 let text = format!("{} is served by a worker, and would get no more events", name.as_str());
-                return Err(Failure::usage(text).advise("take it out of the program first, or say --yes"));
+                return Err(Failure::usage(text).advise("remove it from the program first, or add --yes"));
             }
             let path = format!("handlers/{}/retire", name.as_str());
             let done = until_done(&client, &path, &json!({ "force": yes }), count, &["cancelled"]).await?;
@@ -119,7 +119,7 @@ fn moved(done: &Value) -> String {
     let (from, to) = (text(done, "from"), text(done, "to"));
     let jobs = counted(&done["moved"], "job", "jobs");
     if done["dry_run"] == true {
-        return format!("{jobs} of {from} would be looked at and handed over to {to}.");
+        return format!("{jobs} of {from} would be examined and handed over to {to}.");
     }
     let were = if done["made"] == 1 { "was" } else { "were" };
     let mut line = format!("{jobs} of {from} ended, and {} of {to} {were} made.", done["made"]);
@@ -131,7 +131,7 @@ fn moved(done: &Value) -> String {
         );
     }
     if done["running"].as_i64().is_some_and(|running| running > 0) {
-        line += &format!(" {} run, and stay.", done["running"]);
+        line += &format!(" {} are running and were not moved.", done["running"]);
     }
     line
 }

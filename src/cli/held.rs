@@ -1,4 +1,4 @@
-//! `held`: lists the jobs that wait for a person, and approves or rejects them.
+//! `held`: lists the jobs that wait for approval, and approves or rejects them.
 
 use serde_json::{Value, json};
 

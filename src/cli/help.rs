@@ -3,10 +3,10 @@
 use super::exit::Exit;
 
 const GROUPS: [(&str, &[&str]); 4] = [
-    ("Get going", &["dev", "init", "send", "listen"]),
-    ("Run it", &["serve", "check", "reload", "migrate", "rewrap", "token"]),
+    ("Get started", &["dev", "init", "send", "listen"]),
+    ("Run and configure", &["serve", "check", "reload", "migrate", "rewrap", "token"]),
     (
-        "Look and act",
+        "Inspect and operate",
         &[
             "status",
             "failures",
@@ -46,7 +46,7 @@ Examples:
                                                explain why a request was refused
   hookgate replay ID --handler billing         run one handler of one delivery again
   hookgate replay --source stripe --state dead --since 1h --plan
-                                               count what a replay of many would run
+                                               preview a bulk replay
   hookgate probe orders.toml                   send a request twice, and count the orders
 ";
 
@@ -89,7 +89,7 @@ mod tests {
     #[test]
     fn the_help_shows_groups_examples_and_exit_codes() {
         let help = grouped(Cli::command()).render_long_help().to_string();
-        for part in ["Usage: hookgate", "Get going:", "Run a gateway", "--config", "Examples:", "Exit codes:"] {
+        for part in ["Usage: hookgate", "Get started:", "Run a gateway", "--config", "Examples:", "Exit codes:"] {
             assert!(help.contains(part), "{part} is missing in:\n{help}");
         }
         for line in help.lines() {

@@ -1,11 +1,11 @@
-//! Ids as people copy them: hookgate's id of a delivery, or the provider's id of an event. Commands accept either.
+//! Resolves id arguments. Commands accept either hookgate's id of a delivery or the provider's id of an event.
 
 use serde_json::Value;
 use uuid::Uuid;
 
 use super::api_client::Client;
 use super::exit::{Exit, Failure};
-use super::table::tame;
+use super::table::sanitize;
 
 /// An id as it was given.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -41,11 +41,11 @@ fn one(asked: &str, found: &[Value]) -> Result<Uuid, Failure> {
         (Some(own), ids) if ids.contains(&own) => Ok(own),
         (_, [only]) => Ok(*only),
         (Some(own), []) => Ok(own),
-        (None, []) => Err(Failure::new(Exit::NotFound, format!("no delivery has the id {}", tame(asked)))
-            .advise("`hookgate deliveries list` shows both ids of each")),
+        (None, []) => Err(Failure::new(Exit::NotFound, format!("no delivery has the id {}", sanitize(asked)))
+            .advise("`hookgate deliveries list` shows both ids of each delivery")),
         (_, several) => {
             let several: Vec<String> = several.iter().map(Uuid::to_string).collect();
-            Err(Failure::usage(format!("several deliveries have the provider's id {}", tame(asked)))
+            Err(Failure::usage(format!("several deliveries have the provider's id {}", sanitize(asked)))
                 .advise(format!("name one by its own id: {}", several.join(", "))))
         }
     }

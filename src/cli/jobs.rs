@@ -65,7 +65,7 @@ pub(super) struct Cancel {
     /// The reason, shown with the cancelled jobs
     #[arg(long, value_name = "TEXT")]
     reason: Option<String>,
-    /// Only say how many jobs would be cancelled
+    /// Only show how many jobs would be cancelled
     #[arg(long, conflicts_with = "yes")]
     dry_run: bool,
     /// Cancel the jobs
@@ -140,10 +140,10 @@ async fn cancel(invocation: &Invocation, wanted: &Cancel) -> Result<Exit, Failur
     if !wanted.yes {
         let count = &done["cancelled"];
         if !wanted.dry_run {
-            let advice = format!("say --yes --count {count} to do it");
-            return Err(Failure::usage(format!("this would end {}", jobs(count.as_i64()))).advise(advice));
+            let advice = format!("add --yes --count {count} to confirm");
+            return Err(Failure::usage(format!("this would cancel {}", jobs(count.as_i64()))).advise(advice));
         }
-        invocation.screen.line(format!("{} would end.{}", jobs(count.as_i64()), left(&done)));
+        invocation.screen.line(format!("{} would be cancelled.{}", jobs(count.as_i64()), left(&done)));
         invocation.screen.value(&done);
         return Ok(Exit::Done);
     }
@@ -165,7 +165,7 @@ fn jobs(count: Option<i64>) -> String {
 /// A note about running jobs that were left alone.
 fn left(done: &Value) -> String {
     match done["running"].as_i64() {
-        Some(running) if running > 0 => format!(" {running} run and are left: --running ends them too."),
+        Some(running) if running > 0 => format!(" {running} still running: --running cancels them too."),
         _ => String::new(),
     }
 }

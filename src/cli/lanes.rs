@@ -194,7 +194,7 @@ fn details(lane: &Value) -> Vec<String> {
     }
     if !lane["unapplied"].is_null() {
         let delivery = text(lane, "unapplied");
-        lines.push(format!("unapplied  its newest is dead: hookgate replay {delivery}"));
+        lines.push(format!("unapplied  the newest event's job is dead: hookgate replay {delivery}"));
     }
     lines
 }

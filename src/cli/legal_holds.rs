@@ -11,7 +11,7 @@ use super::table::Table;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Command {
-    /// Keep deliveries, also those that are still to come, until the hold is released
+    /// Keep matching deliveries, including future ones, until the hold is released
     Add(Add),
     /// List the legal holds, newest first
     List {

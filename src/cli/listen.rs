@@ -15,8 +15,8 @@ use super::Invocation;
 use super::api_client::{self, Api, Client};
 use super::deliveries::text;
 use super::exit::{Exit, Failure};
-use super::feed::{Feed, LOOK, Start};
-use super::serve::say;
+use super::feed::{Feed, POLL_INTERVAL, Start};
+use super::serve::print_stderr;
 use crate::config::{Name, is_of_a_hop, is_ours, parse_duration};
 use crate::error::with_causes;
 
@@ -29,13 +29,13 @@ pub(super) struct Args {
     /// The source whose deliveries to get
     #[arg(long)]
     source: Name,
-    /// Where to post them
+    /// The URL to post the deliveries to
     #[arg(long, value_name = "URL")]
     to: Url,
     /// Only event types that match this pattern, such as "invoice.*"
     #[arg(long)]
     event: Option<String>,
-    /// Begin with the deliveries of the last 10m, 1h or the like, instead of now
+    /// Start this far in the past, such as 10m or 1h, instead of now
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, conflicts_with = "after")]
     since: Option<std::time::Duration>,
     /// Begin after this delivery, or at this time
@@ -50,7 +50,7 @@ pub(super) struct Args {
 
 pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Failure> {
     if !matches!(args.to.scheme(), "http" | "https") {
-        return Err(Failure::usage(format!("--to {} is no address to post to: write http://localhost:3000", args.to)));
+        return Err(Failure::usage(format!("--to {} is not an HTTP URL such as http://localhost:3000", args.to)));
     }
     let api = Client::connect(invocation, &args.api)?;
     let source = api.get(&format!("sources/{}", args.source), &[]).await?;
@@ -62,7 +62,7 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
     filters.extend(args.event.iter().map(|event| ("event", event.clone())));
     let mut feed = Feed::new(filters, start);
     let mut new = feed.next(&listener.api).await?;
-    invocation.screen.line(format!("Posting what {} receives to {}. Ctrl-C ends it.", args.source, args.to));
+    invocation.screen.line(format!("Posting deliveries of {} to {}. Press Ctrl-C to stop.", args.source, args.to));
     loop {
         // Skip conflicts: the gateway also withholds them from its handlers until an operator acts.
         // Skip erased deliveries too, because they have no body.
@@ -83,7 +83,7 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
                 invocation.screen.record(&shown);
             }
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         // Ignore errors, because the gateway may be restarting. The next poll fetches the missed deliveries.
         new = feed.next(&listener.api).await.unwrap_or_default();
     }
@@ -141,16 +141,16 @@ impl Listener {
                 Ok(answer) => return Ok((Some(answer.status().as_u16()), took)),
                 Err(error) if error.is_connect() => {
                     if !is_told {
-                        say(format!("nothing listens at {}; trying until something does", self.to));
+                        print_stderr(format!("nothing listens at {}; retrying until it accepts connections", self.to));
                     }
                     is_told = true;
                 }
                 Err(error) => {
-                    say(format!("{} gave no answer to {id}: {}", self.to, with_causes(&error.without_url())));
+                    print_stderr(format!("{} gave no answer to {id}: {}", self.to, with_causes(&error.without_url())));
                     return Ok((None, took));
                 }
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }

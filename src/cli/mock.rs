@@ -10,10 +10,10 @@ use super::Invocation;
 use super::exit::{Exit, Failure};
 use super::probe::{read, refused};
 use super::serve::Stop;
-use super::table::tame;
+use super::table::sanitize;
 
 #[derive(Debug, clap::Args)]
-#[command(after_help = "GET /mock/state returns the number of effects and all requests. Ends with ctrl-C.")]
+#[command(after_help = "GET /mock/state returns the number of effects and all requests. Press Ctrl-C to stop.")]
 pub(super) struct Args {
     /// A TOML file with the routes and their answers
     routes: PathBuf,
@@ -39,5 +39,5 @@ fn line(call: &Call) -> String {
     let key = call.key.as_ref().map(|key| format!("  key {key}")).unwrap_or_default();
     let replayed = if call.replayed { "  replayed" } else { "" };
     let lost = if call.lost { "  answer lost" } else { "" };
-    tame(&format!("{}  {} {}{key}{replayed}{lost}", call.status, call.method, call.path))
+    sanitize(&format!("{}  {} {}{key}{replayed}{lost}", call.status, call.method, call.path))
 }

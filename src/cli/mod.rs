@@ -75,12 +75,12 @@ struct Cli {
 }
 
 #[derive(Debug, clap::Args)]
-#[command(next_help_heading = "Everywhere")]
+#[command(next_help_heading = "Global options")]
 struct Everywhere {
     /// The configuration file [default: $HOOKGATE_CONFIG, else hookgate.toml if there is one]
     #[arg(long, global = true, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Answer with one JSON value instead of text
+    /// Print one JSON value instead of text
     #[arg(long, global = true)]
     json: bool,
 }
@@ -97,7 +97,7 @@ enum Command {
     Listen(listen::Args),
     /// Run a gateway
     Serve(serve::Args),
-    /// Have a running gateway read its configuration and secrets again
+    /// Reload a running gateway's configuration and secrets
     Reload(reload::Args),
     /// Bring the database's schema up to date
     Migrate,
@@ -105,7 +105,7 @@ enum Command {
     Token,
     /// Print the description of the operator API (OpenAPI 3.1)
     Openapi,
-    /// Seal stored keys and secrets with a new `secrets.sealing_key`, to retire the old one
+    /// Re-encrypt keys and secrets with a new `secrets.sealing_key`, to retire the old one
     Rewrap(rewrap::Args),
     /// Print the resolved configuration without secrets, and its contradictions
     Check(check::Args),
@@ -113,19 +113,19 @@ enum Command {
     Status(status::Args),
     /// See the events whose handlers fail, with the causes
     Failures(failures::Args),
-    /// See received deliveries and what became of them
+    /// See received deliveries and their results
     #[command(subcommand)]
     Deliveries(deliveries::Command),
-    /// Print what a gateway receives, while it happens
+    /// Print a gateway's events as they arrive
     Tail(tail::Args),
     /// See which requests were refused and why, and release them
     Refusals(refusals::Args),
     /// Run the handlers of one delivery again, or of many
     Replay(replay::Args),
-    /// See the replays of many deliveries, and pause, resume or cancel one
+    /// See bulk replays, and pause, resume or cancel one
     #[command(subcommand)]
     Replays(replays::Command),
-    /// Erase the content of deliveries for good
+    /// Permanently erase the content of deliveries
     Erase(erase::Args),
     /// Protect deliveries from expiry and erasure
     #[command(subcommand)]
@@ -135,13 +135,13 @@ enum Command {
     /// See unfinished jobs, and cancel them
     #[command(subcommand)]
     Jobs(jobs::Command),
-    /// See the jobs that wait for a person, and approve or reject them
+    /// See the jobs that wait for approval, and approve or reject them
     #[command(subcommand)]
     Held(held::Command),
     /// See the handlers, retire one, or hand its jobs over to another
     #[command(subcommand)]
     Handlers(handlers::Command),
-    /// Stop handlers from starting while receiving goes on
+    /// Pause handlers; webhooks are still received
     Pause(pause::Pause),
     /// Let paused handlers start again
     Resume(pause::Resume),
@@ -163,7 +163,7 @@ enum Command {
     Providers(providers::Command),
     /// Check that a service carries out a repeated request once
     Probe(probe::Args),
-    /// Stand in for an API that honours Idempotency-Key, and lose some of its answers
+    /// Simulate an API that honours Idempotency-Key, and drop some of its responses
     Mock(mock::Args),
 }
 
@@ -235,7 +235,7 @@ pub(crate) async fn run(builder: Builder, args: impl IntoIterator<Item = OsStrin
     match ended {
         Ok(exit) => exit.into(),
         Err(failure) => {
-            serve::say(&failure);
+            serve::print_stderr(&failure);
             failure.exit.into()
         }
     }

@@ -76,7 +76,7 @@ pub(super) async fn pause(invocation: &Invocation, wanted: &Pause) -> Result<Exi
         true => "is paused",
         false => "was paused already",
     };
-    tell(invocation, &format!("{} {what}.", wanted.what.subject()), &done);
+    print_result(invocation, &format!("{} {what}.", wanted.what.subject()), &done);
     Ok(Exit::Done)
 }
 
@@ -86,11 +86,11 @@ pub(super) async fn resume(invocation: &Invocation, wanted: &Resume) -> Result<E
         true => "is resumed",
         false => "was not paused",
     };
-    tell(invocation, &format!("{} {what}.", wanted.what.subject()), &done);
+    print_result(invocation, &format!("{} {what}.", wanted.what.subject()), &done);
     Ok(Exit::Done)
 }
 
-fn tell(invocation: &Invocation, sentence: &str, done: &Value) {
+fn print_result(invocation: &Invocation, sentence: &str, done: &Value) {
     let screen = invocation.screen;
     screen.line(sentence);
     let pauses = done["pauses"].as_array().cloned().unwrap_or_default();

@@ -8,12 +8,12 @@ use hookgate_probe::{Finding, Outcome, Refused, Scenario, Surroundings};
 
 use super::Invocation;
 use super::exit::{Exit, Failure};
-use super::serve::say;
+use super::serve::print_stderr;
 use super::table::Table;
 use crate::config::from_other_toml;
 
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Ends with 0 if every check passed, 1 if one failed, and 2 if the scenario can't be run.")]
+#[command(after_help = "Exits with 0 if every check passed, 1 if one failed, and 2 if the scenario can't be run.")]
 pub(super) struct Args {
     /// A TOML file with the request, and where the service's records can be counted
     scenario: PathBuf,
@@ -73,7 +73,7 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
     }
     if !invocation.screen.json {
         let failed = report.findings.iter().filter(|finding| finding.outcome == Outcome::Failed).count();
-        say(format!("error: {failed} of {} checks failed", report.findings.len()));
+        print_stderr(format!("error: {failed} of {} checks failed", report.findings.len()));
     }
     Ok(Exit::No)
 }

@@ -72,24 +72,26 @@ pub(super) fn help(refusal: &Value) -> String {
     let source = text(refusal, "source");
     match text(refusal, "reason").as_str() {
         "unknown_source" | "unknown_path" => {
-            "no source has this path; `hookgate sources list` shows those there are".to_owned()
+            "no source has this path; `hookgate sources list` lists the sources".to_owned()
         }
-        "wrong_url_key" => format!("the URL lacks the `url_key` of {source}, or has another"),
+        "wrong_url_key" => format!("the URL lacks the `url_key` of {source}, or has a wrong one"),
         "address_not_allowed" => format!("the sender is not in `source.{source}.allow_from`"),
         "too_large" => format!("the body is larger than `max_body` allows: `hookgate check` shows it for {source}"),
-        "too_many_events" => "a request may have fewer events: have the provider send smaller batches".to_owned(),
+        "too_many_events" => "the request has too many events: have the provider send smaller batches".to_owned(),
         "too_slow" | "broken" => {
-            "the body did not arrive whole: look at the network or proxy before hookgate".to_owned()
+            "the body is incomplete: check the network or the proxy in front of hookgate".to_owned()
         }
-        "no_memory" => "bodies took all of `server.bytes_in_flight`: the sender tries again, or raise it".to_owned(),
+        "no_memory" => "`server.bytes_in_flight` was reached: raise it, or let the sender retry".to_owned(),
         "not_durable" => "the database did not take it in time: the sender tries again; see /readyz".to_owned(),
-        "rate" | "peer_rate" | "handshake_limited" => format!("more came than {source} takes at once"),
+        "rate" | "peer_rate" | "handshake_limited" => format!("a rate limit of {source} was exceeded"),
         "pairing_closed" | "pairing_used" => format!("run `hookgate sources pair {source}`, then subscribe again"),
         "pairing_no_key" => "set `secrets.sealing_key`, so that the offered secret can be kept".to_owned(),
         "pairing_full" => format!("forget a paired secret first: `hookgate sources show {source}`"),
-        "key_reused" => "a caller used its Idempotency-Key for another request, and was told so".to_owned(),
-        "key_missing" | "key_invalid" | "operation_invalid" => "the caller was told what is wrong".to_owned(),
-        "circle" => "the event came through too many gateways: forwards lead in a circle".to_owned(),
+        "key_reused" => "a caller reused its Idempotency-Key for a different request and got an error".to_owned(),
+        "key_missing" | "key_invalid" | "operation_invalid" => {
+            "the error response to the caller has details".to_owned()
+        }
+        "circle" => "the event came through too many gateways: the forwards form a loop".to_owned(),
         "key_unavailable" => "a key of the provider can't be fetched: see key.fetch_failed in the log".to_owned(),
         _ if source.is_empty() => "see `hookgate explain --help`".to_owned(),
         _ => format!(

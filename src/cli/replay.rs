@@ -94,7 +94,7 @@ async fn held(client: &Client, id: Uuid, done: &Value) -> Result<Vec<String>, Fa
     };
     let (pauses, breakers, handlers) = (list("pauses").await?, list("breakers").await?, list("handlers").await?);
     held.extend(pauses.iter().filter_map(|pause| paused(pause, &source, &queued)));
-    held.extend(breakers.iter().filter_map(|breaker| left_alone(breaker, &queued)));
+    held.extend(breakers.iter().filter_map(|breaker| breaker_warning(breaker, &queued)));
     held.extend(handlers.iter().filter_map(|handler| unserved(handler, &queued)));
     Ok(held)
 }
@@ -112,17 +112,18 @@ fn paused(pause: &Value, source: &str, queued: &[&str]) -> Option<String> {
             (format!("handler {handler} is paused on {source}"), format!("--source {source} --handler {handler}"))
         }
     };
-    is_about.then(|| format!("It does not start yet: {what}. `hookgate resume {scope}` starts it."))
+    is_about.then(|| format!("The job can't start yet: {what}. `hookgate resume {scope}` starts it."))
 }
 
 /// Returns a warning if this breaker blocks one of the `queued` forwards. A forward's breaker is named `HOST#FORWARD`.
-fn left_alone(breaker: &Value, queued: &[&str]) -> Option<String> {
+fn breaker_warning(breaker: &Value, queued: &[&str]) -> Option<String> {
     let name = breaker["name"].as_str()?;
     let (_, forward) = name.rsplit_once('#')?;
     (breaker["state"] != "closed" && queued.contains(&forward)).then(|| {
         let name = text(breaker, "name");
         format!(
-            "It does not start yet: the destination of {forward} fails and is left alone until {}. `hookgate breakers close \
+            "The job can't start yet: the destination of {forward} is failing and gets no calls until \
+             {}. `hookgate breakers close \
              '{name}'` tries it at once.",
             text(breaker, "open_until")
         )
@@ -132,13 +133,13 @@ fn left_alone(breaker: &Value, queued: &[&str]) -> Option<String> {
 fn unserved(handler: &Value, queued: &[&str]) -> Option<String> {
     let name = handler["name"].as_str().filter(|name| queued.contains(name))?;
     (handler["live_workers"] == 0)
-        .then(|| format!("It does not start yet: no worker that runs has the handler {name}."))
+        .then(|| format!("The job can't start yet: no running worker has the handler {name}."))
 }
 
 fn table(done: &Value) -> Table {
     let mut table = Table::new(["HANDLER", "WHAT"]);
     for (key, what) in
-        [("queued", "queued"), ("redriven", "was dead, queued afresh"), ("hastened", "was waiting, due now")]
+        [("queued", "queued"), ("redriven", "was dead, queued again"), ("hastened", "was waiting, due now")]
     {
         for handler in done[key].as_array().into_iter().flatten() {
             table.row([handler.as_str().unwrap_or_default().to_owned(), what.to_owned()]);
@@ -165,7 +166,7 @@ mod tests {
             [
                 "HANDLER  WHAT",
                 "a        queued",
-                "b        was dead, queued afresh",
+                "b        was dead, queued again",
                 "c        was waiting, due now",
                 "d        left alone: done",
             ]
@@ -181,10 +182,10 @@ mod tests {
         assert!(told(&pause(None, Some("billing"))).contains("hookgate resume --handler billing"));
         assert_eq!(told(&pause(None, Some("mail"))) + &told(&pause(Some("github"), None)), "");
         let breaker = |state: &str| json!({"name": "http://a:80#billing", "state": state, "open_until": "T"});
-        let told = left_alone(&breaker("open"), &["billing"]).unwrap_or_default();
+        let told = breaker_warning(&breaker("open"), &["billing"]).unwrap_or_default();
         assert!(told.contains("hookgate breakers close 'http://a:80#billing'"), "{told}");
-        assert_eq!(left_alone(&breaker("open"), &["mail"]), None);
-        assert_eq!(left_alone(&breaker("closed"), &["billing"]), None);
+        assert_eq!(breaker_warning(&breaker("open"), &["mail"]), None);
+        assert_eq!(breaker_warning(&breaker("closed"), &["billing"]), None);
         assert!(unserved(&json!({"name": "billing", "live_workers": 0}), &["billing"]).is_some());
     }
 

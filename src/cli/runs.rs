@@ -24,7 +24,7 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
     let path = format!("runs/{}", segment(&args.task));
     let (items, _) = client.list(&path, &[], usize::MAX).await?;
     if items.is_empty() {
-        invocation.screen.line("No call has named this task.");
+        invocation.screen.line("No calls were recorded for this task.");
     } else {
         invocation.screen.table(&table(&items));
     }

@@ -20,7 +20,7 @@ pub(super) struct Wish<'a> {
     pub(super) url: &'a str,
     /// The secret as written, for providers that put it into the body or the URL.
     pub(super) token: Option<&'a str>,
-    /// Unix seconds.
+    /// The current time in Unix seconds.
     pub(super) now: i64,
 }
 
@@ -114,7 +114,7 @@ pub(super) fn token_parameter(scheme: &Scheme) -> Option<&'static str> {
     }
 }
 
-/// Names and values as a query, escaped.
+/// Encodes name-value pairs as a URL query string.
 pub(super) fn query(pairs: &[(&str, &str)]) -> String {
     let mut url = reqwest::Url::parse("http://a/").ok();
     if let Some(url) = &mut url {

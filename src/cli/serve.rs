@@ -34,24 +34,24 @@ pub(super) async fn run(invocation: &Invocation, builder: Builder, args: &Args) 
         }
         Ok(config)
     };
-    until_told(invocation, builder, read, Telling::Nothing).await
+    run_until_signal(invocation, builder, read, EventOutput::Nothing).await
 }
 
 /// Whether a running gateway prints its events, besides the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Telling {
+pub(super) enum EventOutput {
     Nothing,
-    /// Each event: received, refused, handled, failed.
+    /// Print a line when an event is received, refused or handled, or fails.
     Events,
 }
 
 /// Starts the gateway, prints its addresses, and stops it gracefully on SIGTERM, ctrl-C or when its terminal closes.
 /// The callback `read` loads the configuration at startup and at each reload.
-pub(super) async fn until_told(
+pub(super) async fn run_until_signal(
     invocation: &Invocation,
     builder: Builder,
     read: impl Fn() -> Result<Config, ConfigError> + Send + Sync + 'static,
-    telling: Telling,
+    output: EventOutput,
 ) -> Result<Exit, Failure> {
     let config = read()?;
     // Starting would refuse contradictions too, but checking here gives the user readable errors. Warnings and notes
@@ -69,11 +69,11 @@ pub(super) async fn until_told(
     let begun = chrono::Utc::now();
     let running = builder.config(config).reload_with(read).start().await.map_err(refused)?;
     announce(invocation, &running);
-    let tells = telling == Telling::Events && !invocation.screen.json && may_ask;
-    let api = running.operator_addr().filter(|_| tells).and_then(|at| Client::new(local_url(at), token).ok());
+    let prints_events = output == EventOutput::Events && !invocation.screen.json && may_ask;
+    let api = running.operator_addr().filter(|_| prints_events).and_then(|at| Client::new(local_url(at), token).ok());
     let watch = async {
         match api {
-            Some(api) => watch::tell(invocation.screen, &api, begun, None).await,
+            Some(api) => watch::print_events(invocation.screen, &api, begun, None).await,
             None => std::future::pending().await,
         }
     };
@@ -82,7 +82,9 @@ pub(super) async fn until_told(
         () = watch => {}
         () = reload(&running, hangups) => {}
     }
-    say("stopping: running handlers may finish; press ctrl-C again to stop at once and let another process retry them");
+    print_stderr(
+        "stopping: running handlers may finish; press ctrl-C again to stop at once and let another process retry them",
+    );
     end(running, Stop::again()?).await
 }
 
@@ -111,7 +113,7 @@ fn announce(invocation: &Invocation, running: &Running) {
 pub(super) async fn end(running: Running, again: Stop) -> Result<Exit, Failure> {
     tokio::select! {
         () = running.shutdown() => Ok(Exit::Done),
-        () = again.signalled() => Err(Failure::no("stopped before everything had ended").advise(
+        () = again.signalled() => Err(Failure::no("stopped before the shutdown was complete").advise(
             "nothing is lost: unfinished jobs run again when a worker starts",
         )),
     }
@@ -133,7 +135,7 @@ pub(super) fn refused(error: crate::Error) -> Failure {
 }
 
 /// Writes a line to standard error. `eprintln!` would panic if the terminal is gone.
-pub(super) fn say(line: impl std::fmt::Display) {
+pub(super) fn print_stderr(line: impl std::fmt::Display) {
     use std::io::Write as _;
     let _ = writeln!(stderr(), "{line}");
 }
@@ -177,7 +179,7 @@ impl Stop {
 }
 
 fn signal(kind: SignalKind) -> Result<tokio::signal::unix::Signal, Failure> {
-    tokio::signal::unix::signal(kind).map_err(|error| Failure::no(format!("signals cannot be listened for: {error}")))
+    tokio::signal::unix::signal(kind).map_err(|error| Failure::no(format!("can't install a signal handler: {error}")))
 }
 
 /// The SIGHUPs that ask for a reload.

@@ -53,7 +53,7 @@ pub(super) struct Pair {
     /// How long the source accepts a secret
     #[arg(long = "for", value_name = "DURATION", default_value = "10m", value_parser = parse_duration)]
     length: Duration,
-    /// Wait until the secret has come, or the time is over
+    /// Wait until the secret arrives or the pairing window closes
     #[arg(long)]
     wait: bool,
     #[command(flatten)]
@@ -94,7 +94,7 @@ async fn pair(invocation: &Invocation, wanted: &Pair) -> Result<Exit, Failure> {
     let length = show_duration(wanted.length);
     let opened = client.post(&format!("sources/{name}/pair"), &json!({ "for": length })).await?;
     screen.line(format!(
-        "{name} takes one secret until {}. Make the webhook at the provider now.",
+        "{name} takes one secret until {}. Create the webhook at the provider now.",
         text(&opened, "closes_at")
     ));
     if !wanted.wait {

@@ -16,7 +16,7 @@ use crate::plural::counted;
 const MOST: usize = 1000;
 
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Ends with 0 if nothing needs attention, and with 1 if something does.")]
+#[command(after_help = "Exits with 0 if nothing needs attention, and with 1 if something does.")]
 pub(super) struct Args {
     #[command(flatten)]
     api: Api,

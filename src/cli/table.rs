@@ -1,4 +1,4 @@
-//! Aligned columns for people. Machines get `--json`.
+//! Formats text output as aligned columns. Scripts should use `--json` instead.
 
 use crate::telemetry::misleads;
 
@@ -34,12 +34,12 @@ impl Table {
 }
 
 fn shown(cell: String) -> String {
-    if cell.is_empty() { "-".to_owned() } else { tame(&cell) }
+    if cell.is_empty() { "-".to_owned() } else { sanitize(&cell) }
 }
 
 /// Replaces characters that could move a terminal's cursor or reverse the text direction. Event types, ids and errors
 /// are untrusted input, and may contain such characters.
-pub(super) fn tame(text: &str) -> String {
+pub(super) fn sanitize(text: &str) -> String {
     text.chars().map(|c| if misleads(c) { ' ' } else { c }).collect()
 }
 

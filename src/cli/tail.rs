@@ -1,18 +1,18 @@
-//! `tail`: prints what a gateway receives, while it happens.
+//! `tail`: prints a gateway's events as they arrive.
 
 use chrono::Utc;
 
 use super::Invocation;
 use super::api_client::{Api, Client};
 use super::exit::{Exit, Failure};
-use super::feed::{Feed, LOOK, Start};
+use super::feed::{Feed, POLL_INTERVAL, Start};
 use super::watch;
 use crate::config::Name;
 
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Prints a line for each event that is received, refused, handled or failed, until Ctrl-C. With --json, one JSON \
-                  value a line for each delivery."
+                  line is printed for each delivery."
 )]
 pub(super) struct Args {
     /// Only events of this source
@@ -29,12 +29,12 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
     // The first request shows whether the gateway can be reached and accepts the token.
     let mut new = feed.next(&api).await?;
     if !screen.json {
-        watch::tell(screen, &api, Utc::now(), args.source.as_ref().map(Name::as_str)).await;
+        watch::print_events(screen, &api, Utc::now(), args.source.as_ref().map(Name::as_str)).await;
         return Ok(Exit::Done);
     }
     loop {
         new.iter().for_each(|delivery| screen.record(delivery));
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         // Ignore errors, because the gateway may be restarting.
         new = feed.next(&api).await.unwrap_or_default();
     }

@@ -16,7 +16,7 @@ use super::screen::Screen;
 use super::{lanes, refusals};
 
 /// Time between two requests to the API.
-const LOOK: Duration = Duration::from_millis(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// How many of the newest deliveries are read.
 const SEEN: usize = 100;
 /// The most deliveries whose attempts are read at a time.
@@ -24,13 +24,13 @@ const FOLLOWED: usize = 20;
 
 /// Prints the gateway's events, optionally only those of `source`, until the future is dropped. A failed API request is
 /// silently retried at the next poll; the gateway logs the cause.
-pub(super) async fn tell(screen: Screen, api: &Client, begun: DateTime<Utc>, source: Option<&str>) {
+pub(super) async fn print_events(screen: Screen, api: &Client, begun: DateTime<Utc>, source: Option<&str>) {
     let mut watch = Watch { begun, source: source.map(str::to_owned), ..Watch::default() };
     loop {
-        for line in watch.look(api).await.unwrap_or_default() {
+        for line in watch.poll_events(api).await.unwrap_or_default() {
             screen.line(line);
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -43,7 +43,7 @@ struct Watch {
     source: Option<String>,
     /// Deliveries by id, with the number of their copies.
     deliveries: HashMap<String, i64>,
-    /// Attempts: delivery, handler, event, run, number.
+    /// The attempts seen so far, each identified by delivery, handler, event, run and attempt number.
     attempts: HashSet<[String; 5]>,
     refusals: u64,
     /// Deliveries that may have new attempts, in the order in which they are read.
@@ -51,8 +51,8 @@ struct Watch {
 }
 
 impl Watch {
-    /// The lines for everything that happened since the last call.
-    async fn look(&mut self, api: &Client) -> Result<Vec<String>, Failure> {
+    /// Returns output lines for everything that happened since the last call.
+    async fn poll_events(&mut self, api: &Client) -> Result<Vec<String>, Failure> {
         let mut query = vec![("limit", SEEN.to_string())];
         query.extend(self.source.iter().map(|source| ("source", source.clone())));
         let page = api.get("deliveries", &query).await?;
@@ -77,7 +77,7 @@ impl Watch {
         self.refusals = all;
         let items = answer["items"].as_array().map(Vec::as_slice).unwrap_or_default();
         let is_asked = |item: &&Value| self.source.is_none() || item["source"].as_str() == self.source.as_deref();
-        let told = items.iter().take(fresh).rev().filter(is_asked).filter(|item| self.is_news(item, "at"));
+        let told = items.iter().take(fresh).rev().filter(is_asked).filter(|item| self.is_since_start(item, "at"));
         told.map(|item| line(item, "at", &format!("refused, {}: {}", text(item, "reason"), refusals::help(item))))
             .collect()
     }
@@ -90,11 +90,11 @@ impl Watch {
         for delivery in newest.iter().rev() {
             let (id, copies) = (text(delivery, "id"), delivery["copies"].as_i64().unwrap_or_default());
             let before = self.deliveries.get(&id).copied();
-            if before.is_none() && self.is_news(delivery, "received_at") {
-                lines.push(line(delivery, "received_at", &format!("received{}", fate(delivery))));
+            if before.is_none() && self.is_since_start(delivery, "received_at") {
+                lines.push(line(delivery, "received_at", &format!("received{}", no_jobs_reason(delivery))));
             }
             if before.is_some_and(|before| before < copies) {
-                lines.push(line(delivery, "", "received again: a copy, which runs nothing twice"));
+                lines.push(line(delivery, "", "received again: a duplicate, so no handler runs again"));
             }
             // A delivery can arrive and finish between two polls, so its attempts must still be read once.
             let state = text(delivery, "state");
@@ -108,11 +108,11 @@ impl Watch {
         lines
     }
 
-    fn is_news(&self, item: &Value, key: &str) -> bool {
+    fn is_since_start(&self, item: &Value, key: &str) -> bool {
         DateTime::parse_from_rfc3339(&text(item, key)).is_ok_and(|at| at.to_utc() >= self.begun)
     }
 
-    /// Lines for the attempts of a delivery that were not printed yet.
+    /// Returns output lines for the attempts of a delivery that were not printed yet.
     fn attempted(&mut self, shown: &Value) -> Vec<String> {
         let mut attempts: Vec<&Value> = shown["attempts"].as_array().into_iter().flatten().collect();
         attempts.sort_by_key(|attempt| text(attempt, "ended_at"));
@@ -120,8 +120,8 @@ impl Watch {
         for attempt in attempts {
             let member = |key| text(attempt, key);
             let key = [text(shown, "id"), member("handler"), member("event"), member("run"), member("attempt")];
-            if self.attempts.insert(key) && self.is_news(attempt, "ended_at") {
-                let happened = happened(attempt, shown);
+            if self.attempts.insert(key) && self.is_since_start(attempt, "ended_at") {
+                let happened = describe_attempt(attempt, shown);
                 lines.push(format!(
                     "{}  {:<16} {:<28} {happened}",
                     clock(attempt, "ended_at"),
@@ -152,10 +152,10 @@ fn clock(item: &Value, key: &str) -> String {
 
 /// Explains why a delivery created no jobs. For a conflict, the text includes the replay command. Returns an empty
 /// string if the delivery has jobs.
-fn fate(delivery: &Value) -> String {
+fn no_jobs_reason(delivery: &Value) -> String {
     match text(delivery, "state").as_str() {
         "unhandled" => "; no handler takes this event".to_owned(),
-        "filtered" => "; conditions kept it from every handler".to_owned(),
+        "filtered" => "; filtered out by the handlers' conditions".to_owned(),
         "conflict" => {
             format!("; parked, since {}: `hookgate replay {}` runs it", why_parked(delivery), text(delivery, "id"))
         }
@@ -177,7 +177,7 @@ fn why_parked(delivery: &Value) -> &'static str {
 }
 
 /// Describes an attempt's outcome and, after a failure, what happens to the job next.
-fn happened(attempt: &Value, shown: &Value) -> String {
+fn describe_attempt(attempt: &Value, shown: &Value) -> String {
     let (handler, number) = (text(attempt, "handler"), text(attempt, "attempt"));
     let outcome = text(attempt, "outcome");
     if outcome == "ok" {
@@ -246,7 +246,8 @@ mod tests {
         for (with, repeats, reason) in
             [("b", Some("b"), "since its signed content"), ("a", None, "since its type"), ("b", None, "since its id")]
         {
-            let told = fate(&json!({"id": "a", "state": "conflict", "conflict_with": with, "repeats": repeats}));
+            let told =
+                no_jobs_reason(&json!({"id": "a", "state": "conflict", "conflict_with": with, "repeats": repeats}));
             assert!(told.contains(reason), "{told}");
         }
     }

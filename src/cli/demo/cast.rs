@@ -118,7 +118,7 @@ async fn archive(_: Raw, _: &mut Context) -> Result<(), HandlerError> {
 
 async fn bill(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
     if cx.attempt() == 1 {
-        return Err(HandlerError::because("the ledger is away (the demo fails here once, on purpose)"));
+        return Err(HandlerError::because("the ledger is unavailable (the demo fails here once, on purpose)"));
     }
     Ok(())
 }

@@ -44,10 +44,10 @@ pub(super) async fn run(invocation: &Invocation, exit: bool) -> Result<Exit, Fai
     };
     let stop = Stop::listen()?;
     let show = async {
-        let told = tell(screen, &running, &senders, &secrets).await;
+        let told = run_scenario(screen, &running, &senders, &secrets).await;
         // Keep running even if a step had an unexpected result, so that the user can explore the gateway.
         if told.is_ok() && !exit {
-            screen.line("\nIt stays up. Ctrl-C ends it.");
+            screen.line("\nThe gateway keeps running. Press Ctrl-C to stop.");
             if let Some(operator) = running.operator_addr() {
                 screen.line(format!("\nDashboard: {}", local_url(operator)));
             }
@@ -64,7 +64,12 @@ pub(super) async fn run(invocation: &Invocation, exit: bool) -> Result<Exit, Fai
 }
 
 /// Runs the demo, prints the verdict, and says where to look next.
-async fn tell(screen: Screen, running: &Running, senders: &[Sender], secrets: &Secrets) -> Result<Exit, Failure> {
+async fn run_scenario(
+    screen: Screen,
+    running: &Running,
+    senders: &[Sender],
+    secrets: &Secrets,
+) -> Result<Exit, Failure> {
     let (Some(ingest), Some(operator)) = (running.ingest_addr(), running.operator_addr()) else {
         return Err(Failure::no("the demo's gateway started without its listeners"));
     };
@@ -73,10 +78,10 @@ async fn tell(screen: Screen, running: &Running, senders: &[Sender], secrets: &S
             screen.line(format!("Port {wanted} is taken; using {} instead.", address.port()));
         }
     }
-    let left = leave(&cast::configuration(ingest, operator, secrets));
+    let left = write_config(&cast::configuration(ingest, operator, secrets));
     let api = Client::new(local_url(operator), None)?;
     screen.line("");
-    let (sent, refusals) = Story::new(screen, local_url(ingest), api)?.tell(senders).await?;
+    let (sent, refusals) = Story::new(screen, local_url(ingest), api)?.run_scenario(senders).await?;
     let differences = differences(&sent, refusals);
     summary(screen, &sent, refusals, &differences);
     if left.is_ok() {
@@ -95,7 +100,7 @@ async fn tell(screen: Screen, running: &Running, senders: &[Sender], secrets: &S
     Ok(if differences.is_empty() { Exit::Done } else { Exit::No })
 }
 
-fn leave(text: &str) -> std::io::Result<()> {
+fn write_config(text: &str) -> std::io::Result<()> {
     let file = Path::new(LEFT);
     if let Some(folder) = file.parent() {
         std::fs::create_dir_all(folder)?;
@@ -108,14 +113,15 @@ fn summary(screen: Screen, sent: &[Sent], refusals: usize, differences: &[String
     screen.line("");
     if differences.is_empty() {
         screen.line(format!(
-            "As told: {} deliveries done, one from each provider; {} copy noted and not run again; {refusals} forgery \
+            "As expected: {} deliveries done, one from each provider; {} copy noted and not run again; \
+             {refusals} forgery \
              refused; one handler failed and succeeded on retry.",
             count(Act::Deliver),
             count(Act::Copy),
         ));
     }
     for difference in differences {
-        screen.line(format!("NOT as told: {difference}"));
+        screen.line(format!("NOT as expected: {difference}"));
     }
 }
 

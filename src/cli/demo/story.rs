@@ -21,7 +21,7 @@ use crate::cli::send;
 /// How long to wait for the last jobs after everything was sent.
 const DEADLINE: Duration = Duration::from_secs(30);
 /// Time between two requests to the API.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The maximum wait for one sender's jobs before the next sender starts. Waiting keeps the output in chronological
 /// order.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -44,7 +44,7 @@ impl Story {
     }
 
     /// Sends everything, and waits until the last job is done or the time is up.
-    pub(super) async fn tell(mut self, senders: &[Sender]) -> Result<(Vec<Sent>, usize), Failure> {
+    pub(super) async fn run_scenario(mut self, senders: &[Sender]) -> Result<(Vec<Sent>, usize), Failure> {
         for sender in senders {
             let request = self.request(sender)?;
             self.send(Act::Deliver, sender, request.clone()).await?;
@@ -52,9 +52,9 @@ impl Story {
                 self.send(Act::Copy, sender, request.clone()).await?;
                 self.send(Act::Forge, sender, request.tampered(&sender.provider)).await?;
             }
-            self.look_for(PAUSE).await?;
+            self.poll_until_done(PAUSE).await?;
         }
-        self.look_for(DEADLINE).await?;
+        self.poll_until_done(DEADLINE).await?;
         let refusals = self.api.get("refusals", &[]).await?;
         let refusals = refusals["items"].as_array().map_or(0, Vec::len);
         Ok((self.sent, refusals))
@@ -99,19 +99,19 @@ impl Story {
     }
 
     /// Polls until everything sent so far is done, but for no longer than `at_most`.
-    async fn look_for(&mut self, at_most: Duration) -> Result<(), Failure> {
+    async fn poll_until_done(&mut self, at_most: Duration) -> Result<(), Failure> {
         let deadline = Instant::now() + at_most;
         loop {
-            self.look().await?;
+            self.poll_attempts().await?;
             if self.is_over() || Instant::now() >= deadline {
                 return Ok(());
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Fetches each unfinished delivery from the API, and prints its new attempts.
-    async fn look(&mut self) -> Result<(), Failure> {
+    async fn poll_attempts(&mut self) -> Result<(), Failure> {
         let mut news = Vec::new();
         for sent in self.sent.iter_mut().filter(|sent| sent.act == Act::Deliver && sent.state() != "done") {
             let Some(id) = &sent.delivery else { continue };
@@ -119,7 +119,12 @@ impl Story {
             for attempt in sent.attempts() {
                 let number = attempt["attempt"].as_i64().unwrap_or_default();
                 if self.told.insert((id.clone(), text(attempt, "handler"), number)) {
-                    news.push((text(attempt, "ended_at"), sent.source.clone(), sent.event.clone(), happened(attempt)));
+                    news.push((
+                        text(attempt, "ended_at"),
+                        sent.source.clone(),
+                        sent.event.clone(),
+                        describe_attempt(attempt),
+                    ));
                 }
             }
         }
@@ -142,8 +147,8 @@ impl Story {
     }
 }
 
-/// An attempt as a sentence.
-fn happened(attempt: &Value) -> String {
+/// Describes an attempt's outcome in one line.
+fn describe_attempt(attempt: &Value) -> String {
     let (handler, number) = (text(attempt, "handler"), text(attempt, "attempt"));
     match text(attempt, "outcome").as_str() {
         "ok" => format!("{handler}: attempt {number} ok"),
@@ -160,8 +165,8 @@ mod tests {
     #[test]
     fn an_attempt_is_told_with_its_number_and_its_error() {
         let ok = json!({"handler": "a", "attempt": 2, "outcome": "ok", "error": null});
-        assert_eq!(happened(&ok), "a: attempt 2 ok");
+        assert_eq!(describe_attempt(&ok), "a: attempt 2 ok");
         let failed = json!({"handler": "a", "attempt": 1, "outcome": "failed", "error": "away"});
-        assert_eq!(happened(&failed), "a: attempt 1 failed: away");
+        assert_eq!(describe_attempt(&failed), "a: attempt 1 failed: away");
     }
 }

@@ -1,4 +1,4 @@
-//! Compares what the demo observed with what it promises. Pure: the observations are arguments.
+//! Compares the demo's results with the expected results. This module does no I/O.
 
 use serde_json::Value;
 
@@ -47,7 +47,7 @@ impl Sent {
     }
 }
 
-/// Everything that did not happen as promised, one sentence each.
+/// Returns a sentence for each result that differs from the expected one.
 pub(super) fn differences(sent: &[Sent], refusals: usize) -> Vec<String> {
     let mut found = Vec::new();
     let mut expect = |as_told: bool, sentence: String| {

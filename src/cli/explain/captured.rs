@@ -1,4 +1,4 @@
-//! Reads a captured request: the bytes of HTTP/1, from a proxy's log, `nc -l`, or a debugger. Pure.
+//! Reads a captured request: the bytes of HTTP/1, from a proxy's log, `nc -l`, or a debugger. Does no I/O.
 
 use std::ops::Range;
 
@@ -27,13 +27,13 @@ pub(super) enum NotARequest {
     CurlOutput,
     #[error("this is a curl command: capture the request that curl sends, such as with `nc -l 9000 > captured.http`")]
     CurlCommand,
-    #[error("it begins with `{{`, as JSON does: above a body must be the request line, the headers, and a blank line")]
+    #[error("it looks like JSON: put the request line, the headers and a blank line before the body")]
     Json,
-    #[error("its first line is no request line: it is like `POST /in/stripe HTTP/1.1`")]
+    #[error("its first line is not a request line such as `POST /in/stripe HTTP/1.1`")]
     RequestLine,
-    #[error("line {0} is no header: headers are like `content-type: application/json`, and a blank line ends them")]
+    #[error("line {0} is not a header: headers look like `content-type: application/json`, and a blank line ends them")]
     Header(usize),
-    #[error("no blank line ends the headers: below it stands the body, even an empty one")]
+    #[error("no blank line ends the headers: add one, even if the body is empty")]
     NoBlankLine,
 }
 
@@ -118,7 +118,7 @@ fn body(headers: &Headers, rest: &[u8], notes: &mut Vec<String>) -> Vec<u8> {
     let is_chunked = says("transfer-encoding").is_some_and(|value| value.to_ascii_lowercase().ends_with(b"chunked"));
     if is_chunked {
         return dechunked(rest).unwrap_or_else(|| {
-            notes.push("it says `transfer-encoding: chunked` and the body is not in chunks: taken as it is".into());
+            notes.push("the body is not chunked despite `transfer-encoding: chunked`, so it is used as is".into());
             rest.to_vec()
         });
     }
@@ -128,12 +128,14 @@ fn body(headers: &Headers, rest: &[u8], notes: &mut Vec<String>) -> Vec<u8> {
         // Editors add a line end to the end of a file.
         Some(length) if matches!(rest.get(length..), Some(b"\n" | b"\r\n")) => rest[..length].to_vec(),
         Some(length) if length < rest.len() => {
-            notes.push(format!("content-length is {length} and {} bytes are here: the rest was left out", rest.len()));
+            notes
+                .push(format!("content-length is {length} but the body has {} bytes: the rest is ignored", rest.len()));
             rest[..length].to_vec()
         }
         Some(length) => {
             notes.push(format!(
-                "content-length is {length} and only {} bytes are here: the capture is cut, or it changed line ends",
+                "content-length is {length} but the body has only {} bytes: it is truncated, or its line \
+                 endings changed",
                 rest.len()
             ));
             rest.to_vec()
@@ -141,7 +143,7 @@ fn body(headers: &Headers, rest: &[u8], notes: &mut Vec<String>) -> Vec<u8> {
         None => {
             if rest.ends_with(b"\n") {
                 notes.push(
-                    "it has no content-length, so the line end at its end counts as part of the body: remove it if an \
+                    "it has no content-length, so the final newline counts as part of the body: remove it if an \
                      editor put it there"
                         .into(),
                 );

@@ -20,7 +20,7 @@ use captured::Captured;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 The file is an HTTP/1 request as text: the request line, the headers, a blank line, the body. To capture one, point the
-sender (or a proxy) at `nc -l 9000 > captured.http`. Ends with 0 when it would be accepted, with 1 when refused.")]
+sender (or a proxy) at `nc -l 9000 > captured.http`. Exits with 0 when it would be accepted, with 1 when refused.")]
 pub(super) struct Args {
     /// The source that the request was sent to
     #[arg(long, value_name = "NAME")]
@@ -66,7 +66,7 @@ pub(super) fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Failure>
         now: received.at.timestamp(),
     };
     let answer = explain::answer(&asked);
-    tell(invocation, args, source, &captured, &received, &answer);
+    print_report(invocation, args, source, &captured, &received, &answer);
     Ok(match answer {
         Answer::Refused(..) => Exit::No,
         Answer::Delivery | Answer::Handshake => Exit::Done,
@@ -83,7 +83,7 @@ fn captured(args: &Args) -> Result<Captured, Failure> {
     };
     let bytes = read().map_err(|error| Failure::usage(format!("--request cannot be read: {error}")))?;
     captured::read(&bytes).map_err(|error| {
-        Failure::usage(format!("{} is no captured HTTP request: {error}", args.request.display()))
+        Failure::usage(format!("{} is not a captured HTTP request: {error}", args.request.display()))
             .advise("`hookgate explain --help` describes the format and how to capture a request")
     })
 }
@@ -92,7 +92,7 @@ fn source<'c>(config: &'c Config, name: &Name) -> Result<&'c Source, Failure> {
     let names = || config.sources.keys().map(|name| name.as_str()).collect::<Vec<_>>().join(", ");
     config.sources.get(name).ok_or_else(|| {
         Failure::new(Exit::NotFound, format!("no source is called \"{name}\""))
-            .advise(format!("there are: {}", names()))
+            .advise(format!("the configured sources are: {}", names()))
     })
 }
 
@@ -134,7 +134,7 @@ impl Received {
     }
 }
 
-fn tell(
+fn print_report(
     invocation: &Invocation,
     args: &Args,
     source: &Source,
@@ -142,31 +142,31 @@ fn tell(
     received: &Received,
     answer: &Answer,
 ) {
-    let say = |label: &str, text: String| invocation.screen.line(format!("{label:<9} {text}"));
+    let print_line = |label: &str, text: String| invocation.screen.line(format!("{label:<9} {text}"));
     let provider = &source.provider;
-    say("source", format!("{} ({})", source.name, provider.title));
-    say(
+    print_line("source", format!("{} ({})", source.name, provider.title));
+    print_line(
         "request",
         format!("{}, {} headers, {} bytes", captured.method, captured.headers.iter().count(), captured.body.len()),
     );
-    say("received", format!("{} ({})", received.text(), received.by));
+    print_line("received", format!("{} ({})", received.text(), received.by));
     let secrets: Vec<String> = source.secrets.iter().map(|secret| secret.reference().to_string()).collect();
     let numbered = |(n, name): (usize, &String)| format!("{} {name}", n + 1);
-    say("secrets", secrets.iter().enumerate().map(numbered).collect::<Vec<_>>().join(", "));
+    print_line("secrets", secrets.iter().enumerate().map(numbered).collect::<Vec<_>>().join(", "));
     if !args.old_secret_env.is_empty() {
-        say("retired", args.old_secret_env.iter().enumerate().map(numbered).collect::<Vec<_>>().join(", "));
+        print_line("retired", args.old_secret_env.iter().enumerate().map(numbered).collect::<Vec<_>>().join(", "));
     }
     let disabled = (!source.enabled).then(|| "the source is disabled, so every request gets 404".to_owned());
     let notes: Vec<&String> = captured.notes.iter().chain(&disabled).collect();
     for note in &notes {
-        say("mind", (*note).clone());
+        print_line("note", (*note).clone());
     }
     let reasons = answer.reasons();
-    say(
+    print_line(
         "verdict",
         match answer {
             Answer::Delivery => "it would be accepted".to_owned(),
-            Answer::Handshake => "it is a handshake: it would be answered, and is no event".to_owned(),
+            Answer::Handshake => "it is a handshake: it would be answered, and is not an event".to_owned(),
             Answer::Refused(why, _) => format!("it would be refused: {why}"),
         },
     );

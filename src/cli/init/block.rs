@@ -16,10 +16,10 @@ pub(super) fn source(name: &str, provider: &str, docs: &str, notes: &[String], v
     }
     let (explained, named) = match provider {
         "api" => (
-            "# A token for each caller. Its name is the caller's; two tokens with one name are for the same caller.",
+            "# Give each caller a token. The name identifies the caller; a caller may have several tokens.",
             "name = \"app\", ",
         ),
-        _ => ("# Any of these may match; add a second while one rolls.", ""),
+        _ => ("# Any of these secrets is accepted. Add a second one during rotation.", ""),
     };
     block += &format!(
         "[source.{name}]\n\
@@ -30,17 +30,17 @@ pub(super) fn source(name: &str, provider: &str, docs: &str, notes: &[String], v
     if provider == "hmac" {
         block += HMAC;
     } else if provider != "api" {
-        block += "# The same id with another body: \"park\" keeps it for you to look at, \"process\" runs it too.\n\
+        block += "# If a known id has a new body, \"park\" stores it for review; \"process\" also runs handlers.\n\
                   #on_conflict = \"park\"\n";
     }
     block += &format!(
-        "\n# What came from it, posted to your application. `order = \"lane\"`: one at a time per object.\n\
+        "\n# Forward events to your application. `order = \"lane\"` sends one at a time per object.\n\
          #[[forward]]\n\
          #name = \"{name}-app\"\n\
          #from = \"{name}\"\n\
          #events = [\"*\"]\n\
          #to = \"http://127.0.0.1:3000/hooks/{name}\"\n\
-         # \"provider\" signs as the provider does, so an application that verifies it keeps its code.\n\
+         # \"provider\" signs as the provider does, so your existing verification code still works.\n\
          #sign = \"standard-webhooks\"\n\
          #secret = {{ env = \"{}\" }}\n\
          #order = \"lane\"\n",
@@ -60,7 +60,7 @@ const HMAC: &str = "\
 header = \"x-signature\"
 #algorithm = \"sha256\"            # sha1, sha256, sha512
 #encoding = \"hex\"                # hex, base64
-#prefix = \"sha256=\"              # what stands before the signature
+#prefix = \"sha256=\"              # the text before the signature
 #signs = [\"timestamp\", \".\", \"body\"]
 #timestamp = \"header:x-timestamp\"
 # The id that stays the same when the sender tries again. Without it nothing is deduplicated.
@@ -69,7 +69,7 @@ event_type = \"json:/type\"
 #ordering_key = \"json:/data/id\"
 ";
 
-/// A sentence as comment lines of limited width.
+/// Wraps a sentence into TOML comment lines.
 fn comment(sentence: &str) -> String {
     const WIDTH: usize = 110;
     let mut lines = vec!["#".to_owned()];

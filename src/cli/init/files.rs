@@ -61,8 +61,8 @@ pub(super) fn read_config(file: &Path, env: &BTreeMap<String, String>) -> Result
         .filter_map(|(name, value)| Some((name.strip_prefix("HOOKGATE__")?.to_ascii_uppercase(), value.clone())))
         .collect();
     toml::from_str(&text).map(|file| Existing { file, variables }).map_err(|error| {
-        Failure::no(format!("{} is no TOML, so nothing is added to it: {}", file.display(), error.message()))
-            .advise("`hookgate check` says where")
+        Failure::no(format!("{} is not valid TOML, so nothing is added to it: {}", file.display(), error.message()))
+            .advise("`hookgate check` shows where the error is")
     })
 }
 

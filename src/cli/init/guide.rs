@@ -34,13 +34,14 @@ const GUIDES: &[Guide] = &[
     Guide {
         name: "github",
         paste: "Repository or organisation > Settings > Webhooks > Add webhook: payload URL, content type application/json, and the secret from .env",
-        events: "\"Let me select individual events\": those your handlers name, such as Pushes, Issues, Pull requests",
+        events: "\"Let me select individual events\": the events that your handlers need, such as \
+                 Pushes, Issues, Pull requests",
         secret: Origin::Ours(Form::Hex),
     },
     Guide {
         name: "stripe",
         paste: "Workbench > Webhooks > Add destination > Webhook endpoint (or: stripe listen --forward-to URL)",
-        events: "those your handlers name, such as invoice.paid, customer.subscription.updated",
+        events: "the events that your handlers need, such as invoice.paid, customer.subscription.updated",
         secret: Origin::Theirs("Workbench > Webhooks > your endpoint > Signing secret (whsec_...)"),
     },
     Guide {
@@ -60,7 +61,7 @@ const GUIDES: &[Guide] = &[
     Guide {
         name: "standard-webhooks",
         paste: "the sender's webhook settings: endpoint URL; give it the secret from .env, or put the one it shows there",
-        events: "those your handlers name",
+        events: "the events that your handlers need",
         secret: Origin::Ours(Form::Whsec),
     },
     Guide {
@@ -72,7 +73,7 @@ const GUIDES: &[Guide] = &[
     Guide {
         name: "hmac",
         paste: "the sender's webhook settings; then describe in [source.NAME.hmac] how it signs",
-        events: "those your handlers name",
+        events: "the events that your handlers need",
         secret: Origin::Ours(Form::Hex),
     },
 ];
@@ -84,7 +85,7 @@ pub(super) fn guide(name: &str, provider: Option<&'static Provider>) -> Option<G
     written.or(provider.map(|provider| Guide {
         name: provider.name,
         paste: "the provider's webhook settings",
-        events: "those your handlers name",
+        events: "the events that your handlers need",
         secret: Origin::Theirs(provider.docs),
     }))
 }

@@ -41,7 +41,7 @@ pub(super) fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Failure>
     let file = config_file(invocation);
     let existing = files::read_config(&file, &invocation.options.env)?;
     if existing.has_source(name) && existing.public_url_of(name).is_some() {
-        return again(invocation, &existing, name, &guide);
+        return print_existing_source(invocation, &existing, name, &guide);
     }
     if existing.has_source(name) {
         return Err(Failure::no(format!("{} has a [source.{name}] already", file.display()))
@@ -58,12 +58,12 @@ pub(super) fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Failure>
 
     let base = existing.public_url_of(name).unwrap_or_else(|| local_url(existing.ingest()));
     let url = send::ingest_url(base, name)?;
-    let told = Told { name, variable: &variable, file, url: url.to_string(), docs, notes, wrote_secret };
-    told.to_people(invocation, args, &guide, &existing);
+    let report = Report { name, variable: &variable, file, url: url.to_string(), docs, notes, wrote_secret };
+    report.print(invocation, args, &guide, &existing);
     invocation.screen.value(&json!({
         "source": name,
         "provider": args.provider,
-        "config": told.file,
+        "config": report.file,
         "env_file": args.env_file,
         "variable": variable,
         "secret": match (wrote_secret, guide.secret) {
@@ -71,16 +71,21 @@ pub(super) fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Failure>
             (true, Origin::Ours(_)) => "generated",
             (true, Origin::Theirs(_)) => "blank",
         },
-        "url": told.url,
+        "url": report.url,
         "docs": docs,
-        "notes": told.notes,
+        "notes": report.notes,
         "tunnels": tunnels(existing.ingest().port()).map(|(_, command)| command),
     }));
     Ok(Exit::Done)
 }
 
 /// Prints the steps at the provider again for a source that exists, now with the public host in the URL.
-fn again(invocation: &Invocation, existing: &Existing, name: &str, guide: &Guide) -> Result<Exit, Failure> {
+fn print_existing_source(
+    invocation: &Invocation,
+    existing: &Existing,
+    name: &str,
+    guide: &Guide,
+) -> Result<Exit, Failure> {
     let base = existing.public_url_of(name).unwrap_or_else(|| local_url(existing.ingest()));
     let url = send::ingest_url(base, name)?;
     let screen = invocation.screen;
@@ -98,7 +103,7 @@ fn config_file(invocation: &Invocation) -> PathBuf {
         .unwrap_or_else(|| "hookgate.toml".into())
 }
 
-struct Told<'a> {
+struct Report<'a> {
     name: &'a str,
     variable: &'a str,
     file: PathBuf,
@@ -108,43 +113,45 @@ struct Told<'a> {
     wrote_secret: bool,
 }
 
-impl Told<'_> {
-    fn to_people(&self, invocation: &Invocation, args: &Args, guide: &Guide, existing: &Existing) {
-        let say = |line: String| invocation.screen.line(line);
+impl Report<'_> {
+    fn print(&self, invocation: &Invocation, args: &Args, guide: &Guide, existing: &Existing) {
+        let print_line = |line: String| invocation.screen.line(line);
         let env = args.env_file.display();
-        say(format!("wrote    [source.{}] to {}", self.name, self.file.display()));
-        say(match (self.wrote_secret, guide.secret) {
+        print_line(format!("wrote    [source.{}] to {}", self.name, self.file.display()));
+        print_line(match (self.wrote_secret, guide.secret) {
             (false, _) => format!("kept     {} as it is in {env}", self.variable),
             (true, Origin::Ours(_)) => format!("wrote    {} to {env}: a fresh secret", self.variable),
             (true, Origin::Theirs(place)) => {
                 format!("wrote    {}='' to {env}; fill it in between the quotes: {place}", self.variable)
             }
         });
-        say(format!("\nAt the provider\n  url      {}", self.url));
-        say(format!("  paste    {}", guide.paste));
-        say(format!("  events   {}", guide.events));
+        print_line(format!("\nAt the provider\n  url      {}", self.url));
+        print_line(format!("  paste    {}", guide.paste));
+        print_line(format!("  events   {}", guide.events));
         if !self.docs.is_empty() {
-            say(format!("  docs     {}", self.docs));
+            print_line(format!("  docs     {}", self.docs));
         }
         for note in &self.notes {
-            say(format!("  mind     {note}"));
+            print_line(format!("  note     {note}"));
         }
         if existing.public_url_of(self.name).is_none() {
-            say("\nThe provider must reach that URL. From this machine, one of these gives it a public host:"
-                .to_owned());
+            print_line(
+                "\nThe provider must reach that URL. From this machine, one of these gives it a public host:"
+                    .to_owned(),
+            );
             for (tool, command) in tunnels(existing.ingest().port()) {
-                say(format!("  {tool:<12} {command}"));
+                print_line(format!("  {tool:<12} {command}"));
             }
-            say("Set server.public_url to that host; then the same command prints the full URL.".to_owned());
+            print_line("Set server.public_url to that host; then the same command prints the full URL.".to_owned());
         }
         // Prefix a relative path with `./`, or the shell would look for the file in its search path.
         let here = if args.env_file.is_absolute() { "" } else { "./" };
-        say(format!("\nThen\n  set -a; . {here}{env}; set +a\n  hookgate dev"));
+        print_line(format!("\nThen\n  set -a; . {here}{env}; set +a\n  hookgate dev"));
         if let Some(sample) = find(&args.provider).and_then(|provider| provider.samples.first()) {
-            say(format!("  hookgate send {} {}", self.name, sample.event));
+            print_line(format!("  hookgate send {} {}", self.name, sample.event));
         }
         if existing.has_sources() {
-            say("\nA gateway that runs takes the new source when it is started again.".to_owned());
+            print_line("\nRestart a running gateway to apply the new source.".to_owned());
         }
     }
 }

@@ -24,28 +24,26 @@ pub(super) fn notes(provider: &Provider) -> Vec<String> {
     }
     let shakes = |is: fn(&Handshake) -> bool| provider.handshake.iter().any(is);
     if shakes(|handshake| matches!(handshake.proof, Proof::Offered(_))) {
-        notes.push(
-            "It offers its secret when you subscribe: open the window for it with `hookgate sources pair NAME` first."
-                .into(),
-        );
+        notes.push("The provider sends its secret when you subscribe: run `hookgate sources pair NAME` first.".into());
     }
     if shakes(|handshake| matches!(handshake.answer, Answer::Visit(..))) {
-        notes.push("Subscribing is confirmed by a visit to a URL that it sends, which hookgate makes.".into());
+        notes.push("hookgate confirms the subscription by fetching a URL that the provider sends.".into());
     }
     if shakes(|handshake| matches!(handshake.answer, Answer::AllowOrigin)) {
         notes.push(
-            "Who may send is a secret of its own: verify:ORIGIN, or verify:ORIGIN RATE in requests a minute.".into(),
+            "Add the allowed sender as a secret: verify:ORIGIN, or verify:ORIGIN RATE in requests a minute.".into(),
         );
     }
     if fetches(&provider.scheme) {
-        notes.push("Its key is fetched from its own hosts with https, so this machine must reach them.".into());
+        notes
+            .push("The provider's key is fetched from its own hosts by HTTPS, so this machine must reach them.".into());
     }
     let has_token = |handshake: &Handshake| {
         matches!(handshake.proof, Proof::Token(_)) || matches!(handshake.answer, Answer::Hashed(..))
     };
     if shakes(has_token) {
         notes.push(
-            "Its handshake carries a token that you choose: add it as one more secret, written verify:TOKEN.".into(),
+            "The handshake carries a token that you choose: add it as one more secret, written verify:TOKEN.".into(),
         );
     }
     if let Some(worst) = provider.warnings().first().filter(|worst| **worst <= Warning::BodyNotSigned) {

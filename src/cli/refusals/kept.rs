@@ -14,7 +14,7 @@ use crate::config::parse_duration;
 
 #[derive(Debug, clap::Subcommand)]
 pub(in crate::cli) enum Command {
-    /// List the refused requests that are kept, of all gateways, newest first
+    /// List the stored refused requests of all gateways, newest first
     List(List),
     /// Show a refused request, and why it is refused
     Show {
@@ -36,7 +36,7 @@ struct Chosen {
     /// Only requests that were refused for this reason, such as signature_mismatch
     #[arg(long)]
     reason: Option<String>,
-    /// Only requests of the last 30m, 1h, 2d or the like
+    /// Only requests received within this period before now, such as 30m, 1h or 2d
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     since: Option<Duration>,
 }
@@ -93,7 +93,7 @@ async fn list(invocation: &Invocation, wanted: &List) -> Result<Exit, Failure> {
     let screen = invocation.screen;
     if items.is_empty() {
         refuse_unknown_source(&client, wanted.chosen.source.as_deref()).await?;
-        screen.line("No refused request is kept that fits.");
+        screen.line("No stored refused request matches.");
     } else {
         let mut table = Table::new(["REFUSAL", "REFUSED", "SOURCE", "REASON", "SENDER", "BYTES"]);
         for item in &items {
@@ -136,7 +136,8 @@ async fn show(invocation: &Invocation, client: &Client, id: Uuid) -> Result<Exit
 fn explained(explanation: &Value, id: Uuid) -> Vec<String> {
     if explanation.is_null() {
         return vec![
-            "\nThis gateway does not receive for the source, so it can't say why: ask another with --api.".to_owned(),
+            "\nThis gateway does not serve the source, so it can't explain the refusal: choose another with --api."
+                .to_owned(),
         ];
     }
     if explanation["accepted"] == true {
@@ -149,7 +150,8 @@ fn explained(explanation: &Value, id: Uuid) -> Vec<String> {
         format!("{}. ({sure}) {}", n + 1, text(reason, "sentence"))
     }));
     lines.push(format!(
-        "\nWhen the cause is gone (`hookgate reload` applies changed settings), `hookgate refusals release {id}` records it."
+        "\nAfter you fix the cause (`hookgate reload` applies changed settings), `hookgate refusals \
+         release {id}` records it."
     ));
     lines
 }

@@ -25,7 +25,7 @@ pub(super) struct Wish<'a> {
 pub(super) fn requests(wish: &Wish<'_>) -> Result<Vec<Signed>, Failure> {
     let handshakes = wish.provider.handshake;
     if handshakes.is_empty() {
-        return Err(Failure::no(format!("{} asks for no handshake", wish.provider.title)));
+        return Err(Failure::no(format!("{} uses no handshake", wish.provider.title)));
     }
     handshakes.iter().map(|handshake| request(handshake, wish)).collect()
 }
@@ -33,13 +33,13 @@ pub(super) fn requests(wish: &Wish<'_>) -> Result<Vec<Signed>, Failure> {
 fn request(handshake: &Handshake, wish: &Wish<'_>) -> Result<Signed, Failure> {
     let mut asked = Asked::default();
     for place in asked_for(&handshake.answer) {
-        asked.say(place, CHALLENGE);
+        asked.set_value(place, CHALLENGE);
     }
     for when in handshake.when {
         match *when {
             When::Method(method) => asked.method = Some(method),
-            When::Is(place, value) => asked.say(place, value),
-            When::Present(place) => asked.say(place, CHALLENGE),
+            When::Is(place, value) => asked.set_value(place, value),
+            When::Present(place) => asked.set_value(place, CHALLENGE),
             _ => {}
         }
     }
@@ -56,11 +56,11 @@ fn request(handshake: &Handshake, wish: &Wish<'_>) -> Result<Signed, Failure> {
             Failure::no(format!("{} proves its handshake with a token, and the source has none", wish.provider.title))
                 .advise("add it to the source's secrets, written verify:TOKEN")
         })?;
-        asked.say(place, token);
+        asked.set_value(place, token);
     }
     if let Answer::AllowOrigin = handshake.answer {
         let allowed = wish.verify_token.and_then(|token| token.split(' ').next()).unwrap_or_default();
-        asked.say(Locate::Header("webhook-request-origin"), allowed);
+        asked.set_value(Locate::Header("webhook-request-origin"), allowed);
     }
     let mut signed = asked.finished(wish.provider);
     if handshake.proof == Proof::Signature {
@@ -109,7 +109,7 @@ struct Asked {
 }
 
 impl Asked {
-    fn say(&mut self, place: Locate, text: &str) {
+    fn set_value(&mut self, place: Locate, text: &str) {
         let set = |pairs: &mut Vec<(&'static str, String)>, name: &'static str| {
             pairs.retain(|(known, _)| *known != name);
             pairs.push((name, text.to_owned()));

@@ -13,13 +13,13 @@ use uuid::Uuid;
 
 use super::exit::{Exit, Failure};
 use super::sample::{Signed, Unmade, Wish, signed};
-use super::table::{Table, tame};
+use super::table::{Table, sanitize};
 use super::{Invocation, api_client, local_url, providers};
 use crate::config::{Config, Mode, Source};
 use crate::error::with_causes;
 
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Ends with 0 when every request was accepted; with --tamper, when every one was refused.")]
+#[command(after_help = "Exits with 0 when every request was accepted; with --tamper, when every one was refused.")]
 pub(super) struct Args {
     /// The provider, "hmac", or the name of a source
     provider: String,
@@ -125,7 +125,7 @@ impl Plan<'_> {
             as_told &= answer.status.is_success() != self.args.tamper;
             let took = answer.took.as_secs_f64() * 1000.0;
             let delivery = answer.delivery.as_ref().map(|id| format!("delivery {id}  ")).unwrap_or_default();
-            let said = tame(answer.body.trim());
+            let said = sanitize(answer.body.trim());
             invocation.screen.line(format!("{}  {took:7.1} ms  {delivery}event {id}  {said}", answer.status.as_u16()));
             shown.push(json!({"id": id, "delivery": answer.delivery, "status": answer.status.as_u16(), "ms": took, "body": answer.body}));
         }
@@ -206,7 +206,7 @@ pub(super) fn ingest_url(base: Url, source: &str) -> Result<Url, Failure> {
 
 fn below(base: &Url, path: &str) -> Result<Url, Failure> {
     let path = format!("{}{path}", base.path().trim_end_matches('/'));
-    base.join(&path).map_err(|error| Failure::usage(format!("{base} is no base for a source: {error}")))
+    base.join(&path).map_err(|error| Failure::usage(format!("{base} is not a valid base URL for a source: {error}")))
 }
 
 /// Sends the request as it is and waits for the answer.
@@ -254,13 +254,13 @@ fn choose<'c>(config: &'c Config, args: &Args) -> Result<&'c Source, Failure> {
     let names = || config.sources.keys().map(|name| name.as_str()).collect::<Vec<_>>().join(", ");
     let source = config.sources.get(name.as_str()).ok_or_else(|| {
         Failure::new(Exit::NotFound, format!("no source is called \"{name}\""))
-            .advise(format!("there are: {}", names()))
+            .advise(format!("the configured sources are: {}", names()))
     })?;
     if fits(&source) {
         Ok(source)
     } else {
         Err(Failure::usage(format!(
-            "source {name} has the provider {}, not {}: a sample signed otherwise would be refused",
+            "source {name} has the provider {}, not {}: a sample with another provider's signature would be refused",
             source.provider.name, args.provider
         )))
     }

@@ -23,7 +23,7 @@ pub(in crate::cli) fn advice(provider: &Provider) -> String {
              {{ file = \"own.pem\" }}; a private key verifies what it signs"
         ),
         None => {
-            "let the provider send a test event (docs: `hookgate providers show`), or judge a captured request with \
+            "let the provider send a test event (docs: `hookgate providers show`), or check a captured request with \
                  `hookgate explain`"
                 .to_owned()
         }
