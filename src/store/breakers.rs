@@ -97,14 +97,14 @@ impl From<Row> for Named {
     }
 }
 
-/// Reads the breakers of these names that have a row.
+/// Reads the named breakers, skipping any that have no row.
 pub(crate) async fn read(conn: &mut PgConnection, names: &[String]) -> sqlx::Result<Vec<Named>> {
     let query = format!("select {COLUMNS} from hookgate.breakers where name = any($1)");
     let rows: Vec<Row> = sqlx::query_as(sqlx::AssertSqlSafe(query)).bind(names).fetch_all(conn).await?;
     Ok(rows.into_iter().map(Named::from).collect())
 }
 
-/// The names that begin with `start`.
+/// Returns the names of the breakers that have the prefix `start`.
 pub(crate) async fn beginning_with(conn: &mut PgConnection, start: &str) -> sqlx::Result<Vec<String>> {
     sqlx::query_scalar("select name from hookgate.breakers where starts_with(name, $1)")
         .bind(start)
@@ -123,7 +123,7 @@ pub(crate) async fn lock(conn: &mut PgConnection, name: &str) -> sqlx::Result<Na
     Ok(row.into())
 }
 
-/// Locks a breaker that has a row.
+/// Locks a breaker. Returns `None` if the breaker has no row.
 pub(crate) async fn lock_known(conn: &mut PgConnection, name: &str) -> sqlx::Result<Option<Named>> {
     let query = format!("select {COLUMNS} from hookgate.breakers where name = $1 for no key update");
     let row: Option<Row> = sqlx::query_as(sqlx::AssertSqlSafe(query)).bind(name).fetch_optional(conn).await?;
@@ -198,7 +198,7 @@ pub(crate) async fn forget_former(conn: &mut PgConnection, forwards: &[&str], cu
     Ok(())
 }
 
-/// Breakers by state, for the metrics.
+/// Counts the breakers in each state, for the metrics.
 pub(crate) async fn count_by_state(conn: &mut PgConnection) -> sqlx::Result<Vec<(String, i64)>> {
     sqlx::query_as("select state, count(*) from hookgate.breakers group by state").fetch_all(conn).await
 }

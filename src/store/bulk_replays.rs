@@ -18,13 +18,14 @@ pub(crate) struct BulkReplay {
     pub(crate) reason: Option<String>,
     #[serde(flatten)]
     pub(crate) request: Value,
-    /// Deliveries a second.
+    /// The rate limit, in deliveries per second.
     pub(crate) rate: i32,
     /// The number of matching deliveries when the replay started.
     pub(crate) expected: i64,
     /// The number of deliveries that were replayed so far.
     pub(crate) replayed: i64,
-    /// Jobs so far: new ones, dead ones that were queued again, and waiting ones that became due.
+    /// The number of jobs created so far. `redriven` counts requeued dead jobs, and `hastened` counts waiting jobs
+    /// whose retry delay was cut short.
     pub(crate) queued: i64,
     pub(crate) redriven: i64,
     pub(crate) hastened: i64,
@@ -87,7 +88,7 @@ pub(crate) async fn one(conn: &mut PgConnection, id: i64) -> sqlx::Result<Option
     sqlx::query_as(AssertSqlSafe(sql)).bind(id).fetch_optional(conn).await
 }
 
-/// Bulk replays below an id, newest first.
+/// Returns up to `limit` bulk replays with ids less than `below`, newest first.
 pub(crate) async fn list(conn: &mut PgConnection, below: i64, limit: i64) -> sqlx::Result<Vec<BulkReplay>> {
     let sql = format!("select {COLUMNS} from hookgate.bulk_replays where id < $1 order by id desc limit $2");
     sqlx::query_as(AssertSqlSafe(sql)).bind(below).bind(limit).fetch_all(conn).await

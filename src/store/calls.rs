@@ -4,7 +4,7 @@ use chrono::{DateTime, Utc};
 use sqlx::PgConnection;
 use uuid::Uuid;
 
-/// A call of a task.
+/// A request that a service or agent sent as part of a task.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Called {
     /// The call's id. If the call created a delivery, this is the delivery's id too.
@@ -44,7 +44,7 @@ pub(crate) async fn insert(conn: &mut PgConnection, calls: &[Called]) -> sqlx::R
     Ok(())
 }
 
-/// Deletes up to `limit` calls before `end`, the oldest first. Returns how many.
+/// Deletes up to `limit` calls with ids less than `end`, oldest first. Returns how many were deleted.
 pub(crate) async fn purge(conn: &mut PgConnection, end: Uuid, limit: i64) -> sqlx::Result<u64> {
     let done = sqlx::query(
         "delete from hookgate.calls

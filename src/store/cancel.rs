@@ -136,8 +136,8 @@ pub(crate) async fn cancel(
     let runs: Vec<i32> = jobs.iter().map(|job| job.run).collect();
     sqlx::query_as(
         "with target as materialized (
-             -- Lateral and locking, so that each job is looked up by its key. A plain join may be planned as a scan of
-             -- all jobs.
+             -- The locking lateral subquery forces a primary key lookup for each job. A plain join may be planned as a
+             -- scan of all jobs.
              select t.*
                from unnest($1::uuid[], $2::int[], $3::int[], $4::int[]) as k(delivery, event, subscription, run)
               cross join lateral (
@@ -180,7 +180,7 @@ pub(crate) async fn cancel(
              select retention, delivery, event, subscription, run, attempt + case state when 'running' then 0 else 1 end,
                     seq, 'cancelled', case state when 'running' then coalesce(started_at, now()) else now() end,
                     clock_timestamp(), $7, out_of_order, elements,
-                    -- The worker shows that the attempt was running, so it may have had its effect.
+                    -- Store the worker only for a running job. This records that the attempt may have taken effect.
                     case state when 'running'
                          then coalesce(g.worker, (select l.worker from hookgate.lanes l where l.lane = g.lane)) end
                from gone g

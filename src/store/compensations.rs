@@ -68,16 +68,18 @@ pub(crate) async fn insert(
         keys.seal_message(message.id, &message.payload).map_err(|why| sqlx::Error::Encode(why.into()))?;
     let done = sqlx::query(
         "with step as (
-             -- Locked, so that a job that gives the step up either sees this row or has undone the step.
+             -- Lock the step, because another job that shares it may be failing now. That job then either sees the new
+             -- row, or has already marked the step as undone.
              select key from hookgate.durable_steps where key = $5 and undone_at is null for no key update
          )
          insert into hookgate.compensations as c
                 (delivery, event, subscription, run, step, message, topic, ordering_key, payload, data_key, operation)
          select $1, $2, $3, $4, key, $6, $7, $8, $9::json, $10, $11 from step
-             -- The job had ended badly while others relied on the step, and runs again.
+             -- The row exists if this job is running again. The job may have died or been rejected earlier, while other
+             -- jobs still relied on the step.
              on conflict (delivery, event, subscription, run, step) do update
             set given_up_at = null,
-                -- The handler may have got its compensation since the last attempt.
+                -- A compensation may have been added to the handler since the last attempt.
                 topic = case c.topic when '' then excluded.topic else c.topic end,
                 payload = case c.topic when '' then excluded.payload else c.payload end,
                 data_key = case c.topic when '' then excluded.data_key else c.data_key end",
@@ -165,7 +167,7 @@ pub(crate) async fn publish(conn: &mut PgConnection, jobs: &[JobKey]) -> sqlx::R
          )
          insert into hookgate.outbox (id, aggregatetype, aggregateid, type, payload, data_key, operation, at)
          select message, split_part(topic, '.', 1), ordering_key, topic, payload, data_key, operation,
-                -- Messages are recorded in the order of their times.
+                -- The outbox is read in timestamp order, so give the last step the earliest timestamp.
                 statement_timestamp() + row_number() over (order by seq desc) * interval '1 microsecond'
            from (select distinct on (c.step) c.* from undone u join hookgate.compensations c on c.step = u.key
                   where c.topic <> ''

@@ -49,7 +49,7 @@ pub(crate) async fn insert(
     Ok(())
 }
 
-/// An event that arrived again.
+/// A duplicate of an event that is already recorded.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Copy {
     /// The arrival's number in its transaction.
@@ -60,7 +60,7 @@ pub(crate) struct Copy {
 }
 
 /// Sorts the ids and removes duplicates, which occur because all events of a batch share one delivery.
-fn each_once(deliveries: &[Uuid]) -> Vec<Uuid> {
+fn sorted_unique(deliveries: &[Uuid]) -> Vec<Uuid> {
     let mut each = deliveries.to_vec();
     each.sort_unstable();
     each.dedup();
@@ -107,7 +107,7 @@ pub(crate) async fn note(conn: &mut PgConnection, came: &[Copy], gateway: Uuid) 
     .bind(&deliveries)
     .bind(&events)
     .bind(gateway)
-    .bind(each_once(&deliveries))
+    .bind(sorted_unique(&deliveries))
     .fetch_all(conn)
     .await?;
     Ok(unsettled.into_iter().collect())
@@ -128,7 +128,7 @@ pub(crate) async fn insert_all(conn: &mut PgConnection, came: &[Copy], gateway: 
     .bind(&events)
     .bind(&acts)
     .bind(gateway)
-    .bind(each_once(&deliveries))
+    .bind(sorted_unique(&deliveries))
     .execute(conn)
     .await?;
     Ok(())
@@ -153,7 +153,7 @@ pub(crate) async fn with_dead_work(conn: &mut PgConnection, events: &[(Uuid, i32
     )
     .bind(&deliveries)
     .bind(&events)
-    .bind(each_once(&deliveries))
+    .bind(sorted_unique(&deliveries))
     .fetch_all(conn)
     .await
 }

@@ -62,10 +62,10 @@ pub(crate) async fn redrive(
                from ticket where lane is not null group by lane order by lane
                  on conflict (lane) do update
                 set pending = l.pending + excluded.pending,
-                    -- An idle lane still has the class of its last job.
+                    -- An idle lane still has the priority class of its last job, so overwrite that class.
                     class = case when l.pending = 0 then excluded.class else least(l.class, excluded.class) end,
                     state = case l.state when 'idle' then 'ready' else l.state end,
-                    -- The job may now be the head of a lane that waits for the retry of a later job.
+                    -- The lane may be waiting for a later job's retry. The requeued job comes first and can run now.
                     due = least(l.due, excluded.due)
              returning 1
          )
@@ -74,7 +74,7 @@ pub(crate) async fn redrive(
                  out_of_order)
          select t.delivery, t.event, t.subscription, t.run, t.retention, case when $5 then 2 else 1 end, t.lane, t.seq,
                 t.version, t.attempt, t.elements,
-                -- If only the newest version counts, `seq` says nothing about the order.
+                -- With `latest` ordering, jobs are chosen by version, so a lower `seq` is not out of order.
                 coalesce(l.done_seq > t.seq and s.ordering <> 'latest', false)
            from ticket t
            join hookgate.subscriptions s on s.id = t.subscription

@@ -55,7 +55,7 @@ impl Row {
 }
 
 /// Builds the query that reads deliveries from the partition `table`, or from all partitions if `table` is `None`.
-fn reading(table: Option<&str>) -> String {
+fn select_sql(table: Option<&str>) -> String {
     format!(
         "select d.id, s.name as source, s.provider, d.received_at, d.target, d.headers, d.body, d.content_type, d.provider_id,
                 d.event_type, d.ordering_key, d.version, d.batch, d.data_key
@@ -74,9 +74,9 @@ pub(crate) async fn load(
     retention: Option<&str>,
 ) -> sqlx::Result<Option<Stored>> {
     let table = retention.and_then(|class| partitions::of("deliveries", class, id));
-    let reading = AssertSqlSafe(reading(table.as_deref()));
+    let reading = AssertSqlSafe(select_sql(table.as_deref()));
     let row: Option<Row> = match sqlx::query_as(reading).bind([id]).fetch_optional(&mut *conn).await {
-        Err(error) if table.is_some_and(|table| is_gone(&table, &error)) => None,
+        Err(error) if table.is_some_and(|table| is_missing_table(&table, &error)) => None,
         row => row?,
     };
     match row {
@@ -94,7 +94,7 @@ pub(crate) async fn load_small(
     ids: &[Uuid],
     largest: usize,
 ) -> sqlx::Result<Vec<Stored>> {
-    let reading = AssertSqlSafe(format!("{} and octet_length(d.body) <= $2", reading(Some(table))));
+    let reading = AssertSqlSafe(format!("{} and octet_length(d.body) <= $2", select_sql(Some(table))));
     let largest = i32::try_from(largest).unwrap_or(i32::MAX);
     let rows: Vec<Row> = sqlx::query_as(reading).bind(ids).bind(largest).fetch_all(&mut *conn).await?;
     let mut loaded = Vec::with_capacity(rows.len());
@@ -110,14 +110,14 @@ pub(crate) async fn size(conn: &mut PgConnection, id: Uuid, retention: &str) -> 
     let measuring =
         format!("select octet_length(body) from hookgate.{} where id = $1", table.as_deref().unwrap_or("deliveries"));
     match sqlx::query_scalar(AssertSqlSafe(measuring)).bind(id).fetch_optional(conn).await {
-        Err(error) if table.is_some_and(|table| is_gone(&table, &error)) => Ok(None),
+        Err(error) if table.is_some_and(|table| is_missing_table(&table, &error)) => Ok(None),
         size => size,
     }
 }
 
 /// Whether the error says that `table` does not exist, which means that its day was purged. An error about any other
 /// missing table does not count.
-fn is_gone(table: &str, error: &sqlx::Error) -> bool {
+fn is_missing_table(table: &str, error: &sqlx::Error) -> bool {
     Refusal::of(error) == Some(Refusal::NoTable)
         && error.as_database_error().is_some_and(|refusal| refusal.message().contains(table))
 }
@@ -136,7 +136,7 @@ pub(crate) async fn insert_conflict(
                  provider_id, event_type, ordering_key, version, events, batch, conflict_with, filtered, own, data_key)
          values ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $19,
                  case when $15 > 1 then array[$18::int] end, $20)
-             -- The row exists if other events of this delivery are new, or are conflicts, too.
+             -- The row may already exist, because another event in the same batch was new or also conflicted.
              on conflict (id, retention) do update set own = kept.own || excluded.own
           where excluded.own is not null and not kept.own @> excluded.own",
     )

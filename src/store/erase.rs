@@ -50,7 +50,7 @@ pub(crate) async fn next(
     bound!(query, scope).bind(limit).fetch_all(conn).await
 }
 
-/// Counts of covered deliveries.
+/// Statistics about the deliveries that match an erasure's filter.
 #[derive(Debug, Clone, Copy, PartialEq, FromRow)]
 pub(crate) struct Count {
     pub(crate) deliveries: i64,
@@ -126,14 +126,15 @@ pub(crate) async fn erase(conn: &mut PgConnection, ids: &[Uuid], lanes: &[LaneKe
          ), answer as (
              update hookgate.answers set headers = '', body = '', data_key = null where delivery = any($1)
          ), step as (
-             -- A step that has ended must not run again, so its row stays. An empty result is not JSON.
+             -- Keep the row, so that a finished step does not run again. An empty result is invalid JSON, so it can't
+             -- be mistaken for a real result.
              update hookgate.durable_steps
                 set name = '', data_key = null, result = case when ended_at is not null then ''::bytea end
               where delivery = any($1)
          ), undo as (
              update hookgate.compensations set payload = 'null', data_key = null where delivery = any($1)
          ), hold as (
-             -- Not null: that means that nothing was tried.
+             -- Use an empty string, because null would mean that the job was never attempted.
              update hookgate.holds set why = '' where delivery = any($1) and why is not null
          ), job as (
              update hookgate.dead set error = null, lane_label = null, erased = true where delivery = any($1)
@@ -189,7 +190,8 @@ pub(crate) async fn messages(conn: &mut PgConnection, scope: &Scope, outbox: &st
           where id in (select d.message
                          from (select o.id as message, s.id as source, o.type as event_type, o.aggregateid as ordering_key,
                                       null::jsonb as batch,
-                                      -- The first UUIDv7 of its time.
+                                      -- The filter compares ids, so use the smallest UUIDv7 with the message's
+                                      -- timestamp.
                                       (lpad(to_hex((extract(epoch from o.at) * 1000)::bigint), 12, '0') || repeat('0', 20))::uuid as id
                                  from hookgate.outbox o, hookgate.sources s where s.name = $7) d, {} f
                         where {} and not {})",

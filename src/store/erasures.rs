@@ -77,7 +77,7 @@ pub(crate) async fn one(conn: &mut PgConnection, id: i64) -> sqlx::Result<Option
     sqlx::query_as(AssertSqlSafe(sql)).bind(id).fetch_optional(conn).await
 }
 
-/// Erasures below an id, newest first.
+/// Returns up to `limit` erasures with ids less than `below`, newest first.
 pub(crate) async fn list(conn: &mut PgConnection, below: i64, limit: i64) -> sqlx::Result<Vec<Erasure>> {
     let sql = format!("select {COLUMNS} from hookgate.erasures where id < $1 order by id desc limit $2");
     sqlx::query_as(AssertSqlSafe(sql)).bind(below).bind(limit).fetch_all(conn).await
@@ -123,7 +123,8 @@ pub(crate) struct Progress {
     pub(crate) held: usize,
 }
 
-/// Moves the cursor from `from` to `to`. Returns `false` if the erasure does not run any more, or another gateway moved the cursor.
+/// Moves the cursor from `from` to `to`. Returns `false` if the erasure is no longer running, or another gateway moved
+/// the cursor.
 pub(crate) async fn advance(conn: &mut PgConnection, id: i64, from: Uuid, to: Uuid) -> sqlx::Result<bool> {
     let done =
         sqlx::query("update hookgate.erasures set cursor = $3 where id = $1 and cursor = $2 and state = 'running'")
@@ -195,7 +196,7 @@ pub(crate) async fn look_for_late(conn: &mut PgConnection) -> sqlx::Result<()> {
     sqlx::query(
         "update hookgate.erasures
             set state = 'running', ended_at = null,
-                -- The first UUIDv7 of that minute.
+                -- Rewind to the smallest UUIDv7 whose timestamp is one minute before the request.
                 cursor = greatest(after, (lpad(to_hex((extract(epoch from asked_at) * 1000)::bigint - 60000), 12, '0')
                                           || repeat('0', 20))::uuid)
           where state = 'done' and ended_at < asked_at + interval '1 minute'

@@ -22,7 +22,7 @@ pub(crate) enum Hold {
     Detached,
 }
 
-/// One day's data in one retention class. It consists of one partition of each parent table.
+/// The data of one day in one retention class. It consists of one partition of each parent table.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Day {
     pub(crate) class: &'static str,
@@ -108,14 +108,17 @@ impl Day {
             Hold::Detached => return Ok(()),
         };
         let table = name(parent, self.class, self.day);
-        alone(conn, format!("alter table hookgate.{parent}_{} detach partition hookgate.{table} {how}", self.class))
-            .await
+        execute_raw(
+            conn,
+            format!("alter table hookgate.{parent}_{} detach partition hookgate.{table} {how}", self.class),
+        )
+        .await
     }
 
     /// Attaches the table as a partition again. This needs no scan, because detaching left a matching constraint.
     pub(crate) async fn attach(&self, conn: &mut PgConnection, parent: &str) -> sqlx::Result<()> {
         let ((first, end), table) = (self.ids(), name(parent, self.class, self.day));
-        alone(
+        execute_raw(
             conn,
             format!(
                 "alter table hookgate.{parent}_{} attach partition hookgate.{table} for values from ('{first}') to ('{end}')",
@@ -127,7 +130,7 @@ impl Day {
 
     /// Drops a detached table.
     pub(crate) async fn drop(&self, conn: &mut PgConnection, parent: &str) -> sqlx::Result<()> {
-        alone(conn, format!("drop table if exists hookgate.{}", name(parent, self.class, self.day))).await
+        execute_raw(conn, format!("drop table if exists hookgate.{}", name(parent, self.class, self.day))).await
     }
 
     /// Whether the time range of an active legal hold overlaps this day. The hold's other filters are ignored.
@@ -224,7 +227,7 @@ impl Day {
 
 /// Runs a statement outside a transaction, as DETACH … CONCURRENTLY requires, using the simple query protocol. There is
 /// no risk of SQL injection, because callers build the statement only from constants and dates.
-async fn alone(conn: &mut PgConnection, statement: String) -> sqlx::Result<()> {
+async fn execute_raw(conn: &mut PgConnection, statement: String) -> sqlx::Result<()> {
     sqlx::raw_sql(AssertSqlSafe(statement)).execute(conn).await?;
     Ok(())
 }

@@ -45,7 +45,7 @@ pub(crate) async fn is_marked(conn: &mut PgConnection, token: Token) -> sqlx::Re
 /// idle timeout to `idle_at_most`, because the next statements lock the lane or the job.
 pub(crate) async fn take_back(conn: &mut PgConnection, token: Token, idle_at_most: Duration) -> sqlx::Result<bool> {
     let planning = ONCE_BY_INDEX.map(|(name, value)| format!("set local {name} = {value}; ")).concat();
-    // A single message of the simple protocol: SET needs no planner, and nothing has to be prepared.
+    // Send all statements in one simple-protocol message. SET is not planned, so nothing needs to be prepared.
     let taken = format!(
         "set local idle_in_transaction_session_timeout = {}; set local statement_timeout = 0; {planning}\
          select current_setting('hookgate.claim', true)",

@@ -51,8 +51,9 @@ pub(crate) async fn pick(
     after: JobKey,
     limit: i64,
 ) -> sqlx::Result<Vec<Movable>> {
-    // Two queries, merged here. A union would need a sort in Postgres, which these planner settings forbid.
-    let mut movable = walk(
+    // Run two queries and merge the results here. A union would need a sort in Postgres, which these planner settings
+    // disable.
+    let mut movable = fetch_page(
         &mut *conn,
         format!(
             "select delivery, event, subscription, run, lane, elements, false as is_dead, {STAYS} from hookgate.jobs j
@@ -65,7 +66,7 @@ pub(crate) async fn pick(
         limit,
     )
     .await?;
-    let dead = walk(
+    let dead = fetch_page(
         conn,
         format!(
             "select delivery, event, subscription, run, lane, elements, true as is_dead, {STAYS} from hookgate.dead j
@@ -84,7 +85,7 @@ pub(crate) async fn pick(
     Ok(movable)
 }
 
-async fn walk(
+async fn fetch_page(
     conn: &mut PgConnection,
     sql: String,
     subscriptions: &[i32],
@@ -193,7 +194,7 @@ pub(crate) async fn hand_over(
     let runs: Vec<i32> = jobs.iter().map(|job| job.run).collect();
     sqlx::query_as(
         "with target as materialized (
-             -- Lateral and locking, so that each job is looked up by its key, as in `cancel`.
+             -- As in `cancel`, the locking lateral subquery forces a primary key lookup for each job.
              select t.*
                from unnest($1::uuid[], $2::int[], $3::int[], $4::int[]) as k(delivery, event, subscription, run)
               cross join lateral (

@@ -52,7 +52,7 @@ pub(crate) async fn find(conn: &mut PgConnection, own: &str, heard: &[Heard]) ->
     let (of, marks): (Vec<&str>, Vec<i32>) = secrets.unzip();
     sqlx::query_as(
         "with recent as materialized (
-             -- The first id of ten minutes ago: a UUIDv7 begins with 48 bits of milliseconds.
+             -- Compute the smallest UUIDv7 from ten minutes ago. Its first 48 bits are the Unix time in milliseconds.
              select (lpad(to_hex((extract(epoch from clock_timestamp() - interval '10 minutes') * 1000)::bigint), 12, '0')
                      || repeat('0', 20))::uuid as id
          ), others as (
@@ -67,7 +67,7 @@ pub(crate) async fn find(conn: &mut PgConnection, own: &str, heard: &[Heard]) ->
                                                      and m.event_type like 'compensate.%') as undoes
                    from hookgate.dead d join others h on h.id = d.subscription
                   where d.died_at > clock_timestamp() - interval '10 minutes' and d.redriven_to is null) d
-          -- A cancelled compensation leaves an effect that is never undone.
+          -- Ignore cancelled jobs, except compensations: cancelling those leaves an effect that is never undone.
           where d.reason <> 'cancelled' or d.undoes
           group by d.name, d.undoes
          union all

@@ -15,7 +15,7 @@ pub(crate) struct LockedLane {
 }
 
 impl LockedLane {
-    /// The state for the audit trail.
+    /// Describes the lane's state for the audit trail.
     pub(crate) fn as_text(&self) -> String {
         let until = if self.pausing { ", paused after the running job" } else { "" };
         format!("{}{until}", self.state)

@@ -91,7 +91,7 @@ pub(crate) struct Orphan {
     pub(crate) halts: bool,
 }
 
-/// Lanes by state, for the metrics.
+/// Counts the lanes in each state except `idle`, for the metrics.
 pub(crate) async fn count_by_state(conn: &mut PgConnection) -> sqlx::Result<Vec<(String, i64)>> {
     sqlx::query_as("select state, count(*) from hookgate.lanes where state <> 'idle' group by state")
         .fetch_all(conn)
@@ -132,7 +132,7 @@ pub(crate) struct Repaired {
     pub(crate) counted: i32,
 }
 
-/// Lanes whose counter differs from their number of jobs.
+/// Finds lanes whose `pending` counter differs from their actual number of jobs.
 pub(crate) async fn miscounted(conn: &mut PgConnection, limit: i64) -> sqlx::Result<Vec<Vec<u8>>> {
     sqlx::query_scalar(
         "with counted as materialized (

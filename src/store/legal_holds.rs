@@ -38,7 +38,7 @@ pub(crate) async fn keep_out(conn: &mut PgConnection) -> sqlx::Result<()> {
     Ok(())
 }
 
-/// Makes a hold. Waits for transactions that called [`keep_out`].
+/// Creates a legal hold. Waits for transactions that called [`keep_out`].
 pub(crate) async fn insert(
     conn: &mut PgConnection,
     scope: &Scope,
@@ -83,7 +83,7 @@ pub(crate) async fn one(conn: &mut PgConnection, id: i64) -> sqlx::Result<Option
     sqlx::query_as(AssertSqlSafe(sql)).bind(id).fetch_optional(conn).await
 }
 
-/// Holds below an id, newest first.
+/// Returns up to `limit` legal holds with ids less than `below`, newest first.
 pub(crate) async fn list(conn: &mut PgConnection, below: i64, limit: i64) -> sqlx::Result<Vec<LegalHold>> {
     let sql = format!("select {COLUMNS} from hookgate.legal_holds where id < $1 order by id desc limit $2");
     sqlx::query_as(AssertSqlSafe(sql)).bind(below).bind(limit).fetch_all(conn).await

@@ -15,9 +15,9 @@ use super::jobs::Job;
 pub(crate) struct Newest {
     #[sqlx(flatten)]
     pub(crate) job: Job,
-    /// Seconds until it is due.
+    /// The number of seconds until the job is due.
     pub(crate) due_in: f64,
-    /// Another job with the same version is queued or was handled.
+    /// Whether another job with the same version is queued or was already handled.
     pub(crate) is_tied: bool,
 }
 
@@ -32,7 +32,7 @@ pub(crate) async fn take(conn: &mut PgConnection, lanes: &[LaneKey]) -> sqlx::Re
     sqlx::query_as(
         "with queued as materialized (
              select j.*, l.version as mark,
-                    -- A held job waits for a person, not for a time.
+                    -- A job that awaits approval has no real due time, so report it as due in an hour.
                     case when j.state = 'held' then 3600
                          else extract(epoch from greatest(j.due, j.snoozed_until) - clock_timestamp()) end::float8 as due_in,
                     j.run = 0 and l.mark_seq is not null
@@ -108,8 +108,7 @@ pub(crate) async fn sort(conn: &mut PgConnection, lanes: &[LaneKey]) -> sqlx::Re
     let lanes: Vec<&[u8]> = lanes.iter().map(LaneKey::as_slice).collect();
     sqlx::query(
         "with queued as materialized (
-             -- The places are in an array, because a join of the jobs with themselves would be planned as a nested
-             -- loop.
+             -- Look up each job's new position in an array, because a self-join would be planned as a nested loop.
              select q.*, (array_agg(q.seq) over (partition by q.lane order by q.seq
                               rows between unbounded preceding and unbounded following))
                          [row_number() over (partition by q.lane order by q.version, q.seq)] as place,

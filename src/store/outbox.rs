@@ -13,7 +13,7 @@ pub(crate) struct Message {
     pub(crate) id: Uuid,
     pub(crate) topic: String,
     pub(crate) ordering_key: Option<String>,
-    /// JSON.
+    /// The payload as JSON text.
     pub(crate) payload: String,
     /// The operation id: the caller's key, or the id of the delivery that started the chain.
     pub(crate) operation: String,

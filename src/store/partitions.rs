@@ -18,12 +18,12 @@ pub(crate) fn first_id(day: NaiveDate) -> Uuid {
     first_id_at(day.and_time(chrono::NaiveTime::MIN).and_utc())
 }
 
-/// The smallest UUIDv7 of a moment.
+/// Returns the smallest UUIDv7 with this timestamp.
 pub(crate) fn first_id_at(moment: DateTime<Utc>) -> Uuid {
     Uuid::from_u128((moment.timestamp_millis().max(0) as u128) << 80)
 }
 
-/// The time in a UUIDv7.
+/// Extracts the timestamp from a UUIDv7.
 pub(crate) fn stamped_at(id: Uuid) -> Option<DateTime<Utc>> {
     DateTime::from_timestamp_millis((id.as_u128() >> 80) as i64)
 }

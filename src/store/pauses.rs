@@ -104,7 +104,7 @@ pub(crate) async fn subscriptions(conn: &mut PgConnection) -> sqlx::Result<Vec<i
     sqlx::query_scalar("select id from hookgate.subscriptions where paused").fetch_all(conn).await
 }
 
-/// A pause in force.
+/// An active pause.
 #[derive(Debug, Clone, PartialEq, Serialize, FromRow, JsonSchema)]
 #[schemars(rename = "Pause")]
 pub(crate) struct PauseRow {
@@ -117,7 +117,7 @@ pub(crate) struct PauseRow {
     pub(crate) reason: Option<String>,
 }
 
-/// Every pause in force, the widest first.
+/// Lists the active pauses, broadest scope first.
 pub(crate) async fn list(conn: &mut PgConnection) -> sqlx::Result<Vec<PauseRow>> {
     sqlx::query_as(
         "select scope, source, handler, paused_at, coalesce(paused_by, '') as paused_by, paused_reason as reason

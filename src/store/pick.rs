@@ -10,7 +10,7 @@ use super::JobKey;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct Queue {
     pub(crate) subscription: i32,
-    /// 0 live, 1 retry, 2 replay.
+    /// The priority class: 0 for first attempts, 1 for retries and 2 for replays.
     pub(crate) class: i16,
     /// Whether this queue holds lanes, or jobs outside lanes.
     pub(crate) in_lanes: bool,
@@ -141,15 +141,15 @@ pub(crate) async fn pick(
     .await
 }
 
-/// Makes one job that waits for its retry due now, so that a breaker's probe need not wait for it. Returns whether
-/// there was one.
+/// Cuts short the retry delay of one job, so that a circuit breaker can use the job as its probe now. Returns whether
+/// such a job was found.
 pub(crate) async fn hasten_one(conn: &mut PgConnection, subscriptions: &[i32]) -> sqlx::Result<bool> {
     sqlx::query_scalar(
         "with lane as (
              update hookgate.lanes l set due = now()
               where l.ctid = any(array(select w.ctid from hookgate.lanes w
                                         where w.subscription = any($1) and w.state = 'ready' and w.due > now()
-                                          -- Its first job may wait for a person.
+                                          -- Skip lanes whose first job awaits approval.
                                           and (select h.state from hookgate.jobs h where h.lane = w.lane
                                                 order by h.seq, h.run limit 1) is distinct from 'held'
                                         limit 1 for no key update skip locked))

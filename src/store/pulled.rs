@@ -13,7 +13,7 @@ use super::jobs::Job;
 pub(crate) struct Leased {
     #[sqlx(flatten)]
     pub(crate) job: Job,
-    /// The number of its claim.
+    /// The claim number. Together with the worker's id, it forms the claim token.
     pub(crate) claim: i64,
     pub(crate) started_at: DateTime<Utc>,
     /// This field and the next two are as in [`super::lanes::ClaimedLane`].
@@ -39,7 +39,7 @@ const LEASED: &str = "
      where coalesce(l.worker, j.worker) = $1
      order by j.delivery, j.event, j.subscription, j.run";
 
-/// All jobs that run under this worker's claim, in received order.
+/// Returns the running jobs that this worker has claimed, oldest delivery first.
 pub(crate) async fn all(conn: &mut PgConnection, worker: Uuid) -> sqlx::Result<Vec<Leased>> {
     let query = format!(
         "with held as materialized (

@@ -19,7 +19,7 @@ pub(crate) struct Receipt {
 }
 
 impl Receipt {
-    /// The recorded event.
+    /// Returns the recorded event's delivery id and its index within that delivery.
     pub(crate) fn id(&self) -> (Uuid, i32) {
         (self.delivery, self.event)
     }
@@ -37,8 +37,8 @@ pub(crate) async fn find(conn: &mut PgConnection, wanted: impl Iterator<Item = &
     let found: Vec<Receipt> = sqlx::query_as(
         "select r.source, r.key, r.delivery, r.event, r.fingerprint
            from unnest($1::int[], $2::bytea[]) as w(source, key)
-          -- `offset 0` keeps this subquery separate. So it uses the index on the key even if the plan was made while
-          -- the table was small.
+          -- `offset 0` stops the planner from turning this subquery into a join. The lookup then uses the index, even
+          -- if the plan was cached while the table was small.
           cross join lateral (select * from hookgate.receipts r where r.source = w.source and r.key = w.key offset 0) r",
     )
     .bind(&sources)

@@ -87,7 +87,7 @@ struct JobColumns {
     eager: Vec<bool>,
 }
 
-/// The row of one delivery. No `Debug`: it contains the payload.
+/// A delivery to insert. `Debug` is not implemented, because the struct contains the payload.
 pub(crate) struct NewDelivery<'a> {
     pub(crate) retention: &'a str,
     pub(crate) id: Uuid,
@@ -112,7 +112,7 @@ pub(crate) struct NewDelivery<'a> {
     pub(crate) data_key: Option<i32>,
 }
 
-/// One event's receipt.
+/// The deduplication record to insert for an event.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct NewReceipt {
     pub(crate) source: i32,
@@ -127,7 +127,7 @@ pub(crate) struct NewReceipt {
     pub(crate) mistyped: bool,
 }
 
-/// One subscription's work on one event, or on a whole batch.
+/// A job to insert. It runs a subscription's handler on one event, or on a whole batch.
 #[derive(Debug, Clone)]
 pub(crate) struct NewJob {
     pub(crate) delivery: Uuid,
@@ -218,8 +218,8 @@ static RECORD_LOOKING: LazyLock<String> = LazyLock::new(|| repeats::looking(RECO
 
 const RECORD: &str = r"
 with plan as materialized (
-    -- Locked until the commit. Otherwise a declaration could commit while this statement waits for a lane, and the jobs
-    -- would follow the old registry.
+    -- Lock the registry until the commit. Otherwise the registry could change while this statement waits for a lane,
+    -- and jobs would be created from outdated subscriptions.
     select generation from hookgate.registry for key share
 ), receipt as (
     insert into hookgate.receipts (source, key, delivery, event, fingerprint)
@@ -227,7 +227,7 @@ with plan as materialized (
       from unnest($2::int[], $3::bytea[], $4::uuid[], $5::int[], $6::bytea[])
            with ordinality as i(source, key, delivery, event, fingerprint, ord)
      where (select generation from plan) = $1
-     -- If several events of the batch have the same key, the first is recorded. The others are its copies.
+     -- If several events in the batch have the same key, the first is recorded. The others count as duplicates.
      order by i.source, i.key, i.ord
         on conflict do nothing
     returning delivery, event
@@ -250,10 +250,10 @@ with plan as materialized (
            as d(retention, id, source, received_at, method, target, headers, body, content_type, secret,
                 provider_id, event_type, ordering_key, version, events, batch, no_dedup, filtered, data_key)
      where d.id in (select delivery from receipt)
-        -- An empty batch has no receipt but is stored, too. If T1 is tried again, the conflict below prevents a second
-        -- row.
+        -- A request with zero events has no receipt, but is still stored. If this statement is retried, the conflict
+        -- clause below prevents a second row.
         or (d.events = 0 and (select generation from plan) = $1)
-        -- The row exists if T1 runs again for a batch because the receipt of one of its elements had expired.
+        -- The row already exists if this statement is repeated because the receipt of one of the events had expired.
         on conflict (id, retention) do update set own = kept.own || excluded.own where excluded.own is not null
     returning id
 ), wanted as (
@@ -268,7 +268,7 @@ with plan as materialized (
     select delivery, event, subscription, retention, lane, label, version, null::int[] as elements, wait_ms, eager, ord
       from wanted where not whole
      union all
-    -- A handler that takes whole batches gets one job, in the place of the first new element.
+    -- A handler that processes whole batches gets one job, at the position of the first new event.
     select delivery, event, subscription, retention, lane, label, version, elements, wait_ms, eager, ord
       from (select w.*, array_agg(event) over (partition by delivery, subscription) as elements,
                    row_number() over (partition by delivery, subscription order by event) as place
@@ -282,7 +282,7 @@ with plan as materialized (
     returning 1
 ), lane as (
     insert into hookgate.lanes as l (lane, subscription, label, state, class, pending, next_seq, due, eager)
-    -- Numbers start at the current time in microseconds, so a lane that was purged and made again repeats none.
+    -- Sequence numbers start at the current time in microseconds, so a purged and recreated lane never reuses a number.
     select lane, min(subscription), min(label), 'ready', 0, count(*),
            (extract(epoch from clock_timestamp()) * 1000000)::bigint + count(*),
            now() + max(wait_ms) * interval '1 millisecond', bool_or(eager)
@@ -318,7 +318,7 @@ select (select generation from plan) as generation,
        coalesce((select array_agg(id) from delivery), '{}') as stored,
        (select count(*) from ordered) as ordered,
        -- <found>
-       -- Read last, after all waits for locks of lanes.
+       -- Read the clock last, after any waits for lane locks.
        clock_timestamp() as at";
 
 /// The number of parameters of [`RECORD_LOOKING`].

@@ -219,7 +219,7 @@ async fn keep_queued_order(conn: &mut PgConnection) -> sqlx::Result<()> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Snapshot {
     pub(crate) generation: i64,
-    /// Name, id, retention class and conflict policy.
+    /// Each source's name, id, retention class and conflict policy.
     pub(crate) sources: Vec<(String, i32, String, String)>,
     pub(crate) subscriptions: Vec<SubscriptionRow>,
 }

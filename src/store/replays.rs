@@ -7,7 +7,7 @@ use uuid::Uuid;
 use super::record::NewJob;
 use super::search::Stamp;
 
-/// How far a subscription's work on an event has come.
+/// The state of a subscription's job for an event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, sqlx::Type)]
 #[sqlx(type_name = "text", rename_all = "lowercase")]
 pub(crate) enum WorkState {
@@ -26,7 +26,7 @@ pub(crate) struct Standing {
     pub(crate) subscription: i32,
     /// The event index in the job's key. For a job with several events, this is the first of them.
     pub(crate) job: i32,
-    /// If several states apply, the first in the order of [`WorkState`].
+    /// If several states apply, the one listed first in [`WorkState`] is used.
     #[sqlx(rename = "standing")]
     pub(crate) state: WorkState,
     /// The job's position in its lane, if it had a lane.
@@ -42,7 +42,7 @@ pub(crate) async fn standings(conn: &mut PgConnection, deliveries: &[Uuid]) -> s
            from (select delivery, event, subscription, 'job' as standing, 0 as rank, seq, elements
                    from hookgate.jobs where delivery = any($1)
                  union all
-                 -- A job that was handed over to another handler has ended for this one.
+                 -- A job that was moved to another handler counts as ended for its original handler.
                  select delivery, event, subscription, case when redriven_to is null then 'dead' else 'ended' end,
                         case when redriven_to is null then 1 else 2 end, seq, elements
                    from hookgate.dead where delivery = any($1)
@@ -150,7 +150,7 @@ const QUEUE: &str = "
           from wanted where lane is not null group by lane order by lane
             on conflict (lane) do update
            set pending = l.pending + excluded.pending, next_seq = l.next_seq + excluded.pending,
-               -- An idle lane still has the class of its last job.
+               -- An idle lane still has the priority class of its last job, so overwrite that class.
                class = case when l.pending = 0 then excluded.class else least(l.class, excluded.class) end,
                state = case l.state when 'idle' then 'ready' else l.state end,
                due = least(l.due, excluded.due)

@@ -12,7 +12,7 @@ use crate::sealing::{DataKeys, SealedRequest};
 #[derive(FromRow)]
 pub(crate) struct Earlier {
     pub(crate) fingerprint: Vec<u8>,
-    /// Seconds since the claim.
+    /// The number of seconds since the request reserved the key.
     pub(crate) age: f64,
     pub(crate) status: Option<i16>,
     pub(crate) headers: Option<Vec<u8>>,
@@ -20,13 +20,13 @@ pub(crate) struct Earlier {
     data_key: Option<i32>,
 }
 
-/// Claims a key. Returns false if another request has it.
+/// Reserves an idempotency key. Returns `false` if another request has already used the key.
 pub(crate) async fn claim(conn: &mut PgConnection, id: Uuid, fingerprint: [u8; 16]) -> sqlx::Result<bool> {
     let sql = "insert into hookgate.request_keys (id, fingerprint) values ($1, $2) on conflict do nothing";
     Ok(sqlx::query(sql).bind(id).bind(fingerprint).execute(conn).await?.rows_affected() == 1)
 }
 
-/// The request that has this key, with its answer unsealed.
+/// Returns the request that first used this key, with its stored response decrypted.
 pub(crate) async fn earlier(conn: &mut PgConnection, keys: &DataKeys, id: Uuid) -> sqlx::Result<Option<Earlier>> {
     let mut earlier: Option<Earlier> = sqlx::query_as(
         "select fingerprint, extract(epoch from clock_timestamp() - began_at)::float8 as age, status, headers, body, data_key

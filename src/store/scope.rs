@@ -9,7 +9,7 @@ use super::search::replayable::{Range, takes};
 #[derive(Debug, Clone, PartialEq, Eq, FromRow)]
 pub(crate) struct Scope {
     pub(crate) source: Option<i32>,
-    /// A LIKE pattern.
+    /// A LIKE pattern for the event type.
     pub(crate) event: Option<String>,
     pub(crate) ordering_key: Option<String>,
     pub(crate) ids: Option<Vec<Uuid>>,
@@ -60,7 +60,7 @@ pub(super) fn covers(scope: &str) -> String {
     )
 }
 
-/// Whether a legal hold is on the delivery `d`.
+/// SQL condition: the delivery `d` is under an active legal hold.
 pub(super) fn is_held() -> String {
     format!("exists (select from hookgate.legal_holds h where h.released_at is null and {})", covers("h"))
 }

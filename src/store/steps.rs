@@ -47,7 +47,7 @@ pub(crate) struct Step {
     pub(crate) release: Option<Release>,
     /// The version that was handled, if the lane keeps a version mark.
     pub(crate) mark: Option<Mark>,
-    /// In a lane: the job that starts now.
+    /// The lane's next job, which this step starts.
     pub(crate) next: Option<(JobKey, Rank)>,
 }
 
@@ -162,7 +162,7 @@ pub(crate) struct Mark {
 /// Why a job of a lane may start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Rank {
-    /// It is the first job of its lane.
+    /// The job is the first in its lane.
     First,
     /// The job has the newest version in its lane, regardless of its position.
     Newest {

@@ -1,10 +1,10 @@
--- What this waits for, in pg_stat_activity: delete from hookgate.jobs, insert into hookgate.attempts, update hookgate.lanes.
--- The lines between two `--full` are left out if all steps end successful jobs outside lanes, and the lines between two
--- `--log` if the attempts can't be written. See steps.rs.
+-- Summary for pg_stat_activity: delete from hookgate.jobs, insert into hookgate.attempts, update hookgate.lanes.
+-- steps.rs removes the sections between `--full` markers if every step completes a successful job that has no lane. It
+-- removes the section between `--log` markers if the table `attempts` can't be written.
 with step as materialized (
-    -- Rows are found by key in lateral, locking subqueries, and written by `ctid`. While the tables are nearly empty, a
-    -- plain join would be planned as a scan of all jobs. Postgres would keep that plan when there are a hundred
-    -- thousand.
+    -- Rows are looked up by key in locking lateral subqueries, and then updated by `ctid`. While the tables are nearly
+    -- empty, a plain join would be planned as a scan of all jobs. Postgres would keep using that cached plan even with
+    -- 100,000 jobs.
     select s.*,
            --full
            l.ctid as lane_at, l.pausing, l.snoozed, l.done_seq, l.version as lane_version, l.raises,
@@ -22,7 +22,7 @@ with step as materialized (
       --full
       left join lateral (
                select l.ctid, l.pausing, l.snoozed, l.done_seq, l.version,
-                      -- Whether the handled job is newer than the lane's mark.
+                      -- `raises` is true if the finished job is newer than every job that the lane has handled.
                       coalesce(s.mark is not null
                                and (l.mark_seq is null
                                     or case when s.version is not null and l.version is not null
@@ -43,7 +43,8 @@ with step as materialized (
                       j.started_at
                  from hookgate.jobs j
                 where (j.delivery, j.event, j.subscription, j.run) = (s.delivery, s.event, s.subscription, s.run)
-                  -- Only a running job can end. If it isn't, an earlier try committed and its answer was lost.
+                  -- The job must still be running. Otherwise an earlier try committed, and only the confirmation was
+                  -- lost.
                   and j.state = 'running'
                   -- The fence of a job outside lanes. A job in a lane is protected by the fence of its lane.
                   and (s.lane is not null or (j.worker, j.claim) is not distinct from (s.worker, s.claim))
@@ -114,7 +115,7 @@ buried as (
            snoozed_ms = j.snoozed_ms
                         - greatest(0, coalesce(extract(epoch from j.snoozed_until - clock_timestamp()), 0) * 1000)::bigint,
            snoozed_until = null,
-           -- If only the newest version counts, `seq` says nothing about the order, unless there is no version.
+           -- With `latest` ordering, a lower `seq` is out of order only if the job has no version.
            out_of_order = j.out_of_order or coalesce(s.done_seq > j.seq and (s.next_first or j.version is null), false)
                           or coalesce(case when s.raises then s.version else s.lane_version end > j.version, false),
            ambiguous = j.ambiguous or s.next_tied is true
@@ -125,9 +126,9 @@ buried as (
                 where (b.delivery, b.event, b.subscription, b.run)
                       = (s.next_delivery, s.next_event, s.subscription, s.next_run)
                   and b.state <> 'running'
-                  -- An earlier job may have come back since the claim was made: by a redrive, a replay, or the end of
-                  -- its snooze. This reads only the first job of the lane. NOT EXISTS would be planned as a scan of the
-                  -- lane.
+                  -- Don't start the job if an earlier job was redriven, replayed or woken from a snooze after the lane
+                  -- was claimed. This check reads only the lane's first job. NOT EXISTS would be planned as a scan of
+                  -- the whole lane.
                   and (s.next_first is not true or not coalesce(
                        (select (before.seq, before.run) < (b.seq, b.run)
                           from hookgate.jobs before
@@ -141,8 +142,8 @@ buried as (
     returning s.n, j.attempt, j.out_of_order, j.ambiguous, j.failures, j.snoozed_ms,
               (extract(epoch from clock_timestamp() - j.failing_since) * 1000)::bigint as failing_ms
 ), returned as (
-    -- Only the time for which a job was really snoozed counts: in a busy lane, snoozed jobs come back many times within
-    -- a second.
+    -- Wake the lane's snoozed jobs, and subtract the unused time from `snoozed_ms`. In a busy lane, a snoozed job is
+    -- woken many times per second, so only the time that it really waited may count.
     update hookgate.jobs j
        set snoozed_ms = j.snoozed_ms - greatest(0, extract(epoch from j.snoozed_until - clock_timestamp()) * 1000)::bigint,
            snoozed_until = null
@@ -164,7 +165,7 @@ logged as (
             worker, out_of_order, elements, ambiguous)
     select retention, delivery, event, subscription, run, attempt, seq, outcome,
            coalesce(started_at, job_started_at, clock_timestamp()), clock_timestamp(), status, error, worker,
-           -- The attempt that ends the job stores these. An attempt that was lost does not.
+           -- `out_of_order`, `elements` and `ambiguous` are not recorded for a lost attempt.
            outcome <> 'lost' and out_of_order, case when outcome <> 'lost' then elements end,
            outcome <> 'lost' and ambiguous
       from step

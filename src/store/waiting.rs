@@ -46,7 +46,8 @@ pub(crate) async fn hasten(
          )
          update hookgate.jobs j
             set due = now(), snoozed_until = null,
-                -- The first request makes the job due, so further requests before it runs do not lower the count again.
+                -- Lower the failure count only if the job was not due yet, so that repeated requests lower it only
+                -- once.
                 failures = j.failures - ($5 and j.due > clock_timestamp() and j.failures > 0)::int
            from locked l
           where (j.delivery, j.event, j.subscription, j.run) = (l.delivery, l.event, l.subscription, l.run)

@@ -15,7 +15,7 @@ pub(crate) struct Waiting {
     pub(crate) overdue_seconds: f64,
 }
 
-/// Unfinished jobs by handler and state, in one pass over `jobs`.
+/// Counts unfinished jobs by handler and state, in one scan of `jobs`.
 pub(crate) async fn jobs(conn: &mut PgConnection) -> sqlx::Result<Vec<Waiting>> {
     sqlx::query_as(
         "select h.name as handler, w.state, sum(w.jobs)::bigint as jobs,
@@ -48,7 +48,7 @@ pub(crate) async fn oldest(conn: &mut PgConnection, examined: i64) -> sqlx::Resu
     .await
 }
 
-/// Dead jobs by handler, and how many of them an operator cancelled.
+/// Counts each handler's dead jobs, and how many of those an operator cancelled.
 pub(crate) async fn dead(conn: &mut PgConnection) -> sqlx::Result<Vec<(String, i64, i64)>> {
     sqlx::query_as(
         "select h.name, sum(w.jobs)::bigint, sum(w.cancelled)::bigint

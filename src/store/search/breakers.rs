@@ -23,7 +23,7 @@ pub(crate) struct BreakerRow {
     pub(crate) closed_at: Option<Stamp>,
 }
 
-/// All breakers by name. Those that are not closed come first.
+/// Lists up to 1,000 breakers, sorted by name, with closed breakers last.
 pub(crate) async fn all(conn: &mut PgConnection) -> sqlx::Result<Vec<BreakerRow>> {
     sqlx::query_as(
         "select name, state, failures, openings, opened_at, open_until, closed_at

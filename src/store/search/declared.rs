@@ -38,7 +38,7 @@ pub(crate) struct SourceRow {
     pub(crate) pairing_until: Option<Stamp>,
 }
 
-/// All sources by name.
+/// Lists all sources, sorted by name.
 pub(crate) async fn sources(conn: &mut PgConnection) -> sqlx::Result<Vec<SourceRow>> {
     sqlx::query_as(
         "select s.name, s.provider, s.tenant, s.retention, s.on_conflict, s.release,
@@ -72,13 +72,13 @@ pub(crate) struct HandlerRow {
     pub(crate) from: String,
     pub(crate) events: Vec<String>,
     pub(crate) order: String,
-    /// Its conditions, as configured.
+    /// The handler's conditions, as configured.
     pub(crate) when: serde_json::Value,
     /// Whether the handler's responses are sent to the provider.
     pub(crate) respond: bool,
     pub(crate) release: i64,
     pub(crate) retired_at: Option<Stamp>,
-    /// The sources whose events it gets.
+    /// The sources that the handler is subscribed to.
     pub(crate) sources: Vec<String>,
     /// The sources whose events the handler can't process now, because a pause applies.
     pub(crate) paused: Vec<String>,
@@ -103,7 +103,7 @@ pub(crate) struct Unserved {
     pub(crate) jobs: i64,
 }
 
-/// All handlers by name.
+/// Lists all handlers, sorted by name.
 pub(crate) async fn handlers(conn: &mut PgConnection, lease: Duration) -> sqlx::Result<Vec<HandlerRow>> {
     sqlx::query_as(
         "with lost as materialized (
@@ -150,7 +150,7 @@ pub(crate) struct WorkerRow {
     pub(crate) host: String,
     pub(crate) started_at: Stamp,
     pub(crate) heartbeat_at: Stamp,
-    /// Whether its last heartbeat is within its lease.
+    /// Whether the worker's last heartbeat is recent enough for its lease to be valid.
     pub(crate) alive: bool,
     pub(crate) stopping: bool,
     pub(crate) release: i64,
@@ -158,7 +158,7 @@ pub(crate) struct WorkerRow {
     pub(crate) handlers: Vec<String>,
 }
 
-/// All workers, the longest running first.
+/// Lists up to 1,000 worker processes, oldest first. External (pull) workers are excluded.
 pub(crate) async fn workers(conn: &mut PgConnection, lease: Duration) -> sqlx::Result<Vec<WorkerRow>> {
     sqlx::query_as(
         "select id, host, started_at, heartbeat_at,

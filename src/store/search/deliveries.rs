@@ -12,7 +12,7 @@ use super::{Stamp, like};
 use crate::config::OUTBOX;
 use crate::store::partitions::CLASSES;
 
-/// A delivery as lists show it.
+/// The summary of a delivery, as shown in lists.
 #[derive(Debug, Clone, PartialEq, Serialize, FromRow, JsonSchema)]
 #[schemars(rename = "DeliverySummary")]
 pub(crate) struct Summary {
@@ -38,7 +38,7 @@ pub(crate) struct Summary {
     pub(crate) ordering_key: Option<String>,
     pub(crate) version: Option<i64>,
     pub(crate) events: i32,
-    /// The number of repeated arrivals of its events.
+    /// The number of duplicates received for the delivery's events.
     pub(crate) copies: i64,
     pub(crate) body_size: i32,
     pub(crate) content_type: Option<String>,
@@ -47,7 +47,7 @@ pub(crate) struct Summary {
     pub(crate) conflict_with: Option<Uuid>,
     /// The delivery that had the same signed content under another id.
     pub(crate) repeats: Option<Uuid>,
-    /// When an operator erased its content.
+    /// When an operator erased the delivery's content.
     pub(crate) erased_at: Option<Stamp>,
 }
 
@@ -55,7 +55,7 @@ pub(crate) struct Summary {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Filter {
     pub(crate) source: Option<String>,
-    /// A LIKE pattern.
+    /// A LIKE pattern for the event type.
     pub(crate) event: Option<String>,
     pub(crate) state: Option<&'static str>,
     pub(crate) provider_id: Option<String>,
@@ -190,7 +190,7 @@ pub(crate) async fn list(
         .await
 }
 
-/// The matches among these ids, newest first.
+/// Returns the deliveries in `ids` that match the filter, newest first.
 pub(crate) async fn among(
     conn: &mut PgConnection,
     ids: &[Uuid],
@@ -283,7 +283,7 @@ pub(crate) struct CopyRow {
     pub(crate) gateway: Option<Uuid>,
 }
 
-/// The newest `limit` repeated arrivals.
+/// Returns the newest `limit` duplicates of this delivery's events.
 pub(crate) async fn copies(conn: &mut PgConnection, id: Uuid, limit: i64) -> sqlx::Result<Vec<CopyRow>> {
     sqlx::query_as(
         "select event, received_at, act, gateway from hookgate.copies

@@ -21,7 +21,7 @@ pub(crate) struct JobRow {
     /// `ready`, `running`, `waiting`, `dead`, `done`, `filtered` (the event did not meet the handler's conditions), or
     /// the outcome of the job's last attempt.
     pub(crate) state: String,
-    /// The number of its executions.
+    /// How many times the job has been attempted.
     pub(crate) attempt: i32,
     /// The number of failures, which counts against the retry limit.
     pub(crate) failures: i64,
@@ -32,7 +32,7 @@ pub(crate) struct JobRow {
     pub(crate) ended_at: Option<Stamp>,
     pub(crate) worker: Option<Uuid>,
     pub(crate) lane: Option<String>,
-    /// The id of its lane, while the job is unfinished.
+    /// The id of the job's lane. It is set only while the job is unfinished.
     pub(crate) lane_id: Option<String>,
     /// The state of the job's lane, if `halted` or `paused`. Even a due job does not run until the lane is resumed.
     pub(crate) stopped: Option<String>,
@@ -40,9 +40,9 @@ pub(crate) struct JobRow {
     pub(crate) out_of_order: bool,
     /// There was another job with the same version, so only their order of arrival says which is newer.
     pub(crate) ambiguous: bool,
-    /// Why it is dead.
+    /// Why the job is dead.
     pub(crate) reason: Option<String>,
-    /// The error of its last attempt.
+    /// The error message of the job's last attempt.
     pub(crate) error: Option<String>,
 }
 
@@ -104,7 +104,7 @@ pub(crate) async fn jobs(
                                  where (d.delivery, d.event, d.subscription, d.run)
                                        = ($1, h.event, h.subscription, h.run))
               union all
-             -- Events that a condition filtered out and that were not replayed.
+             -- Also list the events that a condition filtered out, unless they were replayed later.
              select k.event, k.subscription, 0, 'filtered', 0, 0, 0, null, null, null, null, null, null, null, false,
                     false, null, null, null, null
                from kept_from k
@@ -240,7 +240,7 @@ impl DeadRow {
     }
 }
 
-/// The dead jobs below a key, newest delivery first. It reads the primary key backwards.
+/// Lists dead jobs with keys less than `below`, newest delivery first. The query scans the primary key backwards.
 pub(crate) async fn dead(
     conn: &mut PgConnection,
     keys: &DataKeys,

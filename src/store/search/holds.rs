@@ -34,7 +34,7 @@ pub(crate) struct HoldRow {
     pub(crate) reason: Option<String>,
 }
 
-/// Holds in one state, below an id, newest first.
+/// Lists the holds that are in `state` and have ids less than `below`, newest first.
 pub(crate) async fn list(
     conn: &mut PgConnection,
     keys: &DataKeys,
@@ -53,7 +53,7 @@ pub(crate) async fn list(
                    join hookgate.handlers h on h.id = u.handler
                    join hookgate.sources s on s.id = u.source
                   where o.id < $1 and o.decision is not distinct from nullif($2, 'waiting') and ($3::text is null or h.name = $3)
-                    -- A job may leave without a decision, for example when it is cancelled.
+                    -- Hide an undecided hold if its job is no longer held, for example because the job was cancelled.
                     and (o.decision is not null
                          or exists (select from hookgate.jobs j
                                      where (j.delivery, j.event, j.subscription, j.run) = (o.delivery, o.event, o.subscription, o.run)

@@ -13,7 +13,7 @@ use crate::store::JobKey;
 pub(crate) struct Filter {
     pub(crate) state: Option<&'static str>,
     pub(crate) subscriptions: Option<Vec<i32>>,
-    /// Keys of lanes.
+    /// Selects only jobs in the lanes with these keys.
     pub(crate) lanes: Option<Vec<Vec<u8>>>,
     /// Whether the job is due.
     pub(crate) due: Option<bool>,

@@ -34,7 +34,7 @@ pub(crate) struct LaneRow {
     pub(crate) blocked_seconds: Option<f64>,
     /// The error of the job's last attempt. May be sealed.
     pub(crate) error: Option<String>,
-    /// The number of its dead jobs.
+    /// The number of dead jobs from this lane.
     pub(crate) gaps: i64,
     /// The number of jobs that were moved out of the lane to be retried separately.
     pub(crate) outside: i64,
@@ -54,7 +54,7 @@ pub(crate) struct Filter {
 /// The states that a filter accepts. `blocked` and `unapplied` are derived.
 pub(crate) const STATES: [&str; 7] = ["ready", "blocked", "claimed", "halted", "paused", "idle", "unapplied"];
 
-/// Selects at most $2 lanes after $1, by key, that can match the filter's state.
+/// Returns SQL that selects up to $2 candidate lanes for the filter's state, in key order after the key $1.
 fn examined(filter: &Filter) -> String {
     match filter.state {
         // Halted and paused lanes have an index of their own.
@@ -123,7 +123,7 @@ pub(crate) async fn list(
             and ($4::text is null or s.name = $4)
             and ($5::text is null or l.label = $5)
             and case $6::text when 'unapplied' then n.delivery is not null
-                              -- Without a state: lanes that are not idle, and idle ones with a dead job.
+                              -- If no state is requested, hide idle lanes unless they have a dead job.
                               else coalesce(v.state = $6, l.state <> 'idle'
                                             or exists (select from hookgate.dead d where d.lane = l.lane)) end
           order by l.lane limit $7",

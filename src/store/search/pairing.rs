@@ -13,9 +13,9 @@ pub(crate) struct WindowRow {
     pub(crate) opened_at: Stamp,
     pub(crate) opened_by: String,
     pub(crate) closes_at: Stamp,
-    /// Whether it accepts a secret now.
+    /// Whether the window still accepts a secret.
     pub(crate) open: bool,
-    /// The number of the secret that it accepted.
+    /// The number of the secret that was accepted in this window.
     pub(crate) secret: Option<i16>,
 }
 
@@ -36,7 +36,7 @@ pub(crate) async fn window(conn: &mut PgConnection, source: &str) -> sqlx::Resul
 #[derive(Debug, Clone, PartialEq, Serialize, FromRow, JsonSchema)]
 #[schemars(rename = "PairedSecretRow")]
 pub(crate) struct SecretRow {
-    /// The number by which deliveries refer to it.
+    /// The number that identifies this secret in stored deliveries.
     pub(crate) number: i16,
     #[serde(skip)]
     pub(crate) key_id: Vec<u8>,

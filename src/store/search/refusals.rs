@@ -17,7 +17,7 @@ pub(crate) struct Summary {
     pub(crate) source: String,
     pub(crate) reason: String,
     pub(crate) peer: String,
-    /// Bytes of the body.
+    /// The size of the body in bytes.
     pub(crate) size: i32,
 }
 
@@ -61,7 +61,7 @@ pub(crate) async fn oldest(
     query.bind(&filter.source).bind(&filter.reason).bind(&filter.ids).bind(limit).fetch_all(conn).await
 }
 
-/// The number of requests.
+/// Counts the refused requests in the range that match the filter.
 pub(crate) async fn count(conn: &mut PgConnection, range: Range, filter: &Filter) -> sqlx::Result<i64> {
     let sql = format!("select count(*) {CHOSEN}");
     let query = sqlx::query_scalar(AssertSqlSafe(sql)).bind(range.from).bind(range.below);

@@ -13,7 +13,7 @@ use crate::store::partitions::CLASSES;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Chosen {
     pub(crate) source: Option<i32>,
-    /// A LIKE pattern.
+    /// A LIKE pattern for the event type.
     pub(crate) event: Option<String>,
     pub(crate) ordering_key: Option<String>,
     pub(crate) ids: Option<Vec<Uuid>>,
@@ -85,7 +85,7 @@ fn chosen(rows: &str) -> String {
                             and not exists (select from hookgate.attempts x
                                              where x.retention = d.retention and x.delivery = d.id) then 'conflict'
                            when t.subscription = any(d.filtered) then 'filtered'
-                           -- Another handler had this command.
+                           -- The delivery is a command that another handler has already received.
                            when d.source in (select id from hookgate.sources where provider = 'api')
                             and (exists (select from hookgate.jobs x where x.delivery = d.id)
                                  or exists (select from hookgate.attempts x
@@ -170,13 +170,13 @@ pub(crate) async fn next(
 const COLUMNS: &str =
     "id, retention, source, received_at, event_type, ordering_key, events, batch, filtered, conflict_with, erased_at";
 
-/// One row of the result of `count`: the deliveries for one subscription and state, or the total.
+/// A row of the result of `count`. It covers either one subscription and state, or the total.
 #[derive(Debug, Clone, PartialEq, FromRow)]
 pub(crate) struct Count {
     /// `None` in the row for all handlers together.
     pub(crate) subscription: Option<i32>,
     pub(crate) state: Option<String>,
-    /// Deliveries of this row.
+    /// The number of matching deliveries.
     pub(crate) deliveries: i64,
     /// How many of these deliveries the replay runs.
     pub(crate) replayed: i64,

@@ -8,7 +8,7 @@ use uuid::Uuid;
 use super::Stamp;
 use super::deliveries::STATE;
 
-/// A call of a task.
+/// A request that a service or agent sent as part of a task.
 #[derive(Debug, Clone, PartialEq, Serialize, FromRow, JsonSchema)]
 #[schemars(rename = "Call")]
 pub(crate) struct CallRow {
