@@ -108,26 +108,26 @@ pub(crate) async fn stop(pool: &PgPool, id: i64, actor: &str) -> sqlx::Result<Op
 /// Carries out the running erasures until dropped. Every gateway does this, so an erasure continues after a crash.
 pub(crate) async fn run(pool: PgPool, keys: Arc<DataKeys>) {
     loop {
-        let turn = answered(PATIENCE, turn(&pool, &keys)).await;
+        let turn = answered(PATIENCE, advance_all(&pool, &keys)).await;
         outage::noted("erasures", &turn);
         tokio::time::sleep(if matches!(turn, Ok(true)) { TICK } else { IDLE }).await;
     }
 }
 
 /// Advances each running erasure once, even if another erasure fails. Returns whether any erasure was running.
-async fn turn(pool: &PgPool, keys: &DataKeys) -> sqlx::Result<bool> {
+async fn advance_all(pool: &PgPool, keys: &DataKeys) -> sqlx::Result<bool> {
     let running = polled(async { store::running(&mut *single(pool).await?).await }).await?;
     let mut failed = None;
     for due in &running {
-        if let Err(error) = carry_on(pool, keys, due).await {
+        if let Err(error) = advance_erasure(pool, keys, due).await {
             failed = Some(error);
         }
     }
     failed.map_or(Ok(!running.is_empty()), Err)
 }
 
-/// Erases the next batch of deliveries. If no deliveries remain, calls `rest` to finish the erasure.
-async fn carry_on(pool: &PgPool, keys: &DataKeys, due: &Due) -> sqlx::Result<()> {
+/// Erases the next batch of deliveries. If no deliveries remain, calls `finish_erasure` to finish the erasure.
+async fn advance_erasure(pool: &PgPool, keys: &DataKeys, due: &Due) -> sqlx::Result<()> {
     let range = Range { after: due.cursor, last: due.scope.last };
     let (covered, end) = search(pool, &due.scope, range).await?;
     let is_full = covered.len() as i64 == BATCH;
@@ -140,7 +140,7 @@ async fn carry_on(pool: &PgPool, keys: &DataKeys, due: &Due) -> sqlx::Result<()>
         let to = to.unwrap_or(due.scope.last);
         return step(pool, keys, due, to, &ids).await;
     }
-    rest(pool, keys, due).await
+    finish_erasure(pool, keys, due).await
 }
 
 /// Returns the next matching deliveries, and the id of the last delivery examined. That id is `None` if the search
@@ -235,7 +235,7 @@ async fn lanes(
 /// Finishes an erasure. First deletes the refused requests that match the filter. If `due.unfinished` is set, also
 /// deletes matching outbox messages that have not become deliveries yet. Transaction: each batch of refused requests
 /// commits together with the progress counter.
-async fn rest(pool: &PgPool, keys: &DataKeys, due: &Due) -> sqlx::Result<()> {
+async fn finish_erasure(pool: &PgPool, keys: &DataKeys, due: &Due) -> sqlx::Result<()> {
     let mut after = Uuid::nil();
     loop {
         let mut tx = begin(pool).await?;
@@ -245,7 +245,7 @@ async fn rest(pool: &PgPool, keys: &DataKeys, due: &Due) -> sqlx::Result<()> {
         after = *last;
         let mut gone = Vec::new();
         for id in covered {
-            if is_about(&mut tx, keys, id, due.scope.ordering_key.as_deref()).await? {
+            if refusal_contains_key(&mut tx, keys, id, due.scope.ordering_key.as_deref()).await? {
                 gone.push(id);
             }
         }
@@ -264,7 +264,12 @@ async fn rest(pool: &PgPool, keys: &DataKeys, due: &Due) -> sqlx::Result<()> {
 
 /// Whether a refused request contains the ordering key anywhere. The request is unverified, so the key may not be in
 /// its usual location.
-async fn is_about(conn: &mut PgConnection, keys: &DataKeys, id: Uuid, key: Option<&str>) -> sqlx::Result<bool> {
+async fn refusal_contains_key(
+    conn: &mut PgConnection,
+    keys: &DataKeys,
+    id: Uuid,
+    key: Option<&str>,
+) -> sqlx::Result<bool> {
     let Some(key) = key else { return Ok(true) };
     let Some(refusal) = refusals::load(conn, keys, id).await? else { return Ok(false) };
     let holds = |part: &[u8]| part.windows(key.len().max(1)).any(|text| text == key.as_bytes());

@@ -29,7 +29,7 @@ pub(crate) enum Decision {
 }
 
 impl Decision {
-    /// The word in the database and the API.
+    /// The decision's name in the database and the API.
     pub(crate) fn as_str(self) -> &'static str {
         match self {
             Self::Approve => "approved",
@@ -46,12 +46,12 @@ impl Decision {
     }
 }
 
-/// Why nothing was decided.
+/// Why a job could not be approved or rejected.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum HeldError {
     #[error("there is no such held job")]
     NotFound,
-    #[error("the job was {decision} by {by} before")]
+    #[error("the job was already {decision} by {by}")]
     Decided { decision: String, by: String },
     #[error("the job is not held any more: it was cancelled, or a newer event took its place")]
     Gone,
@@ -104,7 +104,7 @@ pub(crate) async fn expire(pool: &PgPool) -> sqlx::Result<()> {
             // A person decided first, so there is nothing to reject.
             Err(_) => {}
             Ok(()) => {
-                tracing::warn!(hold = id, "job.expired: nobody decided about a held job in time, so it is rejected")
+                tracing::warn!(hold = id, "job.expired: a held job was rejected because its approval deadline passed")
             }
         }
     }

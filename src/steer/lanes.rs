@@ -26,7 +26,7 @@ pub(crate) enum Act {
 }
 
 impl Act {
-    /// The word in the audit trail and the API.
+    /// The command's name in the audit trail and the API.
     pub(crate) fn as_str(self) -> &'static str {
         match self {
             Self::Pause => "pause",
@@ -53,12 +53,12 @@ enum Step {
     BuryAll,
 }
 
-/// Why nothing was done.
+/// Why a command for a lane failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LaneError {
     #[error("there is no such lane; one without work is forgotten after a while")]
     NotFound,
-    #[error("the lane is halted, so nothing of it starts: resume it, or skip its head")]
+    #[error("the lane is halted, so none of its jobs can start: resume it, or skip its first job")]
     Halted,
     #[error("the lane's head is running: wait until it ends, or pause the lane and skip it then")]
     Running,

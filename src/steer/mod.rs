@@ -25,14 +25,14 @@ pub(crate) use pause::{Paused, pause, resume};
 pub(crate) use redrive::{Redriven, redrive};
 pub(crate) use retire::{Retired, retire, sweep};
 
-/// Jobs per transaction.
+/// The maximum number of jobs per transaction.
 const BATCH: i64 = 500;
 
 /// The maximum number of transactions per call, so that a call returns within seconds. If jobs remain, the caller
 /// repeats the call.
 const BATCHES: usize = 40;
 
-/// Why nothing was done.
+/// Why an operator's command failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SteerError {
     #[error("there is no handler {0:?}")]
@@ -41,11 +41,11 @@ pub(crate) enum SteerError {
     UnknownSource(String),
     #[error("handler {handler:?} is not subscribed to source {source_name:?}")]
     NotSubscribed { handler: String, source_name: String },
-    #[error("handler {0:?} can't take its own jobs over")]
+    #[error("handler {0:?} can't be both the old and the new handler of the jobs")]
     Itself(String),
     #[error("{steps} steps may still have to be undone by handler {handler:?}")]
     Undoes { handler: String, steps: i64 },
-    #[error("handler {to:?} takes no events of {}", .sources.join(", "))]
+    #[error("handler {to:?} is not subscribed to {}", .sources.join(", "))]
     NotTaken { to: String, sources: Vec<String> },
     #[error("the database did not answer")]
     Database(#[from] sqlx::Error),

@@ -29,15 +29,15 @@ pub(crate) async fn pause(
     reason: Option<&str>,
     actor: &str,
 ) -> Result<Paused, SteerError> {
-    turn(pool, scope, Some(reason), actor).await
+    set_paused(pool, scope, Some(reason), actor).await
 }
 
 /// Ends the pause of a scope. Wider and narrower pauses stay in force. Transaction: as for [`pause`].
 pub(crate) async fn resume(pool: &PgPool, scope: Scope<'_>, actor: &str) -> Result<Paused, SteerError> {
-    turn(pool, scope, None, actor).await
+    set_paused(pool, scope, None, actor).await
 }
 
-async fn turn(
+async fn set_paused(
     pool: &PgPool,
     scope: Scope<'_>,
     pausing: Option<Option<&str>>,

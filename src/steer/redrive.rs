@@ -56,7 +56,7 @@ pub(crate) async fn redrive(
     actor: &str,
     dry_run: bool,
 ) -> Result<Redriven, SteerError> {
-    let (old, new) = both(pool, from, to).await?;
+    let (old, new) = load_subscriptions(pool, from, to).await?;
     let subscriptions: Vec<i32> = old.iter().map(|place| place.subscription).collect();
     let mut done = Redriven::default();
     let (movable, running) = store::count(&mut *single(pool).await?, &subscriptions).await?;
@@ -106,7 +106,11 @@ async fn pick(pool: &PgPool, subscriptions: &[i32], after: JobKey, limit: i64) -
 
 /// Returns the old handler's subscriptions that have jobs to move, and the new handler's subscriptions by source. Fails
 /// unless the new handler subscribes to the sources of all those jobs.
-async fn both(pool: &PgPool, from: &str, to: &str) -> Result<(Vec<Place>, HashMap<i32, SubscriptionRow>), SteerError> {
+async fn load_subscriptions(
+    pool: &PgPool,
+    from: &str,
+    to: &str,
+) -> Result<(Vec<Place>, HashMap<i32, SubscriptionRow>), SteerError> {
     if from == to {
         return Err(SteerError::Itself(to.to_owned()));
     }

@@ -36,7 +36,7 @@ use crate::telemetry;
 /// An operator's request.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Request {
-    /// Only these handlers. `None`: all handlers of the source that take the event.
+    /// The handlers to run. `None` selects all of the source's handlers that subscribe to the event.
     pub(crate) handlers: Option<Vec<String>>,
     /// Also run finished jobs again.
     pub(crate) force: bool,
@@ -57,7 +57,7 @@ pub(crate) enum Only {
     All,
 }
 
-/// The result, by handler.
+/// The result of a replay: handler names, grouped by the action taken.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct Replayed {
     /// The number of the replay, if finished jobs run again.
@@ -72,7 +72,7 @@ pub(crate) struct Replayed {
     pub(crate) skipped: Vec<(String, &'static str)>,
 }
 
-/// Why nothing was done.
+/// Why a delivery could not be replayed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ReplayError {
     #[error("there is no such delivery; its payload may be past its retention")]
@@ -87,13 +87,13 @@ pub(crate) enum ReplayError {
 
 /// The reason shown when a replay skips a handler whose condition filtered the event out. Such a handler runs only with
 /// `force`, or if the request names the handler.
-const FILTERED: &str = "filtered: its condition did not hold; name the handler to run it all the same";
+const FILTERED: &str = "filtered: its condition did not match; name the handler to run it anyway";
 
 /// The reason shown when a replay skips a handler because another handler already received the command. The two may be
 /// the same handler, renamed.
 const TAKEN: &str = "another handler had this command; name the handler to run it under a new idempotency key";
 
-/// One handler's work on one event, or on several events of a delivery if they share a job.
+/// A handler's work on one event, or on several events of a delivery if they share a job.
 struct Part<'a> {
     subscription: &'a SubscriptionRow,
     standing: Option<&'a Standing>,
@@ -198,7 +198,7 @@ fn plan<'a>(
         let (event_type, ..) = facts(locked, event);
         for &subscription in chosen {
             if !is_own {
-                done.skipped.push((subscription.handler.clone(), "this event came first in another delivery"));
+                done.skipped.push((subscription.handler.clone(), "this event is a duplicate from an earlier delivery"));
                 continue;
             }
             if !wants(subscription, event_type.as_deref()) {

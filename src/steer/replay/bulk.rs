@@ -36,7 +36,7 @@ const A_BATCH: i32 = 50;
 /// The maximum number of deliveries that one search examines.
 const EXAMINED: i64 = 5_000;
 
-/// The deliveries to replay. Names are those of the API.
+/// Selects the deliveries to replay. The field names match those in the API.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 #[schemars(rename = "DeliveryFilter")]
@@ -44,12 +44,12 @@ pub(crate) struct Filter {
     pub(crate) source: Option<String>,
     /// An event type; `*` matches any characters.
     pub(crate) event: Option<String>,
-    /// Deliveries that this handler got. With `state`: deliveries on which its work is in that state.
+    /// Selects deliveries that this handler received. If `state` is set too, it applies to this handler's jobs.
     pub(crate) handler: Option<String>,
     pub(crate) state: Option<String>,
-    /// A time or a delivery id, included.
+    /// The start of the range (inclusive), as a time or a delivery id.
     pub(crate) after: Option<String>,
-    /// A time or a delivery id, excluded.
+    /// The end of the range (exclusive), as a time or a delivery id.
     pub(crate) before: Option<String>,
     pub(crate) ordering_key: Option<String>,
     /// 1 to 1,000 delivery ids.
@@ -60,7 +60,7 @@ pub(crate) struct Filter {
 /// Parses a list of delivery ids. The error message quotes the invalid id.
 fn ids<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Vec<Uuid>>, D::Error> {
     let id = |text: String| {
-        Uuid::parse_str(&text).map_err(|_| D::Error::custom(format!("'{}' is no delivery id", text.escape_debug())))
+        Uuid::parse_str(&text).map_err(|_| D::Error::custom(format!("'{}' is not a delivery id", text.escape_debug())))
     };
     Option::<Vec<String>>::deserialize(input)?.map(|ids| ids.into_iter().map(id).collect()).transpose()
 }
@@ -233,7 +233,7 @@ pub(crate) async fn act(pool: &PgPool, id: i64, act: Act, actor: &str) -> sqlx::
 /// Carries out the running replays until dropped. Every gateway does this, so a replay continues after a crash.
 pub(crate) async fn run(pool: PgPool, keys: Arc<DataKeys>, wake: Arc<Wake>) {
     loop {
-        let turn = answered(PATIENCE, turn(&pool, &keys, &wake)).await;
+        let turn = answered(PATIENCE, advance_all(&pool, &keys, &wake)).await;
         outage::noted("replays", &turn);
         tokio::time::sleep(if matches!(turn, Ok(true)) { TICK } else { IDLE }).await;
     }
@@ -241,11 +241,11 @@ pub(crate) async fn run(pool: PgPool, keys: Arc<DataKeys>, wake: Arc<Wake>) {
 
 /// Advances each running replay once, even if another replay fails. Returns whether this gateway is working on any
 /// replay.
-async fn turn(pool: &PgPool, keys: &DataKeys, wake: &Wake) -> sqlx::Result<bool> {
+async fn advance_all(pool: &PgPool, keys: &DataKeys, wake: &Wake) -> sqlx::Result<bool> {
     let running = polled(async { store::running(&mut *single(pool).await?).await }).await?;
     let (mut is_busy, mut failed) = (false, None);
     for due in &running {
-        match carry_on(pool, keys, wake, due).await {
+        match advance_replay(pool, keys, wake, due).await {
             Ok(carries) => is_busy |= carries,
             Err(error) => failed = Some(error),
         }
@@ -255,7 +255,7 @@ async fn turn(pool: &PgPool, keys: &DataKeys, wake: &Wake) -> sqlx::Result<bool>
 
 /// Replays as many further deliveries as the rate limit allows. Returns `false` if another gateway advanced the cursor
 /// first, or the replay was stopped.
-async fn carry_on(pool: &PgPool, keys: &DataKeys, wake: &Wake, due: &Due) -> sqlx::Result<bool> {
+async fn advance_replay(pool: &PgPool, keys: &DataKeys, wake: &Wake, due: &Due) -> sqlx::Result<bool> {
     let limit = due.allowed.min(A_TURN);
     if limit == 0 {
         return Ok(true);
