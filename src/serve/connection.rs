@@ -87,7 +87,7 @@ impl Connections {
             // Polled in this order, so that an answer that is ready is sent before the connection is closed.
             biased;
             () = self.answer(stream, peer, &progress, &close) => {}
-            reason = self.run_out_of_patience(&progress, &place, &close) => cut_off(reason),
+            reason = self.timeout_or_eviction(&progress, &place, &close) => cut_off(reason),
         }
     }
 
@@ -113,7 +113,7 @@ impl Connections {
                 connection.await
             }
         };
-        // Only a debug line, since senders often break connections.
+        // Log at debug level, because senders often drop their connections.
         if let Err(error) = ended {
             tracing::debug!(error, "connection.ended");
         }
@@ -121,7 +121,7 @@ impl Connections {
 
     /// Completes when the client has been inactive for too long, or the connection is evicted to make room for another.
     /// Returns the reason as a metric label. On an idle timeout, a graceful shutdown is tried first.
-    async fn run_out_of_patience(&self, progress: &Progress, place: &Place, close: &CancellationToken) -> &'static str {
+    async fn timeout_or_eviction(&self, progress: &Progress, place: &Place, close: &CancellationToken) -> &'static str {
         let mut phases = progress.follow();
         loop {
             let phase = *phases.borrow_and_update();

@@ -77,10 +77,10 @@ impl Places {
         let peer = (!trusted).then(|| Peer::from(address));
         let mut inner = self.inner();
         let of_peer = peer.and_then(|peer| inner.of_peer.get(&peer)).copied().unwrap_or_default();
-        if of_peer >= self.most_of_one && !inner.send_away(|waiting| waiting.peer == peer) {
+        if of_peer >= self.most_of_one && !inner.evict_idle(|waiting| waiting.peer == peer) {
             return Err(Crowded::OfPeer);
         }
-        if inner.taken >= self.most && !inner.send_away(|_| true) {
+        if inner.taken >= self.most && !inner.evict_idle(|_| true) {
             return Err(Crowded::InAll);
         }
         inner.taken += 1;
@@ -97,7 +97,7 @@ impl Places {
 
 impl Inner {
     /// Evicts the longest-idle connection that matches `of`. Returns `false` if there is none.
-    fn send_away(&mut self, of: impl Fn(&Waiting) -> bool) -> bool {
+    fn evict_idle(&mut self, of: impl Fn(&Waiting) -> bool) -> bool {
         let Some(number) = self.waiting.iter().find(|(_, waiting)| of(waiting)).map(|(number, _)| *number) else {
             return false;
         };

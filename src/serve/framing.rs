@@ -7,7 +7,7 @@
 /// The length of the longest header name that matters, with its colon.
 const LONGEST: usize = "transfer-encoding:".len();
 
-/// A request head, as far as it has arrived.
+/// The parser state for an HTTP/1 request line and headers, which may arrive in several pieces.
 #[derive(Debug, Default)]
 pub(super) struct Framing {
     /// The beginning of the current line, in lower case.

@@ -29,7 +29,7 @@ pub(crate) use tls::Certificates;
 
 /// The pause after `accept` fails. Most causes, such as running out of file descriptors, persist for a while.
 const BREATHER: Duration = Duration::from_millis(100);
-/// How often lasting errors are logged.
+/// The minimum interval between log lines about `accept` errors.
 const SUMMARY: Duration = Duration::from_secs(60);
 
 /// Serves until `stop` is cancelled, then waits at most `server.shutdown_grace` for the requests in flight.
@@ -52,7 +52,7 @@ pub(crate) async fn serve(
                 Ok(accepted) => accepted,
                 Err(error) => {
                     if told.is_none_or(|told| told.elapsed() >= SUMMARY) {
-                        tracing::warn!(%error, "listener.accept_failed: it is tried again until it works");
+                        tracing::warn!(%error, "listener.accept_failed: can't accept connections; retrying");
                         told = Some(Instant::now());
                     }
                     tokio::time::sleep(BREATHER).await;
@@ -62,7 +62,7 @@ pub(crate) async fn serve(
         };
         match places.take(peer.ip()) {
             Ok(place) => {
-                without_delay(&stream);
+                disable_nagle(&stream);
                 served.spawn(Arc::clone(&connections).converse(stream, peer, place));
             }
             Err(crowded) => cut_off(crowded.as_str()),
@@ -71,12 +71,12 @@ pub(crate) async fn serve(
     drop(listener);
     served.close();
     if tokio::time::timeout(settings.shutdown_grace, served.wait()).await.is_err() {
-        tracing::warn!("listener.grace_over: some requests were cut off");
+        tracing::warn!("listener.grace_over: requests were still running after `server.shutdown_grace`");
     }
 }
 
 /// Turns off Nagle's algorithm, which would delay small responses.
-fn without_delay(stream: &TcpStream) {
+fn disable_nagle(stream: &TcpStream) {
     if let Err(error) = stream.set_nodelay(true) {
         tracing::debug!(%error, "listener.nodelay_failed");
     }

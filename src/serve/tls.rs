@@ -61,7 +61,7 @@ impl Certificates {
         loop {
             tokio::time::sleep(BETWEEN_LOOKS).await;
             let certificates = Arc::clone(&self);
-            let wrong = tokio::task::spawn_blocking(move || certificates.look()).await.unwrap_or_default();
+            let wrong = tokio::task::spawn_blocking(move || certificates.reload_if_changed()).await.unwrap_or_default();
             if wrong != said
                 && let Some(why) = &wrong
             {
@@ -74,7 +74,7 @@ impl Certificates {
     }
 
     /// Loads the certificate from the files if it has changed. Returns an error text if it can't be used.
-    fn look(&self) -> Option<String> {
+    fn reload_if_changed(&self) -> Option<String> {
         match self.files.read() {
             Ok(read) if read.cert == self.shown.now().cert => None,
             Ok(read) => {
@@ -118,12 +118,12 @@ mod tests {
         for (broken, with, named) in table {
             renew();
             write(broken, with).unwrap();
-            let wrong = certificates.look().expect("refused");
+            let wrong = certificates.reload_if_changed().expect("refused");
             assert!(wrong.contains(named), "{wrong}");
             assert!(Arc::ptr_eq(&certificates.shown.now(), &first));
         }
         renew();
-        assert_eq!(certificates.look(), None);
+        assert_eq!(certificates.reload_if_changed(), None);
         assert_ne!(certificates.shown.now().cert, first.cert);
     }
 }

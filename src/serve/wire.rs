@@ -31,7 +31,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
     }
 
     /// Records how many of these bytes the client has accepted, and starts the timeout if it accepts none.
-    fn taken<'b>(
+    fn track_write<'b>(
         &mut self,
         cx: &mut Context<'_>,
         parts: impl IntoIterator<Item = &'b [u8]>,
@@ -44,11 +44,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
                 self.progress.said(said);
             }
         }
-        self.in_time(cx, written)
+        self.check_write_timeout(cx, written)
     }
 
     /// Fails a write that has been pending for too long.
-    fn in_time<T>(&mut self, cx: &mut Context<'_>, written: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
+    fn check_write_timeout<T>(&mut self, cx: &mut Context<'_>, written: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
         if written.is_ready() {
             self.stuck = None;
             return written;
@@ -74,7 +74,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Wire<S> {
 impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Wire<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.io).poll_write(cx, bytes);
-        self.taken(cx, [bytes], written)
+        self.track_write(cx, [bytes], written)
     }
 
     fn poll_write_vectored(
@@ -83,7 +83,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Wire<S> {
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.io).poll_write_vectored(cx, slices);
-        self.taken(cx, slices.iter().map(|slice| &**slice), written)
+        self.track_write(cx, slices.iter().map(|slice| &**slice), written)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -92,7 +92,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Wire<S> {
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let flushed = Pin::new(&mut self.io).poll_flush(cx);
-        self.in_time(cx, flushed)
+        self.check_write_timeout(cx, flushed)
     }
 
     /// Closes the sending side. If the client may still be sending, its data is read and discarded for a while. Closing at once
@@ -101,7 +101,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Wire<S> {
         let this = &mut *self;
         if this.lingering.is_none() {
             let ended = Pin::new(&mut this.io).poll_shutdown(cx);
-            ready!(this.in_time(cx, ended))?;
+            ready!(this.check_write_timeout(cx, ended))?;
             if !this.progress.leaves_unread() {
                 return Poll::Ready(Ok(()));
             }
