@@ -25,8 +25,8 @@ const LOOK: Duration = Duration::from_secs(600);
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Unusable {
     #[error(
-        "payloads are stored that this gateway could not read, under the data key {number}: {why}. If the sealing key is lost, \
-         `hookgate rewrap --forget` gives up what it sealed"
+        "this gateway can't decrypt the payloads stored with data key {number}: {why}. If the sealing key is lost, \
+         `hookgate rewrap --forget` lets the gateway start, but those payloads are then lost"
     )]
     Unreadable { number: i32, why: Unopened },
     #[error("the data keys can't be read")]

@@ -17,8 +17,8 @@ pub(super) async fn unserved(pool: &PgPool, lease: Duration) -> sqlx::Result<()>
     for handler in told {
         tracing::warn!(
             handler = handler.handler, since = %handler.since, jobs = handler.jobs,
-            "handler.unserved: no live worker has it and its jobs wait; deploy it, hand them over with `hookgate handlers \
-             redrive`, or end them with `hookgate handlers retire`"
+            "handler.unserved: no live worker runs this handler, so its jobs wait; deploy it, move the jobs with \
+             `hookgate handlers redrive`, or cancel them with `hookgate handlers retire`"
         );
     }
     Ok(())

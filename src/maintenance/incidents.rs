@@ -30,14 +30,14 @@ pub(crate) async fn watch(pool: PgPool, receiving: Receiving) {
     let mut tick = tokio::time::interval(LOOK);
     loop {
         tick.tick().await;
-        outage::noted("incidents", &answered(PATIENCE, look(&pool, &receiving)).await);
+        outage::noted("incidents", &answered(PATIENCE, detect_and_report(&pool, &receiving)).await);
     }
 }
 
 /// Finds and reports problems. Transaction: all current problems are stored together. Each problem's event is then
 /// recorded separately, like a webhook (T1). After a crash, the next check records any unreported events, and T1
 /// detects duplicates by their ids.
-async fn look(pool: &PgPool, receiving: &Receiving) -> sqlx::Result<()> {
+async fn detect_and_report(pool: &PgPool, receiving: &Receiving) -> sqlx::Result<()> {
     if !store::are_wanted(&mut *single(pool).await?, own::SOURCE).await? {
         return Ok(());
     }
@@ -58,7 +58,7 @@ async fn look(pool: &PgPool, receiving: &Receiving) -> sqlx::Result<()> {
     for incident in unreported {
         let (id, body) = event(&incident);
         if receiving.report(&id, &body.to_string()).await.is_err() {
-            tracing::warn!(id, kind = incident.found.kind, "incident.not_reported: the next look tries again");
+            tracing::warn!(id, kind = incident.found.kind, "incident.not_reported: retrying at the next check");
             continue;
         }
         let mut conn = single(pool).await?;
@@ -96,7 +96,7 @@ fn event(incident: &Incident) -> (String, Value) {
     (id, body)
 }
 
-/// The problem in a sentence, and the command that shows more.
+/// Describes the problem for people, usually with a command that shows the details.
 fn text(kind: &str, about: &str, detail: &Value) -> String {
     let number = |key: &str| detail[key].as_i64().unwrap_or_default();
     let word = |key: &str| detail[key].as_str().unwrap_or_default();
@@ -111,8 +111,8 @@ fn text(kind: &str, about: &str, detail: &Value) -> String {
             counted(number("jobs"), "job that waits", "jobs that wait")
         ),
         "compensation.dead" => format!(
-            "Handler {about} could not undo {} that ended badly ({}), so the effects remain. See `hookgate deliveries \
-             list --source @outbox --state dead`",
+            "Handler {about} could not undo {} that died or got rejected ({}), so the effects remain. See \
+             `hookgate deliveries list --source @outbox --state dead`",
             counted(number("jobs"), "step of a job", "steps of jobs"),
             word("reason")
         ),
@@ -127,10 +127,10 @@ fn text(kind: &str, about: &str, detail: &Value) -> String {
             word("reason")
         ),
         "delivery.conflict" => format!(
-            "Source {about} sent a known id with another body. See `hookgate deliveries show {}`",
+            "Source {about} reused an event id with a different body. See `hookgate deliveries show {}`",
             word("delivery")
         ),
-        "destination.open" => format!("{about} fails, so it is not called for now. See `hookgate breakers list`"),
+        "destination.open" => format!("{about} is failing, so calls to it are suspended. See `hookgate breakers list`"),
         "source.silent" => format!(
             "Source {about} has sent nothing for {} minutes; usually it is silent for at most {}. Is the endpoint still \
              switched on at the provider?",
@@ -142,7 +142,7 @@ fn text(kind: &str, about: &str, detail: &Value) -> String {
              not need it. See `hookgate sources show {about}`",
             number("days")
         ),
-        _ => format!("Jobs are due and none ends: {}. The log has more", word("waits")),
+        _ => format!("Jobs are due, but none is finishing: {}. See the log for details", word("waits")),
     }
 }
 

@@ -26,7 +26,7 @@ const STEPS: usize = 2 * PARENTS.len();
 const DEAD_A_STEP: i64 = 1000;
 const ROWS_A_STEP: i64 = 1000;
 
-/// The result for a day past its retention time.
+/// The result of trying to drop an expired day's partitions.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Fate {
     Dropped,
@@ -49,7 +49,7 @@ pub(super) async fn drop_days(
         let horizon = TimeDelta::from_std(retention.of(class)).unwrap_or(TimeDelta::MAX);
         let Some(end) = now.checked_sub_signed(horizon) else { continue };
         for day in expired::days(&mut *single(pool).await?, class.as_str(), end).await? {
-            match let_go_among_others(pool, &day, held).await {
+            match drop_day_with_retries(pool, &day, held).await {
                 Ok(Fate::Dropped) => tracing::info!(class = day.class, day = %day.day, "retention.dropped"),
                 Ok(Fate::Kept) if asks => {
                     let handlers = day.wanted_by(&mut *single(pool).await?).await?;
@@ -65,28 +65,28 @@ pub(super) async fn drop_days(
     for Keeper { handler, days, oldest } in news {
         tracing::warn!(
             handler, days, class = oldest.class, oldest = %oldest.day,
-            "retention.kept_for_unfinished_work: jobs of this handler keep payloads past their time; if it is gone, end them \
-             with `hookgate handlers retire`"
+            "retention.kept_for_unfinished_work: this handler's jobs still need expired payloads; if the handler was \
+             removed, cancel its jobs with `hookgate handlers retire`"
         );
     }
     Ok(())
 }
 
-/// Runs `let_go`, and retries if a step fails because another gateway ran that step first. A retry skips finished
+/// Runs `drop_day`, and retries if a step fails because another gateway ran that step first. A retry skips finished
 /// steps. Without retries, both gateways could give up and leave some of the day's partitions behind.
-async fn let_go_among_others(pool: &PgPool, day: &Day, held: &mut Held) -> sqlx::Result<Fate> {
+async fn drop_day_with_retries(pool: &PgPool, day: &Day, held: &mut Held) -> sqlx::Result<Fate> {
     for _ in 0..STEPS {
-        let fate = let_go(pool, day, held).await;
+        let fate = drop_day(pool, day, held).await;
         let refusal = fate.as_ref().err().and_then(Refusal::of);
         // Don't retry after a lock or statement timeout: the retry would only block again.
         if refusal.is_none_or(|refusal| matches!(refusal, Refusal::Locked | Refusal::Canceled)) {
             return fate;
         }
     }
-    let_go(pool, day, held).await
+    drop_day(pool, day, held).await
 }
 
-async fn let_go(pool: &PgPool, day: &Day, held: &mut Held) -> sqlx::Result<Fate> {
+async fn drop_day(pool: &PgPool, day: &Day, held: &mut Held) -> sqlx::Result<Fate> {
     if let Some(hold) = hold(pool, day, PARENTS[0]).await? {
         if hold == Hold::Attached && is_wanted(pool, day).await? {
             return Ok(Fate::Kept);
