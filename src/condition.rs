@@ -58,7 +58,7 @@ pub struct Condition {
 
 /// A header or JSON value to test. Call a method such as `equals` to complete the condition.
 #[derive(Debug, Clone)]
-#[must_use = "a condition needs something to ask for"]
+#[must_use = "call a method such as `equals` to complete the condition"]
 pub struct About(Condition);
 
 impl Condition {
@@ -81,17 +81,17 @@ impl Condition {
     }
 
     /// Negates a condition.
-    #[expect(clippy::should_implement_trait, reason = "it stands beside `any` and `all`, which no operator writes")]
+    #[expect(clippy::should_implement_trait, reason = "consistent with `any` and `all`, which are functions too")]
     pub fn not(condition: Self) -> Self {
         Self { not: Some(Box::new(condition)), ..Self::default() }
     }
 
-    /// At least one of these holds.
+    /// Matches if at least one of the conditions matches.
     pub fn any(conditions: impl IntoIterator<Item = Self>) -> Self {
         Self { any: Some(conditions.into_iter().collect()), ..Self::default() }
     }
 
-    /// All of these hold.
+    /// Matches if all the conditions match.
     pub fn all(conditions: impl IntoIterator<Item = Self>) -> Self {
         Self { all: Some(conditions.into_iter().collect()), ..Self::default() }
     }
@@ -133,7 +133,7 @@ impl About {
         Condition { exists: Some(true), ..self.0 }
     }
 
-    /// The value exists and is null. Only for JSON.
+    /// The value exists and is null. This test applies only to JSON values, not to headers.
     pub fn is_null(self) -> Condition {
         Condition { null: Some(true), ..self.0 }
     }

@@ -11,11 +11,11 @@ use super::{Condition, Pattern, Patterns};
 
 /// The maximum number of conditions per handler, including nested conditions.
 const MOST: usize = 64;
-/// Deepest nesting of conditions.
+/// The maximum nesting depth of conditions.
 const DEEPEST: usize = 8;
 /// The maximum number of values in one `in` list.
 pub(super) const MOST_VALUES: usize = 256;
-/// Longest text in a condition, in bytes.
+/// The maximum length of a string in a condition, in bytes.
 const LONGEST: usize = 1024;
 
 /// Conditions that must all hold.
@@ -51,7 +51,7 @@ enum Value {
     Bool(bool),
 }
 
-/// An event, as conditions see it.
+/// The parts of an event that conditions can test.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Subject<'a> {
     pub(crate) event_type: Option<&'a str>,
@@ -83,7 +83,7 @@ impl Filter {
         })
     }
 
-    /// The JSON pointers that the conditions look at, each once.
+    /// Returns the distinct JSON pointers that the conditions use.
     pub(crate) fn pointers(&self) -> impl Iterator<Item = &str> {
         self.pointers.iter().map(String::as_str)
     }
@@ -164,7 +164,7 @@ struct Reader {
 impl Reader {
     fn list(&mut self, at: &str, conditions: &[Condition], depth: usize) -> Result<Vec<Test>, String> {
         if conditions.is_empty() {
-            return Err(format!("`{at}` is an empty list, which asks for nothing: write a condition or remove it"));
+            return Err(format!("`{at}` is an empty list: add a condition or remove the list"));
         }
         let each = conditions.iter().enumerate();
         each.map(|(index, condition)| self.one(&format!("{at}[{index}]"), condition, depth)).collect()
@@ -172,10 +172,10 @@ impl Reader {
 
     fn one(&mut self, at: &str, condition: &Condition, depth: usize) -> Result<Test, String> {
         self.left = self.left.checked_sub(1).ok_or_else(|| {
-            format!("`{at}` is one condition too many: a handler may have {MOST}, nested ones counted")
+            format!("`{at}` is one condition too many: the limit per handler is {MOST}, including nested conditions")
         })?;
         if depth > DEEPEST {
-            return Err(format!("`{at}` is nested more than {DEEPEST} deep: write it flatter"));
+            return Err(format!("`{at}` is nested more than {DEEPEST} deep: reduce the nesting"));
         }
         let Condition { event, header, json, not, any, all, .. } = condition;
         let about = [
@@ -190,14 +190,14 @@ impl Reader {
         match about[..] {
             [] => {
                 return Err(format!(
-                    "`{at}` says nothing about the event: write one of event, header, json, not, any and all in it"
+                    "`{at}` says nothing about the event: add one of the keys event, header, json, not, any or all"
                 ));
             }
             [_] => {}
             [one, other, ..] => {
                 return Err(format!(
-                    "`{at}` has both `{one}` and `{other}`: write a condition for each, next to each other for both, under \
-                     `any` for one of them"
+                    "`{at}` has both `{one}` and `{other}`: write two conditions; list them together if both must \
+                     match, or under `any` if one match is enough"
                 ));
             }
         }
@@ -207,12 +207,12 @@ impl Reader {
         Ok(match condition {
             Condition { event: Some(patterns), .. } => Test::Event(event_patterns(at, patterns)?),
             Condition { header: Some(name), .. } => {
-                let name = short(at, "header", name)?;
+                let name = validate_text(at, "header", name)?;
                 let name: HeaderName = name.to_ascii_lowercase().parse().map_err(|_| {
-                    format!("`{at}.header` is no header name (`{}`): letters, digits and -", name.escape_debug())
+                    format!("`{at}.header` is not a header name (`{}`): use letters, digits and -", name.escape_debug())
                 })?;
                 let is = operator(at, condition)?;
-                of_header(at, &is)?;
+                validate_header_test(at, &is)?;
                 Test::Header(name.as_str().to_owned(), is)
             }
             Condition { json: Some(pointer), .. } => {
@@ -229,7 +229,7 @@ impl Reader {
     }
 
     fn pointer(&mut self, at: &str, pointer: &str) -> Result<String, String> {
-        let pointer = short(at, "json", pointer)?;
+        let pointer = validate_text(at, "json", pointer)?;
         let shown = pointer.escape_debug();
         if !pointer.starts_with('/') {
             return Err(format!(
@@ -296,9 +296,9 @@ fn operator(at: &str, condition: &Condition) -> Result<Is, String> {
             Is::OneOf(scalars.iter().map(|scalar| value(at, "in", scalar)).collect::<Result<_, _>>()?)
         }
         Condition { prefix: Some(prefix), .. } if prefix.is_empty() => {
-            return Err(format!("`{at}.prefix` is empty, and every text begins so: write exists = true"));
+            return Err(format!("`{at}.prefix` is empty, so it matches every string: write exists = true"));
         }
-        Condition { prefix: Some(prefix), .. } => Is::Prefix(short(at, "prefix", prefix)?.to_owned()),
+        Condition { prefix: Some(prefix), .. } => Is::Prefix(validate_text(at, "prefix", prefix)?.to_owned()),
         Condition { exists: Some(wanted), .. } => Is::There(*wanted),
         Condition { null: Some(wanted), .. } => Is::Null(*wanted),
         _ => unreachable!("one of them is there"),
@@ -306,20 +306,20 @@ fn operator(at: &str, condition: &Condition) -> Result<Is, String> {
 }
 
 /// Refuses operators that can't apply to headers, whose values are always texts.
-fn of_header(at: &str, is: &Is) -> Result<(), String> {
+fn validate_header_test(at: &str, is: &Is) -> Result<(), String> {
     match is {
-        Is::Null(_) => Err(format!("`{at}.null` is about JSON, and a header is a text: write exists = false")),
-        Is::OneOf(values) if !values.iter().all(|value| matches!(value, Value::Text(_))) => Err(format!(
-            "`{at}` compares a header, which is a text, with something else: write it in quotes, as in \"1\""
-        )),
+        Is::Null(_) => Err(format!("`{at}.null` applies only to JSON, not to headers: write exists = false")),
+        Is::OneOf(values) if !values.iter().all(|value| matches!(value, Value::Text(_))) => {
+            Err(format!("`{at}` compares a header with a value that is not a string: write it in quotes, as in \"1\""))
+        }
         _ => Ok(()),
     }
 }
 
 fn value(at: &str, operator: &str, scalar: &Scalar) -> Result<Value, String> {
-    let no_number = || format!("`{at}.{operator}` is a number that JSON does not have: write another");
+    let no_number = || format!("`{at}.{operator}` is a number that JSON can't represent: use a finite number");
     Ok(match &scalar.0 {
-        Kind::Text(text) => Value::Text(short(at, operator, text)?.to_owned()),
+        Kind::Text(text) => Value::Text(validate_text(at, operator, text)?.to_owned()),
         Kind::Bool(value) => Value::Bool(*value),
         Kind::Number(number) => Value::Number(Decimal::read(&number.to_string()).ok_or_else(no_number)?),
         Kind::NoNumber => return Err(no_number()),
@@ -337,12 +337,12 @@ fn event_patterns(at: &str, patterns: &Patterns) -> Result<Vec<Pattern>, String>
     patterns.iter().map(|pattern| pattern.parse().map_err(|why| format!("`{at}.event`: {why}"))).collect()
 }
 
-fn short<'t>(at: &str, key: &str, text: &'t str) -> Result<&'t str, String> {
+fn validate_text<'t>(at: &str, key: &str, text: &'t str) -> Result<&'t str, String> {
     if text.len() > LONGEST {
         return Err(format!("`{at}.{key}` has {} bytes: at most {LONGEST}", text.len()));
     }
     if text.contains('\0') {
-        return Err(format!("`{at}.{key}` holds a NUL character, which can't be stored: remove it"));
+        return Err(format!("`{at}.{key}` contains a NUL character, which can't be stored: remove it"));
     }
     Ok(text)
 }

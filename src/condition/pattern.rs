@@ -44,7 +44,7 @@ impl Pattern {
         fits[0]
     }
 
-    /// Whether the whole of `text` matches. Case counts.
+    /// Whether the pattern matches all of `text`. Matching is case-sensitive.
     pub fn matches(&self, text: &str) -> bool {
         let (pattern, text) = (self.0.as_bytes(), text.as_bytes());
         let (mut p, mut t) = (0, 0);

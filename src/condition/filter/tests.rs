@@ -124,9 +124,9 @@ fn what_cannot_be_meant_is_refused_with_its_place_and_what_to_write() {
         (serde_json::json!([{"json": "/a", "in": []}]), "`when[0].in` is an empty list"),
         (serde_json::json!([{"json": "/a", "prefix": ""}]), "`when[0].prefix` is empty"),
         (serde_json::json!([{"json": "/a", "equals": "a\0b"}]), "NUL"),
-        (serde_json::json!([{"header": "x y", "exists": true}]), "no header name"),
+        (serde_json::json!([{"header": "x y", "exists": true}]), "not a header name"),
         (serde_json::json!([{"header": "x", "equals": 1}]), "write it in quotes"),
-        (serde_json::json!([{"header": "x", "null": true}]), "is about JSON"),
+        (serde_json::json!([{"header": "x", "null": true}]), "applies only to JSON"),
         (serde_json::json!([{"event": []}]), "`when[0].event` is an empty list"),
         (serde_json::json!([{"event": "a b"}]), "is not a pattern"),
         (serde_json::json!([{"event": "a", "equals": "b"}]), "`event` is itself a pattern"),
@@ -145,7 +145,7 @@ fn what_cannot_be_meant_is_refused_with_its_place_and_what_to_write() {
     assert!(Filter::of("when", &conditions(serde_json::json!([nested(8)]))).is_ok());
     assert!(Filter::of("when", &conditions(many(64))).is_ok());
     let infinite = Condition::json("/a").equals(f64::INFINITY);
-    assert!(Filter::of("when", &[infinite]).is_err_and(|why| why.contains("JSON does not have")));
+    assert!(Filter::of("when", &[infinite]).is_err_and(|why| why.contains("JSON can't represent")));
 }
 
 #[test]
