@@ -28,7 +28,7 @@ pub(crate) use shared::{Availability, Breakers};
 /// When a breaker opens, and for how long.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Policy {
-    /// Failures in a row that open the breaker.
+    /// The number of consecutive failures that opens the breaker.
     pub(crate) failures: u32,
     /// The time window within which these failures must occur to open the breaker.
     pub(crate) within: Duration,
@@ -87,7 +87,7 @@ impl Breaker {
             (State::Closed, Report::Failed { unavailable_for }) => self.failed(unavailable_for, now, policy),
             (State::HalfOpen, Report::Succeeded) if is_probe => self.closed(now),
             (State::HalfOpen, Report::Failed { unavailable_for }) if is_probe => {
-                self.opened(growing(self.openings, policy).max(asked(unavailable_for, policy)), now)
+                self.opened(backoff(self.openings, policy).max(requested_delay(unavailable_for, policy)), now)
             }
             (State::HalfOpen, Report::Unclear) if is_probe => Self { probe: None, ..self },
             _ => self,
@@ -95,13 +95,13 @@ impl Breaker {
     }
 
     fn failed(self, unavailable_for: Option<Duration>, now: DateTime<Utc>, policy: &Policy) -> Self {
-        let counting = self.counting_since.filter(|since| passed(*since, now) <= policy.within);
+        let counting = self.counting_since.filter(|since| elapsed(*since, now) <= policy.within);
         let failures = counting.map_or(1, |_| self.failures.saturating_add(1));
         let counted = Self { failures, counting_since: counting.or(Some(now)), ..self };
         match unavailable_for {
             _ if failures < policy.failures => counted,
-            Some(_) => counted.opened(asked(unavailable_for, policy), now),
-            None => counted.opened(growing(self.openings, policy), now),
+            Some(_) => counted.opened(requested_delay(unavailable_for, policy), now),
+            None => counted.opened(backoff(self.openings, policy), now),
         }
     }
 
@@ -130,15 +130,15 @@ impl Breaker {
     }
 }
 
-fn growing(openings: u32, policy: &Policy) -> Duration {
+fn backoff(openings: u32, policy: &Policy) -> Duration {
     policy.open_for.saturating_mul(2u32.saturating_pow(openings)).min(policy.longest)
 }
 
-fn asked(unavailable_for: Option<Duration>, policy: &Policy) -> Duration {
+fn requested_delay(unavailable_for: Option<Duration>, policy: &Policy) -> Duration {
     unavailable_for.unwrap_or_default().min(policy.longest)
 }
 
-fn passed(since: DateTime<Utc>, now: DateTime<Utc>) -> Duration {
+fn elapsed(since: DateTime<Utc>, now: DateTime<Utc>) -> Duration {
     (now - since).to_std().unwrap_or_default()
 }
 

@@ -115,7 +115,7 @@ impl Breakers {
         };
         let began = Instant::now();
         let read = async { store::read(&mut *single(&self.pool).await?, &names).await };
-        match bounded(read).await {
+        match with_timeout(read).await {
             Ok(rows) => {
                 let mut seen = self.seen();
                 // Keep cache entries that this process updated during the query, because the result may be older.
@@ -137,7 +137,7 @@ impl Breakers {
         self.seen().known.get(name).copied()
     }
 
-    /// When the pause after a 429 ends or ended.
+    /// Returns the end of the latest pause caused by an HTTP 429. That time may be in the past.
     fn pause(&self, name: &str) -> Option<Instant> {
         self.seen().pauses.get(name).copied()
     }
@@ -188,7 +188,7 @@ impl Breakers {
         match self.standing(name) {
             Availability::Closed => Ok(false),
             Availability::Open(left) => Err(left),
-            Availability::Due => match bounded(self.try_it(name, by, lasting)).await {
+            Availability::Due => match with_timeout(self.claim_probe(name, by, lasting)).await {
                 Ok(Some(is_probe)) => Ok(is_probe),
                 Ok(None) => Err(STALE),
                 Err(error) => {
@@ -201,7 +201,7 @@ impl Breakers {
 
     /// Tries to make the claim `by` the probe. Returns `None` if another claim is probing. Transaction: once the open
     /// period is over, the first claim to commit wins.
-    async fn try_it(&self, name: &str, by: Token, lasting: Duration) -> sqlx::Result<Option<bool>> {
+    async fn claim_probe(&self, name: &str, by: Token, lasting: Duration) -> sqlx::Result<Option<bool>> {
         let mut tx = begin(&self.pool).await?;
         let Some(mut named) = store::lock_known(&mut tx, name).await? else {
             return Ok(Some(false));
@@ -229,20 +229,20 @@ impl Breakers {
             let known = seen.pauses.entry(name.to_owned()).or_insert(until);
             *known = until.max(*known);
         }
-        if !self.is_news(name, report, is_probe) {
+        if !self.may_change_state(name, report, is_probe) {
             return;
         }
-        let written = bounded(async {
+        let written = with_timeout(async {
             // Use one connection at a time: a burst of failures must leave connections for this worker's heartbeat.
             let _turn = self.turn.acquire().await.map_err(|_| sqlx::Error::PoolClosed)?;
-            if self.is_news(name, report, is_probe) { self.write(name, by, report).await } else { Ok(()) }
+            if self.may_change_state(name, report, is_probe) { self.write(name, by, report).await } else { Ok(()) }
         });
         if let Err(error) = written.await {
             outage::failed("breaker", &error);
         }
     }
 
-    fn is_news(&self, name: &str, report: Report, is_probe: bool) -> bool {
+    fn may_change_state(&self, name: &str, report: Report, is_probe: bool) -> bool {
         let known = self.known(name).map(|known| known.breaker).unwrap_or_default();
         match report {
             _ if is_probe => true,
@@ -263,18 +263,23 @@ impl Breakers {
         tx.commit().await?;
         let before = std::mem::replace(&mut named.breaker, after);
         self.learn(&named);
-        self.tell(name, before.state, &after);
+        self.announce_state_change(name, before.state, &after);
         Ok(())
     }
 
-    fn tell(&self, name: &str, before: State, after: &Breaker) {
+    fn announce_state_change(&self, name: &str, before: State, after: &Breaker) {
         match (before, after.state) {
             (State::Closed | State::HalfOpen, State::Open) => {
                 let until = after.open_until.map(|until| until.to_rfc3339());
-                tracing::warn!(breaker = name, until, openings = after.openings, "breaker.opened: no calls until then");
+                tracing::warn!(
+                    breaker = name,
+                    until,
+                    openings = after.openings,
+                    "breaker.opened: calls are suspended until the given time"
+                );
             }
             (State::Open | State::HalfOpen, State::Closed) => {
-                tracing::info!(breaker = name, "breaker.closed: it answers again");
+                tracing::info!(breaker = name, "breaker.closed: the destination is responding again");
             }
             _ => return,
         }
@@ -301,6 +306,6 @@ impl std::fmt::Debug for Breakers {
     }
 }
 
-async fn bounded<T>(exchange: impl Future<Output = sqlx::Result<T>>) -> sqlx::Result<T> {
+async fn with_timeout<T>(exchange: impl Future<Output = sqlx::Result<T>>) -> sqlx::Result<T> {
     answered(PATIENCE, exchange).await
 }
