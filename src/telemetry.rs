@@ -34,7 +34,8 @@ pub enum Format {
 pub enum TelemetryError {
     /// The filter does not parse.
     #[error(
-        "log.level {filter:?} is no filter; write a level (error, warn, info, debug, trace) or a list such as \"info,hookgate=debug\""
+        "log.level {filter:?} is invalid; write a level (error, warn, info, debug, trace) or a list such as \
+         \"info,hookgate=debug\""
     )]
     Filter {
         /// The filter, as configured.
@@ -43,10 +44,10 @@ pub enum TelemetryError {
         source: ParseError,
     },
     /// The process has a log subscriber already.
-    #[error("logging was set up before in this process")]
+    #[error("logging is already set up in this process")]
     Subscriber(#[source] Box<dyn std::error::Error + Send + Sync>),
     /// The process has a metrics recorder already.
-    #[error("metrics were set up before in this process")]
+    #[error("metrics are already set up in this process")]
     Recorder(#[from] BuildError),
 }
 
@@ -70,7 +71,7 @@ pub fn init(format: Format, filter: &str) -> Result<(), TelemetryError> {
         Format::Text => lines.boxed(),
         Format::Json => lines.json().flatten_event(true).with_current_span(false).boxed(),
     };
-    let subscriber = tracing_subscriber::registry().with(directives).with(filter_fn(is_discreet)).with(lines);
+    let subscriber = tracing_subscriber::registry().with(directives).with(filter_fn(is_safe_to_log)).with(lines);
     subscriber.try_init().map_err(|error| TelemetryError::Subscriber(error.into()))?;
     std::panic::set_hook(Box::new(|panic| {
         let place = panic.location().map(ToString::to_string).unwrap_or_default();
@@ -81,7 +82,7 @@ pub fn init(format: Format, filter: &str) -> Result<(), TelemetryError> {
 }
 
 /// Filters out log events that may contain payloads or secrets, regardless of `log.level`.
-fn is_discreet(event: &Metadata<'_>) -> bool {
+fn is_safe_to_log(event: &Metadata<'_>) -> bool {
     let from = event.target().split("::").next().unwrap_or_default();
     event.target() != NOTICES && from != NATS && (*event.level() <= Level::INFO || !CARRIERS.contains(&from))
 }
@@ -207,25 +208,25 @@ const COUNTERS: &[(&str, &str)] = &[
     (REQUESTS, "Requests to the ingest listener by source and outcome"),
     (REFUSALS, "Requests refused by source and reason"),
     (QUARANTINED, "Refused requests by whether they are kept"),
-    (CONNECTIONS_CUT, "Connections that the gateway ended or did not begin, by reason"),
+    (CONNECTIONS_CUT, "Connections that the gateway closed or refused, by reason"),
     (HANDSHAKES, "Handshakes by source and outcome"),
     (KEY_FETCHES, "Fetches of providers' keys by outcome"),
     (RECORD_FAILURES, "Recording transactions that failed, by SQLSTATE class"),
     (RESPONSES, "Requests that waited for their handler's answer by source and outcome"),
-    (FILTERED, "Events that a condition kept a handler from"),
-    (DUPLICATES, "Further arrivals of recorded events by source and act"),
-    (CONFLICTS, "Provider ids that came again with another body"),
-    (REPEATS, "Signed content that came again under another id"),
-    (ATTEMPTS, "Attempts ended by handler and outcome"),
+    (FILTERED, "Events filtered out by a handler's condition"),
+    (DUPLICATES, "Duplicates of recorded events, by source and action taken"),
+    (CONFLICTS, "Requests with a known event id but a different body"),
+    (REPEATS, "Requests that repeat earlier signed content under a new id"),
+    (ATTEMPTS, "Finished attempts by handler and outcome"),
     (FENCED, "Results refused because the claim was lost"),
-    (SETTLES_REFUSED, "Results that the database went on refusing by handler"),
-    (RESCUED, "Jobs taken back from silent workers"),
+    (SETTLES_REFUSED, "Results that the database repeatedly refused to store, by handler"),
+    (RESCUED, "Jobs recovered from workers whose heartbeats stopped"),
     (LANES_REPAIRED, "Lanes with a wrong job counter, corrected"),
-    (ATTEMPT_LOG_FAILURES, "Settled attempts whose log row could not be written"),
+    (ATTEMPT_LOG_FAILURES, "Finished attempts whose log row could not be written"),
     (CLAIM_FAILURES, "Claims that failed"),
-    (REPLAYED, "Jobs put back by an operator"),
-    (CANCELLED, "Unfinished jobs that an operator ended"),
-    (SAMPLE_FAILURES, "Samples of the gauges that failed"),
+    (REPLAYED, "Jobs requeued by an operator"),
+    (CANCELLED, "Unfinished jobs that an operator cancelled"),
+    (SAMPLE_FAILURES, "Failed attempts to sample the gauges"),
 ];
 
 const GAUGES: &[(&str, &str)] = &[
@@ -236,22 +237,22 @@ const GAUGES: &[(&str, &str)] = &[
     (INTAKE_SET_ASIDE, "Deliveries of the intake log that the database refuses"),
     (JOBS, "Unfinished jobs by handler and state"),
     (OVERDUE_SECONDS, "How long the first due job of a handler has waited"),
-    (STANDSTILL_SECONDS, "How long this process has ended no job although some were due"),
+    (STANDSTILL_SECONDS, "How long this process has finished no job although some were due"),
     (LANES, "Lanes that are not idle, by state"),
     (DEAD, "Dead jobs by handler"),
     (BREAKERS, "Breakers of destinations and dependencies that ever failed, by state"),
-    (PAUSED, "Pauses in force by scope"),
-    (UNSERVED_JOBS, "Unfinished jobs of handlers that no live worker has had for a minute"),
-    (OLDEST_SNAPSHOT_SECONDS, "Age of the oldest open transaction, which keeps dead rows from being cleared away"),
+    (PAUSED, "Active pauses by scope"),
+    (UNSERVED_JOBS, "Unfinished jobs whose handler has had no live worker for a minute"),
+    (OLDEST_SNAPSHOT_SECONDS, "Age of the oldest open transaction, which keeps vacuum from removing dead rows"),
     (WORKERS, "Workers that sent a heartbeat within their lease"),
 ];
 
 const HISTOGRAMS: &[(&str, Unit, &str)] = &[
-    (ACK_SECONDS, Unit::Seconds, "From a request's headers to its answer"),
-    (RECORD_BATCH_SIZE, Unit::Count, "Deliveries a commit"),
-    (RECORD_SECONDS, Unit::Seconds, "One recording transaction, commit included"),
+    (ACK_SECONDS, Unit::Seconds, "Time from receiving a request's headers to responding"),
+    (RECORD_BATCH_SIZE, Unit::Count, "Deliveries per commit"),
+    (RECORD_SECONDS, Unit::Seconds, "Duration of a recording transaction, including the commit"),
     (ATTEMPT_SECONDS, Unit::Seconds, "How long an attempt took"),
-    (DELIVERED_SECONDS, Unit::Seconds, "From received to handled"),
+    (DELIVERED_SECONDS, Unit::Seconds, "Time from receiving an event to handling it"),
 ];
 
 /// Registers each metric's description with the recorder.

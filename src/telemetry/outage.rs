@@ -27,7 +27,7 @@ static OUTAGES: Mutex<Outages> = Mutex::new(Outages(BTreeMap::new()));
 /// Whether there is any outage. Requests read this flag without taking the lock.
 static TROUBLED: AtomicBool = AtomicBool::new(false);
 
-/// Notes the outcome of a step that runs again and again.
+/// Records the outcome of a recurring step, to detect when an outage begins or ends.
 pub(crate) fn noted<T>(step: &'static str, outcome: &sqlx::Result<T>) {
     match outcome {
         Ok(_) => went_well(step),
@@ -110,10 +110,10 @@ impl Cause {
         match self {
             Self::Database => "database.away: the database can't be reached: jobs wait, and requests get 503; retrying",
             Self::Connections(_) => {
-                "connections.used_up: handlers hold all of them, and others wait for `cx.tx()`: raise `database.worker_connections`, or \
-                 lower their `concurrency`"
+                "connections.used_up: handlers hold all worker connections, so `cx.tx()` has to wait: raise \
+                 `database.worker_connections`, or lower the handlers' `concurrency`"
             }
-            Self::Step(_) => "step.failing: it is tried again until it works",
+            Self::Step(_) => "step.failing: a database operation failed; retrying",
         }
     }
 

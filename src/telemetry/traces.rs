@@ -61,7 +61,7 @@ impl SpanContext {
 
     /// A new span of the same trace.
     pub(crate) fn child(self) -> Self {
-        // 0 is no valid id.
+        // Zero is not a valid span id.
         Self { span_id: rand::random::<u64>().max(1), ..self }
     }
 }

@@ -28,13 +28,13 @@ const QUIET: Duration = Duration::from_secs(60);
 /// Why spans were dropped.
 #[derive(Debug, thiserror::Error)]
 enum Dropped {
-    #[error("no HTTP client can be made; for https, are CA certificates installed?")]
+    #[error("the HTTP client can't be created; for https, are CA certificates installed?")]
     Client(#[source] reqwest::Error),
     #[error("the collector can't be reached")]
     Unreachable(#[source] reqwest::Error),
     #[error("the collector answered {0}")]
     Refused(StatusCode),
-    #[error("{0} spans came faster than the collector takes them; lower `traces.sample`")]
+    #[error("{0} spans were dropped because the collector is too slow; lower `traces.sample`")]
     TooMany(u64),
 }
 
@@ -58,7 +58,7 @@ impl Collector {
     pub(super) async fn run(mut self, mut queue: mpsc::Receiver<Item>, lost: Arc<AtomicU64>) {
         let client = match self.client() {
             Ok(client) => client,
-            Err(error) => return self.note(Err(Dropped::Client(error))),
+            Err(error) => return self.log_export_result(Err(Dropped::Client(error))),
         };
         let resource = resource();
         while let Some(first) = queue.recv().await {
@@ -77,11 +77,11 @@ impl Collector {
             }
             if !spans.is_empty() {
                 let sent = self.send(&client, &resource, spans).await;
-                self.note(sent);
+                self.log_export_result(sent);
             }
             match lost.swap(0, Ordering::Relaxed) {
                 0 => {}
-                spans => self.note(Err(Dropped::TooMany(spans))),
+                spans => self.log_export_result(Err(Dropped::TooMany(spans))),
             }
         }
     }
@@ -114,7 +114,7 @@ impl Collector {
     }
 
     /// Logs when spans start being dropped, and again once none has been dropped for a while.
-    fn note(&mut self, sent: Result<(), Dropped>) {
+    fn log_export_result(&mut self, sent: Result<(), Dropped>) {
         match (sent, self.last_failure) {
             (Err(error), before) => {
                 self.last_failure = Some(Instant::now());
