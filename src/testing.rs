@@ -236,7 +236,7 @@ pub async fn run_and_inspect<T>(
             (report.outcome, report.error) = (Outcome::of(&error.outcome()), Some(error.describe()));
         }
         Err(_) => {
-            (report.outcome, report.error) = (Outcome::Timeout, Some(format!("no end within {:?}", handler.timeout)))
+            (report.outcome, report.error) = (Outcome::Timeout, Some(format!("timed out after {:?}", handler.timeout)))
         }
     }
     report.answer = cx.take_answer().filter(|_| report.outcome == Outcome::Ok).map(|answer| Answer {

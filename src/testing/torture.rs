@@ -29,7 +29,7 @@ pub enum Torn {
     /// The handler fails although nothing crashed.
     #[error("the handler fails {when}: {error}")]
     Fails {
-        /// The run in question.
+        /// The scenario in which the handler failed.
         when: String,
         /// The handler's error.
         error: String,
@@ -120,7 +120,7 @@ pub async fn torture(handler: &Handler, event: Event, pool: &PgPool) -> Result<u
 /// The effects of some runs of one event.
 struct Effects {
     tables: Tables,
-    /// Id, topic and payload.
+    /// The id, topic and payload of each published message.
     messages: BTreeSet<(Uuid, String, String)>,
     calls: BTreeSet<(String, Uuid)>,
     reached: Vec<String>,
@@ -150,7 +150,7 @@ impl Effects {
                 messages.map(|(id, topic, payload)| (id, topic, if exact { payload } else { String::new() })).collect()
             };
             let (_, topic, _) = told(self).symmetric_difference(&told(other)).next()?.clone();
-            Some(format!("a message on `{topic}` is missing, is one too many, or has another id or payload"))
+            Some(format!("a message on `{topic}` is missing, is unexpected, or has a different id or payload"))
         };
         self.tables.difference(&other.tables, volatile).or_else(messages).or_else(calls)
     }
@@ -280,7 +280,7 @@ impl Victim<'_> {
                     return Ok((transaction, true));
                 }
                 Some(Ok(Err(error))) => return Err(fails(error.describe())),
-                Some(Err(_)) => return Err(fails(format!("no end within {:?}", self.handler.timeout))),
+                Some(Err(_)) => return Err(fails(format!("timed out after {:?}", self.handler.timeout))),
             }
         }
         Err(fails("it crashed twice".to_owned()))
