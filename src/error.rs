@@ -121,10 +121,11 @@ fn hint(error: &sqlx::Error) -> Option<&'static str> {
     let names_option = |text: &str| text.contains("unsupported startup parameter");
     match Refusal::of(error)? {
         Refusal::Password => Some(
-            "the password in `database.url` is wrong, or holds a character that was not escaped (write % as %25 and @ as %40)",
+            "the password in `database.url` is wrong, or contains an unescaped character (write % as %25 and @ as %40)",
         ),
         refusal if refusal == Refusal::OtherSession || names_option(error.as_database_error()?.message()) => Some(
-            "`database.url` leads to a pooler such as PgBouncer, so set `database.pooler` to true and `database.listen` to false",
+            "`database.url` points to a pooler such as PgBouncer, so set `database.pooler` to true and \
+             `database.listen` to false",
         ),
         _ => None,
     }

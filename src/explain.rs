@@ -17,7 +17,7 @@ pub(crate) struct Asked<'a> {
     /// Former secrets, to check whether the sender still signs with one.
     pub(crate) retired: &'a [Secret],
     pub(crate) max_body: usize,
-    /// Unix seconds.
+    /// The time of the verification, in seconds since the Unix epoch.
     pub(crate) now: i64,
 }
 
@@ -32,7 +32,7 @@ pub(crate) enum Answer {
     Refused(&'static str, Vec<Reason>),
 }
 
-/// A reason, and what to change.
+/// A possible reason for the refusal, with advice on how to fix it.
 #[derive(Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub(crate) struct Reason {
     /// The kind of reason, for scripts.
@@ -66,7 +66,7 @@ pub(crate) fn answer(asked: &Asked<'_>) -> Answer {
     let (body, largest) = (asked.request.body.len(), asked.max_body);
     if body > largest {
         let sentence = format!(
-            "its body has {body} bytes and `max_body` is {}, so it is refused unread: raise that if such events are real",
+            "its body has {body} bytes and `max_body` is {}, so it is not read: raise the limit to accept it",
             show_size(largest)
         );
         return refused("too_large", sentence);
@@ -84,8 +84,8 @@ pub(crate) fn answer(asked: &Asked<'_>) -> Answer {
         Ok(Verdict::Delivery(_)) => {
             let methods = asked.provider.methods.join(", ");
             let sentence = format!(
-                "it is signed, but came with {}, and {} sends events with {methods} only: a redirect on the way may have \
-                 changed it",
+                "it is signed, but came with {}, and {} sends events with {methods} only: a redirect may have \
+                 changed the method",
                 asked.request.method, asked.provider.title
             );
             return refused("method_not_expected", sentence);

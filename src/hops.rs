@@ -24,15 +24,15 @@ pub(crate) const MOST_MESSAGES: u32 = 16;
 /// Reads the hop count from a request's headers, or returns 0 if no gateway forwarded the request. If the header is
 /// repeated, the highest value is used.
 pub(crate) fn so_far<'h>(headers: impl IntoIterator<Item = (&'h str, &'h [u8])>) -> u32 {
-    counted(HEADER, headers)
+    read_counter(HEADER, headers)
 }
 
 /// Reads the length of the message chain from a delivery's headers, or returns 0 if the delivery is not a message.
 pub(crate) fn messages_so_far<'h>(headers: impl IntoIterator<Item = (&'h str, &'h [u8])>) -> u32 {
-    counted(MESSAGES, headers)
+    read_counter(MESSAGES, headers)
 }
 
-fn counted<'h>(header: &str, headers: impl IntoIterator<Item = (&'h str, &'h [u8])>) -> u32 {
+fn read_counter<'h>(header: &str, headers: impl IntoIterator<Item = (&'h str, &'h [u8])>) -> u32 {
     let said = headers.into_iter().filter(|(name, _)| *name == header);
     said.filter_map(|(_, value)| std::str::from_utf8(value).ok()?.trim().parse().ok()).max().unwrap_or(0)
 }

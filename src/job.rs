@@ -4,20 +4,20 @@
 //! ```text
 //! ready   → running   claimed, or next in its lane
 //! waiting → running   claimed when due, or hastened
-//! running → done      ended well
-//! running → waiting   failed with budget left, in place or outside its lane
+//! running → done      the handler succeeded
+//! running → waiting   failed with retries left; waits in its lane or outside it
 //! running → waiting   failed, and its lane halts
-//! running → waiting   snoozed: keeps its place, uses no attempt of the budget
-//! running → waiting   deferred: its breaker is open or its destination answered 429; uses no attempt of the budget
-//! running → held      waits for a person: its handler asks for approval, or a try may have had its effect
+//! running → waiting   snoozed: keeps its position; no failure is counted
+//! running → waiting   deferred: its breaker is open or its destination answered 429; no failure is counted
+//! running → held      awaits approval: its handler requires it, or an attempt may have taken effect
 //! held    → ready     approved
 //! held    → dead      cancelled: rejected, or nobody decided in time
 //! held    → superseded   a newer version of its key starts
 //! held    → stale     a newer version of its key was handled
-//! running → dead      budget or time spent, permanent, undecodable, or its transaction escaped
-//! running → ready     handed back before it ran
-//! running → ready     rescued from a silent worker, or cut off with its worker's stop
-//! running → dead      poison: rescued too often
+//! running → dead      no retries or time left, permanent error, undecodable, or the handler ended its transaction
+//! running → ready     returned to the queue before it ran
+//! running → ready     its worker stopped sending heartbeats, or interrupted it to shut down
+//! running → dead      poison: too many workers crashed while running it
 //! ready   → superseded   a newer version of its key starts
 //! waiting → superseded   a newer version of its key starts
 //! ready   → stale     a newer version of its key was handled
@@ -96,9 +96,9 @@ pub(crate) struct Policy {
     pub(crate) on_failure: OnFailure,
     /// How long a failing job may block its lane, with `on_failure = "block"`.
     pub(crate) block_for: Duration,
-    /// The job is poison once this many workers vanished while running it.
+    /// The job is marked dead as `poison` after this many workers have crashed while running it.
     pub(crate) rescues: u32,
-    /// How long a job may be snoozed in all.
+    /// The maximum total time for which a job may be snoozed.
     pub(crate) snooze_limit: Duration,
     /// Whether `give_up_after` also applies to deferrals. True for forwards: a destination may answer 429 for ever.
     /// False for functions: a dependency's breaker keeps probing, and the deferred jobs run once it closes.
@@ -329,7 +329,7 @@ fn given_up(after: Duration, wait: Duration, history: History) -> Option<Transit
     is_late.then_some(Transition::Dead(Death::GivenUp { after }))
 }
 
-/// The wait after this many failures.
+/// Returns the retry delay after this number of failures.
 fn scheduled(failures: u32, policy: &Policy, jitter: f64) -> Duration {
     let listed = policy.retry.get(failures.saturating_sub(1) as usize).or(policy.retry.last());
     match listed {
@@ -343,7 +343,7 @@ fn scheduled(failures: u32, policy: &Policy, jitter: f64) -> Duration {
     }
 }
 
-/// Full jitter over base × factor^(failures − 1), capped.
+/// Returns a random delay between zero and base × factor^(failures − 1). That upper bound is at most `backoff_cap`.
 fn backoff(failures: u32, policy: &Policy, jitter: f64) -> Duration {
     let growth = f64::from(policy.backoff_factor).powi(failures.saturating_sub(1).min(63) as i32);
     let ceiling = (policy.backoff_base.as_secs_f64() * growth).min(policy.backoff_cap.as_secs_f64());

@@ -36,7 +36,7 @@ pub(crate) struct PlannedSource {
     pub(crate) parks_conflicts: bool,
 }
 
-/// A handler on one source.
+/// A handler's subscription to one source.
 #[derive(Debug, Clone)]
 pub(crate) struct Subscription {
     pub(crate) id: i32,

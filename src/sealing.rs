@@ -29,7 +29,7 @@ const OVERHEAD: usize = NONCE + 16;
 /// Identifies a key.
 pub(crate) type KeyId = [u8; 8];
 
-/// The cipher with one key. Its output is nonce, ciphertext, tag.
+/// A cipher initialised with one key. Its output is the nonce, followed by the ciphertext and the authentication tag.
 #[derive(Clone)]
 pub(crate) struct Cipher(XChaCha20Poly1305);
 
@@ -39,7 +39,7 @@ impl Cipher {
         XChaCha20Poly1305::new_from_slice(key).ok().map(Self)
     }
 
-    /// Returns `None` above 256 GB, the cipher's limit.
+    /// Encrypts `plain` for this row. Returns `None` if the input exceeds the cipher's limit of 256 GB.
     pub(crate) fn seal(&self, plain: &[u8], row: &str) -> Option<Vec<u8>> {
         let nonce = XNonce::generate();
         let mut sealed = Vec::with_capacity(plain.len() + OVERHEAD);
@@ -101,7 +101,7 @@ pub(crate) struct SealingKeys {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Sealed {
     pub(crate) key: KeyId,
-    /// Nonce, ciphertext, tag.
+    /// The nonce, followed by the ciphertext and the authentication tag.
     pub(crate) bytes: Vec<u8>,
 }
 
@@ -114,9 +114,9 @@ pub(crate) enum Unopened {
         hex::encode(.0)
     )]
     KeyUnknown(KeyId),
-    #[error("it was sealed with the data key {0}, which was given up by `hookgate rewrap --forget`")]
+    #[error("it was sealed with the data key {0}, which was deleted by `hookgate rewrap --forget`")]
     Forgotten(i32),
-    #[error("it does not open with its own key: the row was altered, or moved from another one")]
+    #[error("it can't be decrypted with its key: the row was altered, or copied from another row")]
     Altered,
 }
 

@@ -1,7 +1,7 @@
 //! Classifies Postgres errors by SQLSTATE. The mapping is defined only here. This module does no I/O.
 //! <https://www.postgresql.org/docs/current/errcodes-appendix.html>
 
-/// Why Postgres refused something, in the groups that the callers tell apart.
+/// The category of a Postgres error. Errors that callers handle in the same way share a category.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Refusal {
     /// The connection failed, or the server lacks a resource such as memory, connections or disk space.
@@ -37,7 +37,7 @@ pub(crate) enum Refusal {
     Password,
     /// The table does not exist.
     NoTable,
-    /// The role may not do this.
+    /// The database role lacks a required privilege.
     NoRight,
     /// Another error in the statement.
     Statement,

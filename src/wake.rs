@@ -35,7 +35,7 @@ pub(crate) struct Wake {
 }
 
 impl Wake {
-    /// New work was committed.
+    /// Wakes the workers of all processes. Call this after committing new jobs.
     pub(crate) fn poke(&self) {
         self.local.notify_one();
         self.outward.notify_one();
@@ -46,7 +46,7 @@ impl Wake {
         self.local.notify_one();
     }
 
-    /// A handler's messages were committed.
+    /// Wakes this process's outbox relay. Call this after committing a handler's messages.
     pub(crate) fn poke_outbox(&self) {
         self.outbox.notify_one();
     }
@@ -78,12 +78,12 @@ pub(crate) async fn announce(operators: PgPool, wake: Arc<Wake>) {
 pub(crate) async fn listen(pools: Pools, wake: Arc<Wake>) {
     loop {
         // While the listener is down, the poll finds the work.
-        outage::noted("listen", &hear(&pools, &wake).await);
+        outage::noted("listen", &receive_notifications(&pools, &wake).await);
         tokio::time::sleep(RETRY).await;
     }
 }
 
-async fn hear(pools: &Pools, wake: &Wake) -> sqlx::Result<()> {
+async fn receive_notifications(pools: &Pools, wake: &Wake) -> sqlx::Result<()> {
     // Use a separate pool. A dropped listener sends UNLISTEN and waits for the reply, forever if the database's host
     // has vanished. In the workers' pool, that would leak a connection each time.
     let own = PgPoolOptions::new().max_connections(1).connect_lazy_with((*pools.worker.connect_options()).clone());
@@ -96,7 +96,7 @@ async fn hear(pools: &Pools, wake: &Wake) -> sqlx::Result<()> {
                 notification?;
                 wake.poke_local();
             }
-            Err(_) => answered(PATIENCE, still_hears(&pools.operator, &mut listener)).await?,
+            Err(_) => answered(PATIENCE, check_listener(&pools.operator, &mut listener)).await?,
         }
     }
 }
@@ -108,7 +108,7 @@ async fn listener(own: &PgPool) -> sqlx::Result<PgListener> {
 }
 
 /// Tests the listener by sending a notification and waiting to receive it, because a dead socket may report no error.
-async fn still_hears(operators: &PgPool, listener: &mut PgListener) -> sqlx::Result<()> {
+async fn check_listener(operators: &PgPool, listener: &mut PgListener) -> sqlx::Result<()> {
     session::notify(operators, CHANNEL).await?;
     listener.recv().await?;
     Ok(())

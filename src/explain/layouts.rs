@@ -75,7 +75,7 @@ fn signatures(name: &str, value: &str) -> Vec<Signature> {
             found.extend(of(text, &[("pair", key)]).map(|written| Signature { written, times }));
         }
     }
-    // `sha256=…`, `v0=…`, `HMAC-SHA256 …`
+    // The signature may have a prefix, as in `sha256=…`, `v0=…` or `HMAC-SHA256 …`.
     let prefix = value.find(['=', ' ', ':']).filter(|at| *at < LONGEST_PREFIX).map(|at| &value[..=at]);
     found.extend(of(value, &[]).map(|written| Signature { written, times: Vec::new() }));
     if let Some(prefix) = prefix {

@@ -76,12 +76,12 @@ pub(crate) struct Resolver {
 }
 
 impl Resolver {
-    /// For destinations that the operator configured.
+    /// Creates a resolver for destinations that the operator configured.
     pub(crate) fn of_operators(allow: &[Network], names: Option<Names>) -> Self {
         Self { word: Word::on, allow: allow.into(), names }
     }
 
-    /// For requests that a sender triggers: only public addresses.
+    /// Creates a resolver for outgoing requests that a sender triggers. It allows only public addresses.
     pub(crate) fn of_strangers() -> Self {
         Self { word: |_| Word::Owner, allow: Arc::default(), names: None }
     }

@@ -1,4 +1,4 @@
-//! Classifies IP addresses. Pure.
+//! Classifies IP addresses. This module does no I/O.
 //!
 //! Based on the registries of special addresses, <https://www.iana.org/assignments/iana-ipv4-special-registry> and
 //! <https://www.iana.org/assignments/iana-ipv6-special-registry>, and on the metadata addresses of clouds.
@@ -18,7 +18,7 @@ pub(super) enum Place {
 
 const METADATA: Place = Place::Special("where clouds hand out credentials");
 const NOBODY: Place = Place::Special("which is no destination's address; this machine is 127.0.0.1");
-const RESERVED: Place = Place::Special("which is reserved and no server's");
+const RESERVED: Place = Place::Special("which is a reserved address");
 const WRAPPED: Place = Place::Special("an IPv4 address in disguise; write the IPv4 address itself");
 
 impl Place {
