@@ -24,8 +24,8 @@ pub(super) struct Account {
 }
 
 impl Account {
-    /// The gateway's own user. For root: the owner of the existing cluster, else `postgres`, else `nobody`. These have
-    /// names, which initdb needs: it fails for a uid without a passwd entry.
+    /// Chooses the gateway's own user, unless that is root. For root, it tries the owner of the existing cluster, then
+    /// `postgres`, then `nobody`. An arbitrary uid would not work, because initdb needs a passwd entry.
     pub(super) async fn for_cluster(cluster: &Path) -> Result<Self, EmbeddedError> {
         let uid = rustix::process::geteuid().as_raw();
         if uid != 0 {
@@ -64,7 +64,7 @@ impl Account {
         command
     }
 
-    /// Gives a file or folder to this user, closed to everybody else.
+    /// Makes this user the owner of a file or folder, and sets its permissions to `mode`.
     pub(super) fn own(self, path: &Path, mode: u32) -> Result<(), EmbeddedError> {
         std::fs::set_permissions(path, Permissions::from_mode(mode))
             .map_err(EmbeddedError::io("set the permissions of", path))?;
@@ -76,7 +76,7 @@ impl Account {
 
     /// Refuses a path that belongs to another user. Postgres would refuse it too, with a less helpful message.
     pub(super) fn must_own(self, path: &Path) -> Result<(), EmbeddedError> {
-        let owner = std::fs::symlink_metadata(path).map_err(EmbeddedError::io("look at", path))?.uid();
+        let owner = std::fs::symlink_metadata(path).map_err(EmbeddedError::io("inspect", path))?.uid();
         if owner == self.uid {
             return Ok(());
         }

@@ -38,10 +38,10 @@ fn is_empty_or_missing(path: &Path) -> bool {
 pub(super) async fn create(folder: &Folder, binaries: &Binaries, account: Account) -> Result<(), EmbeddedError> {
     remove_unfinished(folder);
     let fresh = folder.path().join(format!("{UNFINISHED}{}", uuid::Uuid::now_v7().simple()));
-    fs::create_dir(&fresh).map_err(EmbeddedError::io("make", &fresh))?;
+    fs::create_dir(&fresh).map_err(EmbeddedError::io("create", &fresh))?;
     account.own(&fresh, 0o700)?;
 
-    tracing::info!(folder = %folder.path().display(), postgres = binaries.major(), "making the embedded Postgres cluster");
+    tracing::info!(folder = %folder.path().display(), postgres = binaries.major(), "creating the embedded Postgres cluster");
     let mut initdb = account.command(&binaries.program("initdb"));
     initdb.arg("-D").arg(&fresh).args(["-U", NAME, "-E", "UTF8", "--locale=C"]);
     // The socket's private folder controls access. The server does not listen on TCP, and rejects clients if an

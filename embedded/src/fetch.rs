@@ -16,15 +16,15 @@ pub(super) async fn fetch(servers: &Path, major: u32) -> Result<PathBuf, String>
     fs::create_dir_all(servers).map_err(|error| error.to_string())?;
     // The folder is created by the gateway's user, perhaps as a private one, but the server's user must be able to
     // enter it.
-    open(servers)?;
+    make_world_readable(servers)?;
 
     let (version, archive) = get_archive(URL, &version).await.map_err(|error| error.to_string())?;
     let installed = servers.join(version.to_string());
     extract(URL, &archive, &installed).await.map_err(|error| error.to_string())?;
-    open(&installed)?;
+    make_world_readable(&installed)?;
     Ok(installed.join("bin"))
 }
 
-fn open(folder: &Path) -> Result<(), String> {
+fn make_world_readable(folder: &Path) -> Result<(), String> {
     fs::set_permissions(folder, Permissions::from_mode(0o755)).map_err(|error| error.to_string())
 }

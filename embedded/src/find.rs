@@ -11,7 +11,8 @@ use super::{EmbeddedError, Options};
 /// The major versions that hookgate is tested with.
 const SUPPORTED: std::ops::RangeInclusive<u32> = 14..=18;
 
-/// (parent folder, prefix of its entries, subfolder with the programs). An empty prefix matches every entry.
+/// The folders where distributions install Postgres. Each tuple has a parent folder, a name prefix for that folder's
+/// entries, and the subfolder with the programs. An empty prefix matches every entry.
 const DISTRIBUTIONS: &[(&str, &str, &str)] = &[
     ("/usr/lib/postgresql", "", "bin"),          // Debian, Ubuntu
     ("/usr", "pgsql-", "bin"),                   // PGDG packages for RHEL and SUSE
@@ -51,7 +52,7 @@ pub(super) async fn obtain(
 ) -> Result<Binaries, EmbeddedError> {
     let places = match &options.pg_bin {
         Some(named) => {
-            vec![std::path::absolute(named).map_err(EmbeddedError::io("make sense of", named))?]
+            vec![std::path::absolute(named).map_err(EmbeddedError::io("resolve the path", named))?]
         }
         None => places(folder).await,
     };
@@ -62,7 +63,7 @@ pub(super) async fn obtain(
     if let Some(chosen) = choose(&found, needed) {
         return Ok(chosen);
     }
-    // A configured folder is binding, so no download replaces it.
+    // If the user configured a folder, never download a server instead.
     let fetch = match options.fetch && options.pg_bin.is_none() {
         true => match download(folder, account, needed).await {
             Ok(fetched) => return Ok(fetched),
@@ -79,7 +80,7 @@ fn choose(found: &[Binaries], needed: Option<u32>) -> Option<Binaries> {
         Some(major) => candidate.major == major,
         None => SUPPORTED.contains(&candidate.major),
     };
-    // `max_by_key` keeps the last of equals. The list is reversed, so that the first place searched wins.
+    // On a tie, `max_by_key` returns the last element. The list is reversed, so that the first place searched wins.
     found.iter().rev().filter(fits).max_by_key(|candidate| candidate.major).cloned()
 }
 
@@ -97,7 +98,7 @@ fn refusal(
     }
     let looked = match named {
         Some(named) => format!(" in {}", named.display()),
-        None => " on the PATH, through pg_config or where distributions put it".to_owned(),
+        None => " on the PATH, through pg_config or in the usual installation folders".to_owned(),
     };
     let others = if list.is_empty() { String::new() } else { format!(" (only {})", list.join(", ")) };
     EmbeddedError::NoServer {
@@ -111,7 +112,9 @@ fn refusal(
 async fn download(folder: &Folder, account: Account, needed: Option<u32>) -> Result<Binaries, String> {
     let major = needed.unwrap_or(*SUPPORTED.end());
     let installed = super::fetch::fetch(&folder.servers(), major).await?;
-    probe(&installed, account).await.ok_or_else(|| format!("what came into {} does not run", installed.display()))
+    probe(&installed, account)
+        .await
+        .ok_or_else(|| format!("the downloaded server in {} can't be run", installed.display()))
 }
 
 #[cfg(not(feature = "fetch-postgres"))]
@@ -119,8 +122,8 @@ async fn download(_: &Folder, _: Account, _: Option<u32>) -> Result<Binaries, St
     Err("this hookgate was built without the feature `fetch-postgres`".to_owned())
 }
 
-/// Runs `postgres --version` as the server's user. This also detects closed folders, wrong architectures and missing
-/// libraries.
+/// Runs `postgres --version` as the server's user. This also detects inaccessible folders, wrong architectures and
+/// missing libraries.
 async fn probe(place: &Path, account: Account) -> Option<Binaries> {
     let server = place.join("postgres");
     if !["postgres", "initdb", "pg_ctl"].iter().all(|name| place.join(name).is_file()) {
@@ -160,8 +163,8 @@ async fn places(folder: &Folder) -> Vec<PathBuf> {
     places
 }
 
-/// The folder itself, or the folder of the program that `path` leads to. Links are followed, because the other programs
-/// may not be beside the link.
+/// Returns `path` if it is a folder, or else the folder that contains the program. Links are followed, because the
+/// other programs may not be beside the link.
 fn bin_folder(path: &str) -> Option<PathBuf> {
     let real = fs::canonicalize(path).ok()?;
     if real.is_dir() { Some(real) } else { real.parent().map(Path::to_owned) }

@@ -59,7 +59,7 @@ pub(super) async fn prepare(options: &Options) -> Result<(Folder, Account), Embe
     let moved_before = has_cluster(&fallback) && !has_cluster(&wanted);
     if closed.is_none() && !moved_before {
         make(&wanted, account)?;
-        // A strict umask may have closed the parent folders that were just created.
+        // With a strict umask, the server's user may be unable to enter the parent folders that were just created.
         return match closed_ancestor(&wanted, account) {
             None => Ok((Folder(wanted), account)),
             Some(parent) => Err(EmbeddedError::Unreachable { folder: wanted, parent, uid: account.uid }),
@@ -71,8 +71,8 @@ pub(super) async fn prepare(options: &Options) -> Result<(Folder, Account), Embe
         wanted = %wanted.display(),
         used = %fallback.display(),
         closed = %closed.as_deref().unwrap_or(Path::new("-")).display(),
-        "the embedded Postgres keeps its data in another folder than asked for, \
-         because its user cannot enter (or could not, when the data was made) the wanted one"
+        "the embedded Postgres uses a fallback data folder, \
+         because its user cannot enter the configured folder, or could not when the data was created"
     );
     make(&fallback, account)?;
     match closed_ancestor(&fallback, account) {
@@ -90,15 +90,15 @@ fn make(folder: &Path, account: Account) -> Result<(), EmbeddedError> {
     if folder.is_dir() {
         return Ok(());
     }
-    fs::create_dir_all(folder).map_err(EmbeddedError::io("make the data folder", folder))?;
+    fs::create_dir_all(folder).map_err(EmbeddedError::io("create the data folder", folder))?;
     account.own(folder, 0o700)
 }
 
 /// Makes a path absolute and follows links as far as the path exists, so that every parent checked is a real one.
 fn resolve(path: &Path) -> Result<PathBuf, EmbeddedError> {
-    let absolute = std::path::absolute(path).map_err(EmbeddedError::io("make sense of", path))?;
+    let absolute = std::path::absolute(path).map_err(EmbeddedError::io("resolve the path", path))?;
     let existing = absolute.ancestors().find(|ancestor| ancestor.exists()).unwrap_or(Path::new("/"));
-    let real = existing.canonicalize().map_err(EmbeddedError::io("look at", existing))?;
+    let real = existing.canonicalize().map_err(EmbeddedError::io("inspect", existing))?;
     let rest = absolute.strip_prefix(existing).unwrap_or(Path::new(""));
     // Joining an empty rest would add a trailing slash.
     Ok(if rest.as_os_str().is_empty() { real } else { real.join(rest) })
@@ -136,13 +136,13 @@ fn may_enter(bits: &Bits, account: Account) -> bool {
     bits.mode & search != 0
 }
 
-/// A readable name that differs for two wanted folders with the same last name.
+/// Returns a readable name for the fallback folder. The hash separates paths that have the same last component.
 fn subfolder_for(wanted: &Path) -> String {
     let name = wanted.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
     format!("{name}-{}", short_hash(wanted))
 }
 
-/// Eight hex digits that stand for a path.
+/// Returns the first eight hex digits of the path's SHA-256 hash.
 pub(super) fn short_hash(path: &Path) -> String {
     hex::encode(&Sha256::digest(path.as_os_str().as_encoded_bytes())[..4])
 }

@@ -2,10 +2,10 @@
 //!
 //! The cluster is durable (fsync on), reachable only through a private Unix socket, and survives a crash of the
 //! gateway. Any number of gateways on one machine may share a folder: the first starts the server, the others attach,
-//! and the last to leave stops it. The server of a killed gateway is reused. A server that was itself killed is
-//! recovered, at once while a gateway runs.
+//! and the last to leave stops it. The server of a killed gateway is reused. If the server itself is killed, a running
+//! gateway restarts it at once; otherwise the next gateway to start does.
 //!
-//! Not supported: network access, several machines on one folder, major version upgrades.
+//! The crate does not support network access, sharing a folder between machines, or major version upgrades.
 //!
 //! Two lock files coordinate the gateways. A gateway holds `starting.lock` exclusively while it starts, attaches or
 //! stops, so these never overlap. Every gateway that uses the server holds `gateways.lock` shared; a gateway that can
@@ -37,9 +37,9 @@ use folder::Folder;
 pub use error::EmbeddedError;
 
 /// Time between two checks that the server runs.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest time between two attempts to start the server.
-const SELDOM: Duration = Duration::from_secs(60);
+const MAX_RESTART_DELAY: Duration = Duration::from_secs(60);
 
 /// The only role and the only database of the embedded server.
 const NAME: &str = "hookgate";
@@ -59,7 +59,8 @@ pub struct Options {
 }
 
 impl Options {
-    /// The defaults for a data folder: look everywhere, download if built with `fetch-postgres`.
+    /// Returns the default options for a data folder. They search all usual locations for a server, and allow a
+    /// download if the feature `fetch-postgres` is enabled.
     pub fn new(data: impl Into<PathBuf>) -> Self {
         Self {
             data: data.into(),
@@ -100,7 +101,7 @@ impl Embedded {
     ///
     /// # Errors
     ///
-    /// When no server can be had, or the folder cannot be used; the message says what to change.
+    /// Fails if no server can be found or downloaded, or if the folder can't be used. The message says what to change.
     pub async fn start(options: &Options) -> Result<Self, EmbeddedError> {
         let (folder, account) = folder::prepare(options).await?;
         let starting = lock::exclusive(&folder.starting_lock()).await?;
@@ -129,21 +130,21 @@ impl Embedded {
         let (durable, folder, binaries, account) =
             (self.durable, self.folder.clone(), self.binaries.clone(), self.account);
         async move {
-            let mut wait = LOOK;
+            let mut wait = POLL_INTERVAL;
             loop {
                 tokio::time::sleep(wait).await;
                 wait = match server::restart_if_gone(durable, &folder, &binaries, account).await {
-                    Ok(()) => LOOK,
+                    Ok(()) => POLL_INTERVAL,
                     Err(error) => {
-                        tracing::error!(%error, "embedded.not_restarted: tried again, ever more seldom");
-                        (wait * 2).min(SELDOM)
+                        tracing::error!(%error, "embedded.not_restarted: the restart failed; retrying with backoff");
+                        (wait * 2).min(MAX_RESTART_DELAY)
                     }
                 };
             }
         }
     }
 
-    /// How to connect: the private socket, user and database `hookgate` (its superuser).
+    /// Returns options for connecting over the private socket to the database `hookgate`, as the superuser `hookgate`.
     pub fn connect_options(&self) -> PgConnectOptions {
         connect_options(&self.socket, self.port)
     }

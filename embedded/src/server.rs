@@ -22,11 +22,11 @@ const STOP_LIMIT: Duration = Duration::from_secs(300);
 /// How long a running server may refuse connections before the start fails.
 const ANSWER_LIMIT: Duration = Duration::from_secs(60);
 /// How long one attempt to connect may take.
-const KNOCK_LIMIT: Duration = Duration::from_secs(5);
+const CONNECT_LIMIT: Duration = Duration::from_secs(5);
 /// SQLSTATE of a server that is starting, recovering or shutting down.
 const CANNOT_CONNECT_NOW: &str = "57P03";
-/// How long to wait for the remains of a killed server. Its backends notice its death at their next wait and keep its
-/// shared memory until then.
+/// How long to wait for the remaining processes of a killed server to exit. Its backends notice its death at their next
+/// wait and keep its shared memory until then.
 const LEFTOVER_LIMIT: Duration = Duration::from_secs(15);
 const RETRY: Duration = Duration::from_millis(100);
 /// A log file larger than this is renamed when the server starts. While the server runs, the log only grows.
@@ -57,7 +57,7 @@ pub(super) async fn start_or_attach(
             started = start(durable, folder, binaries, account).await?;
             continue;
         };
-        let refusal = match knock(&running).await {
+        let refusal = match try_connect(&running).await {
             Ok(()) => return Ok((running, !started)),
             Err(refusal) => refusal,
         };
@@ -94,19 +94,19 @@ struct Refusal {
 }
 
 /// Tries to connect. The limit is needed because a process stopped by a signal accepts connections but never answers.
-async fn knock(running: &Running) -> Result<(), Refusal> {
-    let knocking = async {
+async fn try_connect(running: &Running) -> Result<(), Refusal> {
+    let connecting = async {
         let mut connection = PgConnection::connect_with(&connect_options(&running.socket, running.port)).await?;
         connection.ping().await?;
         connection.close().await
     };
-    match tokio::time::timeout(KNOCK_LIMIT, knocking).await {
+    match tokio::time::timeout(CONNECT_LIMIT, connecting).await {
         Ok(Ok(())) => Ok(()),
         Ok(Err(error)) => {
             let code = error.as_database_error().and_then(|refused| refused.code());
             Err(Refusal { recovering: code.as_deref() == Some(CANNOT_CONNECT_NOW), reason: error.to_string() })
         }
-        Err(_) => Err(Refusal { reason: "it is silent".to_owned(), recovering: false }),
+        Err(_) => Err(Refusal { reason: "the connection timed out".to_owned(), recovering: false }),
     }
 }
 
@@ -154,8 +154,8 @@ fn pg_ctl(folder: &Folder, binaries: &Binaries, account: Account, limit: Duratio
     command
 }
 
-/// The running server of a cluster. There is none if the file's pid belongs to no process, to a zombie or to another
-/// program. Pids start over when a container restarts.
+/// Returns the cluster's running server. Returns `None` if the pid in the pid file is unused, or belongs to a zombie or
+/// another program. Pids are reused when a container restarts.
 fn postmaster(cluster: &Path) -> Option<Running> {
     let running = parse(&fs::read_to_string(pid_file(cluster)).ok()?)?;
     is_postgres(running.pid).then_some(running)
@@ -192,7 +192,7 @@ fn is_server_program(word: &[u8]) -> bool {
     name.starts_with(b"postgres") || name == b"postmaster"
 }
 
-/// A process that we may not signal exists too.
+/// Returns whether the process exists, even if we lack permission to signal it.
 fn exists(pid: i32) -> bool {
     match Pid::from_raw(pid) {
         Some(pid) => !matches!(test_kill_process(pid), Err(rustix::io::Errno::SRCH)),

@@ -1,4 +1,4 @@
-//! The server's settings, written anew at every start.
+//! Writes the server's settings file at every start.
 
 use std::fs::File;
 use std::io::Write;

@@ -22,7 +22,7 @@ pub(super) fn prepare(folder: &Folder, account: Account) -> Result<PathBuf, Embe
     match DirBuilder::new().mode(0o700).create(&socket) {
         Ok(()) => account.own(&socket, 0o700)?,
         Err(error) if error.kind() == ErrorKind::AlreadyExists => take_over(&socket, account)?,
-        Err(error) => return Err(EmbeddedError::io("make the socket folder", &socket)(error)),
+        Err(error) => return Err(EmbeddedError::io("create the socket folder", &socket)(error)),
     }
     Ok(socket)
 }
@@ -37,7 +37,7 @@ fn place(data: &Path) -> PathBuf {
 /// Checks a folder that already exists. In `/tmp` any user may have created it, so links and other users' folders are
 /// refused.
 fn take_over(socket: &Path, account: Account) -> Result<(), EmbeddedError> {
-    let found = fs::symlink_metadata(socket).map_err(EmbeddedError::io("look at", socket))?;
+    let found = fs::symlink_metadata(socket).map_err(EmbeddedError::io("inspect", socket))?;
     if !found.is_dir() || found.mode() & 0o077 != 0 {
         return Err(EmbeddedError::NotPrivate { path: socket.to_owned() });
     }
