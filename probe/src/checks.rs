@@ -13,7 +13,7 @@ use crate::plan::Plan;
 use crate::report::{Check, Finding, Outcome, Report};
 use crate::state::Change;
 
-/// How often two requests are sent at once. A race is not lost each time.
+/// The number of rounds in the `race` check. A race condition may not show in a single round.
 const RACES: usize = 5;
 
 /// The first request, which the later checks repeat.
@@ -32,7 +32,7 @@ impl Plan {
         let mut findings = vec![finding(Check::Once, held, begun.elapsed())];
         for check in &self.checks {
             if findings[0].outcome == Outcome::Failed {
-                let detail = "one request alone does not make one record".to_owned();
+                let detail = "the first request did not create exactly one record".to_owned();
                 findings.push(Finding { check: *check, outcome: Outcome::Skipped, detail, took: Duration::ZERO });
                 continue;
             }
@@ -50,7 +50,8 @@ impl Plan {
         Ok(Report { subject, findings })
     }
 
-    /// The outer error means that nothing can be checked.
+    /// Sends the first request and checks that it creates one record. The inner error means that this check failed. The
+    /// outer error means that no check can run.
     async fn once(&self) -> Result<(First, Result<String, Trouble>), Trouble> {
         let intent = Intent::new();
         let before = self.read(&intent).await?;
@@ -90,10 +91,10 @@ impl Plan {
         let before = self.read(&first.intent).await?;
         let answer = self.deliver(&first.request).await?;
         let changes = self.changes(&first.intent, before).await?;
-        nothing_made("the second identical request", &changes)?;
+        expect_no_change("the second identical request", &changes)?;
         match self.expect.repeat {
-            Some(wanted) => self.answered(wanted, "the second identical request", &answer)?,
-            None => self.accepted("the second identical request", &answer)?,
+            Some(wanted) => self.expect_status(wanted, "the second identical request", &answer)?,
+            None => self.expect_success("the second identical request", &answer)?,
         }
         self.same_id(&first.answer, &answer)?;
         Ok(format!("the second identical request changed nothing: {}", list(&changes)))
@@ -103,9 +104,9 @@ impl Plan {
         let before = self.read(&first.intent).await?;
         let answer = self.send(self.open().await?, self.request(&first.intent, true)?).await?;
         let changes = self.changes(&first.intent, before).await?;
-        nothing_made("another body under the same key", &changes)?;
+        expect_no_change("another body under the same key", &changes)?;
         let wanted = self.expect.other_body;
-        self.answered(wanted, "another body under the same key", &answer)?;
+        self.expect_status(wanted, "another body under the same key", &answer)?;
         Ok(format!("another body under the same key was answered {wanted} and changed nothing: {}", list(&changes)))
     }
 
@@ -124,9 +125,9 @@ impl Plan {
                 }
             }
             let changes = self.changes(&intent, before).await?;
-            one_made("two identical requests at once", &changes)?;
+            expect_one_record("two identical requests at once", &changes)?;
             for answer in &answers {
-                self.accepted("one of two identical requests at once", answer)?;
+                self.expect_success("one of two identical requests at once", answer)?;
             }
             self.same_id(&answers[0], &answers[1])?;
         }
@@ -143,21 +144,21 @@ impl Plan {
             // The service may still work on the first try, although its connection is closed.
             sleep(usual * 2).await;
             let changes = self.changes(&intent, before).await?;
-            one_made("a request that was sent again after its answer was lost", &changes)?;
-            self.accepted("a request that was sent again after its answer was lost", &answer)?;
+            expect_one_record("a request that was sent again after its answer was lost", &changes)?;
+            self.expect_success("a request that was sent again after its answer was lost", &answer)?;
         }
         Ok("a request that was sent again after its answer was lost made one record".to_owned())
     }
 
-    fn answered(&self, wanted: u16, who: &str, answer: &Answer) -> Result<(), Trouble> {
+    fn expect_status(&self, wanted: u16, who: &str, answer: &Answer) -> Result<(), Trouble> {
         if answer.status.as_u16() == wanted {
             return Ok(());
         }
         Err(Trouble::new(format!("{who} must be answered {wanted}, but was answered {}", self.summary(answer))))
     }
 
-    /// A try succeeds, or gets the answer of a repeated request.
-    fn accepted(&self, who: &str, answer: &Answer) -> Result<(), Trouble> {
+    /// Checks that the response is a success or has the status in `expect.repeat`.
+    fn expect_success(&self, who: &str, answer: &Answer) -> Result<(), Trouble> {
         if answer.is_success() || self.expect.repeat == Some(answer.status.as_u16()) {
             return Ok(());
         }
@@ -188,8 +189,8 @@ fn id(answer: &Answer, pointer: &str) -> Option<Value> {
     serde_json::from_slice::<Value>(&answer.body).ok()?.pointer(pointer).cloned()
 }
 
-/// A request whose effect is there already must change nothing.
-fn nothing_made(who: &str, changes: &[Change]) -> Result<(), Trouble> {
+/// Checks that a repeated request changed no records.
+fn expect_no_change(who: &str, changes: &[Change]) -> Result<(), Trouble> {
     match changes.iter().find(|change| change.made() != 0) {
         None => Ok(()),
         Some(change) if change.made() == 1 => Err(Trouble::new(format!("{who} made a second record: {change}"))),
@@ -197,8 +198,8 @@ fn nothing_made(who: &str, changes: &[Change]) -> Result<(), Trouble> {
     }
 }
 
-/// All tries of a new request together must make one record.
-fn one_made(who: &str, changes: &[Change]) -> Result<(), Trouble> {
+/// Checks that a request and its retries together created exactly one record.
+fn expect_one_record(who: &str, changes: &[Change]) -> Result<(), Trouble> {
     match changes.iter().find(|change| change.made() != 1) {
         None => Ok(()),
         Some(change) => Err(Trouble::new(format!("{who} made {}: {change}", records(change.made())))),

@@ -1,5 +1,5 @@
-//! Checks a client: does it try again under the same key after an answer was lost? The mock takes the place of the service, so nothing
-//! real happens.
+//! Checks that a client retries with the same key after a lost response. The client calls a mock instead of the real
+//! service, so the check has no real effects.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
@@ -71,8 +71,8 @@ impl Client {
             .map_err(|_| {
                 Trouble::new(format!("the client `{program}` did not end within {:?}: set `timeout`", self.timeout))
             })?
-            .map_err(|error| Trouble::new(format!("the client `{program}` was lost: {error}")))?;
-        let held = judge(&mock.calls())?;
+            .map_err(|error| Trouble::new(format!("waiting for the client `{program}` failed: {error}")))?;
+        let held = check_retries(&mock.calls())?;
         let (outcome, detail) = match held {
             Ok(_) if !status.success() => {
                 (Outcome::Failed, format!("the client tried again under the same key, but ended with {status}"))
@@ -85,8 +85,9 @@ impl Client {
     }
 }
 
-/// Looks for the next try of each request whose answer was lost. The outer error means that nothing can be checked.
-fn judge(calls: &[Call]) -> Result<Result<String, String>, Trouble> {
+/// Checks that each request whose response was lost was retried with the same key. The outer error means that nothing
+/// can be checked.
+fn check_retries(calls: &[Call]) -> Result<Result<String, String>, Trouble> {
     let same_route = |one: &Call, other: &Call| (&one.method, &one.path) == (&other.method, &other.path);
     if let Some(call) = calls.iter().find(|call| call.key.is_none() && call.status == 400) {
         return Ok(Err(format!("the client sent {} {} without a valid Idempotency-Key", call.method, call.path)));

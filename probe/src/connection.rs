@@ -1,5 +1,5 @@
-//! Sends a request on a connection of its own. A client with a pool would send some lost requests again by itself, and this would hide the very
-//! faults that a probe looks for.
+//! Sends a request on a connection of its own. A pooled HTTP client would retry some requests automatically, which
+//! would hide the bugs that the probe looks for.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,9 +36,9 @@ pub(crate) struct Answer {
 /// The moment at which a connection is cut.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Cut {
-    /// So long after the request was sent. The service may still be working.
+    /// Disconnects this long after sending the request. The service may still be working.
     After(Duration),
-    /// When the answer comes. The service has done its work.
+    /// Disconnects when the response arrives. The service has done its work.
     AtAnswer,
 }
 
@@ -51,7 +51,7 @@ pub(crate) struct Connection {
 impl Connection {
     pub(crate) async fn open(target: &Target) -> Result<Self, BoxError> {
         let found = lookup_host((target.host.as_str(), target.port)).await?;
-        // `localhost` is a name too, and could lead elsewhere.
+        // Check the resolved addresses, because even `localhost` could resolve to another machine.
         let addresses: Vec<_> = found.filter(|address| !target.only_here || address.ip().is_loopback()).collect();
         if addresses.is_empty() {
             return Err(format!("{} has no address on this machine", target.host).into());
@@ -104,7 +104,8 @@ fn tls() -> Result<ClientConfig, BoxError> {
 }
 
 impl Answer {
-    /// Whether the request was carried out. An answer that sends the caller to another address has not done so, except after a form.
+    /// Whether the request was carried out. Redirects count as failures, except for 302 and 303, which are the usual
+    /// responses to a submitted form.
     pub(crate) fn is_success(&self) -> bool {
         self.status.is_success() || [StatusCode::FOUND, StatusCode::SEE_OTHER].contains(&self.status)
     }

@@ -18,14 +18,14 @@ use crate::state::{Change, Place, Reading, State};
 use crate::template::Template;
 
 const USER_AGENT: HeaderValue = HeaderValue::from_static(concat!("hookgate-probe/", env!("CARGO_PKG_VERSION")));
-/// The pause before a request is sent again whose first try is still running.
+/// The delay before a retry if the first attempt is still running.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// A request as it goes over a connection.
+/// An HTTP request that is ready to send.
 pub(crate) type Outgoing = Request<Full<Bytes>>;
 
 impl Plan {
-    /// The request of an intent. With `other`, it has another body under the same key.
+    /// Builds the request for an intent. If `other` is true, the request has the same key but a different body.
     pub(crate) fn request(&self, intent: &Intent, other: bool) -> Result<Outgoing, Trouble> {
         let body = match &self.other_body {
             Some(template) if other => intent.fill(template),
@@ -48,7 +48,7 @@ impl Plan {
             lines.insert(header::HOST, host);
         }
         lines.insert(header::USER_AGENT, USER_AGENT);
-        // Inserted one by one: a scenario's own `Host` or `User-Agent` replaces the usual one.
+        // Use `insert`, so that a scenario's own `Host` or `User-Agent` replaces the default.
         for (name, value) in headers.fill(intent) {
             lines.insert(name, value);
         }
@@ -81,7 +81,7 @@ impl Plan {
         }
     }
 
-    /// Sends a request as a patient caller does: while another try is running, it waits and sends the request again.
+    /// Sends a request, and retries until the timeout while the service reports that another attempt is running.
     pub(crate) async fn deliver(&self, request: &Outgoing) -> Result<Answer, Trouble> {
         let until = Instant::now() + self.timeout;
         loop {
@@ -107,7 +107,7 @@ impl Plan {
         status == self.expect.running && self.expect.repeat != Some(status)
     }
 
-    /// An answer in a message: its status and the beginning of its body.
+    /// Formats a response's status and the beginning of its body for an error message.
     pub(crate) fn summary(&self, answer: &Answer) -> String {
         let body = self.secrets.excerpt(&answer.body);
         let place = answer.location().map(|place| format!(" (Location: {})", self.secrets.excerpt(place.as_bytes())));
@@ -132,7 +132,7 @@ impl Plan {
         Ok(readings)
     }
 
-    /// The values now, compared with earlier ones.
+    /// Reads the state again, and pairs each value with its earlier reading.
     pub(crate) async fn changes(
         &self,
         intent: &Intent,
@@ -157,7 +157,7 @@ impl Plan {
                 return Err(Trouble::new(format!("the state can't be read: GET {place} was answered {told}")));
             }
         };
-        Ok((state.label(&place), self.shown(reading)))
+        Ok((state.label(&place), self.mask_secrets(reading)))
     }
 
     async fn run_command(&self, state: &State, words: &[String]) -> Result<(String, Reading), Trouble> {
@@ -176,11 +176,11 @@ impl Plan {
         }
         let reading =
             state.find(&output.stdout).map_err(|trouble| Trouble::new(format!("the output of {program} {trouble}")))?;
-        Ok((state.label(&program), self.shown(reading)))
+        Ok((state.label(&program), self.mask_secrets(reading)))
     }
 
     /// Masks secrets in the reading, because a service may show one in an id.
-    fn shown(&self, reading: Reading) -> Reading {
+    fn mask_secrets(&self, reading: Reading) -> Reading {
         match reading {
             Reading::Id(id) => Reading::Id(self.secrets.hide(&id)),
             other => other,
@@ -188,7 +188,7 @@ impl Plan {
     }
 }
 
-/// An error and its causes, as one line.
+/// Formats an error and its causes as one line.
 fn with_causes(error: &(dyn std::error::Error + 'static)) -> String {
     let causes = std::iter::successors(Some(error), |error| error.source());
     let mut told = String::new();

@@ -13,7 +13,7 @@ use crate::template::Template;
 #[derive(Clone, Default)]
 pub(crate) struct Headers(Vec<(HeaderName, Template)>);
 
-/// Without the values, which hold secrets.
+/// Omits the header values, because they may contain secrets.
 impl fmt::Debug for Headers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_list().entries(self.0.iter().map(|(name, _)| name)).finish()
@@ -21,7 +21,7 @@ impl fmt::Debug for Headers {
 }
 
 impl Headers {
-    /// Adds the lines of a table of the scenario. A line replaces an earlier one with the same name.
+    /// Adds the headers from a TOML table of the scenario. A header replaces an earlier one with the same name.
     pub(crate) fn add(
         &mut self,
         setting: &str,
@@ -33,12 +33,12 @@ impl Headers {
         for (name, text) in lines {
             let setting = format!("`{setting}.{name}`");
             let Ok(header) = HeaderName::from_bytes(name.as_bytes()) else {
-                complaints.push(format!("{setting} is no name of a header"));
+                complaints.push(format!("{setting} is not a valid header name"));
                 continue;
             };
             if [AUTHORIZATION, COOKIE, PROXY_AUTHORIZATION].contains(&header) && !text.contains("${") {
                 complaints.push(format!(
-                    "{setting} holds a secret in clear: put it into an environment variable and write \"${{NAME}}\" in its place"
+                    "{setting} holds a plaintext secret: move it to an environment variable and write \"${{NAME}}\""
                 ));
                 continue;
             }
@@ -49,21 +49,21 @@ impl Headers {
                     continue;
                 }
             };
-            // Filled-in places are letters and digits. So if one example is valid, all are.
+            // Placeholders expand to letters and digits only, so it is enough to validate one expansion.
             if HeaderValue::from_str(&Intent::new().fill(&value)).is_err() {
-                complaints.push(format!("{setting} has a character that no header can have, such as a line break"));
+                complaints.push(format!("{setting} has a character that is invalid in a header, such as a line break"));
             }
             self.0.retain(|(other, _)| *other != header);
             self.0.push((header, value));
         }
     }
 
-    /// Whether a line has this place.
+    /// Returns whether any header value contains this placeholder.
     pub(crate) fn has(&self, place: &str) -> bool {
         self.0.iter().any(|(_, value)| value.has(place))
     }
 
-    /// The lines of one request.
+    /// Returns the headers for a request, with their placeholders filled in.
     pub(crate) fn fill(&self, intent: &Intent) -> impl Iterator<Item = (HeaderName, HeaderValue)> {
         self.0.iter().filter_map(|(name, value)| {
             let mut value = HeaderValue::from_str(&intent.fill(value)).ok()?;
@@ -85,7 +85,7 @@ fn value(text: &str, env: &BTreeMap<String, String>, secrets: &mut Secrets) -> R
         }
         secrets.add(name, secret);
         template.append(Template::new(before, is_place));
-        // Added as text, so that braces in a secret stay as they are.
+        // Add the secret as literal text, so that braces in it are not read as placeholders.
         template.push(secret.clone());
         rest = after;
     }

@@ -1,4 +1,4 @@
-//! The values that one request has in all its tries.
+//! The placeholder values that a request shares with its retries.
 
 use uuid::Uuid;
 
@@ -7,7 +7,7 @@ use crate::template::Template;
 const KEY: &str = "key";
 const RANDOM: &str = "random";
 
-/// Whether a scenario's text can have a place with this name.
+/// Returns whether `name` is a placeholder that scenarios can use.
 pub(crate) fn is_place(name: &str) -> bool {
     [KEY, RANDOM].contains(&name)
 }
@@ -24,7 +24,7 @@ impl Intent {
         Self { key: text(), random: text() }
     }
 
-    /// Another request under the same key.
+    /// Returns an intent with the same key but a new random value.
     pub(crate) fn other(&self) -> Self {
         Self { key: self.key.clone(), random: text() }
     }

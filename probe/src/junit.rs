@@ -1,4 +1,4 @@
-//! JUnit XML, which most CI systems show.
+//! Formats reports as JUnit XML, which most CI systems can display.
 
 use std::fmt::Write as _;
 
@@ -38,7 +38,7 @@ impl Report {
 }
 
 impl Trouble {
-    /// The trouble as JUnit XML: an error, because no check was made.
+    /// Formats the error as JUnit XML. It counts as an error rather than a failure, because no check ran.
     pub fn to_junit(&self, suite: &str) -> String {
         let (suite, message) = (escaped(suite), escaped(&self.0));
         format!(
@@ -50,7 +50,7 @@ impl Trouble {
 
 const HEAD: &str = "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n";
 
-/// Text for an attribute or an element. XML has no way to write most control characters.
+/// Escapes text for an XML attribute or element. Control characters become spaces, because XML forbids most of them.
 fn escaped(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for c in text.chars() {

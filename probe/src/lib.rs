@@ -1,10 +1,10 @@
 //! Checks that an HTTP service carries out a repeated request once.
 //!
-//! A [`Scenario`] describes a request and where the service's records can be counted. Its checks send the request again, twice at once,
-//! with another body, and after a lost answer. Each check then compares the records. A [`Mock`] keeps the contract of
-//! [`hookgate_idempotency`] in memory, for clients whose service does not exist yet.
+//! A [`Scenario`] describes a request and where the service's records can be counted. Its checks send the request
+//! again, twice at once, with another body, and after a lost answer. Each check then compares the records. A [`Mock`]
+//! implements the contract of [`hookgate_idempotency`] in memory, for clients whose service does not exist yet.
 //!
-//! The commands `hookgate probe` and `hookgate mock` are on top of this crate.
+//! The commands `hookgate probe` and `hookgate mock` are built on this crate.
 
 mod checks;
 mod client;

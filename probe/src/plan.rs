@@ -33,17 +33,17 @@ fn post() -> String {
     Method::POST.to_string()
 }
 
-/// The service's contract, where it is not the usual one.
+/// The responses that the service is expected to give. The defaults follow docs/IDEMPOTENCY.md.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Expect {
-    /// The status for another body under the same key.
+    /// The expected status when a key is reused with a different body.
     pub(crate) other_body: u16,
-    /// The status for a request whose first try is still running.
+    /// The expected status for a retry while the first attempt is still running.
     pub(crate) running: u16,
-    /// The status for the same request again. By default any success.
+    /// The expected status for a repeated request. By default, any success is accepted.
     pub(crate) repeat: Option<u16>,
-    /// A JSON pointer to the id in an answer. All answers to one request must have the same.
+    /// A JSON pointer to the id in an answer. A request and its retries must all return the same id.
     pub(crate) id: Option<String>,
 }
 
@@ -58,7 +58,7 @@ impl Default for Expect {
     }
 }
 
-/// All that a service's checks need.
+/// The validated settings for checking a service.
 #[derive(Debug)]
 pub(crate) struct Plan {
     pub(crate) target: Target,
@@ -78,7 +78,7 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    /// Reports everything that is wrong at once.
+    /// Validates the settings, and reports all errors together.
     pub(crate) fn new(settings: Settings, surroundings: &Surroundings) -> Result<Self, Refused> {
         let mut complaints = Vec::new();
         let Some(request) = settings.request else {
@@ -115,7 +115,7 @@ impl Plan {
         }
         let checks = settings.checks.unwrap_or_else(|| {
             let all = [Check::Repeat, Check::OtherBody, Check::Race, Check::LostAnswer];
-            // Without a key, another body is another request: a PUT replaces the record.
+            // Without a key, a different body is a valid new request. For example, a PUT replaces the record.
             all.into_iter().filter(|check| keyed || *check != Check::OtherBody).collect()
         });
         if checks.contains(&Check::OtherBody) {
@@ -151,7 +151,7 @@ impl Plan {
             [("other_body", Some(expect.other_body)), ("running", Some(expect.running)), ("repeat", expect.repeat)]
         {
             if status.is_some_and(|status| !(200..600).contains(&status)) {
-                complaints.push(format!("`expect.{name}` is no status of an answer: write one from 200 to 599"));
+                complaints.push(format!("`expect.{name}` is not a valid response status: write one from 200 to 599"));
             }
         }
         if expect.id.as_ref().is_some_and(|pointer| !pointer.starts_with('/')) {
@@ -185,10 +185,10 @@ fn method(name: &str) -> Result<Method, String> {
     }
 }
 
-/// Filled-in places are letters and digits. So if one example is valid, all are.
+/// Validates a path template. Placeholders expand to letters and digits only, so checking one expansion is enough.
 fn check_path(setting: &str, path: &Template, complaints: &mut Vec<String>) {
     let path = Intent::new().fill(path);
     if !path.starts_with('/') || path.contains('#') || path.parse::<Uri>().is_err() {
-        complaints.push(format!("`{setting}` is no path: begin with / and escape spaces and other special characters"));
+        complaints.push(format!("`{setting}` is not a valid path: begin with / and percent-encode special characters"));
     }
 }

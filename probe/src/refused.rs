@@ -5,10 +5,10 @@ use serde::de::DeserializeOwned;
 /// A file was refused, and nothing was sent.
 #[derive(Debug, thiserror::Error)]
 pub enum Refused {
-    /// The text has a wrong key or value, or is no TOML.
+    /// The file is not valid TOML, or has an invalid key or value.
     #[error("line {line}: {message}")]
     Text {
-        /// Counted from 1.
+        /// The line number, starting at 1.
         line: usize,
         /// The parser's message, without the text of the line.
         message: String,

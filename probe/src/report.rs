@@ -10,12 +10,12 @@ use serde_json::{Value, json};
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Check {
-    /// A request makes one record. It comes first, because the others compare with it.
+    /// A request makes one record. This check runs first, because the others depend on its result.
     #[serde(skip_deserializing)]
     Once,
-    /// The same request again makes no second record.
+    /// Repeating the request creates no second record.
     Repeat,
-    /// Another body under the same key is refused.
+    /// Reusing the key with a different body is refused.
     OtherBody,
     /// Two identical requests at once make one record.
     Race,
@@ -40,9 +40,9 @@ impl Check {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
-    /// The service did as its contract says.
+    /// The service behaved as expected.
     Passed,
-    /// It did not.
+    /// The service did not behave as expected.
     Failed,
     /// The check was not made, because an earlier one failed.
     Skipped,
@@ -54,9 +54,9 @@ pub enum Outcome {
 pub struct Finding {
     /// The check.
     pub check: Check,
-    /// Its outcome.
+    /// The check's outcome.
     pub outcome: Outcome,
-    /// The event as a sentence without a full stop.
+    /// A sentence that describes the result, without a final full stop.
     pub detail: String,
     /// The time that the check took.
     pub took: Duration,
@@ -78,7 +78,7 @@ impl Report {
         self.findings.iter().all(|finding| finding.outcome == Outcome::Passed)
     }
 
-    /// The report for programs.
+    /// Returns the report as JSON.
     pub fn to_json(&self) -> Value {
         let checks = self.findings.iter().map(|finding| {
             json!({

@@ -1,4 +1,4 @@
-//! The scenario as it is written, and as it is run once all its settings are checked.
+//! Parses, validates and runs a scenario file.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -1,8 +1,8 @@
-//! Values of environment variables. They appear in no output.
+//! Masks the values of environment variables, so that they appear in no output.
 
 use std::fmt;
 
-/// Replaces the middle of a long text from outside.
+/// Marks the end of a truncated excerpt.
 const CUT: &str = "…";
 /// The longest excerpt of an answer, in characters.
 const LONGEST: usize = 300;
@@ -25,16 +25,17 @@ impl Secrets {
         forms.push(quoted[1..quoted.len() - 1].to_owned());
         forms.dedup();
         self.0.extend(forms.into_iter().map(|form| (name.to_owned(), form)));
-        // The longest first: a value may be a part of another one.
+        // Replace longer values first, because one value may contain another.
         self.0.sort_by_key(|(_, value)| std::cmp::Reverse(value.len()));
     }
 
-    /// The text with the names of variables in place of their values.
+    /// Replaces each secret value in the text with `${NAME}`.
     pub(crate) fn hide(&self, text: &str) -> String {
         self.0.iter().fold(text.to_owned(), |text, (name, value)| text.replace(value, &format!("${{{name}}}")))
     }
 
-    /// The beginning of a text from outside, on one line. It is cut after the values are hidden, so that no part of one is left.
+    /// Returns the beginning of an untrusted text, on one line. Secrets are masked before the text is truncated, so
+    /// that no partial secret remains.
     pub(crate) fn excerpt(&self, text: &[u8]) -> String {
         let text = self.hide(&String::from_utf8_lossy(text));
         let line = text.split_whitespace().collect::<Vec<_>>().join(" ");

@@ -1,4 +1,4 @@
-//! The state of a service: a number of records, or the id of one, read before and after each check.
+//! Reads a service's state before and after each check. The state is a record count or the newest record's id.
 
 use std::fmt;
 
@@ -64,7 +64,7 @@ impl State {
         Ok(Self { place, pointer: settings.pointer, kind: settings.kind })
     }
 
-    /// Finds the value in a body or in a command's output. A text that is no JSON is an id.
+    /// Finds the value in a body or in a command's output. Text that is not JSON is treated as an id.
     pub(crate) fn find(&self, text: &[u8]) -> Result<Reading, Trouble> {
         let document = serde_json::from_slice(text)
             .unwrap_or_else(|_| Value::from(String::from_utf8_lossy(text).trim().to_owned()));
@@ -81,7 +81,7 @@ impl State {
             (Kind::Count, value) => value.as_i64().map(Reading::Count).ok_or_else(|| {
                 let place = if self.pointer.is_empty() { "" } else { " at its pointer" };
                 Trouble::new(format!(
-                    "has no whole number and no list{place}: correct `pointer`, or write `kind = \"id\"` if it identifies the newest record"
+                    "has neither an integer nor a list{place}: correct `pointer`, or write `kind = \"id\"` if it identifies the newest record"
                 ))
             }),
             (Kind::Id, Value::Null) => Ok(Reading::Missing),
@@ -96,7 +96,7 @@ impl State {
     }
 }
 
-/// A value at one time.
+/// The result of reading the state once.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Reading {
     /// There is no record yet.

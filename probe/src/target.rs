@@ -1,11 +1,11 @@
-//! Where the service is, and whether it may get requests.
+//! Parses the service's URL, and checks that the probe is allowed to send requests there.
 
 use std::net::IpAddr;
 
 use http::Uri;
 use http::uri::Scheme;
 
-/// The service's base URL, taken apart.
+/// The components of the service's base URL.
 #[derive(Debug, Clone)]
 pub(crate) struct Target {
     pub(crate) tls: bool,
@@ -14,16 +14,16 @@ pub(crate) struct Target {
     pub(crate) port: u16,
     /// The value of the header `Host`.
     pub(crate) authority: String,
-    /// The path before that of each request. It has no slash at its end.
+    /// The prefix of every request path, without a trailing slash.
     pub(crate) prefix: String,
     /// Whether only this machine may get requests.
     pub(crate) only_here: bool,
 }
 
 impl Target {
-    /// Every request makes something real, so other machines must be allowed by name.
+    /// Parses the URL. Requests create real records, so any host other than this machine must be listed in `allowed`.
     pub(crate) fn new(url: &str, allowed: &[String]) -> Result<Self, String> {
-        // The URL is not repeated: if it is malformed, any part of it may be a password.
+        // Errors do not quote the URL, because any part of a malformed URL may be a password.
         let uri: Uri = url.parse().map_err(|error| format!("`url` can't be read: {error}"))?;
         let tls = match uri.scheme() {
             Some(scheme) if *scheme == Scheme::HTTP => false,
@@ -47,7 +47,7 @@ impl Target {
         };
         let host = host.trim_matches(['[', ']']).to_owned();
         let is_allowed = allowed.iter().any(|name| name.trim_matches(['[', ']']).eq_ignore_ascii_case(&host));
-        if !is_allowed && !is_here(&host) {
+        if !is_allowed && !is_local_host(&host) {
             return Err(format!(
                 "`url` is on {host}, and each check would have real effects there: to allow them, add --allow-host {host}"
             ));
@@ -68,7 +68,7 @@ impl Target {
     }
 }
 
-fn is_here(host: &str) -> bool {
+fn is_local_host(host: &str) -> bool {
     host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
 }
 

@@ -1,8 +1,8 @@
-//! Texts with places that are filled in, such as `{key}`.
+//! Text templates with placeholders, such as `{key}`.
 
 use std::fmt;
 
-/// A text and its places. It is shown with the names of the places.
+/// A text with placeholders. `Display` prints the placeholders unexpanded.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Template(Vec<Part>);
 
@@ -13,7 +13,8 @@ enum Part {
 }
 
 impl Template {
-    /// Finds the places whose names are `known`. All other braces are text, because JSON and GraphQL have them too.
+    /// Parses the placeholders whose names are `known`. All other braces are literal text, because JSON and GraphQL use
+    /// braces too.
     pub(crate) fn new(text: &str, known: impl Fn(&str) -> bool) -> Self {
         let (mut template, mut plain, mut rest) = (Self::default(), String::new(), text);
         while let Some(open) = rest.find('{') {
@@ -37,7 +38,7 @@ impl Template {
         template
     }
 
-    /// Appends a text. Braces in it are not places.
+    /// Appends literal text, without parsing placeholders in it.
     pub(crate) fn push(&mut self, text: String) {
         self.0.push(Part::Text(text));
     }
@@ -46,7 +47,7 @@ impl Template {
         self.0.append(&mut other.0);
     }
 
-    /// Whether a place has this name.
+    /// Returns whether the template has a placeholder with this name.
     pub(crate) fn has(&self, name: &str) -> bool {
         self.0.iter().any(|part| matches!(part, Part::Place(place) if place == name))
     }
@@ -55,7 +56,7 @@ impl Template {
         self.0.iter().all(|part| matches!(part, Part::Text(text) if text.is_empty()))
     }
 
-    /// The text with `value(name)` at each place.
+    /// Replaces each placeholder with `value(name)`.
     pub(crate) fn fill(&self, value: impl Fn(&str) -> String) -> String {
         let part = |part: &Part| match part {
             Part::Text(text) => text.clone(),

@@ -1,6 +1,6 @@
 //! The error type of a scenario's run.
 
-/// A sentence for people: what happened, and where possible what to do. It holds no secret of the scenario.
+/// An error message that says what happened and, where possible, what to do. It holds no secret of the scenario.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Trouble(pub(crate) String);

@@ -4,7 +4,8 @@ use std::fmt;
 
 use serde::de::{Deserializer, Error, Unexpected, Visitor};
 
-/// A kind of setting. The errors of its functions say what to write instead.
+/// A serde visitor that parses a setting with the given functions. The errors of its functions say what to write
+/// instead.
 pub(crate) struct Written<T> {
     /// The text after "expected" in the error for a value of the wrong type.
     pub(crate) expected: &'static str,

@@ -1,5 +1,5 @@
-//! A service with a race. It looks for the key, charges the card, and only then records the order. So two requests at once both find
-//! no order, and both charge the card.
+//! A service with a race. It looks for the key, charges the card, and only then records the order. So two requests at
+//! once both find no order, and both charge the card.
 //!
 //! ```sh
 //! cargo run -p hookgate-probe --example check_then_act

@@ -20,7 +20,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let key = args.next();
     let client = Client::builder(TokioExecutor::new()).build_http::<Full<&[u8]>>();
     for _ in 0..3 {
-        // The key belongs before the loop.
+        // This is the bug: the key should be generated once, before the loop.
         let key = key.clone().unwrap_or_else(|| Uuid::new_v4().to_string());
         let payment = Request::post(format!("{url}/payments"))
             .header("idempotency-key", key)

@@ -1,4 +1,4 @@
-//! A service whose PUT stores an article once, however often it comes, but tells the subscribers each time.
+//! A service with a bug: a repeated PUT stores the article only once, but notifies the subscribers every time.
 //!
 //! ```sh
 //! cargo run -p hookgate-probe --example put_that_publishes

@@ -16,10 +16,10 @@ use super::Shared;
 use super::memory::{Call, Claim, Fingerprint, Scope, Stored};
 use super::routes::{Key, Route, STATE};
 
-/// The longest body of a request, in bytes: as in `hookgate-idempotency`.
+/// The maximum size of a request body, in bytes. It equals the default of `hookgate-idempotency`.
 const LONGEST: usize = 1 << 20;
 
-/// The answer is lost: the connection is closed instead.
+/// Simulates a lost response: this error closes the connection.
 #[derive(Debug, thiserror::Error)]
 #[error("the answer is lost")]
 pub(super) struct Lost;
@@ -39,7 +39,7 @@ pub(super) async fn answer(shared: Arc<Shared>, request: Request<Incoming>) -> R
     if call.lost { Err(Lost) } else { Ok(response) }
 }
 
-/// A call of which only the request is known.
+/// Creates the record of a request. The fields about the response are filled in later.
 fn call(parts: &Parts) -> Call {
     Call {
         method: parts.method.to_string(),
@@ -86,7 +86,7 @@ async fn routed(shared: &Arc<Shared>, parts: &Parts, body: &[u8]) -> (Call, Resp
             Claim::Refused(problem) => return (call, problem.into_response()),
         }
     }
-    // In a task of its own: if the caller disconnects, the request is still carried out.
+    // Spawn a task, so that the request completes even if the caller disconnects.
     let run = tokio::spawn(run(Arc::clone(shared), number, route.clone(), facts, scope, fingerprint));
     match run.await {
         Ok(stored) => (Call { effect: has_effect(stored.status), lost, ..call }, stored.into_response()),
@@ -117,7 +117,7 @@ async fn run(
     stored
 }
 
-/// The parts of a request that its answer can repeat.
+/// The request values that placeholders in the response can refer to.
 struct Facts {
     key: Option<String>,
     names: BTreeMap<String, String>,
@@ -142,7 +142,8 @@ impl Route {
             Value::Null => String::new(),
             other => other.to_string(),
         };
-        // A pointer stands for a whole JSON value. A name stands inside a string, so quotes in it are escaped.
+        // A pointer placeholder expands to a complete JSON value. A named placeholder is written inside a JSON string,
+        // so its value is escaped but not quoted.
         let in_json = |place: &str| match facts.value(place, id) {
             Value::String(text) if !place.starts_with('/') => {
                 let quoted = Value::from(text).to_string();
@@ -156,7 +157,7 @@ impl Route {
             headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
         }
         for (name, value) in &self.headers {
-            // A value with a line break is left out: it came from the request.
+            // Values from the request may contain line breaks. Omit the header in that case.
             if let Ok(value) = HeaderValue::from_str(&value.fill(plain)) {
                 headers.insert(name, value);
             }

@@ -1,4 +1,4 @@
-//! Which answers are lost on their way.
+//! Decides which responses the mock drops.
 
 use serde::de::{Deserialize, Deserializer};
 use sha2::{Digest, Sha256};
@@ -10,15 +10,15 @@ use crate::written::Written;
 pub(crate) enum Lose {
     #[default]
     Nothing,
-    /// The first answer under each key.
+    /// Drops the first response for each key.
     First,
-    /// A share of all answers, from 0 to 1.
+    /// Drops this fraction of all responses, from 0 to 1.
     Rate(f64),
 }
 
 impl Lose {
-    /// Whether the answer to this try is lost. It depends on nothing but the arguments, so the same run loses the same answers, even if
-    /// its requests come in another order.
+    /// Returns whether to drop the response to this attempt. The result depends only on the arguments, so a run is
+    /// reproducible even if its requests arrive in a different order.
     pub(crate) fn loses(self, seed: u64, key: &str, attempt: u64) -> bool {
         match self {
             Self::Nothing => false,

@@ -1,4 +1,4 @@
-//! The mock's memory until it ends: keys with their answers, effects, and all requests.
+//! The mock's in-memory state: keys with their responses, effect counters, and a log of all requests.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -14,23 +14,23 @@ use tokio::time::{Instant, timeout_at};
 
 use super::routes::Routes;
 
-/// A request to the mock, and what became of it.
+/// A request that the mock received, and its outcome.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Call {
-    /// Its method.
+    /// The HTTP method.
     pub method: String,
-    /// Its path, without the query.
+    /// The request path, without the query.
     pub path: String,
-    /// Its `Idempotency-Key`, if it had a valid one.
+    /// The request's `Idempotency-Key`, if it had a valid one.
     pub key: Option<String>,
-    /// The status of its answer.
+    /// The response status.
     pub status: u16,
-    /// Whether it had an effect.
+    /// Whether the request took effect.
     pub effect: bool,
-    /// Whether it got a stored answer.
+    /// Whether the mock replayed a stored response.
     pub replayed: bool,
-    /// Whether its answer was lost.
+    /// Whether the mock dropped the response.
     pub lost: bool,
 }
 
@@ -42,7 +42,7 @@ pub(super) struct Stored {
     pub(super) body: Bytes,
 }
 
-/// The number of a route, and a key.
+/// A route's index and an idempotency key.
 pub(super) type Scope = (usize, String);
 /// A hash of a request.
 pub(super) type Fingerprint = [u8; 16];
@@ -85,11 +85,11 @@ impl Memory {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes the key, or says who has it. If the request is running, waits for it, but not longer than `patience`.
+    /// Tries to claim the key. If another request with the key is running, waits up to `patience` for it to finish.
     pub(super) async fn claim(&self, scope: &Scope, fingerprint: Fingerprint, patience: Duration) -> Claim {
         let until = Instant::now() + patience;
         loop {
-            // Created before the look, so that an end between look and wait is noticed.
+            // Create the future before checking the key, so that a notification sent in between is not missed.
             let finished = self.finished.notified();
             let claim = self.claim_now(scope, fingerprint);
             let is_running = matches!(claim, Claim::Refused(Problem::Running));
@@ -114,7 +114,7 @@ impl Memory {
         }
     }
 
-    /// Ends a request that has its key. Without an answer, the key is free again.
+    /// Stores the response for a claimed key. If `answer` is `None`, releases the key instead.
     pub(super) fn finish(&self, scope: Scope, fingerprint: Fingerprint, answer: Option<Stored>) {
         let mut inner = self.inner();
         match answer {
@@ -125,7 +125,7 @@ impl Memory {
         self.finished.notify_waiters();
     }
 
-    /// Counts a try of a request, from 1.
+    /// Counts an attempt and returns its number, starting at 1.
     pub(super) fn count_try(&self, scope: &Scope) -> u64 {
         let mut inner = self.inner();
         let tries = inner.tries.entry(scope.clone()).or_default();

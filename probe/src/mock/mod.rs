@@ -1,4 +1,4 @@
-//! The contract of `Idempotency-Key` in memory, for clients whose service does not exist yet.
+//! A mock API that implements `Idempotency-Key` in memory, for clients whose service does not exist yet.
 
 mod answer;
 mod lose;
@@ -84,14 +84,14 @@ async fn serve(listener: TcpListener, shared: Arc<Shared>) {
             Some(_) = connections.join_next() => continue,
         };
         let Ok((stream, _)) = accepted else {
-            // Too many open files, for example. Some connection will end.
+            // Errors such as "too many open files" go away when a connection closes, so wait and retry.
             tokio::time::sleep(Duration::from_millis(100)).await;
             continue;
         };
         let shared = Arc::clone(&shared);
         connections.spawn(async move {
             let service = service_fn(move |request| answer::answer(Arc::clone(&shared), request));
-            // A lost answer is an error of the service, and hyper closes the connection.
+            // To drop a response, the service returns an error, which makes hyper close the connection.
             let _ = http1::Builder::new().serve_connection(TokioIo::new(stream), service).await;
         });
     }

@@ -11,7 +11,7 @@ use crate::duration;
 use crate::refused::{Refused, parse};
 use crate::template::Template;
 
-/// The route that tells what happened. No route of the file can have its path.
+/// The path at which the mock reports its requests and effects. Configured routes can't use this path.
 pub(super) const STATE: &str = "/mock/state";
 
 #[derive(Debug, Deserialize)]
@@ -65,7 +65,7 @@ pub struct Routes {
 #[derive(Debug, Clone)]
 pub(super) struct Route {
     pub(super) method: Method,
-    /// As it is written, with the names of its variable parts in braces.
+    /// The configured path pattern, with parameter names in braces.
     pub(super) path: String,
     pub(super) key: Key,
     pub(super) status: StatusCode,
@@ -103,7 +103,7 @@ impl Routes {
         }
     }
 
-    /// Makes each route that loses no answers lose the first answer under each key.
+    /// Sets `lose = "first"` on every route that has no `lose` setting.
     pub(crate) fn losing_first_answers(mut self) -> Self {
         for route in self.routes.iter_mut().filter(|route| route.lose == Lose::Nothing) {
             route.lose = Lose::First;
@@ -111,7 +111,7 @@ impl Routes {
         self
     }
 
-    /// The route of a request: its number, itself, and the variable parts of the path.
+    /// Finds the route that matches a request. Returns its index, the route and the path parameters.
     pub(super) fn find(&self, method: &Method, path: &str) -> Option<(usize, &Route, BTreeMap<String, String>)> {
         let mut routes = self.routes.iter().enumerate().filter(|(_, route)| route.method == *method);
         routes.find_map(|(at, route)| Some((at, route, route.parts(path)?)))
@@ -131,7 +131,7 @@ impl Route {
             return Err("must begin with / and have no query".to_owned());
         }
         if settings.path == STATE {
-            return Err("is the mock's own: choose another path".to_owned());
+            return Err("is reserved by the mock: choose another path".to_owned());
         }
         let status = StatusCode::from_u16(settings.status).ok().filter(|status| (200..600).contains(&status.as_u16()));
         let status = status.ok_or_else(|| format!("has the status {}: write one from 200 to 599", settings.status))?;
@@ -140,7 +140,7 @@ impl Route {
         let is_place = |place: &str| ["id", "key"].contains(&place) || place.starts_with('/') || names.contains(&place);
         let headers = settings.headers.iter().map(|(name, value)| {
             let header = HeaderName::from_bytes(name.as_bytes())
-                .map_err(|_| format!("has a header `{name}`, which is no name"))?;
+                .map_err(|_| format!("has a header `{name}`, whose name is invalid"))?;
             Ok((header, Template::new(value, is_place)))
         });
         Ok(Self {
@@ -155,7 +155,7 @@ impl Route {
         })
     }
 
-    /// The variable parts of a path, or `None` if it is not this route's.
+    /// Returns the path parameters, or `None` if the path does not match this route.
     fn parts(&self, path: &str) -> Option<BTreeMap<String, String>> {
         let (mut mine, mut given) = (self.path.split('/'), path.split('/'));
         let mut parts = BTreeMap::new();
@@ -175,7 +175,7 @@ impl Route {
     }
 }
 
-/// The name of a variable part of a path, such as `order` of `{order}`.
+/// Returns the parameter name in a path segment, such as `order` for `{order}`.
 fn name(part: &str) -> Option<&str> {
     part.strip_prefix('{')?.strip_suffix('}')
 }
@@ -207,7 +207,7 @@ mod tests {
     fn a_route_that_cannot_work_is_refused_by_name() {
         for (route, part) in [
             ("path = 'x'", "begin with /"),
-            ("path = '/mock/state'", "the mock's own"),
+            ("path = '/mock/state'", "reserved by the mock"),
             ("path = '/x'\nstatus = 99", "status 99"),
             ("path = '/x'\nmethod = 'post'", "`post`"),
             ("path = '/x'\nheaders = { 'a b' = '' }", "`a b`"),

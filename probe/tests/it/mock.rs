@@ -14,7 +14,7 @@ async fn mock(routes: &str) -> Mock {
     Mock::start(Routes::read(routes).expect("routes"), here, |_| {}).await.expect("a port")
 }
 
-/// Sends a request. An error if its answer is lost.
+/// Sends a request. Returns an error if the response is lost.
 async fn send(mock: &Mock, line: &str, key: &str, body: &str) -> Result<(StatusCode, HeaderMap, Value), String> {
     let (method, path) = line.split_once(' ').expect("a method and a path");
     let mut request = Request::builder().method(method).uri(format!("{}{path}", mock.url()));

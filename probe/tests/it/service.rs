@@ -1,4 +1,4 @@
-//! Services with one fault each, and what is said about it.
+//! Checks the probe's reports for services that each have one bug.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
@@ -23,8 +23,8 @@ body    = '{"article": "{random}"}'
 get = "/orders"
 "#;
 
-/// A service with `GET /orders`, whose POST is this function of the number of earlier requests. It returns a status and how many
-/// records to make.
+/// A service with `GET /orders`, whose POST is this function of the number of earlier requests. It returns a status and
+/// how many records to make.
 async fn orders(post: impl Fn(usize) -> (u16, usize) + Clone + Send + Sync + 'static) -> String {
     let (requests, records) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
     let counted = records.clone();
@@ -109,7 +109,7 @@ async fn a_running_request_is_waited_for() {
         "the second identical request changed nothing: /mock/state#/effects stayed at 1"
     );
     assert!(mock.calls().iter().any(|call| call.status == 409), "no two requests ran at once");
-    // The number that docs/PROBE.md names.
+    // docs/PROBE.md states this number.
     assert_eq!(mock.calls().iter().filter(|call| call.effect).count(), 7);
 }
 
@@ -184,7 +184,7 @@ async fn a_service_that_is_away_or_hangs_is_named() {
 
 #[tokio::test]
 async fn a_service_that_dies_during_a_check_fails_it() {
-    // It drops the connection of each request but the first.
+    // This service drops the connection of every request except the first.
     let url = orders(|request| if request == 0 { (201, 1) } else { panic!("on purpose") }).await;
     let report = probe(&url, &format!("checks = ['repeat']\n{SCENARIO}")).await.expect("it runs");
     let (outcome, detail) = found(&report, Check::Repeat.name());

@@ -26,7 +26,7 @@ pub(crate) async fn probe(url: &str, scenario: &str) -> Result<Report, Trouble> 
     Scenario::read(scenario, &surroundings).unwrap_or_else(|error| panic!("{error}")).run().await
 }
 
-/// The outcome and the sentence of a check.
+/// Returns the outcome and the message of a check.
 pub(crate) fn found<'r>(report: &'r Report, check: &str) -> (Outcome, &'r str) {
     let finding = report.findings.iter().find(|finding| finding.check.name() == check);
     finding.map(|finding| (finding.outcome, finding.detail.as_str())).unwrap_or_else(|| panic!("{check}: {report:?}"))
@@ -46,7 +46,7 @@ pub(crate) fn program(example: &str) -> PathBuf {
     program
 }
 
-/// An example that serves. Killed when dropped.
+/// A running example service. Dropping this value kills the process.
 pub(crate) struct Service {
     child: Child,
     pub(crate) url: String,
