@@ -1,4 +1,4 @@
-//! The handler's answer as it is stored, and as it is sent again.
+//! Serializes a handler's response for storage, and restores it for a retry.
 
 use axum::body::{Body, HttpBody, to_bytes};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
@@ -22,7 +22,7 @@ const UNSTORED: [HeaderName; 6] = [
 #[derive(Debug)]
 pub(crate) struct Kept {
     pub(crate) status: i16,
-    /// Header lines, an empty line, the body. `None` for a large or streaming answer.
+    /// The header lines, followed by an empty line and the body. This is `None` for a large or streaming response.
     pub(crate) answer: Option<Vec<u8>>,
     pub(crate) location: Option<String>,
 }
@@ -40,20 +40,20 @@ impl Kept {
         let small = body.size_hint().exact().is_some_and(|size| size <= limit as u64);
         let (answer, body) = if small {
             let bytes = to_bytes(body, limit).await?;
-            (Some(written(&parts.headers, &bytes)), Body::from(bytes))
+            (Some(serialize(&parts.headers, &bytes)), Body::from(bytes))
         } else {
             (None, body)
         };
-        // A status is below 1000.
+        // Status codes are below 1000, so the conversion can't fail.
         let status = i16::try_from(parts.status.as_u16()).unwrap_or(i16::MAX);
         Ok((Self { status, answer, location }, Response::from_parts(parts, body)))
     }
 }
 
-fn written(headers: &HeaderMap, body: &[u8]) -> Vec<u8> {
+fn serialize(headers: &HeaderMap, body: &[u8]) -> Vec<u8> {
     let mut answer = Vec::with_capacity(body.len() + 128);
     for (name, value) in headers.iter().filter(|(name, _)| !UNSTORED.contains(name)) {
-        // No header value has a line break.
+        // Header values can't contain line breaks, so a newline is a safe separator.
         answer.extend_from_slice(name.as_str().as_bytes());
         answer.push(b':');
         answer.extend_from_slice(value.as_bytes());
@@ -64,7 +64,7 @@ fn written(headers: &HeaderMap, body: &[u8]) -> Vec<u8> {
     answer
 }
 
-/// The stored answer with `Idempotent-Replayed: true`. `None` if the row does not hold one.
+/// Restores a stored response and adds `Idempotent-Replayed: true`. Returns `None` if the data can't be parsed.
 pub(crate) fn replayed(status: i16, answer: &[u8]) -> Option<Response> {
     let mut headers = HeaderMap::new();
     let mut rest = answer;

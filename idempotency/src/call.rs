@@ -1,4 +1,5 @@
-//! The state of a request: the layer makes it, the extractor claims its key, and the layer ends it with the handler's answer.
+//! Tracks the state of a request. The layer creates the state, and the extractor claims the idempotency key. When the
+//! handler responds, the layer stores the response or releases the key.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -29,7 +30,7 @@ pub(crate) struct Call(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     settings: Arc<Idempotency>,
-    /// Tells a retry from another request. For a request without a key, any value will do.
+    /// A hash that distinguishes a retry from a different request. Its value is irrelevant if the request has no key.
     fingerprint: [u8; 16],
     held: Mutex<Option<Held>>,
     /// Whether the key was claimed for an effect.
@@ -79,7 +80,7 @@ impl Call {
 
     /// Claims the key in a new transaction and lends it to the handler.
     ///
-    /// The error is the stored answer, or a problem.
+    /// If the key can't be claimed, the error is the response to send: either the stored response or a `Problem`.
     pub(crate) async fn transaction(&self, parts: &Parts) -> Result<Lent, Box<Response>> {
         let Claimed { transaction, id, .. } = self.claim(parts, None).await?;
         let transaction = Arc::new(AsyncMutex::new(transaction));
@@ -89,7 +90,7 @@ impl Call {
         Ok(lent)
     }
 
-    /// Claims the key for the length of the lease and commits the claim. The error is as above.
+    /// Claims the key for the length of the lease and commits the claim. The errors are the same as for `transaction`.
     pub(crate) async fn effect(&self, parts: &Parts) -> Result<Effect, Box<Response>> {
         let settings = &self.0.settings;
         let lease = Lease { owner: Uuid::new_v4(), length: settings.lease, memory: settings.downstream_memory };
@@ -104,7 +105,7 @@ impl Call {
     async fn claim(&self, parts: &Parts, lease: Option<Lease>) -> Result<Claimed, Box<Response>> {
         let scope = Scope::of(parts, self.0.settings.optional).map_err(refused)?;
         if self.held().is_some() {
-            return Err(refused(Problem::Misused("the handler claims its key twice: take one extractor")));
+            return Err(refused(Problem::Misused("the handler claims its key twice: use only one extractor")));
         }
         let settings = &self.0.settings;
         let mut patience = Patience::new(preferred(&parts.headers).min(settings.longest_wait), &settings.waiters);
@@ -118,7 +119,7 @@ impl Call {
         }
     }
 
-    /// `None` if another request with the key is running.
+    /// Tries once to claim the key. Returns `None` if another request with the key is running.
     async fn try_claim(&self, scope: &Scope, lease: Option<Lease>) -> Result<Option<Claimed>, Box<Response>> {
         let (id, settings) = (scope.id(), &self.0.settings);
         if settings.running.has(id) {
@@ -133,7 +134,7 @@ impl Call {
         not_claimed(found)
     }
 
-    /// Ends what the handler's extractor began. Without an extractor there is nothing to do.
+    /// Completes or releases the claim, depending on the response. Does nothing if the handler claimed no key.
     pub(crate) async fn end(&self, response: Response) -> Response {
         let held = self.held().take();
         match held {
@@ -145,7 +146,8 @@ impl Call {
         }
     }
 
-    /// Commits the handler's writes together with its answer. If the answer is 4xx or 5xx, nothing is committed and the key is free.
+    /// Commits the handler's writes together with its answer. If the answer is 4xx or 5xx, nothing is committed and the
+    /// key is free.
     async fn end_transaction(&self, open: Open, response: Response) -> Response {
         let Open { transaction, id, _mark } = open;
         let Ok(transaction) = Arc::try_unwrap(transaction).map(AsyncMutex::into_inner) else {
@@ -154,8 +156,8 @@ impl Call {
         };
         let status = response.status();
         if status.is_client_error() || status.is_server_error() {
-            // The caller may try again at once, so the key must be free before the answer is sent. If this fails, the connection is
-            // broken, and Postgres rolls back by itself.
+            // The caller may try again at once, so the key must be free before the answer is sent. If this fails, the
+            // connection is broken, and Postgres rolls back by itself.
             let _ = transaction.rollback().await;
             return response;
         }
@@ -175,7 +177,7 @@ impl Call {
         if !store::finish(&mut transaction, id, None, &kept, settings.lives).await.map_err(not_committed)? {
             return Err(Problem::Misused("the handler ended the claim's transaction: its answer is not stored"));
         }
-        // If the connection breaks here, nobody knows whether the commit counted. The same request finds out.
+        // If the connection breaks here, the commit may or may not have succeeded. A retry is safe in both cases.
         transaction.commit().await.map_err(not_committed)?;
         Ok(response)
     }
@@ -185,7 +187,8 @@ impl Call {
     }
 }
 
-/// Postgres refuses the commit if a statement of the handler failed, or a deferred constraint. The same request would fail again.
+/// Converts a commit error to a `Problem`. If one of the handler's statements or a deferred constraint failed, a retry
+/// would fail too, so the request gets 500.
 fn not_committed(error: sqlx::Error) -> Problem {
     match &error {
         // Class 40 is a deadlock or a serialization failure: another attempt can succeed.
@@ -197,7 +200,8 @@ fn not_committed(error: sqlx::Error) -> Problem {
     }
 }
 
-/// The response for a key that belongs to another request. `None` if that one is running.
+/// Returns, as the error, the response for a key that another request claimed. Returns `Ok(None)` if that request is
+/// still running.
 fn not_claimed<T>(found: Found) -> Result<Option<T>, Box<Response>> {
     Err(match found {
         Found::Running => return Ok(None),

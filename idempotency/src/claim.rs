@@ -12,8 +12,8 @@ use crate::call::{Call, Lent};
 
 /// The request's key, claimed in a transaction that the handler writes in.
 ///
-/// If the handler answers with 2xx or 3xx, its writes and its answer commit together. If it answers with 4xx or 5xx, panics, or its
-/// caller disconnects, nothing is committed and the key is free again.
+/// If the handler answers with 2xx or 3xx, its writes and its answer commit together. If it answers with 4xx or 5xx,
+/// panics, or its caller disconnects, nothing is committed and the key is free again.
 ///
 /// If the key is not free, the handler does not run: the caller gets the stored answer or a [`Problem`].
 ///
@@ -22,7 +22,7 @@ use crate::call::{Call, Lent};
 pub struct Claim(Lent);
 
 impl Claim {
-    /// The transaction. Don't end it: the layer does.
+    /// Returns the transaction. Don't commit or roll it back yourself, because the layer does that.
     pub fn tx(&mut self) -> &mut PgConnection {
         self.0.deref_mut()
     }

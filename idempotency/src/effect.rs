@@ -25,10 +25,11 @@ use crate::{Idempotency, Problem};
 /// | answers below 500 after it began | is finished, and its answer is stored |
 /// | answers 5xx or crashes after it began, or runs longer than the lease | is *uncertain* |
 ///
-/// If the caller disconnects, the handler runs on for at most the length of the lease. Its answer is stored for the caller's retry.
+/// If the caller disconnects, the handler runs on for at most the length of the lease. Its answer is stored for the
+/// caller's retry.
 ///
-/// A retry of an uncertain key gets 409, unless [`Idempotency::downstream_memory`] lets the handler run again under the same downstream
-/// key. Otherwise a person resolves it with [`Idempotency::free`] or [`Idempotency::settle`].
+/// A retry of an uncertain key gets 409, unless [`Idempotency::downstream_memory`] lets the handler run again under the
+/// same downstream key. Otherwise a person resolves it with [`Idempotency::free`] or [`Idempotency::settle`].
 #[derive(Debug)]
 pub struct Effect {
     pool: PgPool,
@@ -41,12 +42,13 @@ pub struct Effect {
 impl Effect {
     /// Records that the effect may happen from now on, and returns the downstream key.
     ///
-    /// Pass the key to the system that you call, as its `Idempotency-Key` or as the id of what is made there. It is the same in each
-    /// attempt. For several calls, append a name to it for each.
+    /// Pass the key to the system that you call, as its `Idempotency-Key` or as the id of the resource to create. The
+    /// key is the same in each attempt. If you make several calls, append a different suffix for each.
     ///
     /// # Errors
     ///
-    /// When the lease is over or the database can't be reached. Then don't call: return the error.
+    /// Fails if the lease has expired or the database is unreachable. In that case, return the error without calling
+    /// the other system.
     pub async fn begin(&self) -> Result<Uuid, Problem> {
         if !store::effect::begin(&self.pool, self.id, self.owner).await? {
             return Err(Problem::Running);
@@ -55,8 +57,9 @@ impl Effect {
         Ok(self.id)
     }
 
-    /// Whether an earlier attempt began and nobody knows how it ended. If the other system does not know idempotency keys, look there for
-    /// the effect before you call again. [`Effect::begin`] returns the key to look for.
+    /// Returns whether an earlier attempt began and its outcome is unknown. If the other system does not support
+    /// idempotency keys, check there whether that attempt took effect before you call again. [`Effect::begin`] returns
+    /// the key to look for.
     pub fn uncertain(&self) -> bool {
         self.uncertain
     }
@@ -79,7 +82,7 @@ pub(crate) struct Running {
     _mark: Mark,
 }
 
-/// The two halves of a claimed effect: the handler's and the layer's.
+/// Creates the `Effect` for the handler and the matching `Running` state for the layer.
 pub(crate) fn claimed(
     settings: &Idempotency,
     id: Uuid,
@@ -92,7 +95,7 @@ pub(crate) fn claimed(
 }
 
 impl Running {
-    /// Finishes the key, or gives it back.
+    /// Stores the response or, if the handler failed, ends the lease.
     pub(crate) async fn end(self, settings: &Idempotency, begun: bool, response: Response) -> Response {
         let Self { id, owner, _mark } = self;
         let status = response.status();
@@ -111,7 +114,7 @@ impl Running {
             async { store::finish(&mut *settings.pool.acquire().await?, id, Some(owner), &kept, settings.lives).await };
         match stored.await {
             Ok(true) => response,
-            // The lease was over, and another attempt or a person has the key. Their answer is the one that counts.
+            // The lease expired, and another attempt or an operator took over the key. Discard this response.
             Ok(false) => Problem::Running.into_response(),
             // The effect happened, so the caller gets its answer. A retry will find the key uncertain.
             Err(error) => {
@@ -122,7 +125,7 @@ impl Running {
     }
 }
 
-/// If this fails, the end of the lease does the same later.
+/// Ends the lease early. A failure is only logged, because the lease will expire anyway.
 async fn give_back(settings: &Idempotency, id: Uuid, owner: Uuid) {
     if let Err(error) = store::effect::give_back(&settings.pool, id, owner).await {
         tracing::warn!(%error, downstream_key = %id, "idempotency.not_given_back: the key is blocked until its lease ends");

@@ -1,7 +1,8 @@
-//! The fingerprint tells a retry from another request under the same key. Only the hash is stored, never the payload.
+//! Computes a request's fingerprint, a hash that distinguishes a retry from a different request with the same key. Only
+//! the hash is stored, never the payload.
 //!
-//! A JSON body is hashed as a value: white space and the order of keys do not count. Numbers count as they are written: `1.0` differs
-//! from `1`, and no digit is lost. Any other body is hashed as bytes.
+//! A JSON body is hashed as a value: white space and the order of keys do not count. Numbers count as they are written:
+//! `1.0` differs from `1`, and no digit is lost. Any other body is hashed as bytes.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +20,7 @@ const DEEPEST: usize = 128;
 #[derive(Debug, Clone, Default)]
 pub struct Covers {
     pub(crate) headers: Vec<HeaderName>,
-    /// JSON pointers. Without any, the whole body counts.
+    /// JSON pointers to the parts of the body that are hashed. If the list is empty, the whole body is hashed.
     pub(crate) pointers: Vec<String>,
 }
 
@@ -39,7 +40,7 @@ impl Covers {
         half(hasher)
     }
 
-    /// `None` if the body is not JSON.
+    /// Hashes the selected parts of a JSON body. Returns `None` if the body can't be hashed as JSON.
     fn body(&self, body: &[u8]) -> Option<[u8; 32]> {
         let document: &RawValue = serde_json::from_slice(body).ok()?;
         if self.pointers.is_empty() {
@@ -81,21 +82,22 @@ fn value(text: &str) -> Option<[u8; 32]> {
     Reader { text, at: 0 }.value(DEEPEST)
 }
 
-/// Reads a text that is known to be valid JSON. It would be simpler to use `serde_json::Value`, but that loses the text of numbers.
+/// Reads a text that is known to be valid JSON. It would be simpler to use `serde_json::Value`, but that loses the text
+/// of numbers.
 struct Reader<'a> {
     text: &'a str,
     at: usize,
 }
 
 impl Reader<'_> {
-    /// `None` if the text is nested too deeply, or a string has half a surrogate pair.
+    /// Hashes the next value. Returns `None` if it is nested too deeply or contains an unpaired surrogate.
     fn value(&mut self, depth: usize) -> Option<[u8; 32]> {
         let depth = depth.checked_sub(1)?;
         let mut hasher = Sha256::new();
         match self.peek()? {
             b'{' => {
                 self.at += 1;
-                // Sorted by name. Members with the same name keep their order.
+                // Members are sorted by name. Members with the same name keep their order.
                 let mut members = Vec::new();
                 while self.peek()? != b'}' {
                     let name = self.string()?;

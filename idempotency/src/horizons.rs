@@ -2,20 +2,21 @@
 
 use std::time::Duration;
 
-/// The ways in which a request can come again, each with the longest time after which it still does.
+/// The maximum delay after which a duplicate request can arrive, for each cause of duplicates.
 ///
-/// The record of a finished request is kept as long as the longest of them. Until then, a retry never runs the handler again.
+/// The record of a finished request is kept as long as the longest of them. Until then, a retry never runs the handler
+/// again.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Horizons {
-    /// The caller's own retries.
+    /// How long the caller keeps retrying.
     pub client_retries: Duration,
-    /// A queue between the caller and this service delivers again.
+    /// How long a queue between the caller and this service may redeliver the request.
     pub queue: Duration,
-    /// A webhook that leads to this request is sent again.
+    /// How long a provider may resend the webhook that triggers the request.
     pub webhooks: Duration,
-    /// An operator replays old events.
+    /// How long an operator may replay old events.
     pub operator_replay: Duration,
-    /// Money is settled, disputed or reconciled.
+    /// How long a payment may take to be settled, disputed or reconciled.
     pub settlement: Duration,
 }
 

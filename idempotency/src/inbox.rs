@@ -1,4 +1,4 @@
-//! The messages that a consumer has processed, so that it does nothing when one comes again.
+//! Records which messages a consumer has processed, so that the consumer can skip duplicates.
 
 use std::time::Duration;
 
@@ -6,14 +6,15 @@ use sqlx::{PgConnection, PgPool};
 
 use crate::store::inbox as store;
 
-/// Rows that one transaction deletes. Small, so that it holds no lock for long.
+/// The maximum number of rows that one transaction deletes. It is small, so that locks are held only briefly.
 const BATCH: i64 = 500;
 
-/// Notes in the consumer's transaction that this message is processed. Returns false if it was processed before: then do nothing, and
-/// acknowledge it again.
+/// Marks a message as processed, in the consumer's transaction. Returns false if the message was already processed. In
+/// that case, only acknowledge it again.
 ///
-/// `subscriber` names the consumer. Several consumers of one message, such as two services on one database, each process it once.
-/// `message_id` is the id that stays the same when the message is sent again: the header `webhook-id` of Standard Webhooks.
+/// `subscriber` names the consumer. Several consumers of one message, such as two services on one database, each
+/// process it once. `message_id` is the id that stays the same when the message is sent again: the header `webhook-id`
+/// of Standard Webhooks.
 ///
 /// ```no_run
 /// # async fn receive(pool: sqlx::PgPool, message_id: &str) -> sqlx::Result<()> {
@@ -29,18 +30,18 @@ const BATCH: i64 = 500;
 ///
 /// # Errors
 ///
-/// When the database can't be reached, or [`migrate`](crate::migrate) has not run. Then answer with a 5xx, so that the message comes
-/// again.
+/// When the database can't be reached, or [`migrate`](crate::migrate) has not run. Then answer with a 5xx, so that the
+/// message comes again.
 pub async fn claim(connection: &mut PgConnection, subscriber: &str, message_id: &str) -> sqlx::Result<bool> {
     store::claim(connection, subscriber, message_id).await
 }
 
-/// Deletes claims that are older than `keep`, in small batches, and returns how many. Keep them longer than any sender can repeat a
-/// message, replays by operators included.
+/// Deletes claims that are older than `keep`, in small batches, and returns how many. Keep them longer than any sender
+/// can repeat a message, replays by operators included.
 ///
 /// # Errors
 ///
-/// When the database can't be reached. Finished batches stay done.
+/// When the database can't be reached. Batches that were already committed are not rolled back.
 pub async fn purge(pool: &PgPool, keep: Duration) -> sqlx::Result<u64> {
     let mut total = 0;
     loop {

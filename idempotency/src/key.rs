@@ -1,4 +1,4 @@
-//! Which key a request has: tenant, operation, and the `Idempotency-Key` header.
+//! Identifies a request by its tenant, its operation and its `Idempotency-Key` header.
 
 use axum::extract::MatchedPath;
 use axum::http::HeaderMap;
@@ -13,9 +13,10 @@ pub(crate) const IDEMPOTENCY_KEY: &str = "idempotency-key";
 /// The longest key, in characters.
 const LONGEST: usize = 255;
 
-/// The authenticated caller. Keys of different tenants never meet.
+/// The authenticated caller. Each tenant has a separate namespace of keys.
 ///
-/// Your authentication puts it into the request's extensions. Never take it from a header that the caller can set.
+/// Your authentication middleware must add the tenant to the request's extensions. Never take it from a header that the
+/// caller can set.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Tenant(String);
 
@@ -35,7 +36,8 @@ pub(crate) struct Scope {
 }
 
 impl Scope {
-    /// The operation is the route's template, so `/orders/1` and `/orders/2` share their keys. The fingerprint tells them apart.
+    /// The operation is the route's template, so `/orders/1` and `/orders/2` share their keys. The fingerprint tells
+    /// them apart.
     ///
     /// If the key is optional, a request without one gets a random key.
     pub(crate) fn of(parts: &Parts, optional: bool) -> Result<Self, Problem> {
@@ -56,8 +58,8 @@ impl Scope {
         Ok(Self { tenant: tenant.clone(), operation: path.as_str().to_owned(), key })
     }
 
-    /// Identifies the key in the table, and in other systems as the downstream key. Each part is hashed with its length, so that no
-    /// two scopes produce the same input.
+    /// Identifies the key in the table, and in other systems as the downstream key. Each part is hashed with its
+    /// length, so that no two scopes produce the same input.
     pub(crate) fn id(&self) -> Uuid {
         let mut hasher = Sha256::new();
         for part in [&self.tenant, &self.operation, &self.key] {

@@ -1,4 +1,4 @@
-//! The layer: reads the request for its fingerprint, runs the handler, and ends what the handler's extractor began.
+//! The tower layer. It computes the request's fingerprint, runs the handler, and then completes or releases the claim.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -53,7 +53,7 @@ where
         let mut inner = std::mem::replace(&mut self.inner, clone);
         let settings = self.settings.clone();
         Box::pin(async move {
-            let (call, request) = match received(settings.clone(), request).await {
+            let (call, request) = match prepare_call(settings.clone(), request).await {
                 Ok(received) => received,
                 Err(problem) => return Ok(problem.into_response()),
             };
@@ -67,8 +67,9 @@ where
     }
 }
 
-/// Reads the body of a request that has a key. Other requests pass unread: only an extractor insists on a key.
-async fn received(settings: Arc<Idempotency>, request: Request) -> Result<(Call, Request), Problem> {
+/// Reads the body of a request that has a key. Requests without a key are passed on unread, because only the extractors
+/// require a key.
+async fn prepare_call(settings: Arc<Idempotency>, request: Request) -> Result<(Call, Request), Problem> {
     let (mut parts, mut body) = request.into_parts();
     let mut fingerprint = [0; 16];
     if parts.headers.contains_key(IDEMPOTENCY_KEY) {

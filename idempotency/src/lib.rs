@@ -31,7 +31,8 @@ pub use purge::purge;
 pub use resolve::Uncertain;
 pub use settings::Idempotency;
 
-/// The parts of the contract that hookgate's gateway and `hookgate mock` share. They are no public API and can change in any release.
+/// The parts of the contract that hookgate's gateway and `hookgate mock` share. They are not a public API and can
+/// change in any release.
 #[doc(hidden)]
 pub mod contract {
     pub use crate::answer::REPLAYED;

@@ -12,11 +12,11 @@ use tokio::time::timeout;
 
 use crate::call::Call;
 
-/// Runs a handler for a caller.
+/// Wraps a handler's future. If dropped early, it continues the handler of an effect in a background task.
 pub(crate) struct Persistent<T: Send + 'static> {
     handler: Option<Pin<Box<dyn Future<Output = T> + Send>>>,
     call: Call,
-    /// The longest time that the handler runs without its caller.
+    /// The maximum time that the handler keeps running after its caller has disconnected.
     longest: Duration,
 }
 

@@ -1,4 +1,4 @@
-//! The answers that are not the handler's: problem details (RFC 9457), each with a type of its own.
+//! The error responses of this crate. They are problem details (RFC 9457), and each has its own `type`.
 
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -9,8 +9,8 @@ const RETRY_AFTER: HeaderValue = HeaderValue::from_static("1");
 
 /// Why a request was not carried out.
 ///
-/// As a response it is `application/problem+json`. Its member `retry` says whether the same request may be sent again under the same
-/// key.
+/// As a response it is `application/problem+json`. Its member `retry` says whether the same request may be sent again
+/// under the same key.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Problem {
@@ -24,16 +24,16 @@ pub enum Problem {
     #[error("{0}")]
     OperationInvalid(&'static str),
     /// 404: no request with this key is known.
-    #[error("no request with this key is known: it was never received, or is forgotten")]
+    #[error("no request with this key is known: it was never received, or the key has expired")]
     KeyUnknown,
     /// 422: the key was used for another request.
-    #[error("the key was used for a request with other content: use a new key for a new request")]
+    #[error("the key was used for a request with different content: use a new key for a new request")]
     KeyReused,
     /// 409: another request with the key is running.
     #[error("a request with this key is running: send the same request again later")]
     Running,
     /// 409: an earlier attempt may have had its effect.
-    #[error("an earlier attempt with this key may have had its effect: look at the result, and don't use a new key")]
+    #[error("an earlier attempt with this key may have taken effect: check whether it did, and don't use a new key")]
     Uncertain,
     /// 410: the request was carried out, and its answer is no longer stored.
     #[error("the request was carried out, and its answer is no longer stored")]
@@ -41,10 +41,10 @@ pub enum Problem {
         /// The `Location` of the answer, where the result can be read.
         location: Option<String>,
     },
-    /// 413: the body can't be compared.
+    /// 413: the body is too large or incomplete, so it can't be compared with the first request's body.
     #[error("the body is incomplete or longer than {0} bytes")]
     BodyTooLarge(usize),
-    /// 503: the database could not be asked.
+    /// 503: a database query failed.
     #[error("the key can't be checked now: send the same request again later")]
     Unavailable,
     /// 500: the service uses this crate in a way that can't work. The message goes to the log, not to the caller.
@@ -53,7 +53,7 @@ pub enum Problem {
 }
 
 impl Problem {
-    /// Status, last part of the type, title, and whether to send the same request again.
+    /// Returns the status, the last part of the type URN, the title, and whether the caller should retry.
     fn described(&self) -> (StatusCode, &'static str, &'static str, bool) {
         match self {
             Self::KeyMissing => (StatusCode::BAD_REQUEST, "key-missing", "Idempotency-Key is missing", false),

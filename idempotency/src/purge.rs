@@ -4,17 +4,17 @@ use sqlx::PgPool;
 
 use crate::store;
 
-/// Rows that one transaction deletes or empties. Small, so that it holds no lock for long.
+/// The maximum number of rows that one transaction changes. It is small, so that locks are held only briefly.
 const BATCH: i64 = 500;
 
-/// Deletes answers and records that are past their time, in small batches. Returns how many rows it changed.
+/// Deletes expired responses and keys in small batches. Returns how many rows it changed.
 ///
-/// Run it every few minutes. Several processes may run it at once. Keys past their time are free even before they are deleted, and
-/// unresolved keys are never deleted.
+/// Run it every few minutes. Several processes may run it at once. An expired key can be reused even before it is
+/// deleted. Uncertain keys are never deleted.
 ///
 /// # Errors
 ///
-/// When the database can't be reached. Finished batches stay done.
+/// When the database can't be reached. Batches that were already committed are not rolled back.
 pub async fn purge(pool: &PgPool) -> sqlx::Result<u64> {
     let mut total = 0;
     loop {

@@ -1,4 +1,4 @@
-//! Uncertain keys, and how a person resolves them.
+//! Lets an operator list and resolve keys whose outcome is unknown.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use uuid::Uuid;
 use crate::answer::Kept;
 use crate::{Idempotency, store};
 
-/// A key whose effect began and whose outcome nobody knows.
+/// A key whose handler began an external call with an unknown outcome.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Uncertain {
     /// The key that the handler passed to the other system. Look for it there.
@@ -41,7 +41,8 @@ impl Idempotency {
         Ok(rows.into_iter().map(read).collect())
     }
 
-    /// Resolves an uncertain key whose effect did *not* happen: the next request with the key runs. False if the key is not uncertain.
+    /// Resolves an uncertain key whose effect did *not* happen: the next request with the key runs. Returns false if
+    /// the key is not uncertain.
     ///
     /// # Errors
     ///
@@ -50,7 +51,8 @@ impl Idempotency {
         store::effect::free(&self.pool, downstream_key).await
     }
 
-    /// Resolves an uncertain key whose effect *did* happen: retries get this answer. False if the key is not uncertain.
+    /// Resolves an uncertain key whose effect *did* happen: retries get this answer. Returns false if the key is not
+    /// uncertain.
     ///
     /// # Errors
     ///

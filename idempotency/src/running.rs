@@ -1,7 +1,7 @@
 //! The keys that this process is working on.
 //!
 //! This list only saves work: a second request with the same key in this process is refused without a database
-//! connection. The table decides who has a key.
+//! connection. The database table remains the authority on which request owns a key.
 
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex, PoisonError};

@@ -16,8 +16,8 @@ use crate::store::Lives;
 const WAITERS: usize = 32;
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// Gives the handlers of a `Router` their keys. Add it as a layer, and take a [`Claim`](crate::Claim) or an
-/// [`Effect`](crate::Effect) in the handler.
+/// Adds support for idempotency keys to the handlers of a `Router`. Add it as a layer, and take a
+/// [`Claim`](crate::Claim) or an [`Effect`](crate::Effect) in the handler.
 ///
 /// Clones share the limit of waiting requests.
 #[derive(Debug, Clone)]
@@ -53,76 +53,79 @@ impl Idempotency {
         }
     }
 
-    /// Accepts requests without a key, for callers that don't send one yet. Each of them gets a random key, so it runs every time. By default
-    /// such requests get 400.
+    /// Accepts requests without a key, for callers that don't send one yet. Each of them gets a random key, so it runs
+    /// every time. By default such requests get 400.
     #[must_use]
     pub fn optional(mut self) -> Self {
         self.optional = true;
         self
     }
 
-    /// Adds a header to the fingerprint. By default none counts.
+    /// Adds a header to the fingerprint. By default, no headers are compared.
     #[must_use]
     pub fn compare_header(mut self, name: HeaderName) -> Self {
         self.covers.headers.push(name);
         self
     }
 
-    /// Compares only these members of a JSON body, named by JSON pointers such as `/order/id`. By default the whole body counts.
+    /// Compares only these members of a JSON body, named by JSON pointers such as `/order/id`. By default the whole
+    /// body counts.
     #[must_use]
     pub fn compare_only<P: Into<String>>(mut self, pointers: impl IntoIterator<Item = P>) -> Self {
         self.covers.pointers = pointers.into_iter().map(Into::into).collect();
         self
     }
 
-    /// The longest body of a request, in bytes. By default 1 MiB. The body is in memory while the handler runs.
+    /// Sets the maximum size of a request body, in bytes. The default is 1 MiB. The body stays in memory while the
+    /// handler runs.
     #[must_use]
     pub fn longest_request(mut self, bytes: usize) -> Self {
         self.longest_request = bytes;
         self
     }
 
-    /// The longest body of an answer that is stored, in bytes. By default 64 KiB. For a longer or streaming answer,
-    /// only `Location` is kept.
+    /// Sets the maximum size of a stored response body, in bytes. The default is 64 KiB. For a larger or streaming
+    /// response, only `Location` is stored.
     #[must_use]
     pub fn longest_answer(mut self, bytes: usize) -> Self {
         self.longest_answer = bytes;
         self
     }
 
-    /// How long a request with `Prefer: wait=N` may wait for the one that is running, and how many may wait at a time. By default ten
-    /// seconds and 32. Further requests get 409 at once.
+    /// Sets how long a retry with `Prefer: wait=N` may wait for the running request, and how many retries may wait at
+    /// once. The defaults are ten seconds and 32. Further requests get 409 at once.
     #[must_use]
     pub fn waiting(mut self, longest: Duration, requests: usize) -> Self {
         self.longest_wait = longest;
         self.waiters = Arc::new(Semaphore::new(requests));
         self
     }
-    /// How long the stored answer is sent again. By default 24 hours.
+    /// Sets how long retries get the stored response. The default is 24 hours.
     #[must_use]
     pub fn keep_answers(mut self, time: Duration) -> Self {
         self.lives.answer = time;
         self
     }
 
-    /// How long a key is remembered: as long as the longest horizon, and at least as long as its answer. By default 24 hours. After the
-    /// answer and before this end, a retry gets 410 with the answer's `Location`.
+    /// Keeps each key for the longest of the horizons, and at least as long as its response. The default is 24 hours.
+    /// If the response has expired but the key has not, a retry gets 410 with the response's `Location`.
     #[must_use]
     pub fn keep_records(mut self, horizons: Horizons) -> Self {
         self.lives.record = horizons.longest();
         self
     }
 
-    /// How long an [`Effect`](crate::Effect) may run. By default one minute. Set it longer than the handler's timeout: when the lease is over,
-    /// the key is free or uncertain, even if the handler still runs.
+    /// How long an [`Effect`](crate::Effect) may run. The default is one minute. Set it longer than the handler's
+    /// timeout: when the lease is over, the key is free or uncertain, even if the handler still runs.
     #[must_use]
     pub fn lease(mut self, time: Duration) -> Self {
         self.lease = time;
         self
     }
 
-    /// How long the systems that an [`Effect`](crate::Effect) calls remember the downstream key. Until then, a retry of an uncertain key runs
-    /// the handler again. By default zero: a person resolves uncertain keys.
+    /// How long the systems that an [`Effect`](crate::Effect) calls remember the downstream key. Until then, a retry of
+    /// an uncertain key runs the handler again. The default is zero, which means that an operator must resolve
+    /// uncertain keys.
     #[must_use]
     pub fn downstream_memory(mut self, time: Duration) -> Self {
         self.downstream_memory = time;

@@ -1,4 +1,5 @@
-//! All SQL. Functions that take a connection never begin or commit: their callers own the transaction.
+//! Contains all SQL statements of the crate. Functions that take a connection never begin or commit: their callers own
+//! the transaction.
 
 pub(crate) mod effect;
 pub(crate) mod inbox;
@@ -54,7 +55,8 @@ struct Row {
     location: Option<String>,
 }
 
-/// Claims the key by an insert, or says why it can't be claimed. It waits five milliseconds at most for a rival's transaction.
+/// Claims the key by inserting its row, or returns the reason why it can't be claimed. Waits at most five milliseconds
+/// for a concurrent transaction with the same key.
 ///
 /// Without a lease the claim must commit together with [`finish`], in one transaction.
 pub(crate) async fn claim(
@@ -86,7 +88,7 @@ pub(crate) async fn claim(
     })
 }
 
-/// Stores the answer. False if the key no longer belongs to this owner.
+/// Stores the answer. Returns false if the key no longer belongs to this owner.
 pub(crate) async fn finish(
     connection: &mut PgConnection,
     id: Uuid,
@@ -114,7 +116,8 @@ pub(crate) async fn finish(
     Ok(done.rows_affected() == 1)
 }
 
-/// Empties or deletes at most `limit` rows, whichever is due. An unfinished row is due when its lease is over and nothing has begun.
+/// Deletes expired keys and clears expired responses, in at most `limit` rows. An unfinished key expires with its
+/// lease, unless its effect has begun.
 pub(crate) async fn purge(pool: &PgPool, limit: i64) -> sqlx::Result<u64> {
     let changed: i64 = sqlx::query_scalar(
         "with due as materialized (

@@ -1,6 +1,6 @@
 //! `Prefer: wait=N` (RFC 7240): a request waits for the one that is running instead of getting 409.
 //!
-//! A waiting request holds no connection. It looks again from time to time.
+//! A waiting request holds no connection. It polls the key's state at a fixed interval.
 
 use std::time::Duration;
 
@@ -8,10 +8,9 @@ use axum::http::HeaderMap;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep};
 
-/// Time between two looks.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The seconds that the caller wants to wait. Zero if it does not say.
+/// Returns the duration in the header `Prefer: wait=N`, or zero if there is none.
 pub fn preferred(headers: &HeaderMap) -> Duration {
     let values = headers.get_all("prefer").iter().filter_map(|value| value.to_str().ok());
     let mut preferences = values.flat_map(|value| value.split([',', ';'])).filter_map(|one| one.split_once('='));
@@ -20,7 +19,7 @@ pub fn preferred(headers: &HeaderMap) -> Duration {
     Duration::from_secs(seconds.unwrap_or(0).into())
 }
 
-/// A request's patience. It takes a place among the waiting requests with its first pause.
+/// Limits how long a request waits. The first pause takes a semaphore permit, which limits how many requests wait.
 #[derive(Debug)]
 pub struct Patience<'a> {
     until: Instant,
@@ -29,12 +28,12 @@ pub struct Patience<'a> {
 }
 
 impl<'a> Patience<'a> {
-    /// Waits for this long in all, if `places` has room.
+    /// Allows a total wait of `wait`, provided that `places` has a free permit.
     pub fn new(wait: Duration, places: &'a Semaphore) -> Self {
         Self { until: Instant::now() + wait, places, place: None }
     }
 
-    /// Pauses before the next look. False, at once, if the time is over or too many requests are waiting.
+    /// Sleeps until the next poll. Returns false at once if the deadline has passed or too many requests are waiting.
     pub async fn pause(&mut self) -> bool {
         let left = self.until.saturating_duration_since(Instant::now());
         if left.is_zero() {
@@ -46,7 +45,7 @@ impl<'a> Patience<'a> {
         if self.place.is_none() {
             return false;
         }
-        sleep(left.min(LOOK)).await;
+        sleep(left.min(POLL_INTERVAL)).await;
         true
     }
 }

@@ -3,7 +3,7 @@
 use sqlx::PgPool;
 use uuid::Uuid;
 
-/// Records that the effect may happen from now on. False if the lease is over.
+/// Records that the effect may happen from now on. Returns false if the lease has expired.
 pub(crate) async fn begin(pool: &PgPool, id: Uuid, owner: Uuid) -> sqlx::Result<bool> {
     let begun = sqlx::query(
         "update idempotency.keys set began_at = coalesce(began_at, clock_timestamp()), due_at = null
@@ -16,7 +16,7 @@ pub(crate) async fn begin(pool: &PgPool, id: Uuid, owner: Uuid) -> sqlx::Result<
     Ok(begun.rows_affected() == 1)
 }
 
-/// Ends the lease: a key whose effect has not begun is free, any other one is uncertain.
+/// Ends the lease. The key becomes uncertain if its effect has begun, and free otherwise.
 pub(crate) async fn give_back(pool: &PgPool, id: Uuid, owner: Uuid) -> sqlx::Result<()> {
     sqlx::query(
         "update idempotency.keys set lease_until = clock_timestamp() where id = $1 and owner = $2 and status is null",
@@ -42,7 +42,7 @@ pub(crate) async fn uncertain(pool: &PgPool, limit: i64) -> sqlx::Result<Vec<Row
     .await
 }
 
-/// Deletes an uncertain key. False if it is not uncertain.
+/// Deletes an uncertain key. Returns false if the key is not uncertain.
 pub(crate) async fn free(pool: &PgPool, id: Uuid) -> sqlx::Result<bool> {
     let freed = sqlx::query(
         "delete from idempotency.keys
@@ -54,7 +54,8 @@ pub(crate) async fn free(pool: &PgPool, id: Uuid) -> sqlx::Result<bool> {
     Ok(freed.rows_affected() == 1)
 }
 
-/// Gives an uncertain key to `owner`, who finishes it in the same transaction. False if it is not uncertain.
+/// Gives an uncertain key to `owner`, who finishes it in the same transaction. Returns false if the key is not
+/// uncertain.
 pub(crate) async fn take(connection: &mut sqlx::PgConnection, id: Uuid, owner: Uuid) -> sqlx::Result<bool> {
     let taken = sqlx::query(
         "update idempotency.keys set owner = $2

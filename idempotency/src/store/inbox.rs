@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use sqlx::{PgConnection, PgPool};
 
-/// Notes a message as processed. False if it was processed before.
+/// Marks a message as processed. Returns false if it was already marked.
 pub(crate) async fn claim(connection: &mut PgConnection, subscriber: &str, message: &str) -> sqlx::Result<bool> {
     let claimed =
         sqlx::query("insert into idempotency.inbox (subscriber, message) values ($1, $2) on conflict do nothing")

@@ -27,7 +27,7 @@ struct Service {
     idempotency: Idempotency,
 }
 
-/// The test sets how the handler behaves by the plan, since a retry has the same body.
+/// Controls the handler's behaviour. The request body can't do that, because a retry must have the same body.
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Plan {
     Succeed,
@@ -53,7 +53,8 @@ impl Service {
         send(&self.router, request("/charges", "k", "{}")).await
     }
 
-    /// Starts the request in another process of the service, which dies in the middle of it. The process is a runtime of its own.
+    /// Starts the request in another process of the service, which dies in the middle of it. The process is a runtime
+    /// of its own.
     async fn crash(&self, plan: Plan) {
         let (pool, calls) = (self.pool.clone(), self.calls.clone());
         let process = tokio::runtime::Runtime::new().expect("a runtime");

@@ -1,4 +1,5 @@
-//! Keys grow old: first the answer goes, then the record. The tests move the rows' times instead of waiting.
+//! Tests expiry: the stored response expires first, and then the key. The tests move the rows' times instead of
+//! waiting.
 
 use std::time::Duration;
 
@@ -81,7 +82,7 @@ async fn purging_takes_what_is_due_and_nothing_else() {
 #[tokio::test]
 async fn a_record_without_its_answer_is_under_400_bytes() {
     let (pool, router) = month().await;
-    // The longest key and a long tenant: a finished record has neither.
+    // Use a long key and a long tenant name, to show that a finished record stores neither.
     send(&router, post_as(&"t".repeat(200), "/payments", &"k".repeat(255), "{}")).await;
     pass(&pool, 25).await;
     purge(&pool).await.expect("purge");

@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 use crate::support::postgres::{database, new_database, pool_on};
 use crate::support::{post as request, post_as, send};
 
-/// Pays: one row for each effect. The members of the body say how it goes on.
+/// A payment handler that inserts one row per run. Fields in the request body control what it does next.
 pub(crate) async fn pay(mut claim: Claim, Json(order): Json<Value>) -> Response {
     let id: i64 = sqlx::query_scalar("insert into payments (cents) values ($1) returning id")
         .bind(order["cents"].as_i64())
@@ -110,7 +110,7 @@ pub(crate) async fn payments(pool: &PgPool) -> i64 {
 #[tokio::test]
 async fn the_server_commits_and_the_answer_never_arrives() {
     let (pool, router) = simple().await;
-    // The first answer is lost: nobody looks at it.
+    // Pretend that the caller never received this first response.
     let lost = send(&router, request("/payments", "k", r#"{"cents":5}"#)).await;
     let retry = send(&router, request("/payments", "\"k\"", r#"{ "cents" : 5 }"#)).await;
     assert!(retry.replayed() && !lost.replayed());
@@ -164,12 +164,12 @@ async fn a_rival_does_not_wait_for_the_first_ones_commit() {
     let first = service(&one, Idempotency::new(one.clone()));
     let running = tokio::spawn(async move { send(&first, request("/payments", "k", r#"{"takes":5000}"#)).await });
     paying(&other).await;
-    // Another process, which only the database can tell that the key is taken.
+    // This simulates a second process, which can learn only from the database that the key is taken.
     let rival =
         send(&service(&other, Idempotency::new(other.clone())), request("/payments", "k", r#"{"takes":5000}"#)).await;
     assert_eq!(rival.problem(), ("running", true));
     assert!(!running.is_finished());
-    // The caller hangs up: nothing was committed, and the key is free again.
+    // The caller disconnects, so nothing is committed and the key is free again.
     running.abort();
     let _ = running.await;
     let retry = async || send(&service(&other, Idempotency::new(other.clone())), request("/payments", "k", "{}")).await;
@@ -198,7 +198,7 @@ async fn tenants_and_operations_have_their_own_keys() {
     assert_eq!(send(&router, post_as("other", "/payments", "k", "{}")).await.status, StatusCode::CREATED);
     assert_eq!(send(&router, request("/orders/1/payments", "k", "{}")).await.status, StatusCode::CREATED);
     assert_eq!(payments(&pool).await, 3);
-    // The template is the operation. Another order under the same key is another request.
+    // Keys are scoped to the route template, so using the key for another order counts as reusing it.
     let other = send(&router, request("/orders/2/payments", "k", "{}")).await;
     assert_eq!(other.problem(), ("key-reused", false));
 }
@@ -245,11 +245,11 @@ async fn requests_without_a_usable_key_are_refused() {
         let invalid = send(&router, request("/payments", key, "{}")).await;
         assert_eq!((invalid.status, invalid.problem()), (StatusCode::BAD_REQUEST, ("key-invalid", false)));
     }
-    // A service that does not say who is calling gets no keys at all.
+    // If the service sets no `Tenant`, no key can be claimed.
     let nobody = Request::post("/payments").header("idempotency-key", "k").body(Body::from("{}")).unwrap();
     assert_eq!(send(&router, nobody).await.status, StatusCode::INTERNAL_SERVER_ERROR);
     assert_eq!(payments(&pool).await, 0);
-    // Too long to be compared.
+    // The body exceeds the size limit for fingerprints.
     let narrow = service(&pool, Idempotency::new(pool.clone()).longest_request(8));
     let long = send(&narrow, request("/payments", "k", r#"{"cents":5}"#)).await;
     assert_eq!((long.status, long.problem()), (StatusCode::PAYLOAD_TOO_LARGE, ("body-too-large", false)));

@@ -41,7 +41,7 @@ pub(crate) async fn database(connections: u32) -> PgPool {
 /// An empty database.
 pub(crate) async fn new_database() -> PgConnectOptions {
     static CLUSTER: OnceLock<Cluster> = OnceLock::new();
-    // On a thread and a runtime of its own: each test has a runtime, and the cluster must outlive the first one.
+    // Use a separate thread and runtime, because the cluster must outlive the runtime of the first test.
     let cluster = CLUSTER.get_or_init(|| std::thread::spawn(start).join().expect("start the test cluster"));
     let name = format!("test_{}", uuid::Uuid::now_v7().simple());
     let mut connection = cluster.options.connect().await.expect("connect to the test cluster");
@@ -49,7 +49,7 @@ pub(crate) async fn new_database() -> PgConnectOptions {
     cluster.options.clone().database(&name)
 }
 
-/// Another pool on the same database, as another process of the service has it.
+/// Opens another pool on the same database, to simulate a second process of the service.
 pub(crate) async fn pool_on(options: &PgConnectOptions, connections: u32) -> PgPool {
     PgPoolOptions::new().max_connections(connections).connect_with(options.clone()).await.expect("connect")
 }
@@ -64,7 +64,8 @@ async fn start() -> Cluster {
     Cluster { options: server.connect_options(), _server: server, _watchdog: watchdog }
 }
 
-/// Started before the server, so that no moment is unguarded. In its own process group, so that ctrl-C does not end it.
+/// Starts the watchdog. It starts before the server, so that the server is never left without one. It has its own
+/// process group, so that ctrl-C does not kill it.
 fn watch(folder: &Path) -> (Child, PipeWriter) {
     let (reader, writer) = std::io::pipe().expect("a pipe");
     let mut shell = Command::new("sh");
