@@ -1,5 +1,6 @@
-// graphile-worker in its documented fast mode (https://worker.graphile.org/docs/performance): a local queue of 500 jobs, and
-// completions in batches. `fill` adds a backlog with its bulk function; `work` runs it with a task that does nothing.
+// Runs graphile-worker in its documented fast mode (https://worker.graphile.org/docs/performance), with a local queue
+// of 500 jobs and batched completions. `fill` adds a backlog with its bulk function; `work` runs it with a task that
+// does nothing.
 import { readFileSync } from 'node:fs';
 import { Logger, makeWorkerUtils, run } from 'graphile-worker';
 import { tally } from './tally.mjs';
@@ -8,7 +9,7 @@ const { BENCH_JOBS, BENCH_PLACES, BENCH_QUEUES, BENCH_DOCUMENTS } = process.env;
 const jobs = Number(BENCH_JOBS);
 const queues = Number(BENCH_QUEUES);
 const places = Number(BENCH_PLACES);
-// Nothing but warnings: the default logger prints two lines a job.
+// Log only warnings and errors, because the default logger prints two lines per job.
 const logger = new Logger(() => (level, message) => {
   if (level === 'error' || level === 'warning') console.error(message);
 });
@@ -33,7 +34,7 @@ if (process.argv[2] === 'fill') {
       concurrentJobs: places,
       maxPoolSize: Math.max(10, places + 2),
       localQueue: { size: 500 },
-      // With named queues each fetch finds one job a queue, and the next fetch waits for this long: 2 s by default.
+      // With named queues, each fetch finds one job per queue and then waits for this interval (2 s by default).
       pollInterval: 10,
       completeJobBatchDelay: 0,
       failJobBatchDelay: 0,

@@ -1,6 +1,6 @@
-// pg-boss as its documentation makes it fast (https://pgboss.io/api/workers): batches, fetched without a pause while they are
-// full, by as many workers as there are places. `fill` adds a backlog with its bulk function; `work` runs it with a handler
-// that does nothing.
+// Runs pg-boss with its documented settings for throughput (https://pgboss.io/api/workers). `BENCH_PLACES` workers
+// fetch jobs in batches, and do not pause while the batches are full. `fill` adds a backlog with its bulk function;
+// `work` runs it with a handler that does nothing.
 import { readFileSync } from 'node:fs';
 import { PgBoss } from 'pg-boss';
 import { tally } from './tally.mjs';

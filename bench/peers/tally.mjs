@@ -1,4 +1,4 @@
-// Says on standard output how many jobs ran, as the bench program's own processes do: `ran N FIRST`, then `all FIRST LAST`.
+// Prints how many jobs ran, in the same format as `src/tally.rs`: `ran N FIRST`, then `all FIRST LAST`.
 const micros = () => Math.round((performance.timeOrigin + performance.now()) * 1000);
 
 export function tally(jobs) {

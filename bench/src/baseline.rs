@@ -1,7 +1,7 @@
-//! The baseline: pgbench committing the same rows, one request a transaction.
+//! The ingest baseline: pgbench inserts the same rows as the gateway, with one transaction per request.
 //!
-//! It is as fast as one row per commit can be: one statement, one round trip, prepared once per connection. It has no
-//! HTTP, no signatures and no check for duplicates. See docs/BENCHMARKS.md, Fairness.
+//! This is the fastest way to commit requests one by one: each takes one prepared statement and one round trip. It has
+//! no HTTP, no signatures and no check for duplicates. See docs/BENCHMARKS.md, Fairness.
 
 use std::time::Duration;
 
@@ -127,9 +127,9 @@ pub(crate) async fn commit(
     }
     let said = String::from_utf8(output.stdout)?;
     let transactions = figure(&said, "number of transactions actually processed: ")
-        .ok_or("pgbench did not say how many transactions it processed")? as u64;
-    // pgbench's own rate, which excludes the time to connect.
-    let rate = figure(&said, "tps = ").ok_or("pgbench did not say its rate")?;
+        .ok_or("pgbench did not report how many transactions it processed")? as u64;
+    // Use the rate that pgbench reports, because it excludes the time to connect.
+    let rate = figure(&said, "tps = ").ok_or("pgbench did not report its rate")?;
     let mut latencies = Vec::new();
     for file in std::fs::read_dir(&scratch)?.filter_map(Result::ok).filter(|f| f.path() != script) {
         let log = std::fs::read_to_string(file.path())?;

@@ -28,10 +28,10 @@ use outcome::Outcome;
 use race::race;
 use stage::Stage;
 
-/// The scenarios to compare, and how long.
+/// The arguments of `compare`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
-    /// Which scenarios; all of them if none is named.
+    /// The scenarios to run [default: all].
     #[arg(value_enum)]
     scenarios: Vec<Scenario>,
     /// Writes the results to this file.
@@ -40,17 +40,17 @@ pub(crate) struct Options {
     /// Prints the results as a Markdown table, too.
     #[arg(long)]
     markdown: bool,
-    /// Checks that everything works, in a second or so each: the figures mean nothing, and peers that would have to be
-    /// installed are left out.
+    /// Runs each scenario for about a second, only to check that it works. The results are not valid measurements.
+    /// Skips peers that would have to be installed.
     #[arg(long)]
     smoke: bool,
-    /// How often each side runs, in turn [default: 3; smoke: 1].
+    /// The number of rounds. Each system runs once per round [default: 3; smoke: 1].
     #[arg(long)]
     rounds: Option<usize>,
-    /// Jobs of a backlog [default: 40000; smoke: 100].
+    /// The number of jobs in each backlog [default: 40000; smoke: 100].
     #[arg(long)]
     jobs: Option<usize>,
-    /// Jobs that each side may run at a time: the default of a handler.
+    /// The number of jobs that each system may run concurrently. The default is that of a hookgate handler.
     #[arg(long, default_value_t = 10)]
     places: usize,
     /// How long `backup` holds its snapshot [default: 10; smoke: 2 seconds].
@@ -59,7 +59,7 @@ pub(crate) struct Options {
     /// Another hookgate binary, which takes part in `drain-forward`.
     #[arg(long)]
     baseline: Option<PathBuf>,
-    /// Where the throwaway data folder goes: the disk that is measured.
+    /// The parent of the temporary data folder. Choose a folder on the disk that you want to measure.
     #[arg(long, default_value_os_t = std::env::temp_dir())]
     folder: PathBuf,
 }
@@ -84,7 +84,7 @@ enum Scenario {
 
 /// Runs the scenarios. In any case, the server is stopped and its folder removed.
 pub(crate) async fn run(options: &Options) -> Result<(), Failed> {
-    // From here on no signal ends the process at once, so that the server is always stopped and its folder removed.
+    // Catch these signals, so that the server is stopped and its folder removed before the process exits.
     let mut interrupted = signal(SignalKind::interrupt())?;
     let mut terminated = signal(SignalKind::terminate())?;
     let postgres = if options.smoke {

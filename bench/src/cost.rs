@@ -1,4 +1,4 @@
-//! The cost of a run for the database, from the server's own statistics.
+//! Measures the database work that a run causes, using Postgres' statistics.
 
 use sqlx::{AssertSqlSafe, PgPool, Row};
 

@@ -1,5 +1,5 @@
-//! `edge`: many hostile clients at once, with unauthenticated bodies just below the size limit and with very slow
-//! connections. The gateway's memory must stay below its limit, and signed requests must still be answered.
+//! `edge`: runs many hostile clients at once. They send unauthenticated bodies just below the size limit, or send very
+//! slowly. The gateway's memory must stay below its limit, and signed requests must still be answered.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -16,8 +16,8 @@ use crate::{Failed, load, processor};
 
 /// Just under the default of `server.max_body`.
 const BODY: usize = (25 << 20) - 1;
-/// The default of `server.bytes_in_flight`, and the amounts that docs/OPERATIONS.md adds: per connection, and for the
-/// rest.
+/// The default of `server.bytes_in_flight`. The memory limit in docs/OPERATIONS.md is the sum of this value,
+/// `CONNECTION` for each connection, and the fixed overhead `REST`.
 pub(crate) const IN_FLIGHT: u64 = 256 << 20;
 pub(crate) const CONNECTION: u64 = 64 << 10;
 pub(crate) const REST: u64 = 100 << 20;
@@ -27,15 +27,15 @@ const ANSWERED: Duration = Duration::from_secs(1);
 /// The number of hostile clients, and the duration.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
-    /// Strangers who each send one large body after another.
+    /// The number of unauthenticated clients. Each sends large bodies continuously.
     #[arg(long, default_value_t = 100)]
     strangers: u64,
-    /// Sockets that are silent, or send a byte of a head or a body every five seconds.
+    /// The number of slow connections. Each sends nothing, or one byte of its headers or body every five seconds.
     #[arg(long, default_value_t = 1000)]
     slow: u64,
     #[arg(long, default_value_t = 20)]
     seconds: u64,
-    /// Where the throwaway data folder goes.
+    /// The parent of the temporary data folder.
     #[arg(long, default_value_os_t = std::env::temp_dir())]
     folder: PathBuf,
 }
@@ -59,10 +59,10 @@ async fn measure(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
     );
     let mut hostile = JoinSet::new();
     for n in 0..options.slow {
-        hostile.spawn(async move { while say_little(to, n).await.is_ok() {} });
+        hostile.spawn(async move { while hold_slow_connection(to, n).await.is_ok() {} });
     }
     for _ in 0..options.strangers {
-        hostile.spawn(async move { while send_in_vain(to).await.is_ok() {} });
+        hostile.spawn(async move { while send_unauthenticated_body(to).await.is_ok() {} });
     }
     // All clients are connected before the measurement starts.
     sleep(Duration::from_secs(1)).await;
@@ -82,10 +82,10 @@ async fn measure(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
         answers.longest().as_millis()
     );
     if left as u64 != options.slow + options.strangers {
-        return Err(format!("only {left} of the hostile were there until the end: the figures mean nothing").into());
+        return Err(format!("only {left} hostile clients ran until the end: the results are invalid").into());
     }
     if memory.peak > ceiling {
-        return Err("the gateway took more memory than its ceiling".into());
+        return Err("the gateway exceeded its memory limit".into());
     }
     if answers.acked != answers.took.len() || answers.longest() > ANSWERED {
         return Err("a signed request was refused, or waited for more than a second".into());
@@ -93,8 +93,8 @@ async fn measure(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
     Ok(())
 }
 
-/// One slow connection, until the gateway ends it.
-async fn say_little(to: SocketAddr, n: u64) -> std::io::Result<()> {
+/// Keeps a slow connection open until the gateway closes it.
+async fn hold_slow_connection(to: SocketAddr, n: u64) -> std::io::Result<()> {
     let mut stream = TcpStream::connect(to).await?;
     let begun: &[u8] = match n % 3 {
         0 => b"",
@@ -113,7 +113,7 @@ async fn say_little(to: SocketAddr, n: u64) -> std::io::Result<()> {
 }
 
 /// Sends one large body with a wrong signature, until it is answered or cut off.
-async fn send_in_vain(to: SocketAddr) -> std::io::Result<()> {
+async fn send_unauthenticated_body(to: SocketAddr) -> std::io::Result<()> {
     static PART: [u8; 64 << 10] = [b'x'; 64 << 10];
     let mut stream = TcpStream::connect(to).await?;
     let signature = "0".repeat(64);

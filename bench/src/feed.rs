@@ -29,13 +29,13 @@ pub(crate) struct Feed {
     /// The number of the first event.
     #[arg(long, default_value_t = 0)]
     pub(crate) first: usize,
-    /// Ordering keys, which the events use in turn; 0: no keys.
+    /// The number of ordering keys, which are assigned round-robin. With 0, events have no key.
     #[arg(long, default_value_t = 0)]
     pub(crate) keys: usize,
-    /// Events a second; 0: the next one as soon as the last one is acknowledged.
+    /// The send rate, in events per second. With 0, each event is sent as soon as the previous one is acknowledged.
     #[arg(long, default_value_t = 0.0)]
     pub(crate) rate: f64,
-    /// Gives all events the one key whose events fail.
+    /// Sends all events with the ordering key `blocked`, for which the handler always fails.
     #[arg(long)]
     pub(crate) blocked: bool,
     #[arg(long, default_value_t = 100)]
@@ -54,7 +54,7 @@ pub(crate) struct Options {
 }
 
 impl Feed {
-    /// This many events, as fast as possible and without ordering keys.
+    /// Creates a feed that sends this many events as fast as possible, without ordering keys.
     pub(crate) fn of(events: usize) -> Self {
         Self { events, first: 0, keys: 0, rate: 0.0, blocked: false, connections: 100 }
     }
@@ -69,7 +69,7 @@ impl Feed {
         run(&Options { to, path: "/in/github".to_owned(), feed: self }).await
     }
 
-    /// Like [`Self::send`], to the path of another gateway.
+    /// Works like [`Self::send`], but posts to `path`, for gateways other than hookgate.
     pub(crate) async fn send_to(self, to: SocketAddr, path: &str) -> Result<(), Failed> {
         let mut command = Command::new(std::env::current_exe()?);
         command.args(["feed", "--to", &to.to_string(), "--path", path, "--events", &self.events.to_string()]);

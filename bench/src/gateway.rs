@@ -1,5 +1,5 @@
-//! The measured gateway: the real one, built with the same flags. It runs in a separate process, so that its processor
-//! time is known.
+//! Runs the gateway under test, which is the production code built with the same flags. It runs in a separate process,
+//! so that its processor time is known.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -47,14 +47,14 @@ pub(crate) async fn prepare(database: &str, order: &str) -> Result<(), Failed> {
 pub(crate) async fn run(options: &Options) -> Result<(), Failed> {
     let metrics = telemetry::metrics()?;
     let running = Gateway::builder().config(config(&options.database, r#"["ingest"]"#, "")?).start().await?;
-    println!("{}", running.ingest_addr().ok_or("the gateway does not listen")?);
+    println!("{}", running.ingest_addr().ok_or("the gateway has no ingest listener")?);
     tokio::io::stdin().read_to_end(&mut Vec::new()).await?;
     running.shutdown().await;
     print!("{}", metrics.render());
     Ok(())
 }
 
-/// A running `gateway` process, for the parent.
+/// The parent's handle to a running `gateway` process.
 #[derive(Debug)]
 pub(crate) struct Measured {
     child: Child,
@@ -62,12 +62,12 @@ pub(crate) struct Measured {
     pub(crate) address: SocketAddr,
 }
 
-/// Averages of the recorder.
+/// Averages over the transactions that stored deliveries.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Recorded {
     /// Deliveries per commit.
     pub(crate) batch: f64,
-    /// Time to record such a batch.
+    /// The mean time to store a batch.
     pub(crate) record: Duration,
 }
 
@@ -83,23 +83,23 @@ impl Measured {
         Ok(Self { child, output, address })
     }
 
-    /// Processor time so far.
+    /// Returns the CPU time that the gateway has used so far.
     pub(crate) fn used(&self) -> Duration {
         self.child.id().map_or(Duration::ZERO, processor::of_process)
     }
 
-    /// Its memory now, and at its peak.
+    /// Returns the gateway's current and peak memory use.
     pub(crate) fn memory(&self) -> Memory {
         self.child.id().map_or_else(Memory::default, processor::memory_of)
     }
 
-    /// Stops it gracefully. Its connections close, which makes the statistics of Postgres complete.
+    /// Stops the gateway gracefully. Postgres' statistics are complete only after the gateway's connections close.
     pub(crate) async fn stop(mut self) -> Result<Recorded, Failed> {
         drop(self.child.stdin.take());
         let mut metrics = String::new();
         self.output.read_to_string(&mut metrics).await?;
         if !self.child.wait().await?.success() {
-            return Err("the gateway ended badly".into());
+            return Err("the gateway exited with an error".into());
         }
         let mean = |name: &str| {
             let value = |suffix: &str| -> f64 {

@@ -11,27 +11,27 @@ use crate::gateway::{self, Measured, Recorded};
 use crate::postgres::Postgres;
 use crate::{Failed, baseline, load, processor, report};
 
-/// The measurement and its duration.
+/// The arguments of `ingest`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
-    /// Connections on both sides; several are measured one after the other.
+    /// The number of connections for both hookgate and pgbench. With a list, each number is measured separately.
     #[arg(long, value_delimiter = ',', default_value = "128")]
     pub(crate) connections: Vec<usize>,
-    /// How often each side runs, in turn.
+    /// The number of rounds. hookgate and pgbench each run once per round.
     #[arg(long, default_value_t = 3)]
     pub(crate) repeats: usize,
-    /// How long a leg takes.
+    /// The duration of each run, in seconds.
     #[arg(long, default_value_t = 6)]
     pub(crate) seconds: u64,
-    /// One lane an ordering key (there are 200) instead of unordered jobs.
+    /// Creates ordered jobs in 200 lanes, one per ordering key, instead of unordered jobs.
     #[arg(long)]
     pub(crate) lanes: bool,
-    /// Where the throwaway data folder goes: the disk that is measured.
+    /// The parent of the temporary data folder. Choose a folder on the disk that you want to measure.
     #[arg(long, default_value_os_t = std::env::temp_dir())]
     pub(crate) folder: PathBuf,
 }
 
-/// One run of one side.
+/// The result of a single run of hookgate or pgbench.
 #[derive(Debug, Clone)]
 pub(crate) struct Leg {
     pub(crate) elapsed: Duration,
@@ -42,14 +42,14 @@ pub(crate) struct Leg {
     pub(crate) recorded: Recorded,
 }
 
-/// Processor time.
+/// The CPU time that each component used during a run.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Used {
     pub(crate) postgres: Duration,
     pub(crate) gateway: Duration,
-    /// The senders, or pgbench.
+    /// The CPU time of the load generator or of pgbench.
     pub(crate) clients: Duration,
-    /// The whole machine with all its programs, from before the first request to after the last.
+    /// The CPU time of all processes on the machine, from before the first request until after the last.
     pub(crate) machine: Duration,
 }
 
@@ -66,7 +66,7 @@ impl Used {
 }
 
 impl Leg {
-    /// Durable deliveries a second, counted in the database.
+    /// Returns the number of deliveries committed per second, as counted in the database.
     pub(crate) fn rate(&self) -> f64 {
         self.cost.deliveries as f64 / self.elapsed.as_secs_f64()
     }
@@ -116,7 +116,7 @@ pub(crate) async fn prepare(postgres: &Postgres, lanes: bool, seconds: u64) -> R
     baseline::prepare(&postgres.pool).await
 }
 
-/// One run of hookgate.
+/// Runs the ingest benchmark once for hookgate.
 pub(crate) async fn ingest(postgres: &Postgres, connections: usize, seconds: u64) -> Result<Leg, Failed> {
     cost::reset(&postgres.pool).await?;
     let gateway = Measured::start(&postgres.url()?).await?;
@@ -130,7 +130,7 @@ pub(crate) async fn ingest(postgres: &Postgres, connections: usize, seconds: u64
     let cost = cost::since(&postgres.pool, before).await?;
     if sent.refused > 0 || sent.acked != cost.deliveries as u64 {
         return Err(format!(
-            "{} were acknowledged, {} answered otherwise, {} are stored: the figures mean nothing",
+            "{} were acknowledged, {} were refused, {} are stored: the results are invalid",
             sent.acked, sent.refused, cost.deliveries
         )
         .into());
@@ -145,7 +145,7 @@ pub(crate) async fn ingest(postgres: &Postgres, connections: usize, seconds: u64
     })
 }
 
-/// One run of the baseline.
+/// Runs the pgbench baseline once.
 pub(crate) async fn commit(postgres: &Postgres, connections: usize, seconds: u64, lanes: bool) -> Result<Leg, Failed> {
     cost::reset(&postgres.pool).await?;
     let before = cost::counters(&postgres.pool).await?;
@@ -157,7 +157,9 @@ pub(crate) async fn commit(postgres: &Postgres, connections: usize, seconds: u64
     let (postgres_used, clients_used) = (postgres.used().await? - postgres_before, clients_used() - clients_before);
     let cost = cost::since(&postgres.pool, before).await?;
     if committed.transactions != cost.deliveries as u64 {
-        return Err(format!("pgbench says {}, {} are stored", committed.transactions, cost.deliveries).into());
+        return Err(
+            format!("pgbench reports {} commits, but {} are stored", committed.transactions, cost.deliveries).into()
+        );
     }
     Ok(Leg {
         elapsed: committed.elapsed,

@@ -1,5 +1,5 @@
-//! `large`: many senders of large signed events at once. Each event must be recorded or refused, the gateway's memory
-//! must stay below its limit, and small events must still be recorded.
+//! `large`: sends large signed events from many clients at once. Each event must be recorded or refused, the gateway's
+//! memory must stay below its limit, and small events must still be recorded.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -23,10 +23,10 @@ const BODY: usize = 25 << 20;
 pub(crate) struct Options {
     #[arg(long, default_value_t = 20)]
     senders: u64,
-    /// How long small events are sent alone, and then beside the large ones.
+    /// The duration of each phase. Small events are first sent alone, and then together with large ones.
     #[arg(long, default_value_t = 15)]
     seconds: u64,
-    /// Where the throwaway data folder goes.
+    /// The parent of the temporary data folder.
     #[arg(long, default_value_os_t = std::env::temp_dir())]
     folder: PathBuf,
 }
@@ -62,8 +62,8 @@ async fn measure(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
     let peak = gateway.memory().peak;
     gateway.stop().await?;
 
-    // Only one large event is written at a time. It needs memory twice more: in the statement and in the network
-    // buffer.
+    // Only one large event is written at a time. Writing makes two more copies of the body: one in the statement and
+    // one in the network buffer.
     let ceiling = IN_FLIGHT + (options.senders + 1) * CONNECTION + REST + 2 * BODY as u64;
     println!("large       {recorded} recorded, {refused} refused with 503");
     println!("memory      peak {} MB, ceiling {} MB", peak >> 20, ceiling >> 20);
@@ -76,12 +76,12 @@ async fn measure(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
         alone.took.len() + beside.took.len()
     );
     if peak > ceiling {
-        return Err("the gateway took more memory than its ceiling".into());
+        return Err("the gateway exceeded its memory limit".into());
     }
     Ok(())
 }
 
-/// A body of the greatest size, made of many documents.
+/// Builds a body of almost the maximum size from many documents.
 fn large() -> String {
     let mut body = String::with_capacity(BODY);
     body.push_str("{\"all\":[0");

@@ -1,4 +1,5 @@
-//! `load`: senders with keep-alive connections. Each sends its next signed request when the last one is answered.
+//! `load`: generates load over keep-alive connections. Each sender waits for a response before it sends its next signed
+//! request.
 //!
 //! This is a closed loop, like pgbench's clients. Bodies are signed before the measurement starts. GitHub signs only
 //! the body, so each request can still have its own id.
@@ -44,7 +45,7 @@ pub(crate) struct Sent {
     pub(crate) acked: u64,
     /// The number of requests with any other answer.
     pub(crate) refused: u64,
-    /// From the first request to the last answer.
+    /// The time from the first request to the last response.
     pub(crate) elapsed: Duration,
     pub(crate) p50: Duration,
     pub(crate) p99: Duration,
@@ -57,7 +58,7 @@ pub(crate) async fn send(to: SocketAddr, connections: usize, seconds: u64) -> Re
     send_to(to, HOOKGATE, connections, seconds).await
 }
 
-/// The same to the path of another gateway. There, any 2xx answer counts.
+/// Works like `send`, but posts to `path`. For gateways other than hookgate, any 2xx response counts as a success.
 pub(crate) async fn send_to(to: SocketAddr, path: &str, connections: usize, seconds: u64) -> Result<Sent, Failed> {
     let mut command = Command::new(std::env::current_exe()?);
     command.args(["load", "--to", &to.to_string(), "--path", path, "--connections", &connections.to_string()]);
@@ -69,7 +70,7 @@ pub(crate) async fn send_to(to: SocketAddr, path: &str, connections: usize, seco
     let numbers = String::from_utf8(output.stdout)?;
     let numbers: Vec<u64> = numbers.split_whitespace().map(str::parse).collect::<Result<_, _>>()?;
     let [acked, refused, elapsed, p50, p99, used] = numbers[..] else {
-        return Err("the senders said something else than six numbers".into());
+        return Err("the load generator did not print the expected six numbers".into());
     };
     let micros = Duration::from_micros;
     Ok(Sent { acked, refused, elapsed: micros(elapsed), p50: micros(p50), p99: micros(p99), used: micros(used) })
@@ -104,7 +105,8 @@ pub(crate) async fn run(options: &Options) -> Result<(), Failed> {
     Ok(())
 }
 
-/// One sender. Returns the latency of each acknowledged request in microseconds, and the number of other answers.
+/// Sends requests over one connection until the deadline. Returns the latency of each acknowledged request in
+/// microseconds, and the number of other answers.
 async fn sender(
     mut connection: SendRequest<Full<Bytes>>,
     path: Uri,

@@ -1,4 +1,4 @@
-//! `hookgate-bench`: load, baselines and reports. Method, fairness and figures: docs/BENCHMARKS.md.
+//! `hookgate-bench` generates load, runs baselines and prints reports. docs/BENCHMARKS.md has the method and results.
 //!
 //! Everything runs on this machine, over loopback, with a Postgres of its own that is removed afterwards.
 
@@ -33,7 +33,7 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 type Failed = Box<dyn std::error::Error + Send + Sync>;
 
 #[derive(Debug, Parser)]
-#[command(about = "Measures hookgate beside its baselines, on this machine")]
+#[command(about = "Compares hookgate's performance with baselines on this machine")]
 struct Arguments {
     #[command(subcommand)]
     scenario: Scenario,
@@ -41,13 +41,13 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Scenario {
-    /// Hookgate compared with its peers: recording events, handling them, and both at once.
+    /// Compares hookgate with similar systems at storing events, handling them, and doing both at once.
     Compare(compare::Options),
-    /// Durable ingest, compared with pgbench committing the same rows one request at a time.
+    /// Compares hookgate's ingest rate with pgbench committing the same rows one request at a time.
     Ingest(ingest::Options),
-    /// Memory and response times during large unauthenticated bodies and very slow connections.
+    /// Measures memory use and latency while clients send large unauthenticated bodies or send very slowly.
     Edge(edge::Options),
-    /// Memory and the response times of small events while many senders send large ones.
+    /// Measures memory use and the latency of small events while many clients send large events.
     Large(large::Options),
     /// The measured gateway, in a separate process.
     #[command(hide = true)]

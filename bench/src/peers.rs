@@ -28,7 +28,7 @@ impl Peers {
         let folder = std::env::temp_dir().join("hookgate-bench-peers");
         std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;
         if std::fs::symlink_metadata(&folder)?.uid() != rustix::process::getuid().as_raw() {
-            return Err(format!("{} belongs to somebody else: remove it", folder.display()).into());
+            return Err(format!("{} belongs to another user: remove it", folder.display()).into());
         }
         Ok(Self(folder))
     }

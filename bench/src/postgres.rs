@@ -1,4 +1,5 @@
-//! The Postgres that both sides use: hookgate's embedded one with fsync on, in a folder that is removed afterwards.
+//! Runs the Postgres server that all compared systems share. It is hookgate's embedded server, with fsync on, in a
+//! temporary folder.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -39,7 +40,7 @@ impl Postgres {
         std::fs::set_permissions(&folder, std::fs::Permissions::from_mode(0o755))?;
         let server = Embedded::start(&change(Options::new(folder.join("data")))).await?;
         let pool = PgPoolOptions::new().max_connections(2).connect_with(server.connect_options()).await?;
-        // The server's own programs, so that pgbench has the same version.
+        // Use the programs installed with the server, so that pgbench has the same version.
         let programs: String =
             sqlx::query_scalar("select setting from pg_config where name = 'BINDIR'").fetch_one(&pool).await?;
         Ok(Self { server, folder, pool, programs: programs.into() })
@@ -55,7 +56,7 @@ impl Postgres {
         self.url_of("hookgate")
     }
 
-    /// The same for another database of the server.
+    /// Returns the URL of the named database on this server.
     pub(crate) fn url_of(&self, database: &str) -> Result<String, Failed> {
         let (socket, port) = self.socket()?;
         // Slashes of a path must be escaped in the host part of a URL.
@@ -88,7 +89,7 @@ impl Postgres {
         Ok(command)
     }
 
-    /// Processor time of the whole server so far. Complete once its clients have disconnected.
+    /// Returns the CPU time of all server processes so far. The total is complete once all clients have disconnected.
     pub(crate) async fn used(&self) -> Result<Duration, Failed> {
         let file: String = sqlx::query_scalar("select pg_read_file('postmaster.pid')").fetch_one(&self.pool).await?;
         let pid = file.lines().next().unwrap_or_default().parse()?;

@@ -16,15 +16,15 @@ pub(crate) async fn head(options: &Options, postgres: &Postgres) -> Result<(), F
     println!("machine     {}, load average {load:.2}", processor::machine());
     println!("Postgres    {version}, fsync on, synchronous_commit on; fdatasync {}", postgres.fdatasync().await?);
     println!(
-        "scenario    ingest, {}: hookgate and pgbench in turn, {} × {} s each, tables emptied and a checkpoint before every leg",
-        if options.lanes { "one lane an ordering key" } else { "unordered jobs" },
+        "scenario    ingest, {}: hookgate and pgbench in turn, {} × {} s each, tables emptied and a checkpoint before every run",
+        if options.lanes { "one lane per ordering key" } else { "unordered jobs" },
         options.repeats,
         options.seconds,
     );
     Ok(())
 }
 
-/// Prints one repeat.
+/// Prints the results of one round.
 pub(crate) fn pair(connections: usize, repeat: usize, ours: &Leg, theirs: &Leg) {
     for (name, leg) in [("hookgate", ours), ("pgbench", theirs)] {
         println!(
@@ -63,9 +63,7 @@ pub(crate) fn summary(connections: usize, ours: &[Leg], theirs: &[Leg]) {
     row("deliveries/batch", 1, &|leg| leg.recorded.batch);
     row("record ms", 1, &|leg| millis(leg.recorded.record));
     if ours.iter().chain(theirs).any(|leg| others(leg) > QUIET) {
-        println!(
-            "NOT VALID   other programs used the processors meanwhile: rates and ratio mean nothing, CPU/delivery little"
-        );
+        println!("NOT VALID   other programs used the CPUs: rates and ratio are invalid, CPU/delivery is unreliable");
     }
 }
 

@@ -45,7 +45,7 @@ pub(crate) struct Patience {
 }
 
 impl Patience {
-    /// The same with no time left.
+    /// Returns zero timeouts, so that the caller does not wait.
     pub(crate) fn over(self) -> Self {
         Self { stalled: Duration::ZERO, longest: Duration::ZERO }
     }
@@ -61,7 +61,7 @@ impl Runner {
         Ok(Self { child, output, log })
     }
 
-    /// Its next line of output.
+    /// Reads the next line of the process's output.
     pub(crate) async fn line(&mut self) -> Result<String, Failed> {
         let mut line = String::new();
         timeout(PATIENCE, self.output.read_line(&mut line))
@@ -70,7 +70,7 @@ impl Runner {
         if line.is_empty() { Err(self.failed("did not start")) } else { Ok(line.trim().to_owned()) }
     }
 
-    /// Its first answer, a JSON value of one or several lines.
+    /// Reads a JSON value from the process's output. The value may span several lines.
     pub(crate) async fn json(&mut self) -> Result<Value, Failed> {
         let mut text = String::new();
         loop {
@@ -92,7 +92,7 @@ impl Runner {
                 return Ok(progress);
             };
             if read? == 0 {
-                return Err(self.failed("ended by itself"));
+                return Err(self.failed("exited unexpectedly"));
             }
             let words: Vec<&str> = line.split_ascii_whitespace().collect();
             match words[..] {
@@ -103,7 +103,7 @@ impl Runner {
         }
     }
 
-    /// Asks it to end, and returns the last line it printed.
+    /// Sends SIGTERM, waits for the process to exit, and returns the last line that it printed.
     async fn end(mut self) -> Result<String, Failed> {
         let pid = self.child.id().and_then(|pid| rustix::process::Pid::from_raw(pid.cast_signed()));
         rustix::process::kill_process(pid.ok_or("the process has ended")?, rustix::process::Signal::TERM)?;
@@ -124,7 +124,7 @@ impl Runner {
     /// Ends the process gracefully and returns its records.
     pub(crate) async fn books(self) -> Result<Books, Failed> {
         let log = self.log.clone();
-        serde_json::from_str(&self.end().await?).map_err(|_| failed("left no books", &log))
+        serde_json::from_str(&self.end().await?).map_err(|_| failed("printed no results", &log))
     }
 
     /// Ends the process at once, as a crash does.

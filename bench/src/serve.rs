@@ -20,10 +20,10 @@ pub(crate) struct Options {
     /// The Rust handler to run, if any.
     #[arg(long)]
     handler: Option<Work>,
-    /// Whether it runs in lanes.
+    /// Whether the handler runs its jobs in lanes.
     #[arg(long)]
     lanes: bool,
-    /// How many jobs it may run at a time.
+    /// The handler's concurrency limit.
     #[arg(long, default_value_t = 10)]
     places: usize,
     #[command(flatten)]
@@ -33,9 +33,9 @@ pub(crate) struct Options {
 /// The handler's work.
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
 pub(crate) enum Work {
-    /// Nothing, except that it fails for events of the blocked key.
+    /// Does no work, but fails for events with the blocked key.
     Nothing,
-    /// One small insert in the job's transaction.
+    /// Inserts one small row in the job's transaction.
     Insert,
 }
 

@@ -14,11 +14,11 @@ use tokio::sync::Notify;
 
 use crate::Failed;
 
-/// The event's number, from 0.
+/// The header with the event's number, starting at 0.
 pub(crate) const EVENT: &str = "x-bench-event";
-/// The number of its ordering key, from 0; or [`BLOCKED`].
+/// The header with the ordering key, which is either a number starting at 0 or [`BLOCKED`].
 pub(crate) const KEY: &str = "x-bench-key";
-/// When it was sent, in microseconds since 1970.
+/// The header with the send time, in microseconds since the Unix epoch.
 pub(crate) const SENT: &str = "x-bench-sent";
 /// The key whose events always fail.
 pub(crate) const BLOCKED: &str = "blocked";
@@ -29,17 +29,17 @@ pub(crate) struct Expected {
     /// Number of events.
     #[arg(long, default_value_t = 0)]
     pub(crate) events: usize,
-    /// Number of their ordering keys; 0: the order is not checked.
+    /// The number of ordering keys. With 0, the order is not checked.
     #[arg(long, default_value_t = 0)]
     pub(crate) keys: usize,
-    /// Handlers that get each event. The first `ordered` of them run in lanes.
+    /// The number of handlers that get each event. The first `ordered` of them run in lanes.
     #[arg(long, default_value_t = 1)]
     pub(crate) handlers: usize,
     #[arg(long, default_value_t = 1)]
     pub(crate) ordered: usize,
 }
 
-/// Counts runs. All of them share it.
+/// Counters that all handler runs in the process share.
 #[derive(Debug)]
 pub(crate) struct Tally {
     expected: Expected,
@@ -55,16 +55,16 @@ pub(crate) struct Tally {
     all: Notify,
 }
 
-/// The result, as one line of JSON.
+/// The final counts, which the process prints as one line of JSON.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Books {
-    /// Runs, repeated ones included.
+    /// The total number of runs, including repeats.
     pub(crate) ran: u64,
     /// Pairs of handler and event that never ran.
     pub(crate) missing: u64,
     /// Repeated runs of the same event by the same handler.
     pub(crate) repeated: u64,
-    /// Runs after a later event of the same key.
+    /// The number of runs that started after a later event with the same key.
     pub(crate) disordered: u64,
     /// For each handler, event by event: the microseconds from sending to the first run.
     pub(crate) waited: Vec<u32>,

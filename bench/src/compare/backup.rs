@@ -1,4 +1,4 @@
-//! `backup`: measures what a long snapshot, as `pg_dump` holds one, costs a gateway with little load.
+//! `backup`: measures how a long-lived snapshot, such as that of `pg_dump`, affects a lightly loaded gateway.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::feed::Feed;
 use crate::tally::Expected;
 use crate::{Failed, documents};
 
-/// Events a second.
+/// The send rate, in events per second.
 const RATE: u32 = 20;
 const HANDLERS: usize = 2;
 
@@ -31,7 +31,7 @@ pub(crate) async fn run(stage: &Stage<'_>, length: Duration) -> Result<Outcome, 
     let pool = stage.connect("backup").await?;
     let mut running = gateway.start(stage, "backup", r#"["ingest", "worker"]"#).await?;
     let feed = Feed { rate: f64::from(RATE), keys: gateway.expected.keys, ..Feed::of(events) };
-    let sending = tokio::spawn(feed.send(running.address.ok_or("the gateway does not listen")?));
+    let sending = tokio::spawn(feed.send(running.address.ok_or("the gateway has no ingest listener")?));
 
     let began = Instant::now();
     let used = || stage.postgres.used();

@@ -1,4 +1,4 @@
-//! The entrants of each scenario that drains a backlog.
+//! Lists the systems that are compared in each scenario that drains a backlog.
 
 use std::path::Path;
 
@@ -13,7 +13,7 @@ fn unordered(name: &'static str, stage: &Stage<'_>) -> Entrant {
     Entrant { name, backlog: "unordered".to_owned(), runs: Runs::Hookgate(Hookgate::idle_handler(stage.jobs, 0)) }
 }
 
-/// The same for jobs in lanes.
+/// Hookgate with a handler that does nothing, for jobs spread over `keys` lanes.
 fn in_lanes(name: &'static str, stage: &Stage<'_>, keys: usize) -> Entrant {
     let keys = keys.min(stage.jobs);
     Entrant { name, backlog: format!("lanes_{keys}"), runs: Runs::Hookgate(Hookgate::idle_handler(stage.jobs, keys)) }

@@ -18,7 +18,7 @@ const CONNECTIONS: usize = 128;
 /// A steady stream of events.
 #[derive(Debug, Clone, Copy)]
 struct Stream {
-    /// Events a second.
+    /// The send rate, in events per second.
     rate: f64,
     length: Duration,
 }
@@ -26,7 +26,7 @@ struct Stream {
 #[derive(Debug)]
 struct Flowed {
     drained: Drained,
-    /// Unfinished jobs when the last event was acknowledged.
+    /// The number of jobs that were unfinished when the last event was acknowledged.
     piled: i64,
 }
 
@@ -51,7 +51,7 @@ async fn flow(stage: &Stage<'_>, stream: Stream) -> Result<Flowed, Failed> {
     // Each connection sends about once a second. The gateway closes connections that wait too long for a request.
     let all = Feed::of(events);
     let feed = Feed { rate: stream.rate, connections: (stream.rate as usize).clamp(1, all.connections), ..all };
-    feed.send(running.address.ok_or("the gateway does not listen")?).await?;
+    feed.send(running.address.ok_or("the gateway has no ingest listener")?).await?;
     let piled = sqlx::query_scalar(UNFINISHED).fetch_one(&pool).await?;
     let progress = running.progress(stage).await?;
     let mut drained = gateway.drained(stage, &pool, progress).await?;
@@ -73,7 +73,7 @@ pub(crate) async fn both(stage: &Stage<'_>, rounds: usize) -> Result<Outcome, Fa
         // Up to one second's events may still be in progress.
         let found =
             format!("{} jobs were unfinished after the last of {:.0} events a second", flowed.piled, stream.rate);
-        outcome.check("nothing piles up", flowed.piled as f64 <= stream.rate, found);
+        outcome.check("no backlog builds up", flowed.piled as f64 <= stream.rate, found);
         rates.push(flowed.drained.rate());
         waited.extend(flowed.drained.books.waited);
         most_piled = most_piled.max(flowed.piled);
@@ -99,7 +99,7 @@ pub(crate) async fn latency(stage: &Stage<'_>) -> Result<Outcome, Failed> {
     Ok(outcome)
 }
 
-/// Adds the median and the 99th percentile of sorted microseconds.
+/// Adds the median and the 99th percentile to `side`. `sorted` holds latencies in microseconds, in ascending order.
 pub(crate) fn times(side: &mut Side, name: &str, sorted: &[u32]) {
     for percent in [50, 99] {
         side.figure(&format!("{name}p{percent}_ms"), f64::from(percentile(sorted, percent)) / 1e3);

@@ -9,7 +9,8 @@ use crate::feed::Feed;
 use crate::tally::Expected;
 use crate::{Failed, documents};
 
-/// `count` forwards. The first `ordered` of them run in lanes by the provider's own keys, one key per document.
+/// Describes a gateway with `count` forwards. The first `ordered` of them run in lanes by the provider's own keys, one
+/// key per document.
 fn forwards(count: usize, ordered: usize, events: usize) -> Hookgate {
     Hookgate {
         program: Program::Ours,
@@ -30,7 +31,7 @@ pub(crate) async fn run(stage: &Stage<'_>, rounds: usize) -> Result<Outcome, Fai
         let pool = stage.connect("handlers").await?;
         let mut running = sixty.start(stage, "handlers", r#"["ingest", "worker"]"#).await?;
         let feed = Feed { keys: sixty.expected.keys, ..Feed::of(events) };
-        feed.send(running.address.ok_or("the gateway does not listen")?).await?;
+        feed.send(running.address.ok_or("the gateway has no ingest listener")?).await?;
         let progress = running.progress(stage).await?;
         let mut drained = sixty.drained(stage, &pool, progress).await?;
         drained.books = running.books().await?;
@@ -45,9 +46,8 @@ pub(crate) async fn run(stage: &Stage<'_>, rounds: usize) -> Result<Outcome, Fai
     five.fill(stage, "five_ordered").await?;
     let drained = five.drain(stage, "five_ordered").await?;
     stage.remove("five_ordered").await?;
-    let found =
-        format!("{} of {} jobs were left when nothing moved any more", drained.left, drained.done + drained.left);
-    outcome.check("five ordered forwards work off their backlog", drained.left == 0, found);
+    let found = format!("{} of {} jobs were left when progress stopped", drained.left, drained.done + drained.left);
+    outcome.check("five ordered forwards drain their backlog", drained.left == 0, found);
     check(&mut outcome, true, &drained);
     outcome.ours.figure("five_ordered_jobs_per_s", drained.rate());
     Ok(outcome)

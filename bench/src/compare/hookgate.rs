@@ -1,4 +1,4 @@
-//! Hookgate as a side of a comparison: this build or another binary, started with a configuration file.
+//! Runs hookgate for a comparison. Starts this build or another binary with a configuration file.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -32,7 +32,7 @@ pub(crate) enum Program {
 /// The handlers of a gateway.
 #[derive(Debug, Clone)]
 pub(crate) enum Handlers {
-    /// One Rust handler: the value of `--handler`, and whether it runs in lanes.
+    /// A single Rust handler. `work` is the value of `--handler`, and `lanes` says whether its jobs are ordered.
     Rust { work: &'static str, lanes: bool },
     /// Forwards to the paths `/0`, `/1`, … of one destination. The first `ordered` run in lanes. All other settings
     /// keep their defaults, except `places` if it is given.
@@ -45,7 +45,7 @@ pub(crate) struct Hookgate {
     pub(crate) program: Program,
     pub(crate) handlers: Handlers,
     pub(crate) expected: Expected,
-    /// Number of jobs with one additional key, whose first job failed and waits for its retry.
+    /// The number of extra jobs in a blocked lane. The first of them has failed and waits for its retry.
     pub(crate) blocked: usize,
 }
 
@@ -129,7 +129,7 @@ impl Hookgate {
         let without_handlers =
             Self { handlers: Handlers::Forwards { count: 0, ordered: 0, places: None }, ..self.clone() };
         let gateway = without_handlers.start(stage, database, r#"["ingest"]"#).await?;
-        feed.send(gateway.address.ok_or("the gateway does not listen")?).await?;
+        feed.send(gateway.address.ok_or("the gateway has no ingest listener")?).await?;
         gateway.stop().await
     }
 
@@ -222,7 +222,7 @@ impl Hookgate {
                 if *lanes {
                     command.arg("--lanes");
                 }
-                tell(&mut command, &self.expected);
+                add_expected_args(&mut command, &self.expected);
             }
             (Program::Ours, Handlers::Forwards { .. }) => {}
         }
@@ -284,7 +284,7 @@ impl Running {
 /// Starts a destination for forwards, and returns its address.
 pub(crate) async fn sink(stage: &Stage<'_>, expected: &Expected) -> Result<(Runner, String), Failed> {
     let mut command = Command::new(std::env::current_exe()?);
-    tell(command.arg("sink"), expected);
+    add_expected_args(command.arg("sink"), expected);
     let mut sink = Runner::start(command, stage.folder())?;
     let address = sink.line().await?;
     Ok((sink, address))
@@ -296,7 +296,7 @@ fn with_secret(mut command: Command) -> Command {
     command
 }
 
-fn tell(command: &mut Command, expected: &Expected) {
+fn add_expected_args(command: &mut Command, expected: &Expected) {
     for (name, value) in [
         ("--events", expected.events),
         ("--keys", expected.keys),

@@ -1,5 +1,5 @@
-//! `ingest`: durable deliveries a second, compared with qhook and with pgbench, which commits the same rows one request
-//! at a time.
+//! `ingest`: measures how many deliveries are committed per second. Compares hookgate with qhook, and with pgbench
+//! committing the same rows one request at a time.
 
 use super::outcome::{Outcome, Side};
 use super::qhook;
@@ -34,6 +34,6 @@ pub(crate) async fn run(stage: &Stage<'_>, rounds: usize) -> Result<Outcome, Fai
         outcome.beside("qhook", qhooks.map_or_else(Side::skipped, |rates| Side::rates(UNIT, rates)));
     }
     // `ingest::ingest` has already failed if this is not true.
-    outcome.check("what was acknowledged is stored, and nothing else", true, "");
+    outcome.check("exactly the acknowledged requests are stored", true, "");
     Ok(outcome)
 }

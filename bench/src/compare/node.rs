@@ -1,4 +1,4 @@
-//! Job queues from npm as sides of a comparison.
+//! Runs the Node.js job queues that hookgate is compared with.
 
 use tokio::process::Command;
 
@@ -27,7 +27,7 @@ pub(crate) const PG_BOSS: Queue = Queue {
 };
 
 impl Queue {
-    /// The same with named queues. Jobs are spread over them in turn.
+    /// Sets the number of named queues. Jobs are spread over them in turn.
     pub(crate) fn with_queues(self, queues: usize) -> Self {
         Self { queues, ..self }
     }

@@ -24,7 +24,7 @@ impl Spread {
     }
 }
 
-/// One side's figures.
+/// The results of one of the compared systems.
 #[derive(Debug, Clone, Default, Serialize)]
 pub(crate) struct Side {
     /// The unit of `rounds`.
@@ -37,7 +37,7 @@ pub(crate) struct Side {
     /// Further figures. Their names contain the unit.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) figures: BTreeMap<String, f64>,
-    /// The reason, if there are no figures.
+    /// The reason why this system was skipped, if it was.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) skipped: Option<String>,
 }

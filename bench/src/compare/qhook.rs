@@ -1,4 +1,4 @@
-//! qhook as a side of a comparison: another gateway that stores webhooks in Postgres and forwards them.
+//! Runs qhook for a comparison. qhook is another gateway that stores webhooks in Postgres and forwards them.
 //!
 //! Its options: <https://totte-dev.github.io/qhook/configuration>.
 
@@ -32,9 +32,9 @@ const AFRESH: [&str; 2] = [
 /// The action of qhook for each event.
 #[derive(Debug, Clone, Copy)]
 enum Takes<'a> {
-    /// Posts it to this address.
+    /// Posts the event to this address.
     Posted(&'a str),
-    /// Keeps it in a queue until a consumer fetches it.
+    /// Keeps the event in a queue until a consumer fetches it.
     Kept,
 }
 
@@ -73,7 +73,7 @@ async fn start(stage: &Stage<'_>, database: &str, takes: Takes<'_>) -> Result<(R
     Ok((runner, address))
 }
 
-/// Durable events a second, counted in the database.
+/// Measures how many events qhook commits per second. The events are counted in the database.
 pub(crate) async fn take_in(stage: &Stage<'_>, connections: usize, seconds: u64) -> Result<f64, Failed> {
     stage.create("leg").await?;
     let (qhook, address) = start(stage, "leg", Takes::Kept).await?;
@@ -93,11 +93,12 @@ pub(crate) async fn take_in(stage: &Stage<'_>, connections: usize, seconds: u64)
 pub(crate) async fn fill(stage: &Stage<'_>, database: &str) -> Result<(), Failed> {
     stage.create(database).await?;
     let (qhook, address) = start(stage, database, Takes::Posted("127.0.0.1:9")).await?;
-    // qhook waits for a second connection of its pool while it records an event. More senders than that stop it for good.
+    // qhook waits for a second connection of its pool while it records an event. So too many concurrent senders exhaust
+    // the pool and deadlock qhook.
     let feed = Feed { connections: 4, ..Feed::of(stage.jobs) };
     tokio::time::timeout(LONGEST_FILL, feed.send_to(address, PATH))
         .await
-        .map_err(|_| format!("it did not take {} events within {LONGEST_FILL:?}", stage.jobs))??;
+        .map_err(|_| format!("qhook did not accept {} events within {LONGEST_FILL:?}", stage.jobs))??;
     qhook.stop().await?;
     let pool = stage.connect(database).await?;
     for statement in AFRESH {

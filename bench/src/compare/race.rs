@@ -1,4 +1,4 @@
-//! Compares several sides: each drains its backlog, in turn, for several rounds.
+//! Compares several systems (sides). In each round, they drain their backlogs one after another.
 
 use super::hookgate::{Drained, Hookgate};
 use super::node::Queue;
@@ -17,8 +17,7 @@ pub(crate) enum Runs {
     Qhook,
 }
 
-/// One side: its name in the report, the database with its backlog, and the program that drains it. Sides with the same
-/// backlog share the database.
+/// A system in the comparison. `backlog` names the database with its jobs, which several entrants may share.
 #[derive(Debug, Clone)]
 pub(crate) struct Entrant {
     pub(crate) name: &'static str,
@@ -99,10 +98,10 @@ pub(crate) async fn race(
 /// Checks the result of a drained backlog. With `ordered`, jobs must also have run in order.
 pub(crate) fn check(outcome: &mut Outcome, ordered: bool, drained: &Drained) {
     let books = &drained.books;
-    outcome.check("no job is left", drained.left == 0, format!("{} are", drained.left));
-    outcome.check("no job is dead", drained.dead == 0, format!("{} are", drained.dead));
+    outcome.check("no job is left", drained.left == 0, format!("found {}", drained.left));
+    outcome.check("no job is dead", drained.dead == 0, format!("found {}", drained.dead));
     if let Some(inserted) = drained.inserted {
-        let found = format!("{inserted} of {} were", drained.done);
+        let found = format!("{inserted} of {} were committed", drained.done);
         outcome.check("every job's insert was committed", inserted == drained.done, found);
     }
     outcome.check(
@@ -117,7 +116,7 @@ pub(crate) fn check(outcome: &mut Outcome, ordered: bool, drained: &Drained) {
 }
 
 impl Drained {
-    /// Jobs a second.
+    /// Returns the throughput in jobs per second.
     pub(crate) fn rate(&self) -> f64 {
         if self.seconds > 0.0 { self.done as f64 / self.seconds } else { 0.0 }
     }

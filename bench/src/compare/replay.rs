@@ -1,6 +1,6 @@
-//! `replay`: gives a new forward all stored deliveries, while others arrive. Measures whether the others notice.
+//! `replay`: replays all stored deliveries to a new forward, and measures whether this delays live events.
 //!
-//! Halfway the replay is paused and resumed, and the gateway that carries it out is killed.
+//! At the halfway point, the replay is paused and resumed, and the gateway that runs it is killed.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -20,9 +20,9 @@ use crate::feed::Feed;
 use crate::load::connect;
 use crate::tally::Expected;
 
-/// Live events a second.
+/// The number of live events sent per second.
 const LIVE: usize = 20;
-/// Places of the forward, its default. So many runs can be interrupted by the kill.
+/// The forward's default concurrency. Killing the gateway interrupts at most this many attempts.
 const PLACES: u64 = 10;
 const WORK: &str = r#"["worker", "operator"]"#;
 
@@ -80,15 +80,15 @@ pub(crate) async fn run(stage: &Stage<'_>) -> Result<Outcome, Failed> {
     let mut outcome = Outcome { name: "replay", ..Outcome::default() };
     outcome.ours = Side::rates("deliveries/s", vec![reached]);
     outcome.check("every delivery was replayed", done["replayed"] == stored, done.to_string());
-    outcome.check("a paused replay does not go on", paused["replayed"] == still["replayed"], still.to_string());
+    outcome.check("a paused replay makes no progress", paused["replayed"] == still["replayed"], still.to_string());
     outcome.check(
         "no job is left or dead",
         drained.left + drained.dead == 0,
-        format!("{} are", drained.left + drained.dead),
+        format!("found {}", drained.left + drained.dead),
     );
     let found = format!("{} never ran, {} ran again", books.missing, books.repeated);
     outcome.check(
-        "every job ran, and only those that the kill cut off ran again",
+        "every job ran, and only interrupted jobs ran again",
         books.missing == 0 && books.repeated <= PLACES,
         found,
     );
@@ -123,7 +123,7 @@ impl Operator {
         Ok(serde_json::from_slice(&body)?)
     }
 
-    /// Reads it until it is as wanted.
+    /// Polls `path` until the response satisfies `wanted`.
     async fn until(&self, path: &str, stage: &Stage<'_>, wanted: impl Fn(&Value) -> bool) -> Result<Value, Failed> {
         let began = Instant::now();
         loop {
@@ -132,7 +132,7 @@ impl Operator {
                 return Ok(found);
             }
             if began.elapsed() > stage.patience.longest {
-                return Err(format!("{path} did not get there: {found}").into());
+                return Err(format!("{path} did not reach the expected state in time: {found}").into());
             }
             sleep(Duration::from_millis(50)).await;
         }

@@ -1,4 +1,5 @@
-//! Databases on the one server. Each backlog is created once, and every run drains a copy.
+//! Manages the benchmark's databases, which share one server. Each backlog is created once, and every run drains a
+//! copy.
 //!
 //! A copy is made file by file (`create database … template`). So it has exactly the rows, indexes and statistics of
 //! the original, whatever the schema is.
@@ -18,9 +19,9 @@ use crate::tally::micros;
 #[derive(Debug)]
 pub(crate) struct Stage<'a> {
     pub(crate) postgres: &'a Postgres,
-    /// Jobs of a backlog.
+    /// The number of jobs in each backlog.
     pub(crate) jobs: usize,
-    /// Jobs that each side may run at a time.
+    /// The number of jobs that each system may run concurrently.
     pub(crate) places: usize,
     pub(crate) patience: Patience,
     /// The time limits for peers. For a slower peer, the rate is computed from the jobs it finished in this time.
@@ -31,9 +32,9 @@ pub(crate) struct Stage<'a> {
 /// The state when a backlog stopped shrinking or was empty.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Emptied {
-    /// In microseconds since 1970.
+    /// The time of the last count, in microseconds since the Unix epoch.
     pub(crate) at: u64,
-    /// Unfinished jobs.
+    /// The number of unfinished jobs.
     pub(crate) left: u64,
 }
 

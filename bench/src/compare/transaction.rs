@@ -10,7 +10,7 @@ pub(crate) const DONE: &str = "create table public.bench_done (id uuid primary k
 
 const TO_DO: &str = "create table public.bench_to_do (id bigint primary key, event uuid not null)";
 
-/// One statement, so one round trip. Each client has its own job numbers.
+/// Runs a job in a single statement, so that it takes one round trip. Each client has its own job numbers.
 const ONE: &str = r"\set n :n + 1
 \set id :n * :clients + :client_id
 with gone as (delete from public.bench_to_do where id = :id returning event)
