@@ -2,7 +2,8 @@
 //! whatever crashes.
 //!
 //! `cargo run --example ledger -- hookgate.toml`, with a `[source.stripe]` and a `database.url` in the file. The crash
-//! tests run this program and kill it at every step. An event with a `drill` says at which step to stop for that.
+//! tests run this program and kill it at every step. An event's `drill` field names the steps at which the handler
+//! waits or aborts for these tests.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -34,7 +35,7 @@ struct Payment {
 async fn book(event: Event, cx: &mut Context) -> Result<(), HandlerError> {
     let Payment { id, amount, drill } = event.data.object;
     if amount <= 0 {
-        return Err("a payment of nothing").permanent();
+        return Err("the payment's amount must be positive").permanent();
     }
     drill.reach("called", &id, cx).await?;
     let attempt = cx.attempt() as i32;
@@ -53,7 +54,7 @@ async fn book(event: Event, cx: &mut Context) -> Result<(), HandlerError> {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Drill {
-    /// Steps at which to wait until `drill_gate` names them.
+    /// The handler waits at each of these steps until the table `drill_gate` has a row for the step.
     waits_at: Vec<String>,
     /// The step at which the process dies.
     dies_at: Option<String>,

@@ -1,8 +1,9 @@
-//! Charges each order once and ships it once, whatever crashes: a durable step, a guard and a message. If the order is sold out, the
-//! charge is refunded, after a person has approved that.
+//! Charges and ships each order once, even after a crash, using `cx.step`, `cx.once` and `cx.publish`. If the order is
+//! sold out, the charge is refunded, after a person has approved that.
 //!
-//! `cargo run --example payments -- dev`, with a `[source.shop]` of provider `standard-webhooks`. `BANK_URL` is where charges are
-//! posted. It writes to tables of yours: `create table payment (order_id text, charge text); create table shipment (order_id text);
+//! `cargo run --example payments -- dev`, with a `[source.shop]` of provider `standard-webhooks`. `BANK_URL` is where
+//! charges are posted. It writes to tables of yours:
+//! `create table payment (order_id text, charge text); create table shipment (order_id text);
 //! create table stock (pieces int)`.
 
 use hookgate::{Compensation, Context, Fail, Gateway, HandlerError, Order, compensation, on};
@@ -43,8 +44,8 @@ impl Bank {
 }
 
 async fn pay(Placed { data: Purchase { order, cents } }: Placed, cx: &mut Context) -> Result<(), HandlerError> {
-    // Other systems come first. A retry gets the stored charge, and so does another event about the same order. If this job is dead in
-    // the end, `refund` gets the charge.
+    // Call external systems before opening the transaction. A retry gets the stored charge, and so does another event
+    // about the same order. If this job fails permanently, the handler `refund` undoes the charge.
     let charge: Charge = cx
         .step("charge", async |key| Ok(cx.state::<Bank>()?.charge(&key, cents).await?))
         .for_key("order", &order)

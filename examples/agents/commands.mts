@@ -36,10 +36,10 @@ export class Commands {
     this.task = task;
   }
 
-  /** The same task and step always have the same key. Another attempt must never have another one. */
+  /** The same task and step always have the same key. A retry must never use a different key. */
   key(step: string): string {
     if (!this.task || !step) {
-      throw new TypeError("a command needs a task and a step: without them, a second try could have a second effect");
+      throw new TypeError("a command needs a task and a step: without them, a retry could repeat its effect");
     }
     return createHash("sha256").update(JSON.stringify([this.task, step])).digest("hex");
   }
@@ -58,8 +58,8 @@ export class Commands {
         // After a lost answer, it is unknown whether the command arrived. So ask for it first.
         if (wasSent) answer = await this.#send("GET", `${operation}/${key}`, step);
         wasSent = true;
-        // The result may belong to an earlier call with other arguments. Only a POST compares them, and it starts
-        // nothing under a known key.
+        // The result may belong to an earlier call with other arguments. Only a POST compares the arguments, and it
+        // runs nothing if the key is already known.
         if (answer?.state !== "pending" && !wasAccepted) answer = null;
         if (!answer) {
           answer = await this.#send("POST", operation, step, key, JSON.stringify(args));
@@ -79,7 +79,7 @@ export class Commands {
     }
   }
 
-  /** One request. Returns null if the key is unknown. */
+  /** Sends one request. Returns null if the key is unknown. */
   async #send(method: string, path: string, step: string, key?: string, body?: string): Promise<Command | null> {
     const utf8 = (text: string) => Buffer.from(text).toString("latin1");
     const headers = {

@@ -27,9 +27,9 @@ class Commands:
         self.url, self.token, self.task = url.rstrip("/"), token, task
 
     def key(self, step):
-        """The same task and step always have the same key. Another attempt must never have another one."""
+        """The same task and step always have the same key. A retry must never use a different key."""
         if not self.task or not step:
-            raise ValueError("a command needs a task and a step: without them, a second try could have a second effect")
+            raise ValueError("a command needs a task and a step: without them, a retry could repeat its effect")
         name = json.dumps([self.task, step], ensure_ascii=False, separators=(",", ":"))
         return hashlib.sha256(name.encode()).hexdigest()
 
@@ -44,8 +44,8 @@ class Commands:
                 if was_sent:
                     answer = self._send("GET", f"{operation}/{key}", step)
                 was_sent = True
-                # The result may belong to an earlier call with other arguments. Only a POST compares them, and it
-                # starts nothing under a known key.
+                # The result may belong to an earlier call with other arguments. Only a POST compares the arguments, and
+                # it runs nothing if the key is already known.
                 if answer and answer["state"] != "pending" and not was_accepted:
                     answer = None
                 if answer is None:
@@ -63,7 +63,7 @@ class Commands:
             pause = min(pause * 2, 10)
 
     def _send(self, method, path, step, key=None, body=None):
-        """One request. Returns None if the key is unknown."""
+        """Sends one request. Returns None if the key is unknown."""
         request = urllib.request.Request(f"{self.url}/{path}", data=body, method=method)
         headers = {"Authorization": f"Bearer {self.token}", "Content-Type": "application/json", "Prefer": "wait=10"}
         if key:

@@ -1,6 +1,7 @@
 //! Receives hookgate's messages with axum, and processes each once. It writes to the table `shipment` of schema.sql.
 //!
-//! `DATABASE_URL` is a Postgres, `WEBHOOK_SECRET` the `secret` of the `[[forward]]` that leads to `http://127.0.0.1:PORT/messages`.
+//! Set `DATABASE_URL` to a Postgres URL. Set `WEBHOOK_SECRET` to the `secret` of the `[[forward]]` that posts to
+//! `http://127.0.0.1:PORT/messages`.
 
 use std::env;
 use std::error::Error;

@@ -1,6 +1,7 @@
 // Receives hookgate's messages with Express, and processes each once. Its tables are in schema.sql.
 //
-// DATABASE_URL is a Postgres, WEBHOOK_SECRET the `secret` of the [[forward]] that leads to http://127.0.0.1:PORT/messages.
+// Set DATABASE_URL to a Postgres URL. Set WEBHOOK_SECRET to the `secret` of the [[forward]] that posts to
+// http://127.0.0.1:PORT/messages.
 import express from 'express';
 import pg from 'pg';
 import { Webhook } from 'standardwebhooks';
@@ -9,7 +10,7 @@ const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL });
 const webhook = new Webhook(process.env.WEBHOOK_SECRET);
 const app = express();
 
-// The signature covers the received bytes, so nothing may parse them before.
+// The signature covers the raw bytes, so no middleware may parse the body before it is verified.
 app.post('/messages', express.raw({ type: () => true }), async (request, response) => {
   let message;
   try {

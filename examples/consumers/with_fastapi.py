@@ -1,6 +1,7 @@
 """Receives hookgate's messages with FastAPI, and processes each once. Its tables are in schema.sql.
 
-DATABASE_URL is a Postgres, WEBHOOK_SECRET the `secret` of the [[forward]] that leads to http://127.0.0.1:8000/messages.
+Set DATABASE_URL to a Postgres URL.
+Set WEBHOOK_SECRET to the `secret` of the [[forward]] that posts to http://127.0.0.1:8000/messages.
 Run it with `uvicorn with_fastapi:app`.
 """
 
