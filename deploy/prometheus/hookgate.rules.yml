@@ -47,14 +47,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Due jobs of {{ $labels.handler }} do not run"
-          description: "`hookgate handlers list`, `hookgate pause` and `hookgate breakers list` show what holds them up."
+          description: "`hookgate handlers list`, `hookgate pause` and `hookgate breakers list` show what blocks them."
 
       - alert: HookgateHandlerUnserved
         expr: max by (handler) (hookgate_unserved_jobs) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "No worker has the handler {{ $labels.handler }}, and jobs wait for it"
+          summary: "No worker runs the handler {{ $labels.handler }}, and jobs wait for it"
 
       - alert: HookgateJobsDead
         expr: max by (handler) (hookgate_dead) > 0
@@ -84,7 +84,7 @@ groups:
         expr: sum by (source) (increase(hookgate_conflicts_total[1h])) > 0
         labels: { severity: warning }
         annotations:
-          summary: "An id of {{ $labels.source }} came with another body"
+          summary: "{{ $labels.source }} reused an event id with a different body"
           description: "`hookgate deliveries list --state conflict`"
 
       - alert: HookgateTransactionOpen
@@ -93,11 +93,11 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "A database transaction has been open for {{ $value | humanizeDuration }}"
-          description: "The log line `snapshot.held` names its holder."
+          description: "The log line `snapshot.held` identifies the session."
 
       - alert: HookgateFiguresOutdated
         expr: sum by (instance) (increase(hookgate_sample_failures_total[5m])) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} can't read the database's figures, so other alerts may be missing"
+          summary: "{{ $labels.instance }} can't read metrics from the database, so other alerts may be missing"

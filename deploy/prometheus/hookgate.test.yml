@@ -1,4 +1,4 @@
-# `promtool test rules hookgate.test.yml`: which figures raise an alert, and which do not.
+# Tests which metric values trigger each alert. Run it with `promtool test rules hookgate.test.yml`.
 rule_files: [hookgate.rules.yml]
 evaluation_interval: 1m
 
@@ -50,12 +50,13 @@ tests:
           - exp_labels: { severity: warning, handler: billing }
             exp_annotations:
               summary: "Due jobs of billing do not run"
-              description: "`hookgate handlers list`, `hookgate pause` and `hookgate breakers list` show what holds them up."
+              description: "`hookgate handlers list`, `hookgate pause` and `hookgate breakers list` show what blocks them."
 
   - name: a source that has fallen silent
     interval: 10m
     input_series:
-      # A week has 1008 intervals. The first source stops after it, the second goes on, and the third never had much.
+      # A week has 1008 intervals. After a week, the first source stops sending and the second continues. The third
+      # always had little traffic.
       - { series: 'hookgate_requests_total{source="stripe",outcome="accepted"}', values: "0+10x1008 10080x60" }
       - { series: 'hookgate_requests_total{source="github",outcome="accepted"}', values: "0+10x1068" }
       - { series: 'hookgate_requests_total{source="rare",outcome="accepted"}', values: "1x1068" }
