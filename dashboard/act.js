@@ -5,7 +5,7 @@ import { refresh } from './main.js';
 
 const notices = document.getElementById('notices');
 
-/** Says for a few seconds what happened. Screen readers say it too. */
+/** Shows a notification for a few seconds. Screen readers announce it too. */
 export function notify(text, isBad = false) {
   const notice = h('p', { class: isBad ? 'notice bad' : 'notice' }, text);
   notices.append(notice);
@@ -13,8 +13,8 @@ export function notify(text, isBad = false) {
 }
 
 /**
- * A button that posts `body` to `path` of the API, then says `done(answer)` and updates the page. With `ask`, it first
- * opens a dialog with that text, below `title`. Nothing, if the caller may not change things.
+ * Creates a button that posts `body` to the API's `path`, then shows `done(answer)` and refreshes the page. With `ask`,
+ * it first opens a dialog with that text, below `title`. Returns false if the user lacks permission to make changes.
  */
 export function act(words, { path, body, ask, title = `${words}?`, done, kind = '' }) {
   const run = async () => {
@@ -30,7 +30,9 @@ export function act(words, { path, body, ask, title = `${words}?`, done, kind = 
   return button(words, start, kind);
 }
 
-/** A button for a change that needs more than one request. Nothing, if the caller may not change things. */
+/**
+ * A button for a change that needs more than one request. Returns false if the user lacks permission to make changes.
+ */
 export function button(words, onclick, kind = '') {
   return mayOperate() && h('button', { type: 'button', class: kind, onclick }, words);
 }

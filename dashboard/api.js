@@ -1,6 +1,6 @@
 // Calls the operator API. The browser sends the session's cookie by itself; changes also carry its CSRF token.
 
-/** An answer that is an error: `detail` says what is wrong, `action` what to do. */
+/** An error response. `detail` says what is wrong, and `action` says what to do. */
 export class Problem extends Error {
   constructor(status, { title, detail, action } = {}) {
     super(detail ?? title ?? `The gateway answered ${status}.`);
@@ -22,7 +22,7 @@ export function isBuiltIn({ name }) {
   return name === 'hookgate' || name.startsWith('@');
 }
 
-/** Learns who is logged in. Fails with a `Problem` of status 401 if nobody is. */
+/** Loads the logged-in user. Fails with a `Problem` of status 401 if nobody is. */
 export async function identify() {
   Object.assign(session, await get('session'));
 }
@@ -43,7 +43,7 @@ export function get(path, parameters = {}, signal = undefined) {
   return send('GET', `api/v1/${path}${query && `?${query}`}`, undefined, signal);
 }
 
-/** Says in plain words that there is no such thing, if the API knows none under this id. */
+/** Awaits `request`. If the API does not know the id, throws an error with the given `detail` and `action`. */
 export async function orMissing(request, detail, action) {
   try {
     return await request;
@@ -53,7 +53,7 @@ export async function orMissing(request, detail, action) {
   }
 }
 
-/** Changes something at `api/v1/{path}`. */
+/** Sends a POST request to `api/v1/{path}`. */
 export function post(path, body = {}) {
   return send('POST', `api/v1/${path}`, body);
 }
@@ -70,7 +70,7 @@ async function send(method, path, body, signal) {
   if (session.csrf) headers['hookgate-csrf'] = session.csrf;
   let response;
   try {
-    // Relative to the page, so that a proxy may serve it below any path.
+    // The URL is relative to the page, so that a proxy may serve the dashboard under any path prefix.
     response = await fetch(path, { method, headers, signal, body: body && JSON.stringify(body) });
   } catch (error) {
     if (error.name === 'AbortError') throw error;

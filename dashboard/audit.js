@@ -1,4 +1,4 @@
-// Lines of the audit trail as sentences.
+// Formats audit trail entries as sentences.
 import { h } from './dom.js';
 import { inWords } from './filter.js';
 import { count, many } from './format.js';
@@ -62,7 +62,7 @@ const SENTENCES = {
   'source.forget': ({ object, detail }) => `forgot secret ${detail.secret} of ${object}`,
 };
 
-/** The sentence, and the reason that was given. */
+/** Describes an audit entry, including the reason that the operator gave. */
 export function sentence(line) {
   const { action, object, detail } = line;
   const reason = detail.reason ?? detail.text;

@@ -12,7 +12,7 @@ export function waiting({ jobs = {} } = {}) {
   return Object.values(jobs).reduce((sum, jobs) => sum + jobs, 0);
 }
 
-/** The number of events that a handler gave up. Those that an operator cancelled are no failures. */
+/** Renders a handler's number of dead jobs. Cancelled jobs are shown separately, because they are not failures. */
 export function dead({ dead = 0, cancelled = 0 } = {}) {
   const gaveUp = dead - cancelled;
   const link = (words, kind) => h('a', { class: kind, href: to('deliveries', '', { state: 'dead' }) }, words);
@@ -25,8 +25,8 @@ export function oldest(row) {
 }
 
 /**
- * Handlers that keep failing on events and try again, with the error of one of them. Lanes that a failure stopped are
- * left out, because nothing is tried there.
+ * Returns the handlers whose jobs keep failing and being retried, each with a sample error. Jobs in halted lanes are
+ * excluded, because they are not being retried.
  */
 export async function failing(backlog, halted, signal) {
   const rows = backlog.map((row) => ({

@@ -1,4 +1,4 @@
-// A delivery's body: formatted, as it came, or as bytes.
+// Shows a delivery's body as formatted text, raw text or a hex dump.
 import { h } from './dom.js';
 import { size } from './format.js';
 import { coloured, lines } from './json.js';
@@ -7,7 +7,7 @@ import { to } from './route.js';
 
 const VIEWS = { pretty: 'Formatted', raw: 'As received', hex: 'Bytes' };
 
-/** `page` is the page that shows it. Only deliveries can be downloaded. */
+/** Renders a body on the given `page`. Only deliveries can be downloaded. */
 export function body({ id, body: shown }, query, page = 'deliveries') {
   const bytes = bytesOf(shown);
   const json = shown.encoding === 'utf-8' ? lines(shown.preview) : undefined;
@@ -51,7 +51,7 @@ function bytesOf({ preview, encoding }) {
   return encoding === 'utf-8' ? new TextEncoder().encode(preview) : Uint8Array.from(atob(preview), (c) => c.charCodeAt(0));
 }
 
-/** Sixteen bytes a line: position, hexadecimal digits, ASCII. */
+/** Formats a hex dump. Each line has the offset, then 16 bytes in hexadecimal and in ASCII. */
 function dump(bytes) {
   const rows = [];
   for (let at = 0; at < bytes.length; at += 16) {

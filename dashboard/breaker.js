@@ -1,12 +1,12 @@
-// Circuit breakers in words. A breaker opens after failures, or when an operator opens it.
+// Loads and describes circuit breakers. A breaker opens after failures, or when an operator opens it.
 import { act } from './act.js';
 import { get } from './api.js';
 import { many, when } from './format.js';
 
-/** The breaker and its audit line are written within this time. */
+/** An audit entry belongs to a breaker's opening if their timestamps differ by less than this. */
 const TOGETHER_MS = 5000;
 
-/** All breakers. An open one that an operator opened has his name as `holder`. */
+/** Loads all breakers. If an operator opened a breaker, its `holder` is that operator's name. */
 export async function breakers(signal) {
   const { items } = await get('breakers', {}, signal);
   if (!items.some(({ state }) => state === 'open')) return items;
@@ -16,7 +16,7 @@ export async function breakers(signal) {
 
 function holder({ name, opened_at: at, failures }, opened) {
   const isIt = (line) => line.detail.breakers?.includes(name) && Math.abs(Date.parse(line.at) - Date.parse(at)) < TOGETHER_MS;
-  // Only an operator opens a breaker that counted no failure.
+  // If an open breaker has no failures, an operator must have opened it.
   return opened.find(isIt)?.actor ?? (failures === 0 && 'an operator');
 }
 
@@ -26,7 +26,7 @@ export function parts(name) {
   return { destination, forward };
 }
 
-/** Why and for how long an open breaker lets no calls through. */
+/** Explains why a breaker is open, and until when. */
 export function why({ name, state, failures, holder, open_until: until }) {
   const isOver = Date.parse(until) <= Date.now();
   if (holder && !isOver) return `Held by ${holder} until ${when(until)}.`;
@@ -39,7 +39,7 @@ export function why({ name, state, failures, holder, open_until: until }) {
   return holder ? next : `${parts(name).destination} failed ${many(failures, 'time')} in a row. ${next}`;
 }
 
-/** Closes a breaker. */
+/** Creates the button that closes a breaker. */
 export function callNow({ name }, kind) {
   return act('Call it now', {
     path: 'breakers/close',

@@ -1,8 +1,8 @@
-// Bars over time, as SVG.
+// Draws a time series as an SVG bar chart.
 import { h } from './dom.js';
 
 /**
- * One bar for each step, with a part in the colour of failures on top. The text says what the picture shows.
+ * Draws one bar per time interval, with failures stacked on top in their own colour. The text describes the chart.
  *
  * @param {{ at: number, good: number, bad: number }[]} steps
  */

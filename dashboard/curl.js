@@ -2,15 +2,15 @@
 
 /** Headers that belong to the connection, or that curl sets itself. */
 const LEFT_OUT = new Set(['host', 'content-length', 'connection', 'transfer-encoding', 'accept-encoding', 'expect']);
-/** A header's name. It has no `@`, which would make curl read headers from a file. */
+/** Matches a valid header name. It excludes `@`, which would make curl read headers from a file. */
 const NAME = /^[\w!#$%&'*+.^`|~-]+$/;
 /** Characters that a terminal changes or acts on when they are pasted. */
 const CONTROL = /(?!\n)\p{Cc}/u;
 const LONGEST = 16 * 1024;
 
 /**
- * The command. Masked headers are left out. A body that is long or no text is fetched from this gateway first, with
- * the token in `HOOKGATE_TOKEN`. If that fails, nothing is sent.
+ * Builds the `curl` command. Masked headers are left out. If the body is long or binary, the command first downloads it
+ * from this gateway, using the token in `HOOKGATE_TOKEN`. If that fails, nothing is sent.
  *
  * @param {string} url the application's address
  * @param {boolean} needsToken whether this gateway has tokens

@@ -1,4 +1,4 @@
-// Makes elements and keeps the page in step with them. Text only ever becomes text: nothing here parses HTML.
+// Creates DOM elements and patches the page to match them. Strings are always inserted as text, never parsed as HTML.
 
 const SVG = 'http://www.w3.org/2000/svg';
 const SVG_TAGS = new Set(['svg', 'rect']);
@@ -31,13 +31,13 @@ function append(node, children) {
   }
 }
 
-/** Details stay open or closed as a person left them. */
+/** Patching keeps this attribute, so that `<details>` elements stay open or closed as the user left them. */
 const KEPT = 'open';
 const HANDLERS = ['onclick', 'onsubmit', 'oninput', 'onchange', 'onkeydown'];
 
 /**
  * Changes `old` into `next` with as few changes as possible, so that focus, selection and scroll positions survive an
- * update. Elements with a `data-key` are matched by it. An element with `data-own` looks after its own children.
+ * update. Elements with a `data-key` are matched by it. The children of an element with `data-own` are not patched.
  */
 export function patch(old, next) {
   if (old.nodeType !== next.nodeType || old.nodeName !== next.nodeName || key(old) !== key(next)) {

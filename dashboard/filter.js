@@ -1,7 +1,7 @@
-// Which deliveries a replay or a release is for, in words.
+// Describes the filter of a replay or a release in words.
 import { count, when } from './format.js';
 
-/** Such as `dead github deliveries, received after 21 Dec 00:03`. */
+/** Returns a description such as `dead github deliveries, received after 21 Dec 00:03`. */
 export function inWords(filter, things = 'deliveries') {
   const { source, handler, state, event, after, before, ids, ordering_key: key, reason } = filter ?? {};
   const time = (text) => (Number.isNaN(Date.parse(text)) ? text : when(text));

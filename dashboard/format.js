@@ -1,4 +1,4 @@
-// Times, durations, sizes and counts as people read them.
+// Formats times, durations, sizes and counts for display.
 import { h } from './dom.js';
 
 const UNITS = [
@@ -22,7 +22,7 @@ export function duration(seconds) {
   return parts.filter(Boolean).join(' ');
 }
 
-/** A moment as an element: how long ago it was, or when it will be, with the exact time as its tooltip. */
+/** Renders a timestamp relative to now, with the exact time as a tooltip. */
 export function moment(text) {
   if (!text) return '–';
   const seconds = (Date.now() - Date.parse(text)) / 1000;
@@ -40,7 +40,7 @@ export function exact(text) {
   return `${at.toLocaleDateString(undefined, { dateStyle: 'medium' })}, ${clock(text)}`;
 }
 
-/** A moment that needs no milliseconds: the time of day, with the date unless it is today. */
+/** Formats the time of day without milliseconds, and adds the date unless it is today. */
 export function when(text) {
   const at = new Date(text);
   const day = at.toLocaleDateString(undefined, { day: 'numeric', month: 'short' });
@@ -68,7 +68,7 @@ export function count(number) {
   return Number(number).toLocaleString('en-US');
 }
 
-/** `1 event`, `2 events`. */
+/** Formats a count with its noun, such as `1 event` or `2 events`. */
 export function many(number, word, plural = `${word}s`) {
   return `${count(number)} ${number === 1 ? word : plural}`;
 }

@@ -3,7 +3,7 @@ import { h } from './dom.js';
 
 const TOKEN = /"(?:[^"\\]|\\.)*"|[[\]{},:]|[^\s[\]{},:"]+/g;
 
-/** The lines of a JSON text as `{ depth, parts: { kind, text }[] }`, or nothing if it is no JSON. */
+/** Splits JSON text into lines, as `{ depth, parts: { kind, text }[] }`. Returns nothing for invalid JSON. */
 export function lines(text) {
   try {
     JSON.parse(text);
@@ -40,12 +40,12 @@ export function lines(text) {
   return found;
 }
 
-/** Formatted text. */
+/** Joins the result of `lines` into indented text. */
 export function text(found) {
   return found.map(({ depth, parts }) => '  '.repeat(depth) + parts.map((part) => part.text).join('')).join('\n');
 }
 
-/** Formatted and coloured elements. */
+/** Renders the result of `lines` with syntax highlighting. */
 export function coloured(found) {
   return found.map(({ depth, parts }) => [
     '  '.repeat(depth),

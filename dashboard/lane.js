@@ -22,7 +22,7 @@ export function laneButtons({ id, key, state, pausing, head }) {
   ];
 }
 
-/** Lets every halted lane of a handler, or of all of them, try its first event again. */
+/** Creates a button that resumes the halted lanes of `handler`, or of all handlers if none is given. */
 export function resumeAll(handler, words = 'Resume all') {
   const run = async () => {
     let resumed = 0;

@@ -1,15 +1,15 @@
-// A long list: a table that has only the rows in sight, reads more as it is scrolled, and stays up to date.
+// A table with virtual scrolling. It renders only the visible rows, loads more on scroll, and refreshes itself.
 import { h, patch } from './dom.js';
 import { many } from './format.js';
 
 const ROW = 38;
 const SPARE = 12;
 const PAGE = 100;
-/** Later pages are longer, because a person who scrolls goes on. */
+/** The size of later pages. They are larger, because a user who scrolls is likely to keep scrolling. */
 const LATER = 200;
 /** How many table rows are kept for scrolling back. */
 const MADE = 1000;
-/** How many rows are checked one by one. Above that, the list is read anew. */
+/** The maximum number of missing rows to look up by id. If more are missing, the whole list is reloaded. */
 const CHECKS = 20;
 /** How long a search continues by itself before a person has to ask for more. */
 const PATIENCE_MS = 4000;
@@ -28,13 +28,13 @@ export class LongList {
   #none;
   #read;
   #table;
-  /** Empty rows in the place of those that are not in sight. */
+  /** These spacers take up the height of the rows that are not rendered. */
   #above = space();
   #below = space();
   #body = h('tbody');
   #made = new Map();
   #rows = [];
-  /** Leads to earlier rows. `undefined` before the first page, `null` after the last. */
+  /** The cursor for older rows. It is `undefined` before the first page, and `null` after the last. */
   #next;
   /** The ids of the newest page. */
   #newest = [];
@@ -70,7 +70,7 @@ export class LongList {
     this.element.addEventListener('scroll', () => this.#scroll(), { passive: true });
   }
 
-  /** Reads the rows in sight again. At the top, this finds new ones. */
+  /** Reloads the visible rows. If the list is scrolled to the top, this also loads new rows. */
   async update(signal) {
     if (this.#next === undefined || this.#first() === 0) await this.#restart(signal);
     else await this.#renew(signal);
@@ -78,7 +78,7 @@ export class LongList {
     await this.#more(signal);
   }
 
-  /** Puts the list back where it was, after it was out of the document. */
+  /** Restores the scroll position after the list is attached to the document again. */
   restore() {
     this.#draw();
     this.element.scrollTop = this.#scrolled;
@@ -127,7 +127,7 @@ export class LongList {
     this.#rows = this.#rows.map((row) => fresh.get(row.id) ?? row);
   }
 
-  /** Reads earlier rows while the end is near. */
+  /** Loads older rows while the scroll position is near the end of the loaded rows. */
   async #more(signal) {
     const isNear = () => this.#first() + this.#visible() + LATER > this.#rows.length;
     if (this.#isReading) return;

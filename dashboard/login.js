@@ -1,4 +1,4 @@
-// The login: a token becomes a session's cookie, which scripts can't read.
+// The login form. It exchanges a token for a session cookie, which scripts can't read.
 import { login } from './api.js';
 import { h } from './dom.js';
 

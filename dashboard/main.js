@@ -28,7 +28,7 @@ async function show() {
   if (isNew) {
     shown.stop.abort();
     const place = `${route.page}/${route.id}`;
-    // Messages are about the page that they came from.
+    // Clear notifications on navigation, because they refer to the previous page.
     if (place !== shown.place) document.getElementById('notices').replaceChildren();
     shown = { place, hash: location.hash, stop: new AbortController() };
     navigation(route);
@@ -106,7 +106,7 @@ async function begin() {
   await show();
 }
 
-// The link's address is not that of a page, so the link only moves the focus.
+// The skip link's target is not a route, so move the focus without navigating.
 document.querySelector('.skip').onclick = (event) => {
   event.preventDefault();
   main.focus();

@@ -1,7 +1,7 @@
-// The parts that pages are made of.
+// UI components that the pages share.
 import { h } from './dom.js';
 
-/** A page: its heading, what stands beside it, and its content. */
+/** Renders a page with a heading, the elements `beside` the heading, and the content. */
 export function page(title, beside, ...content) {
   return h('div', { class: 'page' }, h('div', { class: 'head' }, h('h1', null, title), beside), content);
 }
@@ -40,7 +40,7 @@ export function table(label, columns, rows) {
   );
 }
 
-/** The name of a state in its colour. */
+/** Maps each state to the colour of its badge. */
 const TONES = {
   done: 'good',
   ok: 'good',
@@ -79,7 +79,7 @@ export function empty(title, ...help) {
   return h('div', { class: 'empty' }, h('h2', null, title), help);
 }
 
-/** An error of the API, with what to do. */
+/** Renders an API error and its suggested action. */
 export function failure(problem) {
   return h(
     'div',
@@ -97,7 +97,7 @@ export function address(url) {
   );
 }
 
-/** A term with its value, for lists of facts. Left out without a value. */
+/** Renders an entry of a definition list, or nothing if there is no value. */
 export function fact(term, value) {
   return (
     value !== undefined &&
@@ -117,7 +117,7 @@ export function snippet(text) {
   return h('div', { class: 'snippet' }, h('code', null, text), copier(text, 'Copy'));
 }
 
-/** A button that copies text. `text` may be a function that makes it, also later. */
+/** A button that copies text. `text` may also be a function that returns the text or a promise of it. */
 export function copier(text, words, name = undefined) {
   const copy = async (event) => {
     const button = event.currentTarget;
@@ -130,7 +130,7 @@ export function copier(text, words, name = undefined) {
   return h('button', { type: 'button', class: 'quiet', 'aria-label': name, onclick: copy }, words);
 }
 
-/** A choice between views: links of which one is current. */
+/** Renders links for switching between views, and marks the current one. */
 export function choice(label, options) {
   return h(
     'div',

@@ -1,4 +1,4 @@
-// Why requests are refused, in words.
+// Maps refusal reasons to readable descriptions.
 
 /** The reasons that people see often. Others are shown by name. */
 const REASONS = {

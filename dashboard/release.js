@@ -5,7 +5,7 @@ import { h } from './dom.js';
 import { many } from './format.js';
 import { refresh } from './main.js';
 
-/** A button that verifies the chosen requests again. `filter` is as the API takes it. */
+/** A button that verifies the chosen requests again. `filter` has the API's format. */
 export function release(filter, words) {
   const run = async () => {
     let cursor;

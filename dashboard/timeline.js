@@ -2,7 +2,7 @@
 import { h } from './dom.js';
 import { clock, count, exact } from './format.js';
 
-/** How many moments are shown from the beginning and from the end. */
+/** The numbers of entries that are shown from the beginning and the end of a long timeline. */
 const FIRST = 10;
 const LAST = 30;
 
@@ -45,7 +45,7 @@ export function timeline({ timeline: all }) {
   );
 }
 
-/** Tries in a row with the same result are one moment, the newest. */
+/** Merges consecutive attempts with the same result into one entry, and keeps the newest. */
 function folded(moments) {
   const found = [];
   for (const moment of moments) {

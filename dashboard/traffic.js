@@ -1,4 +1,4 @@
-// Counts of the API over a time range, as steps for charts.
+// Loads traffic counts from the API, grouped into time intervals (steps) for the charts.
 import { get } from './api.js';
 
 /** The time ranges to choose from: length and step in seconds. */
@@ -11,19 +11,20 @@ export const RANGES = {
 };
 export const USUAL = '1h';
 
-/** Busy gateways have more deliveries than can be counted quickly. The range then begins later than asked. */
+/** The maximum number of pages to load. On a busy gateway, the charts may therefore omit the start of the range. */
 const PAGES = 15;
 
-/** The counts of the steps that are over. They are read once, and only the newest step again each time. */
+/** Caches the counts of past intervals, so that a refresh loads only the newest counts. */
 let past = { key: '' };
-/** The signal of the last call. Each visit of a page has its own. */
+/** The abort signal of the previous call. A different signal means that the user has opened a page again. */
 let visit;
 
 /**
  * Counts by source and handler: `{ steps, since, isCut, sources: Map, handlers: Map }`. The maps hold a list of
  * `{ at, good, bad }` for each name.
  *
- * The first call of a visit follows no cursor, so that the page appears at once. `isPartial` says that there is more to count.
+ * The first call of a visit follows no cursor, so that the page appears at once. `isPartial` says that there is more to
+ * count.
  */
 export async function collect(range, signal) {
   const { length, step } = RANGES[range] ?? RANGES[USUAL];
@@ -117,7 +118,7 @@ export function together(lists) {
   );
 }
 
-/** The time within which a share of the requests was answered, in seconds: of one source, or of all. */
+/** Estimates a quantile of the response time in seconds, for `source` or else for all sources. */
 export function quantile(metrics, share, source) {
   const sums = new Map();
   for (const [, name, limit, count] of metrics.matchAll(/^hookgate_ack_seconds_bucket\{source="(.*?)",le="(.*?)"\} (\S+)$/gm)) {

@@ -1,4 +1,4 @@
-// Problems that need a person, each with its reason and the button that ends it.
+// Shows the problems that need an operator, each with its cause and a button to resolve it.
 import { act } from './act.js';
 import { mayOperate } from './api.js';
 import { callNow, parts, why } from './breaker.js';
@@ -7,7 +7,7 @@ import { count, duration, many, moment } from './format.js';
 import { resumeAll } from './lane.js';
 import { to } from './route.js';
 
-/** Elements for everything that is wrong, the worst first. */
+/** Renders all current problems, starting with the most severe. */
 export function troubles({ ready, backlog, dead, failing, lanes, hasMoreLanes, breakers, pauses, handlers, intake, refusals }) {
   return [
     ...ready.checks.filter(({ ok }) => !ok).map(({ name, detail }) => item('bad', `The check “${name}” fails`, detail)),
@@ -86,7 +86,7 @@ export function troubles({ ready, backlog, dead, failing, lanes, hasMoreLanes, b
   ].filter(Boolean);
 }
 
-/** An error without what every error of a forward begins with. */
+/** Shortens an error: removes the prefix "the destination answered", and truncates the rest. */
 function brief(error) {
   const text = error.replace('the destination answered ', '');
   return text.length > 160 ? `${text.slice(0, 160)}…` : text;
@@ -128,7 +128,7 @@ export function scope({ scope: kind, source, handler }) {
   return { all: 'Everything', source, handler }[kind] ?? `${handler} on ${source}`;
 }
 
-/** A pause's scope as the API takes it. */
+/** Converts a pause's scope to the API's request format. */
 export function asked({ scope: kind, source, handler }) {
   return kind === 'all' ? { all: true } : { source: source ?? undefined, handler: handler ?? undefined };
 }

@@ -1,4 +1,4 @@
-// Says in one sentence what became of a delivery, and why.
+// Summarizes a delivery's outcome and its cause in one sentence.
 import { callNow, parts, why } from './breaker.js';
 import { act } from './act.js';
 import { h } from './dom.js';
@@ -140,7 +140,11 @@ function tries(count) {
   return count === 1 ? 'one try' : `${count} tries`;
 }
 
-/** A contradicted type links to the delivery itself. If its body came before, it links to that delivery, as a reused id does. */
+/**
+ * Explains why a delivery was stored without running. If its event type contradicts its body, `conflict_with` is the
+ * delivery's own id. But if the same body was received before, or the event id was reused, `conflict_with` is the
+ * earlier delivery.
+ */
 function whyParked({ id, repeats, conflict_with: earlier }) {
   if (repeats) return 'Its signed content came before under another id. ';
   if (earlier === id) return 'The event type in its header contradicts its signed body.';

@@ -1,4 +1,4 @@
-// All deliveries, newest first, live. The filters are in the address.
+// Lists all deliveries, newest first, with live updates. The filters are stored in the URL.
 import { get, mayOperate } from '../api.js';
 import { h } from '../dom.js';
 import { clock, count, exact, when } from '../format.js';
@@ -30,7 +30,7 @@ export async function load({ query }, signal) {
   return { sources: sources.items.map(({ name }) => name) };
 }
 
-/** The filters as the API takes them. */
+/** Converts the page's filters to API parameters. */
 export function filter({ source, state, search, since }) {
   const after = HOURS[since] && new Date(Date.now() - HOURS[since] * 3_600_000).toISOString();
   return state === 'retrying' ? { source, search, after, retrying: true } : { source, state, search, after };
@@ -69,7 +69,7 @@ function isToday(text) {
   return new Date(text).toDateString() === new Date().toDateString();
 }
 
-/** An object's key. Where it does not fit, its middle is left out, because the end has the number. */
+/** Renders an ordering key. A long key is shortened in the middle, because its end has the object's number. */
 function object(key) {
   if (key.length <= LONG_KEY) return h('span', { class: 'mono', title: key }, key);
   return h(
@@ -137,7 +137,7 @@ function filters(sources, query) {
   );
 }
 
-/** Takes over the values of the address, except where a person types. */
+/** Copies the filters from the URL into the form, except for the field in which the user is typing. */
 function sync(form, wanted) {
   for (const field of wanted.elements) {
     const shown = form.elements[field.name];

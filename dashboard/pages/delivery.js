@@ -1,4 +1,4 @@
-// One delivery: what became of it, its body, headers and attempts, and a way to run it again.
+// Shows a delivery's outcome, body, headers and attempts, with a button to replay it.
 import { get, orMissing, session } from '../api.js';
 import { body } from '../body.js';
 import { breakers as allBreakers } from '../breaker.js';
@@ -133,7 +133,7 @@ function handling({ jobs, attempts }, handlers) {
   );
 }
 
-/** Tries in a row with the same result are one line. They come newest first. */
+/** Merges consecutive attempts with the same result into one row. The attempts are ordered newest first. */
 function folded(tries) {
   const lines = [];
   for (const one of tries) {

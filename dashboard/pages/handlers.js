@@ -1,4 +1,4 @@
-// All handlers: what they take, what waits for them, and how to pause them.
+// Lists all handlers with their subscriptions, their backlogs and buttons to pause them.
 import { act } from '../act.js';
 import { get } from '../api.js';
 import { dead, waiting } from '../backlog.js';

@@ -1,4 +1,4 @@
-// Held jobs: what each would do, and the buttons that let it run or end it.
+// Lists the jobs that wait for approval, with their payloads and buttons to approve or reject them.
 import { button, confirm, notify } from '../act.js';
 import { get, post } from '../api.js';
 import { h } from '../dom.js';
@@ -11,7 +11,7 @@ import { to } from '../route.js';
 const STATES = { waiting: 'Waiting', approved: 'Approved', rejected: 'Rejected', expired: 'Expired' };
 const PREVIEW = 4000;
 
-/** Bodies by delivery. They never change. */
+/** Caches bodies by delivery id, because they never change. */
 const bodies = new Map();
 
 export async function load({ query }, signal) {
@@ -24,7 +24,7 @@ export async function load({ query }, signal) {
   return { ...held, state };
 }
 
-/** The payload of a job that was decided meanwhile may be gone. */
+/** Loads a job's payload. It may no longer exist if the job was approved or rejected in the meantime. */
 async function read(id, signal) {
   try {
     bodies.set(id, (await get(`deliveries/${id}`, {}, signal)).body);

@@ -1,4 +1,4 @@
-// Lanes, stopped ones first: what stopped them, and buttons to continue.
+// Lists lanes, starting with the stopped ones. Shows why each lane stopped, with buttons to resume it.
 import { act } from '../act.js';
 import { get } from '../api.js';
 import { h } from '../dom.js';
@@ -21,7 +21,7 @@ export async function load({ query }, signal) {
   const { state, handler, key, cursor } = query;
   const read = (state) => get('lanes', { state: state === 'all' ? undefined : state, handler, key, cursor, limit: 100 }, signal);
   if (state) return read(state);
-  // Without a choice, the first view that has something opens, and stays open.
+  // If the user selected no view, open the first one that is not empty and stay on it.
   for (const name of Object.keys(VIEWS)) {
     const found = await read(name);
     if (found.items.length === 0 && name !== 'all') continue;

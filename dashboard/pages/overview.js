@@ -1,4 +1,4 @@
-// The overview: whether webhooks flow, and what needs a person.
+// The overview page shows the traffic and any problems that need an operator.
 import { Problem, get, isBuiltIn, metrics } from '../api.js';
 import { dead, failing, oldest, waiting } from '../backlog.js';
 import { breakers as allBreakers } from '../breaker.js';

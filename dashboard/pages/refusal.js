@@ -1,4 +1,4 @@
-// One refused request: why it was refused, and whether it would be accepted now.
+// Shows why a request was refused, and whether it would be accepted now.
 import { get, orMissing } from '../api.js';
 import { body } from '../body.js';
 import { h } from '../dom.js';

@@ -1,4 +1,4 @@
-// Refused requests, with the reason that the sender is not told.
+// Lists refused requests with the reason for each refusal, which the sender does not receive.
 import { get } from '../api.js';
 import { h } from '../dom.js';
 import { count, moment, size } from '../format.js';
@@ -40,7 +40,7 @@ export function view({ counts, items, kept, isFirst }) {
   );
 }
 
-/** Kept requests, and those that this process remembers besides: released ones, and others that are not kept. */
+/** Merges quarantined requests with refusals that are only in the gateway's memory (released or never stored). */
 function together({ items: kept, next }, remembered) {
   const known = new Set(kept.map(({ at, source }) => `${at} ${source}`));
   const first = next && kept.at(-1).at;
@@ -48,7 +48,7 @@ function together({ items: kept, next }, remembered) {
   return [...kept, ...others].sort((a, b) => (a.at < b.at ? 1 : -1));
 }
 
-/** Only kept requests have an id, and can be opened. */
+/** Only quarantined requests have an id and a detail page. */
 function newest(items) {
   const rows = items.map(({ id, at, source, reason, peer, size: bytes, released }) => [
     [

@@ -1,4 +1,4 @@
-// Replays of many deliveries: start one with a plan, watch and stop them.
+// The page for previewing, starting, monitoring and stopping bulk replays.
 import { act, confirm, notify } from '../act.js';
 import { get, mayOperate, post } from '../api.js';
 import { h } from '../dom.js';
@@ -33,7 +33,7 @@ export function view({ replays, sources, handlers, asked }) {
   );
 }
 
-/** A form that first counts what it would do. */
+/** Creates the replay form. Submitting it does a dry run that counts the matching deliveries. */
 function planner(sources, handlers, asked) {
   const select = (name, label, none, values) =>
     h(

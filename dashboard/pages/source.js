@@ -1,4 +1,4 @@
-// One source: its address, what its provider does, its secrets, and how to test it.
+// Shows a source's URL, notes on its provider, its secrets, and how to test it.
 import { act } from '../act.js';
 import { get, isBuiltIn, orMissing } from '../api.js';
 import { h } from '../dom.js';
@@ -144,7 +144,7 @@ function days(seconds) {
   return seconds % 86_400 === 0 ? many(seconds / 86_400, 'day') : duration(seconds);
 }
 
-/** Tells which secret can be removed after a rotation. */
+/** Shows the use of each secret, so that the operator knows which one can be removed after a rotation. */
 function uses({ secret_uses: secrets }) {
   const rows = secrets.map(({ secret_index: index, name, last_used_at: at }) => [
     name ?? (index < 100 ? `${index + 1}. in the configuration` : `${index}, from a handshake`),
