@@ -107,7 +107,7 @@ pub enum CustomError {
     IdNotInHeader,
     /// An unknown word in `signs`.
     #[error(
-        "`signs` holds {0:?}, which is none of body, timestamp, id, method, url, header:NAME: write \"literal:{0}\" if it is signed as it stands"
+        "`signs` holds {0:?}, which is none of body, timestamp, id, method, url, header:NAME: write \"literal:{0}\" to sign this exact text"
     )]
     UnknownPart(String),
     /// The name of a signed header is not valid.

@@ -36,7 +36,7 @@ pub enum SecretError {
     #[error("the secret has white space around it, which would be part of the key: remove it")]
     SurroundingWhitespace,
     /// The text begins with `v1,`, like a signature or like the lists of secrets that Supabase shows.
-    #[error("the secret begins with `v1,`, which stands before signatures and is no part of a secret: remove it")]
+    #[error("the secret begins with `v1,`, which is a signature prefix and not part of a secret: remove it")]
     Versioned,
     /// A base64 key that does not decode.
     #[error("the secret is not valid base64 after its prefix: copy the whole value, including any '=' at the end")]
@@ -54,11 +54,11 @@ pub enum SecretError {
     #[error("this is not the provider's public key: paste it as shown, as PEM, base64 or hex")]
     NotPublicKey,
     /// A handshake's verify token where a key is expected.
-    #[error("`verify:` marks the token of a handshake, which is no key")]
+    #[error("`verify:` marks a handshake token, which cannot be used as a signing key")]
     VerifyToken,
     /// Not an SNS topic.
     #[error(
-        "write the topic's ARN, arn:aws:sns:REGION:ACCOUNT:TOPIC: AWS signs for everybody's topics, only yours may come in"
+        "write the topic's ARN, arn:aws:sns:REGION:ACCOUNT:TOPIC: AWS signs messages from all accounts, so hookgate must know which topic is yours"
     )]
     NotTopic,
     /// Not a PayPal webhook id.

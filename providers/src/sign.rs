@@ -32,7 +32,7 @@ impl<'a> Unsigned<'a> {
 #[non_exhaustive]
 pub enum SignError {
     /// The provider signs with a private key that receivers do not have.
-    #[error("this provider's requests cannot be signed with what a receiver holds")]
+    #[error("this provider's requests cannot be signed with the keys that a receiver has")]
     NotSignable,
     /// The secret is a public key, which can't sign.
     #[error("whpk_ is a public key, which only verifies: sign with the whsk_ key that belongs to it")]
@@ -44,7 +44,7 @@ pub enum SignError {
     #[error("the id is part of what is signed: it must not be empty or contain a dot")]
     UnusableId,
     /// A signed header is missing.
-    #[error("a header that is part of what is signed is missing")]
+    #[error("a header that the signature covers is missing")]
     SignedHeaderMissing,
     /// The signature or its time belongs in the body, which is forwarded unchanged.
     #[error("this provider writes its signature into the body, which is sent on as it was received")]

@@ -64,7 +64,7 @@ impl Warning {
                 "Anyone who reads the URL, in a log or in the provider's settings, knows the secret and can send any event until it is changed."
             }
             Self::BodyNotSigned => {
-                "Anyone who has seen one request can send it with another body, or with another value for what the signature does not cover."
+                "Anyone who has seen one request can send it again with changes to any part of the body that is not signed."
             }
             Self::IdNotSigned => {
                 "Anyone who has seen one request can send it again under another delivery id, and it counts as a new event."
@@ -76,7 +76,7 @@ impl Warning {
                 "Anyone who has seen one request can send it under another event type, and the handlers of that type get it."
             }
             Self::TimeNotSigned => {
-                "Anyone who has seen one request can send it again at any later time: only a delivery id, where there is one and its receipt is kept, shows that it is old."
+                "Anyone who has seen one request can send it again at any later time, and hookgate detects the replay only if the request has a delivery id whose receipt is still stored."
             }
         }
     }

@@ -12,27 +12,39 @@ const HEAD: &str = "\
 <!-- Generated: change providers/src/catalogue, then run
      cargo run -p hookgate-providers --example catalogue > docs/PROVIDERS.md -->
 
-This page describes each kind of sender. `hookgate providers show NAME` prints the same; a sender that is not here and
-signs with an HMAC is described in configuration (`hookgate init hmac`). Second-hand and unverified facts are marked.
+This page describes each built-in provider. `hookgate providers show NAME` prints the same information. If your sender
+is not listed and signs with an HMAC, run `hookgate init hmac` and describe it in the configuration. The notes say when
+a fact comes from a third party or has not been verified.
 
-## How to read it
+## How to read this page
 
-- **Signature**: how a request is authenticated. **Covers**: what that protects; anything else somebody who has seen one
-  request can change.
-- **Id, type, key, version**: whether events carry a delivery id, an event type, the object they are about, and something
-  that grows with each change of it. The sections say where.
-- **The id names**: an event, where a page of the provider says that ids are never used twice; another body under a known id is
-  then parked. Elsewhere such a body is another event, and runs.
-- **Batch**: one request can carry many events; each is deduplicated, ordered and handled by itself.
-- **Handshake**: requests that ask for an answer; they are answered and never become events.
-- **Answer within**: how long the provider waits. Where it says nothing, 10 seconds are assumed.
-- **Resends**: whether a failed delivery is sent again without being asked. **Keeps id**: whether it then has the same id.
+The overview table has these columns:
+
+- **Signature**: how a request is authenticated.
+- **Covers**: the parts of a request that the signature protects. An attacker who captures a request can change all
+  other parts.
+- **Id, Type, Key, Version**: whether events have a delivery id, an event type, an ordering key and a version. The
+  ordering key identifies the object that the event is about. The version increases with each change to that object.
+- **Batch**: whether one request can contain many events. Each event is deduplicated, ordered and handled separately.
+- **Handshake**: whether the provider sends requests that check the endpoint. hookgate responds to these requests and
+  creates no events from them.
+- **Timeout**: how long the provider waits for a response. If the provider documents no limit, 10 seconds are assumed.
+- **Retries**: whether the provider retries a failed delivery automatically.
+- **Keeps id**: whether a resent event has the same id as the original.
+
+Each provider's section says where hookgate finds these values. For example, `json:/data/id` is a JSON pointer into the
+event, and `header:x-id` is a request header. The sections also use these labels:
+
+- **Same id with a different body**: if the provider documents that it never reuses an id, such a request is a conflict.
+  hookgate parks it, which means that it waits for an operator. For other providers, it is handled as a new event.
+- **Redelivery window**: how long after an event the provider may send it again, automatically or on request.
 
 ## Warnings
 
-A forger here is somebody who has seen one request, in a proxy's log or on a machine it passed, and has no key.
+These warnings assume an attacker who was never given the secret but has seen one request, for example in a proxy's log
+or on a machine that forwarded it.
 
-| Warning | What a forger could do |
+| Warning | Risk |
 | --- | --- |
 ";
 
@@ -45,13 +57,13 @@ pub(crate) fn page(providers: &[&Provider]) -> String {
     line(&mut page, &format!("\n## The {} providers\n", providers.len()));
     line(
         &mut page,
-        "| Name | Title | Signature | Covers | Id | Type | Key | Version | Batch | Handshake | Answer within | Resends | Keeps id |",
+        "| Name | Title | Signature | Covers | Id | Type | Key | Version | Batch | Handshake | Timeout | Retries | Keeps id |",
     );
     line(&mut page, "| --- | --- | --- | --- | --- | --- | --- | --- | --- | --- | --- | --- | --- |");
     for provider in providers {
         line(&mut page, &row(provider));
     }
-    line(&mut page, "\n## Each of them");
+    line(&mut page, "\n## Provider details");
     for provider in providers {
         page.push('\n');
         section(&mut page, provider);
@@ -109,12 +121,14 @@ fn section(page: &mut String, provider: &Provider) {
     fact("Delivery id", places(provider.delivery_id));
     if !provider.delivery_id.is_empty() {
         let names = match provider.id_names {
-            IdNames::Event(page) => format!("one event: <{page}>"),
-            IdNames::Object => "an object; another body under it is another event".to_owned(),
+            IdNames::Event(page) => {
+                format!("treated as a conflict, because the provider documents its ids as unique: <{page}>")
+            }
+            IdNames::Object => "handled as a new event, because the id may not be unique to one event".to_owned(),
         };
-        fact("The id names", names);
+        fact("Same id with a different body", names);
     }
-    fact("Copies are also equal in", places(provider.dedup_scope));
+    fact("Duplicates must also have the same", places(provider.dedup_scope));
     fact("Event type", places(provider.event_type));
     fact("Ordering key", places(provider.ordering_key));
     fact("Version", places(provider.version));
@@ -122,30 +136,30 @@ fn section(page: &mut String, provider: &Provider) {
         fact(
             "Events",
             if pointer.is_empty() {
-                "the elements of the document".into()
+                "each element of the top-level JSON array is one event".into()
             } else {
-                format!("the elements of `{pointer}`")
+                format!("each element of the array `{pointer}` is one event")
             },
         );
     }
     fact(
-        "Differs between copies",
+        "Fields ignored when detecting duplicates",
         provider.volatile.iter().map(|pointer| format!("`{pointer}`")).collect::<Vec<_>>().join(", "),
     );
     for handshake in provider.handshake {
-        fact("Handshake", exchange(handshake));
+        fact("Handshake", describe_handshake(handshake));
     }
-    fact("Answer", answer(provider));
-    fact("May send again for", span(provider.retry_horizon));
-    fact("Largest body", provider.max_body.map(size).unwrap_or_default());
+    fact("Response", answer(provider));
+    fact("Redelivery window", span(provider.retry_horizon));
+    fact("Maximum body size", provider.max_body.map(size).unwrap_or_default());
     let warnings: Vec<_> = provider.warnings().iter().map(|warning| format!("`{}`", warning.as_str())).collect();
     fact("Warnings", if warnings.is_empty() { "none".into() } else { warnings.join(", ") });
     let samples = provider.samples.iter().filter(|sample| !sample.event.is_empty());
-    fact("Samples", samples.map(|sample| format!("`{}`", sample.event)).collect::<Vec<_>>().join(", "));
+    fact("Sample events", samples.map(|sample| format!("`{}`", sample.event)).collect::<Vec<_>>().join(", "));
 }
 
 fn places(locators: &[Locate]) -> String {
-    locators.iter().map(|locate| format!("`{locate}`")).collect::<Vec<_>>().join(", else ")
+    locators.iter().map(|locate| format!("`{locate}`")).collect::<Vec<_>>().join(", otherwise ")
 }
 
 fn answer(provider: &Provider) -> String {
@@ -155,30 +169,32 @@ fn answer(provider: &Provider) -> String {
         Some((_, body)) => format!(" with `{body}`"),
     };
     let status = provider.refusal.status;
-    let refusal = if status == 401 { String::new() } else { format!("; a refusal is {status}") };
+    let refusal = if status == 401 { String::new() } else { format!("; refused requests get {status}") };
     format!("{}{body}, within {}{refusal}", provider.reply.status, span(provider.ack_deadline))
 }
 
 /// A handshake in words: when, what proves it, and the answer.
-fn exchange(handshake: &Handshake) -> String {
-    let when: Vec<_> = handshake.when.iter().map(sign).collect();
+fn describe_handshake(handshake: &Handshake) -> String {
+    let when: Vec<_> = handshake.when.iter().map(condition).collect();
     let proof = match handshake.proof {
-        Proof::Signature => "authentic".to_owned(),
-        Proof::Token(locate) => format!("with the verify token in `{locate}`"),
-        Proof::Nothing => "unsigned".to_owned(),
-        Proof::Offered(locate) => format!("offers the secret in `{locate}`, kept only while the operator pairs"),
-        _ => "with a proof of its own".to_owned(),
+        Proof::Signature => "The request must pass authentication".to_owned(),
+        Proof::Token(locate) => format!("The request must have the verify token in `{locate}`"),
+        Proof::Nothing => "The request needs no signature".to_owned(),
+        Proof::Offered(locate) => {
+            format!("The request offers a secret in `{locate}`, which is stored only while pairing is open")
+        }
+        _ => "The request must pass a provider-specific check".to_owned(),
     };
-    format!("{}; {proof}; answered with {}", when.join(", "), reply(&handshake.answer))
+    format!("recognized when {}. {proof}. hookgate responds with {}.", when.join(" and "), reply(&handshake.answer))
 }
 
-fn sign(when: &When) -> String {
+fn condition(when: &When) -> String {
     match when {
-        When::Method(method) => (*method).to_owned(),
+        When::Method(method) => format!("the method is {method}"),
         When::Is(locate, value) => format!("`{locate}` is `{value}`"),
-        When::Present(locate) => format!("with `{locate}`"),
-        When::Absent(locate) => format!("without `{locate}`"),
-        _ => "a sign of its own".to_owned(),
+        When::Present(locate) => format!("`{locate}` is present"),
+        When::Absent(locate) => format!("`{locate}` is absent"),
+        _ => "a provider-specific condition holds".to_owned(),
     }
 }
 
@@ -186,21 +202,21 @@ fn reply(answer: &Answer) -> String {
     match answer {
         Answer::Empty => "200".to_owned(),
         Answer::Status(status) => status.to_string(),
-        Answer::Json(key, locate) => format!("`{{\"{key}\": …}}`, the value of `{locate}`"),
+        Answer::Json(key, locate) => format!("`{{\"{key}\": …}}`, containing the value of `{locate}`"),
         Answer::Object(members) => format!("`{{{}}}`", members.iter().map(member).collect::<Vec<_>>().join(", ")),
         Answer::Text(locate) => format!("the value of `{locate}` as plain text"),
         Answer::NamedMac(locate) => format!("the name of the key and the HMAC of `{locate}`"),
         Answer::Hashed(key, locate) => {
-            format!("`{{\"{key}\": …}}`, the SHA-256 of `{locate}`, the verify token and the URL")
+            format!("`{{\"{key}\": …}}`, containing the SHA-256 of `{locate}`, the verify token and the URL")
         }
-        Answer::Visit(locate, _) => format!("200, and a visit to `{locate}`"),
-        Answer::AllowOrigin => "the grant, for origins that are secrets of the source".to_owned(),
+        Answer::Visit(locate, _) => format!("200 and fetches the URL in `{locate}`"),
+        Answer::AllowOrigin => "permission to send, if the origin is listed in the source's secrets".to_owned(),
         Answer::Fixed(_, body) => format!("`{body}`"),
-        Answer::Header(name) => format!("the same header `{name}`"),
+        Answer::Header(name) => format!("a copy of the request's `{name}` header"),
         Answer::Headers(headers) => {
             headers.iter().map(|(name, value)| format!("`{name}: {value}`")).collect::<Vec<_>>().join(", ")
         }
-        _ => "what the provider wants".to_owned(),
+        _ => "the reply that the provider expects".to_owned(),
     }
 }
 

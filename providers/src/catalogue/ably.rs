@@ -20,7 +20,7 @@ pub(super) const PROVIDER: Provider = Provider {
     events: Events::Each("/items"),
     retry_horizon: Duration::from_secs(300),
     covers: Coverage { body: true, id: false, event_type: true, time: false },
-    quirks: "Only batched requests are signed: switch batching on.",
+    quirks: "Ably signs only batched requests, so turn batching on.",
     samples: &[Sample {
         event: "channel.message",
         headers: &[("content-type", "application/json")],

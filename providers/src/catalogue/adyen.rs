@@ -51,7 +51,8 @@ pub(super) const PROVIDER: Provider = Provider {
     ack_deadline: Duration::from_secs(10),
     retry_horizon: Duration::from_secs(30 * 86_400),
     covers: Coverage { body: false, id: true, event_type: true, time: false },
-    quirks: "Most of a standard webhook is not signed. While one delivery fails, those behind it wait; retries go on for 30 days.",
+    quirks: "Most fields of a standard webhook are not signed. While one delivery keeps failing, Adyen holds back the \
+             later ones. It retries for 30 days.",
     samples: &[
         Sample {
             event: "AUTHORISATION",

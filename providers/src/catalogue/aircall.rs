@@ -19,7 +19,9 @@ pub(super) const PROVIDER: Provider = Provider {
     ack_deadline: Duration::from_secs(5),
     retry_horizon: Duration::from_secs(12 * 3_600),
     covers: Coverage { body: false, id: false, event_type: false, time: false },
-    quirks: "Nothing is signed: anyone who sees one request can send any event. Events have no id of their own: kind, object and time make one. Up to 50 retries in 12 hours, then disabled.",
+    quirks: "Requests are not signed, so anyone who captures one request can send any event. Events have no id, so \
+             hookgate builds one from the event type, the object and the time. Aircall retries up to 50 times in 12 \
+             hours and then disables the webhook.",
     samples: &[Sample {
         event: "call.ended",
         headers: &[("content-type", "application/json")],

@@ -15,7 +15,8 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/webhookId")],
     version: &[Json("/createdAt")],
     covers: Coverage { body: true, id: true, event_type: true, time: false },
-    quirks: "Each webhook has a signing key of its own, used as text though it starts with `whsec_`.",
+    quirks: "Each webhook has its own signing key. The key starts with `whsec_`, but it is used as plain text and is \
+             not decoded.",
     samples: &[Sample {
         event: "ADDRESS_ACTIVITY",
         headers: &[("content-type", "application/json")],

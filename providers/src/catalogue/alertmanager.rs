@@ -13,7 +13,8 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/status")],
     ordering_key: &[Json("/groupKey")],
     covers: Coverage { body: false, id: false, event_type: false, time: false },
-    quirks: "Nothing is signed. Sent again after a 5xx until the next group interval, never after a 4xx.",
+    quirks: "Requests are not signed. After a 5xx response, Alertmanager retries until the next group interval. It \
+             never retries after a 4xx response.",
     samples: &[Sample {
         event: "firing",
         headers: &[("content-type", "application/json")],

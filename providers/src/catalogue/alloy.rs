@@ -20,7 +20,7 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/timestamp")],
     retry_horizon: Duration::from_secs(86_400),
     covers: Coverage { body: true, id: true, event_type: true, time: false },
-    quirks: "Disabled after 100 failures in 72 hours.",
+    quirks: "Alloy disables a webhook after 100 failures in 72 hours.",
     samples: &[Sample {
         event: "evaluation",
         headers: &[("content-type", "application/json")],

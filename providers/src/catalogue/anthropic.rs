@@ -22,7 +22,8 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/created_at")],
     ack_deadline: Duration::from_secs(15),
     covers: Coverage { body: true, id: true, event_type: true, time: true },
-    quirks: "The body is thin: fetch the object. Its own `type` is always \"event\".",
+    quirks: "The body contains few details, so fetch the object from the API. The top-level `type` field is always \
+             \"event\".",
     samples: &[Sample {
         event: "session.status_idled",
         headers: &[("content-type", "application/json")],

@@ -21,7 +21,8 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/type")],
     ack_deadline: Duration::from_secs(30),
     covers: Coverage { body: false, id: false, event_type: false, time: false },
-    quirks: "Nothing is signed: anyone who has a token can send anything. Callers get reasons, and can ask what became of a request.",
+    quirks: "Requests are not signed, so anyone who has a token can send any request. Error responses give the reason, \
+             and callers can query the outcome of a request.",
     samples: &[Sample {
         event: "charge",
         headers: &[("content-type", "application/json"), ("idempotency-key", "{{id}}")],

@@ -14,7 +14,8 @@ pub(super) const PROVIDER: Provider = Provider {
     scheme: Scheme::Token(Token::at(Query("token"))),
     ordering_key: &[Json("/people/0/id"), Json("/person/id")],
     covers: Coverage { body: false, id: false, event_type: false, time: false },
-    quirks: "Nothing is signed: anyone who knows the URL can send anything. The fields of the body are unverified.",
+    quirks: "Requests are not signed, so anyone who knows the URL can send any event. The names of the body's fields \
+             have not been verified.",
     samples: &[Sample {
         event: "phone_numbers",
         headers: &[("content-type", "application/json")],

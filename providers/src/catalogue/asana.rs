@@ -40,7 +40,9 @@ pub(super) const PROVIDER: Provider = Provider {
     ack_deadline: Duration::from_secs(10),
     retry_horizon: Duration::from_secs(86_400),
     covers: Coverage { body: true, id: true, event_type: true, time: false },
-    quirks: "Events have no id: who did what to which object and when make one. A request without events comes every 8 hours and must be answered; after 24 hours of failures the webhook is deleted, as after a 410.",
+    quirks: "Events have no id, so hookgate builds one from the user, the action, the object and the time. Every 8 \
+             hours, Asana sends a request without events, which must be answered. It deletes the webhook after 24 \
+             hours of failures, or after a 410 response.",
     samples: &[
         Sample {
             event: "task.changed",

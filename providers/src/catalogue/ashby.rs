@@ -18,7 +18,7 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/data/application/id"), Json("/data/candidate/id")],
     version: &[Json("/data/application/updatedAt")],
     covers: Coverage { body: true, id: true, event_type: true, time: false },
-    quirks: "Read from an independent implementation.",
+    quirks: "This definition is based on a third-party implementation.",
     samples: &[Sample {
         event: "applicationUpdate",
         headers: &[("content-type", "application/json")],

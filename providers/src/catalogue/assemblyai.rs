@@ -17,7 +17,8 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/transcript_id")],
     ack_deadline: Duration::from_secs(10),
     covers: Coverage { body: false, id: false, event_type: false, time: false },
-    quirks: "Nothing is signed: anyone who sees one request can send any event. The body is thin: fetch the transcript. Its type is the status.",
+    quirks: "Requests are not signed, so anyone who captures one request can send any event. The body contains few \
+             details, so fetch the transcript from the API. The transcript's status is used as the event type.",
     samples: &[
         Sample {
             event: "completed",

@@ -18,7 +18,7 @@ pub(super) const PROVIDER: Provider = Provider {
     ],
     events: Events::Each("/events"),
     covers: Coverage { body: true, id: false, event_type: true, time: false },
-    quirks: "A request may have no events.",
+    quirks: "A request may contain no events.",
     samples: &[Sample {
         event: "record.created",
         headers: &[("content-type", "application/json")],

@@ -19,7 +19,8 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/time"), Json("/data/date")],
     retry_horizon: Duration::from_secs(3_600),
     covers: Coverage { body: false, id: false, event_type: false, time: false },
-    quirks: "Nothing is signed. Event streams give up after 4 attempts within seconds. A log stream of JSON lines is one event here: choose the JSON object format.",
+    quirks: "Requests are not signed. Event streams give up after 4 attempts, all made within seconds. For log \
+             streams, choose the JSON object format, because hookgate treats a whole JSON Lines body as one event.",
     samples: &[
         Sample {
             event: "user.created",

@@ -44,7 +44,9 @@ pub(super) const PROVIDER: Provider = Provider {
     ack_deadline: Duration::from_secs(15),
     retry_horizon: Duration::from_secs(3600),
     covers: Coverage { body: true, id: true, event_type: true, time: false },
-    quirks: "The secret is the ARN of your topic. Raw message delivery is unsigned and refused. UnsubscribeURL is not signed. A retry keeps its time, so only the id tells a replay.",
+    quirks: "Use the ARN of your topic as the secret. With raw message delivery, requests are unsigned and hookgate \
+             refuses them. The field `UnsubscribeURL` is not signed. A retry keeps the original timestamp, so a \
+             replayed request can be detected only by its id.",
     samples: &[Sample {
         event: "Notification",
         headers: &[("content-type", "text/plain; charset=UTF-8"), ("x-amz-sns-message-type", "Notification")],

@@ -25,7 +25,8 @@ pub(super) const PROVIDER: Provider = Provider {
     ],
     version: &[Json("/createdDate")],
     covers: Coverage { body: false, id: false, event_type: false, time: false },
-    quirks: "Nothing is signed: anyone who knows the password can send anything. Fields of `resource` depend on the subscription's settings.",
+    quirks: "Requests are not signed, so anyone who knows the password can send any event. The fields of `resource` \
+             depend on the subscription's settings.",
     samples: &[Sample {
         event: "workitem.updated",
         headers: &[("content-type", "application/json")],

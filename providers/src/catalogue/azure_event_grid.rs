@@ -48,7 +48,8 @@ pub(super) const PROVIDER: Provider = Provider {
     ack_deadline: Duration::from_secs(30),
     retry_horizon: Duration::from_secs(86_400),
     covers: Coverage { body: false, id: false, event_type: false, time: false },
-    quirks: "Nothing is signed. Success is 200 to 204; 400 and 413 are not sent again.",
+    quirks: "Requests are not signed. The statuses 200 to 204 count as success. Event Grid does not retry after a 400 \
+             or 413 response.",
     samples: &[Sample {
         event: "Microsoft.Storage.BlobCreated",
         headers: &[("content-type", "application/json")],

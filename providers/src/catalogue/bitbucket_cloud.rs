@@ -31,7 +31,9 @@ pub(super) const PROVIDER: Provider = Provider {
     retry_horizon: Duration::from_secs(3_600),
     max_body: Some(256 * 1024),
     covers: Coverage { body: true, id: false, event_type: false, time: false },
-    quirks: "Sends again at most twice, and only after a 5xx. Payloads above 256 KB may not be sent at all. A retry of a push is handled again, because no page names an id that stays the same.",
+    quirks: "Bitbucket retries at most twice, and only after a 5xx response. It may not send payloads larger than 256 \
+             KB at all. A retried push event is handled again, because Bitbucket documents no id that stays the same \
+             across retries.",
     samples: &[
         Sample {
             event: "repo:push",

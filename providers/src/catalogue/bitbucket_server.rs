@@ -45,7 +45,7 @@ pub(super) const PROVIDER: Provider = Provider {
     ],
     resends_automatically: false,
     covers: Coverage { body: true, id: false, event_type: true, time: false },
-    quirks: "Skips a webhook for 10 seconds to 10 hours after 5 failures in a row.",
+    quirks: "After 5 failures in a row, Bitbucket skips the webhook for a period of between 10 seconds and 10 hours.",
     samples: &[
         Sample {
             event: "pr:opened",

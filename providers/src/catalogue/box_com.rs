@@ -24,7 +24,8 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/source/id")],
     version: &[Json("/created_at")],
     covers: Coverage { body: true, id: true, event_type: true, time: true },
-    quirks: "Two keys, primary and secondary, so that one can be changed at a time. That a retry has the same id is unverified.",
+    quirks: "Box signs with a primary and a secondary key, so you can rotate one key at a time. It has not been \
+             verified that a retry keeps the same id.",
     samples: &[Sample {
         event: "FILE.UPLOADED",
         headers: &[("content-type", "application/json")],

@@ -39,7 +39,9 @@ pub(super) const PROVIDER: Provider = Provider {
     ack_deadline: Duration::from_secs(30),
     retry_horizon: Duration::from_secs(86_400),
     covers: Coverage { body: false, id: false, event_type: false, time: false },
-    quirks: "Only `bt_payload` is signed, other fields of the form are not signed. Sent again every hour for a day, in no promised order. Use the time inside the notification. Whether a retry has the same payload, and so counts as a copy, is not documented.",
+    quirks: "Only the form field `bt_payload` is signed. The other fields are not signed. Braintree retries every hour \
+             for a day. Events may arrive out of order, so use the timestamp inside the notification. A retry is \
+             detected as a duplicate only if its payload is unchanged, and Braintree does not document whether it is.",
     samples: &[Sample {
         event: "",
         headers: &[("content-type", "application/x-www-form-urlencoded")],

@@ -20,7 +20,9 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/ts_epoch")],
     retry_horizon: Duration::from_secs(12 * 3_600),
     covers: Coverage { body: false, id: false, event_type: false, time: false },
-    quirks: "Nothing is signed: anyone who sees one request can send any event. Any 4xx but 429, and any 5xx, discards the event at once; else retries after 10 minutes, 1, 2 and 8 hours.",
+    quirks: "Requests are not signed, so anyone who captures one request can send any event. After a 5xx response, or \
+             a 4xx response other than 429, Brevo discards the event at once. After other failures, it retries after \
+             10 minutes, 1 hour, 2 hours and 8 hours.",
     samples: &[
         Sample {
             event: "delivered",

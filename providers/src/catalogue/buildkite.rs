@@ -29,7 +29,8 @@ pub(super) const PROVIDER: Provider = Provider {
     }],
     resends_automatically: false,
     covers: Coverage { body: true, id: false, event_type: true, time: true },
-    quirks: "No page says that an event is sent again. An event may show a later state than the one it announces.",
+    quirks: "Buildkite does not document any retries. An event's body may show a newer state than the one that \
+             triggered the event.",
     samples: &[Sample {
         event: "build.finished",
         headers: &[("content-type", "application/json")],

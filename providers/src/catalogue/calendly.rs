@@ -24,7 +24,7 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/payload/updated_at")],
     ack_deadline: Duration::from_secs(15),
     covers: Coverage { body: true, id: true, event_type: true, time: true },
-    quirks: "A subscription made with a personal token without a signing key is not signed.",
+    quirks: "If you create a subscription with a personal token and give no signing key, its requests are not signed.",
     samples: &[
         Sample {
             event: "invitee.created",

@@ -14,7 +14,8 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/call_id"), Json("/call/id")],
     version: &[Json("/timestamp")],
     covers: Coverage { body: false, id: false, event_type: false, time: false },
-    quirks: "Nothing is signed: anyone who sees one request can send any event. Each turn of a call is an event, and events have no id.",
+    quirks: "Requests are not signed, so anyone who captures one request can send any event. Each conversation turn in \
+             a call is a separate event. Events have no id.",
     samples: &[Sample {
         event: "call_completed",
         headers: &[("content-type", "application/json")],

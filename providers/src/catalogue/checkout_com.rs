@@ -20,7 +20,8 @@ pub(super) const PROVIDER: Provider = Provider {
     ack_deadline: Duration::from_secs(10),
     retry_horizon: Duration::from_secs(2 * 86_400),
     covers: Coverage { body: true, id: true, event_type: true, time: false },
-    quirks: "Up to 8 retries over 30 hours, in no promised order. Some bodies are not valid JSON: the signature is of the bytes.",
+    quirks: "Checkout.com retries up to 8 times over 30 hours. Events may arrive out of order. Some bodies are not \
+             valid JSON; the signature covers the raw bytes.",
     samples: &[Sample {
         event: "payment_captured",
         headers: &[("content-type", "application/json")],

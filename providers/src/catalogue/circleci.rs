@@ -21,7 +21,8 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/happened_at")],
     ack_deadline: Duration::from_secs(10),
     covers: Coverage { body: true, id: true, event_type: true, time: false },
-    quirks: "Sends again after anything but a 2xx, for an undocumented time. Only version `v1` is known; others in the list are passed over.",
+    quirks: "CircleCI retries after any response other than 2xx, but does not document for how long. hookgate checks \
+             only `v1` signatures and ignores other versions in the header.",
     samples: &[Sample {
         event: "workflow-completed",
         headers: &[("content-type", "application/json")],

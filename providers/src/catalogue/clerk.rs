@@ -26,7 +26,7 @@ pub(super) const PROVIDER: Provider = Provider {
     ack_deadline: Duration::from_secs(15),
     retry_horizon: Duration::from_secs(2 * 86_400),
     covers: Coverage { body: true, id: true, event_type: true, time: true },
-    quirks: "Sent by Svix.",
+    quirks: "Clerk sends its webhooks through Svix.",
     samples: &[
         Sample {
             event: "user.created",

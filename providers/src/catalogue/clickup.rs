@@ -15,7 +15,7 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/task_id"), Json("/list_id"), Json("/goal_id")],
     version: &[Json("/history_items/0/date")],
     covers: Coverage { body: true, id: true, event_type: true, time: false },
-    quirks: "Deletions of tasks carry no history item, so no id.",
+    quirks: "Events for deleted tasks have no id, because they contain no history item.",
     samples: &[
         Sample {
             event: "taskCreated",

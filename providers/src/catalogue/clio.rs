@@ -22,7 +22,8 @@ pub(super) const PROVIDER: Provider = Provider {
         answer: Answer::Header("x-hook-secret"),
     }],
     covers: Coverage { body: true, id: false, event_type: true, time: false },
-    quirks: "Events have no id. A webhook ends by itself unless it is renewed. Clio Platform webhooks are another scheme and are not of this kind.",
+    quirks: "Events have no id. A webhook expires unless you renew it. This provider does not support Clio Platform \
+             webhooks, which use a different scheme.",
     samples: &[
         Sample {
             event: "updated",

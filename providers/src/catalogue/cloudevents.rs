@@ -33,7 +33,8 @@ pub(super) const PROVIDER: Provider = Provider {
     }],
     reply: Acknowledgement { status: 202, body: None },
     covers: Coverage { body: false, id: false, event_type: false, time: false },
-    quirks: "Nothing is signed: anyone who has the token can send anything. An id is one of its source's only, so both make the delivery id.",
+    quirks: "Requests are not signed, so anyone who has the token can send any event. An event's `id` is unique only \
+             within its `source`, so the delivery id combines both attributes.",
     samples: &[
         Sample {
             event: "com.example.order.paid",

@@ -22,7 +22,8 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/public_id")],
     version: &[Json("/version")],
     covers: Coverage { body: true, id: true, event_type: true, time: true },
-    quirks: "A plain hash, not an HMAC. `signature` and `timestamp` in the body are something else.",
+    quirks: "The signature is a plain hash, not an HMAC. The fields `signature` and `timestamp` in the body are \
+             unrelated to it.",
     samples: &[Sample {
         event: "upload",
         headers: &[("content-type", "application/json")],

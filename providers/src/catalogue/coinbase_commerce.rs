@@ -24,7 +24,8 @@ pub(super) const PROVIDER: Provider = Provider {
     reply: Acknowledgement { status: 200, body: None },
     retry_horizon: Duration::from_secs(3 * 86_400),
     covers: Coverage { body: true, id: true, event_type: true, time: false },
-    quirks: "The document's own `id` is that of the attempt; the event's is inside. Only 200 counts as success.",
+    quirks: "The top-level `id` identifies the delivery attempt. The event's id is in the nested `event` object. Only \
+             a 200 response counts as success.",
     samples: &[Sample {
         event: "charge:confirmed",
         headers: &[("content-type", "application/json")],

@@ -18,7 +18,7 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/data/id")],
     version: &[Json("/data/updated")],
     covers: Coverage { body: true, id: false, event_type: true, time: true },
-    quirks: "Every status of a message comes as `message:updated`.",
+    quirks: "Every change of a message's status has the same event type, `message:updated`.",
     samples: &[Sample {
         event: "message:updated",
         headers: &[("content-type", "application/json")],

@@ -18,7 +18,7 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Join("/", &[Json("/website_id"), Json("/data/session_id")]), Json("/website_id")],
     version: &[Json("/timestamp")],
     covers: Coverage { body: true, id: false, event_type: true, time: true },
-    quirks: "Read from independent implementations.",
+    quirks: "This definition is based on third-party implementations.",
     samples: &[Sample {
         event: "message:send",
         headers: &[("content-type", "application/json")],

@@ -14,7 +14,7 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/channel/channel_id")],
     version: &[Json("/notification/changes_since")],
     covers: Coverage { body: true, id: false, event_type: true, time: false },
-    quirks: "The body is thin: read the changes since the time it names.",
+    quirks: "The body contains few details, so fetch the changes made since the time that it gives.",
     samples: &[Sample {
         event: "change",
         headers: &[("content-type", "application/json")],

@@ -24,7 +24,8 @@ pub(super) const PROVIDER: Provider = Provider {
     ack_deadline: Duration::from_secs(4),
     retry_horizon: Duration::from_secs(7 * 86_400),
     covers: Coverage { body: true, id: true, event_type: true, time: true },
-    quirks: "Wants an answer within 4 seconds; retries for 7 days. Some statuses hold back the whole queue for an hour.",
+    quirks: "Customer.io expects a response within 4 seconds and retries for 7 days. After some response statuses, it \
+             pauses its whole queue for an hour.",
     samples: &[Sample {
         event: "email.sent",
         headers: &[("content-type", "application/json")],

@@ -21,7 +21,7 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/event_ts")],
     reply: Acknowledgement { status: 200, body: None },
     covers: Coverage { body: true, id: true, event_type: true, time: true },
-    quirks: "Sends a test request when a webhook is made, which must get 200.",
+    quirks: "When you create a webhook, Daily sends a test request and expects a 200 response.",
     samples: &[Sample {
         event: "meeting.started",
         headers: &[("content-type", "application/json")],

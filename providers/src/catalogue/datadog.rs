@@ -18,7 +18,9 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/last_updated")],
     ack_deadline: Duration::from_secs(15),
     covers: Coverage { body: false, id: false, event_type: false, time: false },
-    quirks: "Nothing is signed. The body is a template of yours: put `$ID`, `$ALERT_ID`, `$ALERT_TRANSITION` and `$LAST_UPDATED` under id, alert_id, alert_transition and last_updated. Sent again only after a 5xx or without a connection, five times.",
+    quirks: "Requests are not signed. You define the body with a template. Put `$ID` in the field `id`, `$ALERT_ID` in \
+             `alert_id`, `$ALERT_TRANSITION` in `alert_transition` and `$LAST_UPDATED` in `last_updated`. Datadog \
+             retries five times, but only after a 5xx response or a connection failure.",
     samples: &[Sample {
         event: "Triggered",
         headers: &[("content-type", "application/json")],

@@ -24,7 +24,7 @@ pub(super) const PROVIDER: Provider = Provider {
     ack_deadline: Duration::from_secs(5),
     retry_horizon: Duration::from_secs(5 * 3_600),
     covers: Coverage { body: true, id: true, event_type: true, time: false },
-    quirks: "A 4xx is never sent again, 429 included. Retries may come out of order.",
+    quirks: "Dialpad never retries after a 4xx response, not even after 429. Retries may arrive out of order.",
     samples: &[Sample {
         event: "hangup",
         headers: &[("content-type", "application/jwt")],

@@ -14,7 +14,7 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/push_data/pushed_at")],
     resends_automatically: false,
     covers: Coverage { body: false, id: false, event_type: false, time: false },
-    quirks: "Nothing is signed: anyone who knows the URL can send anything.",
+    quirks: "Requests are not signed, so anyone who knows the URL can send any event.",
     samples: &[Sample {
         event: "",
         headers: &[("content-type", "application/json")],

@@ -32,7 +32,9 @@ pub(super) const PROVIDER: Provider = Provider {
     reply: Acknowledgement { status: 200, body: None },
     retry_horizon: Duration::from_secs(15 * 86_400),
     covers: Coverage { body: true, id: true, event_type: true, time: false },
-    quirks: "The number in the header says nothing about which key it is. Can be resent for 15 days. Whether a retry keeps `generatedDateTime`, and so counts as a copy, is not documented.",
+    quirks: "The number in a signature header's name does not identify the key. Events can be resent for 15 days. A \
+             retry is detected as a duplicate only if it keeps `generatedDateTime`, and DocuSign does not document \
+             whether it does.",
     samples: &[
         Sample {
             event: "envelope-sent",

@@ -21,7 +21,8 @@ pub(super) const PROVIDER: Provider = Provider {
         answer: Answer::Text(Query("challenge")),
     }],
     covers: Coverage { body: true, id: false, event_type: false, time: false },
-    quirks: "The body only lists accounts in which something changed. It has no id, so retries are handled again.",
+    quirks: "The body only lists the accounts in which something changed. It has no id, so a retry is handled as a new \
+             event.",
     samples: &[Sample {
         event: "",
         headers: &[("content-type", "application/json"), ("user-agent", "DropboxWebhooks/1.0")],

@@ -44,7 +44,8 @@ pub(super) const PROVIDER: Provider = Provider {
     reply: Acknowledgement { status: 200, body: Some(("text/plain", TAKEN)) },
     ack_deadline: Duration::from_secs(30),
     covers: Coverage { body: false, id: false, event_type: true, time: false },
-    quirks: "The event is not signed but for its time and type. The form may carry the signed document as a file.",
+    quirks: "Only the event's time and type are signed. The rest of the event is not signed. The form may include the \
+             signed document as a file.",
     samples: &[Sample {
         event: "signature_request_signed",
         headers: &[("content-type", "multipart/form-data; boundary=hookgate")],

@@ -21,7 +21,7 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/event_timestamp")],
     resends_automatically: false,
     covers: Coverage { body: true, id: false, event_type: true, time: true },
-    quirks: "Sent once; disabled after 10 failures in a row.",
+    quirks: "ElevenLabs does not retry. It disables a webhook after 10 failures in a row.",
     samples: &[Sample {
         event: "post_call_transcription",
         headers: &[("content-type", "application/json")],

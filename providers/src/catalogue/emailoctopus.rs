@@ -16,7 +16,7 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/occurred_at")],
     events: Events::Each(""),
     covers: Coverage { body: true, id: true, event_type: true, time: false },
-    quirks: "Many events a request.",
+    quirks: "A request can contain many events.",
     samples: &[Sample {
         event: "contact.created",
         headers: &[("content-type", "application/json")],

@@ -20,7 +20,8 @@ pub(super) const PROVIDER: Provider = Provider {
     ack_deadline: Duration::from_secs(5),
     retry_horizon: Duration::from_secs(86_400),
     covers: Coverage { body: false, id: false, event_type: false, time: false },
-    quirks: "Wants an answer within 5 seconds; sends again after 429 and 5xx for up to 24 hours. Nothing is signed.",
+    quirks: "EventBridge expects a response within 5 seconds. After a 429 or 5xx response, it retries for up to 24 \
+             hours. Requests are not signed.",
     samples: &[Sample {
         event: "EC2 Instance State-change Notification",
         headers: &[("content-type", "application/json")],

@@ -18,7 +18,8 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Join(".", &[Json("/Content/Topic"), Json("/Content/Action")])],
     ordering_key: &[Join("/", &[Json("/Content/Division"), Json("/Content/Key")])],
     covers: Coverage { body: false, id: false, event_type: true, time: false },
-    quirks: "Only `Content` is signed, the rest of the body is not signed. It is thin: fetch the record by its key. Events have no id.",
+    quirks: "Only the field `Content` is signed. The rest of the body is not signed. The body contains few details, so \
+             fetch the record by its key. Events have no id.",
     samples: &[Sample {
         event: "Accounts.Update",
         headers: &[("content-type", "application/json")],

@@ -35,7 +35,7 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/gateway_request_id")],
     retry_horizon: Duration::from_secs(2 * 3_600),
     covers: Coverage { body: true, id: true, event_type: true, time: true },
-    quirks: "Ten tries in two hours.",
+    quirks: "fal.ai makes ten delivery attempts within two hours.",
     samples: &[Sample {
         event: "OK",
         headers: &[

@@ -24,7 +24,8 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/created_at")],
     ack_deadline: Duration::from_secs(15),
     covers: Coverage { body: true, id: true, event_type: true, time: true },
-    quirks: "The body is the meeting, with transcript, summary and action items as chosen for the webhook: it can be long.",
+    quirks: "The body can be large. It contains the meeting and, depending on the webhook's settings, its transcript, \
+             summary and action items.",
     samples: &[Sample {
         event: "new-meeting-content-ready",
         headers: &[("content-type", "application/json")],

@@ -26,7 +26,8 @@ pub(super) const PROVIDER: Provider = Provider {
         answer: Answer::Empty,
     }],
     covers: Coverage { body: false, id: true, event_type: false, time: false },
-    quirks: "The body is not signed but for `payloadId`. The URL is signed: it must be registered exactly as the public URL of the source.",
+    quirks: "In the body, only `payloadId` is signed. The other fields are not signed. The URL is signed, so the URL \
+             that you register must exactly match the source's public URL.",
     samples: &[Sample {
         event: "card.updated",
         headers: &[("content-type", "application/json")],

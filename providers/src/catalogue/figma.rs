@@ -26,7 +26,7 @@ pub(super) const PROVIDER: Provider = Provider {
     }],
     reply: Acknowledgement { status: 200, body: None },
     covers: Coverage { body: false, id: false, event_type: false, time: false },
-    quirks: "Nothing is signed. An answer of 400 stops the webhook.",
+    quirks: "Requests are not signed. A 400 response makes Figma stop the webhook.",
     samples: &[Sample {
         event: "FILE_UPDATE",
         headers: &[("content-type", "application/json")],

@@ -19,7 +19,8 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/timestamp")],
     ack_deadline: Duration::from_secs(10),
     covers: Coverage { body: true, id: false, event_type: true, time: false },
-    quirks: "Events have no id: the meeting and the type tell them apart. The secret is optional at Fireflies and required here.",
+    quirks: "Events have no id, but you can distinguish them by the meeting and the event type. The secret is optional \
+             in Fireflies, but hookgate requires it.",
     samples: &[
         Sample {
             event: "meeting.transcribed",

@@ -29,7 +29,8 @@ pub(super) const PROVIDER: Provider = Provider {
     refusal: Acknowledgement { status: 404, body: None },
     ack_deadline: Duration::from_secs(5),
     covers: Coverage { body: true, id: false, event_type: true, time: false },
-    quirks: "Wants 204 within 5 seconds, and 404 for a wrong verification code, which it tries on purpose. Events have no id.",
+    quirks: "Fitbit expects a 204 response within 5 seconds. It tests the endpoint with a wrong verification code and \
+             expects a 404 response to it. Events have no id.",
     samples: &[Sample {
         event: "activities",
         headers: &[("content-type", "application/json")],

@@ -25,7 +25,7 @@ pub(super) const PROVIDER: Provider = Provider {
     reply: Acknowledgement { status: 200, body: None },
     ack_deadline: Duration::from_secs(60),
     covers: Coverage { body: true, id: true, event_type: true, time: false },
-    quirks: "With v3 nothing is signed: anyone who sees one request can send any event.",
+    quirks: "With API v3, requests are not signed, so anyone who captures one request can send any event.",
     samples: &[Sample {
         event: "charge.completed",
         headers: &[("content-type", "application/json")],

@@ -18,7 +18,7 @@ pub(super) const PROVIDER: Provider = Provider {
     ),
     delivery_id: &[Header("framer-webhook-submission-id")],
     covers: Coverage { body: true, id: true, event_type: false, time: false },
-    quirks: "The body is the form's fields and nothing else. Follows no redirects.",
+    quirks: "The body contains only the form's fields. Framer does not follow redirects.",
     samples: &[Sample {
         event: "",
         headers: &[("content-type", "application/json")],

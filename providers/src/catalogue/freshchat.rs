@@ -16,7 +16,7 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/data/message/conversation_id"), Json("/actor/actor_id")],
     version: &[Json("/action_time")],
     covers: Coverage { body: true, id: false, event_type: true, time: false },
-    quirks: "Some articles call it an HMAC: it is a public-key signature.",
+    quirks: "Freshchat uses a public-key signature, although some articles call it an HMAC.",
     samples: &[Sample {
         event: "message_create",
         headers: &[("content-type", "application/json")],

@@ -15,7 +15,8 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/freshdesk_webhook/triggered_event")],
     ordering_key: &[Json("/freshdesk_webhook/ticket_id")],
     covers: Coverage { body: false, id: false, event_type: false, time: false },
-    quirks: "Nothing is signed: anyone who sees one request can send any event. The body is yours to shape: keep `triggered_event` and `ticket_id` in it.",
+    quirks: "Requests are not signed, so anyone who captures one request can send any event. You define the body \
+             yourself. Include `triggered_event` and `ticket_id` in it.",
     samples: &[Sample {
         event: "{ticket_action:created}",
         headers: &[("content-type", "application/json")],

@@ -29,7 +29,8 @@ pub(super) const PROVIDER: Provider = Provider {
     ack_deadline: Duration::from_secs(10),
     retry_horizon: Duration::from_secs(24 * 3_600),
     covers: Coverage { body: true, id: true, event_type: true, time: true },
-    quirks: "Three retries, then disabled. Rule webhooks use the same header and another signature: they are the provider front-rule.",
+    quirks: "Front retries three times and then disables the webhook. For rule webhooks, use the provider \
+             `front-rule`: they have the same header but a different signature scheme.",
     samples: &[Sample {
         event: "inbound_received",
         headers: &[("content-type", "application/json")],

@@ -19,7 +19,7 @@ pub(super) const PROVIDER: Provider = Provider {
     ack_deadline: Duration::from_secs(5),
     resends_automatically: false,
     covers: Coverage { body: true, id: true, event_type: true, time: false },
-    quirks: "Never sent again.",
+    quirks: "Front never retries rule webhooks.",
     samples: &[Sample {
         event: "inbound",
         headers: &[("content-type", "application/json")],

@@ -34,7 +34,8 @@ pub(super) const PROVIDER: Provider = Provider {
     ack_deadline: Duration::from_secs(2),
     retry_horizon: Duration::from_secs(60),
     covers: Coverage { body: true, id: false, event_type: true, time: true },
-    quirks: "Waits 2 seconds only. 410 deletes the webhook. The body does not name the event, only the kind of thing it is about.",
+    quirks: "Ghost waits only 2 seconds for a response. A 410 response deletes the webhook. The body gives the type of \
+             the affected object, but not the event's name.",
     samples: &[Sample {
         event: "post",
         headers: &[("content-type", "application/json")],

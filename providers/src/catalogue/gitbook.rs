@@ -24,7 +24,7 @@ pub(super) const PROVIDER: Provider = Provider {
     ack_deadline: Duration::from_secs(10),
     retry_horizon: Duration::from_secs(60),
     covers: Coverage { body: true, id: true, event_type: true, time: true },
-    quirks: "Three retries within seconds.",
+    quirks: "GitBook retries three times, all within seconds.",
     samples: &[Sample {
         event: "space_content_updated",
         headers: &[("content-type", "application/json")],

@@ -40,7 +40,8 @@ pub(super) const PROVIDER: Provider = Provider {
     resends_automatically: false,
     redelivery_keeps_id: false,
     covers: Coverage { body: true, id: false, event_type: false, time: false },
-    quirks: "Never sends again by itself; a redelivery by hand may have a new id. Waits 5 seconds unless the server says otherwise.",
+    quirks: "Gitea never retries automatically, and a manual redelivery may have a new id. It waits 5 seconds for a \
+             response, unless the Gitea server is configured differently.",
     samples: &[Sample {
         event: "pull_request",
         headers: &[("content-type", "application/json"), ("x-gitea-event", "pull_request")],

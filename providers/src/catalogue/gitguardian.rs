@@ -21,7 +21,8 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/incident/id"), Json("/occurrence/id")],
     version: &[Json("/timestamp")],
     covers: Coverage { body: true, id: false, event_type: true, time: true },
-    quirks: "Events have no id. GitGuardian suggests a tolerance of a few seconds; here it is five minutes.",
+    quirks: "Events have no id. GitGuardian suggests a timestamp tolerance of a few seconds, but hookgate allows five \
+             minutes.",
     samples: &[Sample {
         event: "incident.incident_triggered",
         headers: &[("content-type", "application/json")],

@@ -65,7 +65,9 @@ pub(super) const PROVIDER: Provider = Provider {
     resends_automatically: false,
     max_body: Some(25 * 1024 * 1024),
     covers: Coverage { body: true, id: false, event_type: false, time: false },
-    quirks: "Never retries by itself: redeliver from the webhook's page or the REST API within 3 days. Events over 25 MB are not sent at all. Old requests cannot be told from new ones except by their delivery id.",
+    quirks: "GitHub never retries automatically. You can redeliver an event within 3 days, from the webhook's page or \
+             through the REST API. Events over 25 MB are not sent at all. A replayed request can be detected only by \
+             its delivery id.",
     samples: &[
         Sample {
             event: "issues.opened",

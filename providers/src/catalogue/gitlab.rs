@@ -38,7 +38,8 @@ pub(super) const PROVIDER: Provider = Provider {
     resends_automatically: false,
     max_body: Some(25 * 1024 * 1024),
     covers: Coverage { body: true, id: true, event_type: true, time: true },
-    quirks: "Disables a webhook for a while after 4 failures in a row and for good after 40. With a secret token only, nothing in the request is signed.",
+    quirks: "GitLab disables a webhook temporarily after 4 failures in a row, and permanently after 40. If you set \
+             only a secret token and no signing token, requests are not signed.",
     samples: &[
         Sample {
             event: "push",

@@ -24,7 +24,8 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/created_at")],
     events: Events::Each("/events"),
     covers: Coverage { body: true, id: true, event_type: true, time: false },
-    quirks: "Up to some 250 events a request, in no promised order. Sends again on request too, with the same ids.",
+    quirks: "A request contains up to about 250 events, in no guaranteed order. You can also ask GoCardless to resend \
+             events, and they keep their ids.",
     samples: &[Sample {
         event: "payments.confirmed",
         headers: &[("content-type", "application/json")],

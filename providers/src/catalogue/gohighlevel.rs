@@ -15,7 +15,7 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/contactId"), Json("/id")],
     version: &[Json("/timestamp")],
     covers: Coverage { body: true, id: true, event_type: true, time: false },
-    quirks: "All accounts share one public key: check `locationId` too.",
+    quirks: "All accounts share one public key, so also check that `locationId` is yours.",
     samples: &[Sample {
         event: "ContactUpdate",
         headers: &[("content-type", "application/json")],

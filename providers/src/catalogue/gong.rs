@@ -17,7 +17,7 @@ pub(super) const PROVIDER: Provider = Provider {
     }),
     delivery_id: &[Json("/callData/metaData/id")],
     covers: Coverage { body: true, id: true, event_type: false, time: false },
-    quirks: "The URL is signed, without its query.",
+    quirks: "The signature covers the URL, except for its query string.",
     samples: &[Sample {
         event: "",
         headers: &[("content-type", "application/json")],

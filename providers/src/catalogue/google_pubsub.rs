@@ -34,7 +34,8 @@ pub(super) const PROVIDER: Provider = Provider {
     ack_deadline: Duration::from_secs(10),
     retry_horizon: Duration::from_secs(604800),
     covers: Coverage { body: false, id: false, event_type: false, time: false },
-    quirks: "The message is not signed. Only 102, 200, 201, 202 and 204 are taken as an answer. The secret is the pushing service account: EMAIL, or EMAIL AUDIENCE.",
+    quirks: "The message is not signed. Only the statuses 102, 200, 201, 202 and 204 count as success. As the secret, \
+             give the service account that pushes the messages, in the form `EMAIL` or `EMAIL AUDIENCE`.",
     samples: &[Sample {
         event: "order.paid",
         headers: &[("content-type", "application/json")],

@@ -21,7 +21,7 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/status")],
     ordering_key: &[Json("/groupKey")],
     covers: Coverage { body: true, id: false, event_type: true, time: true },
-    quirks: "A notification carries a group of alerts; its key says which group.",
+    quirks: "A notification contains a group of alerts. Its group key identifies the group.",
     samples: &[Sample {
         event: "firing",
         headers: &[("content-type", "application/json")],

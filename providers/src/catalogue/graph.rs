@@ -30,7 +30,9 @@ pub(super) const PROVIDER: Provider = Provider {
     ack_deadline: Duration::from_secs(3),
     retry_horizon: Duration::from_secs(4 * 3_600),
     covers: Coverage { body: false, id: false, event_type: false, time: false },
-    quirks: "Nothing is signed. Encrypted contents are not decrypted. The handshake has to be answered within 10 seconds, a notification within 3. SharePoint writes the handshake differently: use `sharepoint`.",
+    quirks: "Requests are not signed. hookgate does not decrypt encrypted content. Graph expects a response to the \
+             handshake within 10 seconds, and to a notification within 3 seconds. For SharePoint, whose handshake \
+             differs, use the provider `sharepoint`.",
     samples: &[Sample {
         event: "updated",
         headers: &[("content-type", "application/json")],

@@ -28,7 +28,8 @@ pub(super) const PROVIDER: Provider = Provider {
         answer: Answer::Empty,
     }],
     covers: Coverage { body: true, id: false, event_type: true, time: false },
-    quirks: "Sends a `ping` when a webhook is made, which must get success. Redirects are not followed.",
+    quirks: "When you create a webhook, Greenhouse sends a `ping` and expects a success response. It does not follow \
+             redirects.",
     samples: &[Sample {
         event: "hire_candidate",
         headers: &[("content-type", "application/json"), ("greenhouse-event-id", "{{id}}")],

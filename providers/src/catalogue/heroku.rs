@@ -20,7 +20,8 @@ pub(super) const PROVIDER: Provider = Provider {
     volatile: &["/webhook_metadata/attempt/id"],
     retry_horizon: Duration::from_secs(3 * 86_400),
     covers: Coverage { body: true, id: true, event_type: true, time: false },
-    quirks: "Level `notify` sends once; `sync` sends again for 72 hours. `sequence` and `published_at` may be null.",
+    quirks: "At the level `notify`, Heroku does not retry. At the level `sync`, it retries for 72 hours. The fields \
+             `sequence` and `published_at` may be null.",
     samples: &[Sample {
         event: "release.update",
         headers: &[("content-type", "application/json")],

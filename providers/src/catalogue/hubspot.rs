@@ -50,7 +50,8 @@ pub(super) const PROVIDER: Provider = Provider {
     ack_deadline: Duration::from_secs(5),
     retry_horizon: Duration::from_secs(86_400),
     covers: Coverage { body: true, id: true, event_type: true, time: true },
-    quirks: "Up to 100 events a request. `eventId` alone is not promised to be unique. The URL is signed. Sends again up to 10 times in 24 hours, after any 4xx or 5xx too.",
+    quirks: "A request contains up to 100 events. HubSpot does not guarantee that `eventId` alone is unique. The URL \
+             is signed. HubSpot retries up to 10 times in 24 hours, including after any 4xx or 5xx response.",
     samples: &[
         Sample {
             event: "contact.creation",

@@ -17,7 +17,7 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/repo/id")],
     resends_automatically: false,
     covers: Coverage { body: false, id: false, event_type: false, time: false },
-    quirks: "Nothing is signed. Events have no id, so a replay is handled again.",
+    quirks: "Requests are not signed. Events have no id, so a replayed event is handled as a new one.",
     samples: &[Sample {
         event: "repo.update",
         headers: &[("content-type", "application/json")],

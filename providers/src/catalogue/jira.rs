@@ -22,7 +22,8 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/timestamp")],
     retry_horizon: Duration::from_secs(2 * 3_600),
     covers: Coverage { body: true, id: false, event_type: true, time: false },
-    quirks: "The identifier is unique within one Jira site. Up to 5 retries, 5 to 15 minutes apart. Webhooks of Connect and OAuth apps carry a token instead and are not of this kind.",
+    quirks: "The delivery id is unique within one Jira site. Jira retries up to 5 times, 5 to 15 minutes apart. This \
+             provider does not support webhooks of Connect and OAuth apps, which carry a token instead of a signature.",
     samples: &[
         Sample {
             event: "jira:issue_created",

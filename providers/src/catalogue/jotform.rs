@@ -14,7 +14,8 @@ pub(super) const PROVIDER: Provider = Provider {
     docs: "https://www.jotform.com/help/245-how-to-setup-a-webhook-with-jotform/",
     scheme: Scheme::Token(Token::at(Query("token"))),
     covers: Coverage { body: false, id: false, event_type: false, time: false },
-    quirks: "Nothing is signed: anyone who knows the URL can send anything. The body is multipart, with the answers as JSON in `rawRequest`.",
+    quirks: "Requests are not signed, so anyone who knows the URL can send any event. The body is a multipart form. \
+             Its field `rawRequest` contains the answers as JSON.",
     samples: &[Sample {
         event: "submission",
         headers: &[("content-type", "multipart/form-data; boundary=b118")],

@@ -20,7 +20,7 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/created")],
     events: Events::Each("/events"),
     covers: Coverage { body: true, id: true, event_type: true, time: true },
-    quirks: "Up to 100 events of one type a request. Retries are signed again when they are sent.",
+    quirks: "A request contains up to 100 events of the same type. Each retry gets a new signature.",
     samples: &[Sample {
         event: "subscriber.created",
         headers: &[("content-type", "application/json")],

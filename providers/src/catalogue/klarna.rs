@@ -18,7 +18,8 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/metadata/occurred_at")],
     retry_horizon: Duration::from_secs(12 * 3_600),
     covers: Coverage { body: true, id: true, event_type: true, time: false },
-    quirks: "Retries for up to 12 hours. Older push notifications (KP, KCO) are unsigned and are not of this kind.",
+    quirks: "Klarna retries for up to 12 hours. This provider does not support the older push notifications (KP, KCO), \
+             which are unsigned.",
     samples: &[Sample {
         event: "payment.request.state-change.completed",
         headers: &[("content-type", "application/json")],

@@ -27,7 +27,8 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/payload/data/attributes/timestamp")],
     events: Events::Each("/data"),
     covers: Coverage { body: true, id: true, event_type: true, time: true },
-    quirks: "Many events a request. Webhooks of a flow are another kind: they are not signed.",
+    quirks: "A request can contain many events. This provider does not support webhooks sent from a Klaviyo flow, \
+             which are not signed.",
     samples: &[Sample {
         event: "event:klaviyo.sent_sms",
         headers: &[("content-type", "application/json"), ("klaviyo-webhook-id", "01HK9Q2V7N")],

@@ -22,7 +22,7 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/created_at")],
     retry_horizon: Duration::from_secs(86_400),
     covers: Coverage { body: true, id: true, event_type: true, time: true },
-    quirks: "Up to 8 attempts; a redirect counts as a failure.",
+    quirks: "Knock makes up to 8 delivery attempts. A redirect counts as a failure.",
     samples: &[Sample {
         event: "message.sent",
         headers: &[("content-type", "application/json")],

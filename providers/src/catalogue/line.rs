@@ -25,7 +25,8 @@ pub(super) const PROVIDER: Provider = Provider {
     reply: Acknowledgement { status: 200, body: None },
     ack_deadline: Duration::from_secs(2),
     covers: Coverage { body: true, id: true, event_type: true, time: false },
-    quirks: "The console's Verify button sends no events. Redelivery has to be switched on in the console and can change the order.",
+    quirks: "The Verify button in LINE's console sends a request without events. You must turn on redelivery in the \
+             console. Redelivered events can arrive out of order.",
     samples: &[
         Sample {
             event: "message",

@@ -27,7 +27,8 @@ pub(super) const PROVIDER: Provider = Provider {
     reply: Acknowledgement { status: 200, body: None },
     ack_deadline: Duration::from_secs(5),
     covers: Coverage { body: true, id: false, event_type: true, time: true },
-    quirks: "Sent within a minute or refused: keep the clock right. Three retries, after a minute, an hour and six hours, each with a new time.",
+    quirks: "hookgate refuses requests that are more than a minute old, so keep the server's clock accurate. Linear \
+             retries three times: after a minute, an hour and six hours. Each retry has a new timestamp.",
     samples: &[
         Sample {
             event: "Issue.create",

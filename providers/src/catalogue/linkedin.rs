@@ -32,7 +32,8 @@ pub(super) const PROVIDER: Provider = Provider {
     ack_deadline: Duration::from_secs(3),
     retry_horizon: Duration::from_secs(8 * 3_600),
     covers: Coverage { body: true, id: true, event_type: true, time: false },
-    quirks: "Asks for the challenge every 2 hours, to be answered within 3 seconds, and blocks an endpoint after 3 failures. Redelivers every 5 minutes for 8 hours.",
+    quirks: "LinkedIn sends a challenge every 2 hours and expects the response within 3 seconds. It blocks the \
+             endpoint after 3 failures. It retries events every 5 minutes for 8 hours.",
     samples: &[Sample {
         event: "COMMENT",
         headers: &[("content-type", "application/json")],

@@ -24,7 +24,8 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/created_at")],
     ack_deadline: Duration::from_secs(15),
     covers: Coverage { body: true, id: true, event_type: true, time: true },
-    quirks: "Second-hand: confirm with a test event before relying on it.",
+    quirks: "This definition is based on third-party implementations. Confirm it with a test event before you rely on \
+             it.",
     samples: &[Sample {
         event: "message.received",
         headers: &[("content-type", "application/json")],

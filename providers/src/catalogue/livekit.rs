@@ -25,7 +25,7 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/room/sid"), Json("/egressInfo/egressId"), Json("/ingressInfo/ingressId")],
     version: &[Json("/createdAt")],
     covers: Coverage { body: true, id: true, event_type: true, time: false },
-    quirks: "May drop events when a receiver is slow, and counts them in `numDropped`.",
+    quirks: "If the receiver is slow, LiveKit may drop events. The field `numDropped` counts them.",
     samples: &[Sample {
         event: "room_started",
         headers: &[("content-type", "application/webhook+json")],

@@ -54,7 +54,9 @@ pub(super) const PROVIDER: Provider = Provider {
     retry_horizon: Duration::from_secs(75 * 60),
     reply: Acknowledgement { status: 200, body: None },
     covers: Coverage { body: false, id: false, event_type: false, time: false },
-    quirks: "With `?token=…` nothing is signed: anyone who knows the URL can send anything. To check signatures instead, leave the token out and use the signing secret. The body is a form. `fired_at` has no zone.",
+    quirks: "With `?token=…` in the URL, no signature is checked, so anyone who knows the URL can send any event. To \
+             check signatures instead, leave the token out and use the signing secret. The body is a form. The field \
+             `fired_at` has no time zone.",
     samples: &[
         Sample {
             event: "subscribe",

@@ -15,7 +15,7 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/data/email/message/id")],
     version: &[Json("/created_at")],
     covers: Coverage { body: true, id: true, event_type: true, time: false },
-    quirks: "The header is simply called `Signature`.",
+    quirks: "The signature header is named `Signature`, without a prefix.",
     samples: &[Sample {
         event: "activity.sent",
         headers: &[("content-type", "application/json")],

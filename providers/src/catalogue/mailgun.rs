@@ -35,7 +35,9 @@ pub(super) const PROVIDER: Provider = Provider {
     reply: Acknowledgement { status: 200, body: None },
     retry_horizon: Duration::from_secs(8 * 3_600),
     covers: Coverage { body: false, id: true, event_type: false, time: true },
-    quirks: "The event is not signed. Only 200 counts as success, 406 stops the retries; `delivered` is not sent again. That a retry has the same time and token is second-hand; so times up to 8 hours old are accepted.",
+    quirks: "The event data is not signed. Only a 200 response counts as success. A 406 response stops the retries, \
+             and `delivered` events are never retried. Third parties report that a retry keeps its timestamp and \
+             token, so hookgate accepts timestamps up to 8 hours old.",
     samples: &[
         Sample {
             event: "delivered",

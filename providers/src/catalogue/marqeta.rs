@@ -24,7 +24,7 @@ pub(super) const PROVIDER: Provider = Provider {
         answer: Answer::Empty,
     }],
     covers: Coverage { body: true, id: false, event_type: true, time: false },
-    quirks: "Many transactions may share a request; switch signing on for the webhook.",
+    quirks: "A request can contain many transactions. Turn on signing in the webhook's settings.",
     samples: &[Sample {
         event: "authorization",
         headers: &[("content-type", "application/json")],

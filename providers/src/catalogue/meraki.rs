@@ -15,7 +15,7 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/deviceSerial"), Json("/networkId")],
     version: &[Json("/occurredAt")],
     covers: Coverage { body: false, id: false, event_type: false, time: false },
-    quirks: "Nothing is signed.",
+    quirks: "Requests are not signed.",
     samples: &[Sample {
         event: "sensor_alert",
         headers: &[("content-type", "application/json")],

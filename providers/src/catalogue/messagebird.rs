@@ -47,7 +47,7 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/conversation/id"), Json("/message/id")],
     version: &[Json("/message/updatedDatetime")],
     covers: Coverage { body: true, id: true, event_type: true, time: false },
-    quirks: "The URL is signed whole. A token lives for a minute.",
+    quirks: "The signature covers the whole URL. A token is valid for one minute.",
     samples: &[Sample {
         event: "message.created",
         headers: &[("content-type", "application/json")],

@@ -34,7 +34,8 @@ pub(super) const PROVIDER: Provider = Provider {
     retry_horizon: Duration::from_secs(7 * 86_400),
     max_body: Some(3 * 1024 * 1024),
     covers: Coverage { body: true, id: true, event_type: true, time: false },
-    quirks: "Up to 1000 entries a request; most have no id of their own. Retries for 36 hours (WhatsApp: 7 days).",
+    quirks: "A request contains up to 1000 entries, and most of them have no id of their own. Meta retries for 36 \
+             hours, or for 7 days in the case of WhatsApp.",
     samples: &[
         Sample {
             event: "messages",

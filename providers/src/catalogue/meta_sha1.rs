@@ -25,7 +25,8 @@ pub(super) const PROVIDER: Provider = Provider {
     }],
     reply: Acknowledgement { status: 200, body: None },
     covers: Coverage { body: true, id: false, event_type: true, time: false },
-    quirks: "For compatibility only: Meta sends the SHA-256 signature beside it.",
+    quirks: "This provider exists only for compatibility. Meta itself also sends a SHA-256 signature, which the \
+             provider `meta` checks.",
     samples: &[Sample {
         event: "feed",
         headers: &[("content-type", "application/json")],

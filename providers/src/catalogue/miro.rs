@@ -19,7 +19,7 @@ pub(super) const PROVIDER: Provider = Provider {
         answer: Answer::Json("challenge", Json("/challenge")),
     }],
     covers: Coverage { body: false, id: false, event_type: false, time: false },
-    quirks: "Nothing is signed: anyone who knows the URL can send anything.",
+    quirks: "Requests are not signed, so anyone who knows the URL can send any event.",
     samples: &[Sample {
         event: "update",
         headers: &[("content-type", "application/json")],

@@ -23,7 +23,8 @@ pub(super) const PROVIDER: Provider = Provider {
     reply: Acknowledgement { status: 200, body: None },
     ack_deadline: Duration::from_secs(15),
     covers: Coverage { body: true, id: true, event_type: true, time: false },
-    quirks: "Only next-generation webhooks are signed; classic ones, a form with an id, are unsigned and refused.",
+    quirks: "Only next-generation webhooks are signed. Classic webhooks send an unsigned form with an id, and hookgate \
+             refuses them.",
     samples: &[Sample {
         event: "payment-link.paid",
         headers: &[("content-type", "application/json")],

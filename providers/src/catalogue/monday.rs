@@ -32,7 +32,8 @@ pub(super) const PROVIDER: Provider = Provider {
     ack_deadline: Duration::from_secs(3 * 60),
     retry_horizon: Duration::from_secs(3_600),
     covers: Coverage { body: false, id: false, event_type: false, time: false },
-    quirks: "The body is not signed. Only 200 counts as success. Retries every minute for half an hour.",
+    quirks: "The body is not signed. Only a 200 response counts as success. monday.com retries every minute for half \
+             an hour.",
     samples: &[
         Sample {
             event: "create_pulse",

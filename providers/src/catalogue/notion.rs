@@ -25,7 +25,8 @@ pub(super) const PROVIDER: Provider = Provider {
         answer: Answer::Empty,
     }],
     covers: Coverage { body: true, id: true, event_type: true, time: false },
-    quirks: "Up to 8 attempts; `attempt_number` counts them. Order events by `timestamp`.",
+    quirks: "Notion makes up to 8 delivery attempts and counts them in `attempt_number`. Use `timestamp` to order \
+             events.",
     samples: &[
         Sample {
             event: "page.content_updated",

@@ -18,7 +18,8 @@ pub(super) const PROVIDER: Provider = Provider {
     ),
     ordering_key: &[Json("/subscriber/subscriberId")],
     covers: Coverage { body: true, id: false, event_type: false, time: true },
-    quirks: "A bridge request wants its answer in the response: a queue cannot give it.",
+    quirks: "A bridge request needs its result in the HTTP response. hookgate cannot provide that, because it queues \
+             events and handles them later.",
     samples: &[Sample {
         event: "",
         headers: &[("content-type", "application/json")],

@@ -12,7 +12,7 @@ pub(super) const PROVIDER: Provider = Provider {
     scheme: Scheme::Signed(Signed::hex(Header("x-novu-signature"))),
     event_type: &[Json("/payload/type")],
     covers: Coverage { body: true, id: false, event_type: true, time: false },
-    quirks: "Signs what Novu sends to your own e-mail or push service.",
+    quirks: "Use this provider for the signed requests that Novu sends to your own email or push service.",
     samples: &[Sample {
         event: "push",
         headers: &[("content-type", "application/json")],

@@ -32,7 +32,8 @@ pub(super) const PROVIDER: Provider = Provider {
     retry_horizon: Duration::from_secs(24 * 3_600),
     reply: Acknowledgement { status: 200, body: None },
     covers: Coverage { body: true, id: true, event_type: true, time: false },
-    quirks: "Retries only after 408, 429 and some 5xx, 3 attempts. Compressed notifications are signed compressed.",
+    quirks: "Nylas makes up to 3 delivery attempts. It retries only after 408, 429 and some 5xx responses. If a \
+             notification is compressed, the signature covers the compressed bytes.",
     samples: &[Sample {
         event: "message.created",
         headers: &[("content-type", "application/json")],

@@ -28,7 +28,8 @@ pub(super) const PROVIDER: Provider = Provider {
     ack_deadline: Duration::from_secs(3),
     retry_horizon: Duration::from_secs(60),
     covers: Coverage { body: false, id: false, event_type: false, time: false },
-    quirks: "Wants an empty 200 or 204 within 3 seconds; tries at most once more, never after a 4xx. Nothing is signed.",
+    quirks: "Okta expects an empty 200 or 204 response within 3 seconds. It retries at most once, and never after a \
+             4xx response. Requests are not signed.",
     samples: &[
         Sample {
             event: "user.session.start",

@@ -24,7 +24,7 @@ pub(super) const PROVIDER: Provider = Provider {
     ack_deadline: Duration::from_secs(15),
     retry_horizon: Duration::from_secs(3 * 86_400),
     covers: Coverage { body: true, id: true, event_type: true, time: true },
-    quirks: "A secret without `whsec_` is used as text. Sends again for up to 72 hours.",
+    quirks: "A secret without the `whsec_` prefix is used as plain text. OpenAI retries for up to 72 hours.",
     samples: &[Sample {
         event: "response.completed",
         headers: &[("content-type", "application/json")],

@@ -19,7 +19,7 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/data/object/public_id")],
     version: &[Json("/created")],
     covers: Coverage { body: true, id: true, event_type: true, time: true },
-    quirks: "The body is thin unless a snapshot is configured: fetch the object.",
+    quirks: "Unless you configure a snapshot, the body contains few details, so fetch the object from the API.",
     samples: &[Sample {
         event: "subscription.create",
         headers: &[("content-type", "application/json")],

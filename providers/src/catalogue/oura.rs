@@ -31,7 +31,7 @@ pub(super) const PROVIDER: Provider = Provider {
     }],
     ack_deadline: Duration::from_secs(10),
     covers: Coverage { body: true, id: true, event_type: true, time: true },
-    quirks: "Ten retries; 410 cancels the subscription.",
+    quirks: "Oura retries ten times. A 410 response cancels the subscription.",
     samples: &[Sample {
         event: "sleep.update",
         headers: &[("content-type", "application/json")],

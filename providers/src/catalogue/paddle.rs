@@ -35,7 +35,8 @@ pub(super) const PROVIDER: Provider = Provider {
     ack_deadline: Duration::from_secs(5),
     retry_horizon: Duration::from_secs(3 * 86_400),
     covers: Coverage { body: true, id: true, event_type: true, time: true },
-    quirks: "Only 200 within 5 seconds counts as success. Sends up to 60 times in about 2 days; a sandbox 3 times in 2 minutes.",
+    quirks: "Only a 200 response within 5 seconds counts as success. Paddle makes up to 60 delivery attempts in about \
+             2 days. In a sandbox, it makes 3 attempts in 2 minutes.",
     samples: &[
         Sample {
             event: "transaction.completed",

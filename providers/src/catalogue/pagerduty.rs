@@ -29,7 +29,8 @@ pub(super) const PROVIDER: Provider = Provider {
     retry_horizon: Duration::from_secs(2 * 86_400),
     max_body: Some(256 * 1024),
     covers: Coverage { body: true, id: false, event_type: true, time: false },
-    quirks: "A 4xx is not sent again, and three of them disable the webhook for a day. In order for each incident.",
+    quirks: "PagerDuty does not retry after a 4xx response, and three such responses disable the webhook for a day. \
+             The events of each incident arrive in order.",
     samples: &[Sample {
         event: "incident.triggered",
         headers: &[("content-type", "application/json")],

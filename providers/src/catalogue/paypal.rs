@@ -24,7 +24,8 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/resource/update_time"), Json("/create_time")],
     retry_horizon: Duration::from_secs(259200),
     covers: Coverage { body: false, id: false, event_type: false, time: true },
-    quirks: "The body is not signed, only a checksum of it: fetch the event by its id before acting on it. Up to 25 tries in 3 days. Events of the webhook simulator cannot be verified.",
+    quirks: "The body itself is not signed, only its checksum. Fetch the event by its id before you act on it. PayPal \
+             makes up to 25 delivery attempts in 3 days. Events from PayPal's webhook simulator cannot be verified.",
     samples: &[Sample {
         event: "PAYMENT.CAPTURE.COMPLETED",
         headers: &[

@@ -33,7 +33,8 @@ pub(super) const PROVIDER: Provider = Provider {
     ack_deadline: Duration::from_secs(30),
     retry_horizon: Duration::from_secs(73 * 3_600),
     covers: Coverage { body: true, id: true, event_type: true, time: false },
-    quirks: "Only payments and transfers can be told from their retries: other events have neither an id nor a time. Only 200 counts as success.",
+    quirks: "hookgate can detect retries only for payments and transfers, because other events have neither an id nor \
+             a timestamp. Only a 200 response counts as success.",
     samples: &[Sample {
         event: "charge.success",
         headers: &[("content-type", "application/json")],

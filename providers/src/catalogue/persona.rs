@@ -23,7 +23,7 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/data/attributes/created-at")],
     ack_deadline: Duration::from_secs(5),
     covers: Coverage { body: true, id: true, event_type: true, time: true },
-    quirks: "Up to 7 more attempts.",
+    quirks: "Persona retries up to 7 times.",
     samples: &[Sample {
         event: "inquiry.completed",
         headers: &[("content-type", "application/json")],

@@ -19,7 +19,9 @@ pub(super) const PROVIDER: Provider = Provider {
     volatile: &["/meta/attempt", "/retry"],
     retry_horizon: Duration::from_secs(60 * 60),
     covers: Coverage { body: false, id: false, event_type: false, time: false },
-    quirks: "Nothing is signed: anyone who sees one request can send any event. Retries after 3, 30 and 150 seconds; ten first attempts that fail bring a pause of 30 minutes, three days without success the end of the webhook.",
+    quirks: "Requests are not signed, so anyone who captures one request can send any event. Pipedrive retries after \
+             3, 30 and 150 seconds. After ten failed first attempts, it pauses the webhook for 30 minutes. After three \
+             days without a successful delivery, it removes the webhook.",
     samples: &[
         Sample {
             event: "change.deal",

@@ -30,7 +30,8 @@ pub(super) const PROVIDER: Provider = Provider {
     retry_horizon: Duration::from_secs(86400),
     reply: Acknowledgement { status: 200, body: None },
     covers: Coverage { body: true, id: false, event_type: true, time: false },
-    quirks: "Events have no id. Retried for 24 hours, not at all when most were refused before.",
+    quirks: "Events have no id. Plaid retries for 24 hours, but it does not retry if the endpoint refused most earlier \
+             requests.",
     samples: &[Sample {
         event: "TRANSACTIONS.SYNC_UPDATES_AVAILABLE",
         headers: &[("content-type", "application/json")],

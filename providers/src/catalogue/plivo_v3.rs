@@ -24,7 +24,9 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Form("Event"), Query("Event")],
     ordering_key: &[Form("CallUUID"), Query("CallUUID")],
     covers: Coverage { body: true, id: true, event_type: true, time: false },
-    quirks: "Names and values of the form are joined without separators. Calls want XML as the answer, which a queue cannot give; use it for their events.",
+    quirks: "In the signed text, the form's field names and values are joined without separators. Requests that \
+             control a call need XML in the HTTP response. hookgate cannot provide that, because it queues events and \
+             handles them later. Use this provider only for call events.",
     samples: &[Sample {
         event: "Hangup",
         headers: &[

@@ -25,7 +25,8 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/timestamp")],
     ack_deadline: Duration::from_secs(10),
     covers: Coverage { body: true, id: true, event_type: true, time: true },
-    quirks: "Disables an endpoint after 10 failed deliveries in a row. Holds later events back while an earlier one fails. Up to 10 attempts, with the id of the first.",
+    quirks: "Polar disables an endpoint after 10 failed deliveries in a row. While one event keeps failing, it holds \
+             back the later ones. It makes up to 10 delivery attempts, all with the same id.",
     samples: &[Sample {
         event: "order.paid",
         headers: &[("content-type", "application/json")],

@@ -30,7 +30,8 @@ pub(super) const PROVIDER: Provider = Provider {
     reply: Acknowledgement { status: 200, body: None },
     retry_horizon: Duration::from_secs(11 * 3_600),
     covers: Coverage { body: false, id: false, event_type: false, time: false },
-    quirks: "Only 200 counts as success; 403 stops the retries at once, else up to 10 in 11 hours. Nothing is signed. Inbound mail has the type `Inbound`.",
+    quirks: "Only a 200 response counts as success. Postmark retries up to 10 times in 11 hours, but a 403 response \
+             stops the retries at once. Requests are not signed. Inbound mail has the event type `Inbound`.",
     samples: &[
         Sample {
             event: "Delivery",

@@ -17,7 +17,8 @@ pub(super) const PROVIDER: Provider = Provider {
     reply: Acknowledgement { status: 200, body: None },
     retry_horizon: Duration::from_secs(2 * 3_600),
     covers: Coverage { body: false, id: false, event_type: false, time: false },
-    quirks: "Nothing is signed. Only 200 counts as success; 5 more tries 10 minutes apart, then the webhook is disabled. Events have no id.",
+    quirks: "Requests are not signed. Only a 200 response counts as success. Prismic retries 5 times, 10 minutes \
+             apart, and then disables the webhook. Events have no id.",
     samples: &[Sample {
         event: "api-update",
         headers: &[("content-type", "application/json")],

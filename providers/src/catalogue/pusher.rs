@@ -23,7 +23,7 @@ pub(super) const PROVIDER: Provider = Provider {
     ack_deadline: Duration::from_secs(4),
     retry_horizon: Duration::from_secs(300),
     covers: Coverage { body: true, id: false, event_type: true, time: false },
-    quirks: "Wants an answer within 4 seconds and retries for 5 minutes.",
+    quirks: "Pusher expects a response within 4 seconds and retries for 5 minutes.",
     samples: &[Sample {
         event: "channel_occupied",
         headers: &[("content-type", "application/json")],

@@ -20,7 +20,8 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/event_type")],
     ordering_key: &[Json("/data/id"), Json("/issue_id")],
     covers: Coverage { body: true, id: false, event_type: true, time: true },
-    quirks: "The body is a template of yours: put the kind of event under event_type and the issue under issue_id. Five attempts; inactive after 7 days without success.",
+    quirks: "You define the body with a template. Put the event type in `event_type` and the issue's id in `issue_id`. \
+             Pylon makes five delivery attempts. It deactivates a webhook after 7 days without a successful delivery.",
     samples: &[Sample {
         event: "issue.created",
         headers: &[("content-type", "application/json")],

@@ -23,7 +23,8 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/data/id"), Json("/id")],
     ack_deadline: Duration::from_secs(1),
     covers: Coverage { body: true, id: false, event_type: true, time: true },
-    quirks: "Waits one second only. Fields of the body are unverified: name the id in the configuration of the source.",
+    quirks: "Qonto waits only one second for a response. The names of the body's fields have not been verified, so set \
+             the location of the id in the source's configuration.",
     samples: &[Sample {
         event: "transactions.created",
         headers: &[("content-type", "application/json")],

@@ -18,7 +18,7 @@ pub(super) const PROVIDER: Provider = Provider {
     ),
     signed: SignedForm::Decoded,
     covers: Coverage { body: true, id: false, event_type: false, time: true },
-    quirks: "Compressed bodies are signed as they were before.",
+    quirks: "If a body is compressed, the signature covers the uncompressed bytes.",
     samples: &[Sample {
         event: "",
         headers: &[("content-type", "application/json"), ("x-qn-nonce", "n-1")],

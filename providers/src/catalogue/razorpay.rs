@@ -28,7 +28,9 @@ pub(super) const PROVIDER: Provider = Provider {
     ack_deadline: Duration::from_secs(5),
     retry_horizon: Duration::from_secs(15 * 86_400),
     covers: Coverage { body: true, id: false, event_type: true, time: false },
-    quirks: "Retries for 24 hours and then disables the webhook; a replay can be asked for up to 15 days later, signed with the secret of its time. The signature of a checkout callback is another one.",
+    quirks: "Razorpay retries for 24 hours and then disables the webhook. You can request a replay for up to 15 days. \
+             A replay is signed with the secret that was valid when the event happened. Checkout callbacks use a \
+             different signature scheme.",
     samples: &[
         Sample {
             event: "payment.captured",

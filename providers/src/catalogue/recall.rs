@@ -21,7 +21,8 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/data/bot/id")],
     ack_deadline: Duration::from_secs(15),
     covers: Coverage { body: true, id: true, event_type: true, time: true },
-    quirks: "Until a workspace secret exists nothing is signed, and nothing is accepted. Older accounts send `svix-` headers.",
+    quirks: "Until you create a workspace secret, requests are unsigned and hookgate refuses them. Older accounts send \
+             headers with the prefix `svix-`.",
     samples: &[Sample {
         event: "bot.done",
         headers: &[("content-type", "application/json")],

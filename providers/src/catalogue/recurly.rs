@@ -29,7 +29,8 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/event_time")],
     retry_horizon: Duration::from_secs(75 * 3_600),
     covers: Coverage { body: true, id: true, event_type: true, time: true },
-    quirks: "Events have no id of their own: object, kind and time make one. Ten retries with growing delays, in the order of the events.",
+    quirks: "Events have no id, so hookgate builds one from the object, the event type and the time. Recurly retries \
+             ten times with increasing delays, in the order of the events.",
     samples: &[Sample {
         event: "account.created",
         headers: &[("content-type", "application/json")],

@@ -22,7 +22,7 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/call/end_timestamp")],
     ack_deadline: Duration::from_secs(10),
     covers: Coverage { body: true, id: false, event_type: true, time: true },
-    quirks: "Three retries.",
+    quirks: "Retell retries three times.",
     samples: &[Sample {
         event: "call_ended",
         headers: &[("content-type", "application/json")],

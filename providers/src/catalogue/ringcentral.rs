@@ -24,7 +24,8 @@ pub(super) const PROVIDER: Provider = Provider {
     }],
     ack_deadline: Duration::from_secs(3),
     covers: Coverage { body: false, id: false, event_type: false, time: false },
-    quirks: "Nothing is signed. When a subscription is made, `Validation-Token` must come back as a header within 3 seconds, in an answer of at most 1024 bytes.",
+    quirks: "Requests are not signed. When you create a subscription, the response must echo the `Validation-Token` \
+             header. That response must arrive within 3 seconds and have at most 1024 bytes.",
     samples: &[Sample {
         event: "/restapi/v1.0/account/1/extension/2/presence",
         headers: &[("content-type", "application/json")],

@@ -22,7 +22,8 @@ pub(super) const PROVIDER: Provider = Provider {
     ack_deadline: Duration::from_secs(60),
     retry_horizon: Duration::from_secs(86400),
     covers: Coverage { body: false, id: false, event_type: false, time: false },
-    quirks: "Nothing is signed: anyone who knows the URL can send anything. Compare OrganizationId with yours.",
+    quirks: "Requests are not signed, so anyone who knows the URL can send any event. Check that `OrganizationId` is \
+             the id of your organization.",
     samples: &[Sample {
         event: "",
         headers: &[("content-type", "text/xml; charset=utf-8"), ("soapaction", "\"\"")],

@@ -18,7 +18,7 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/timestampUTC")],
     events: Events::Each(""),
     covers: Coverage { body: true, id: true, event_type: true, time: false },
-    quirks: "The signature key is shown once. Many events a request.",
+    quirks: "Salesforce shows the signature key only once. A request can contain many events.",
     samples: &[Sample {
         event: "TransactionalSendEvents.EmailSent",
         headers: &[("content-type", "application/json")],

@@ -28,7 +28,8 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/_updatedAt")],
     retry_horizon: Duration::from_secs(10 * 60),
     covers: Coverage { body: true, id: false, event_type: true, time: true },
-    quirks: "Sends again twice within a minute, and then gives up. The body is a projection of yours: keep `_id`, `_type` and `_updatedAt` in it.",
+    quirks: "Sanity retries twice within a minute and then gives up. You define the body with a projection. Include \
+             `_id`, `_type` and `_updatedAt` in it.",
     samples: &[Sample {
         event: "post",
         headers: &[("content-type", "application/json")],

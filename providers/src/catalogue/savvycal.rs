@@ -20,7 +20,8 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/occurred_at")],
     reply: Acknowledgement { status: 200, body: None },
     covers: Coverage { body: true, id: true, event_type: true, time: false },
-    quirks: "Wants 200 quickly and retries with growing delays. That a retry has the same id is not documented.",
+    quirks: "SavvyCal expects a quick 200 response and retries with increasing delays. It does not document whether a \
+             retry keeps the same id.",
     samples: &[
         Sample {
             event: "event.created",

@@ -16,7 +16,8 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/event"), Header("x-scrapfly-webhook-resource-type")],
     ordering_key: &[Header("x-scrapfly-webhook-job-id")],
     covers: Coverage { body: true, id: false, event_type: false, time: false },
-    quirks: "Id, job and kind are headers that are not signed. The ping sent when a webhook is made is unsigned and is refused.",
+    quirks: "The delivery id, the job and the event type are in headers that are not signed. When you create a \
+             webhook, Scrapfly sends an unsigned ping, which hookgate refuses.",
     samples: &[
         Sample {
             event: "crawler_finished",

@@ -21,7 +21,8 @@ pub(super) const PROVIDER: Provider = Provider {
     events: Events::Each(""),
     retry_horizon: Duration::from_secs(4 * 3_600),
     covers: Coverage { body: false, id: false, event_type: false, time: false },
-    quirks: "In a batch only the first event is signed, all others are not signed. Up to 4000 events a request; retries for 4 hours, to every URL until one succeeds.",
+    quirks: "In a batch, only the first event is signed. The other events are not signed. A request contains up to \
+             4000 events. Segment retries for 4 hours, and sends to every URL until one succeeds.",
     samples: &[Sample {
         event: "track",
         headers: &[("content-type", "application/json")],

@@ -32,7 +32,9 @@ pub(super) const PROVIDER: Provider = Provider {
     events: Events::Each(""),
     retry_horizon: Duration::from_secs(86_400),
     covers: Coverage { body: true, id: true, event_type: true, time: true },
-    quirks: "Many events a request. The body ends in a line break that is signed. Inbound Parse is not signed. Retries for 24 hours. Copies should have the same event id, but some users got others.",
+    quirks: "A request can contain many events. The signature covers the line break at the end of the body. Inbound \
+             Parse requests are not signed. SendGrid retries for 24 hours. Duplicates should have the same event id, \
+             but some users have received duplicates with different ids.",
     samples: &[
         Sample {
             event: "delivered",

@@ -25,7 +25,7 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Header("sentry-hook-timestamp")],
     ack_deadline: Duration::from_secs(1),
     covers: Coverage { body: true, id: false, event_type: false, time: false },
-    quirks: "Wants an answer within a second and unsubscribes after 1000 timeouts in a day.",
+    quirks: "Sentry expects a response within one second. It unsubscribes the webhook after 1000 timeouts in a day.",
     samples: &[Sample {
         event: "issue.resolved",
         headers: &[

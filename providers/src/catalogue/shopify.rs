@@ -43,7 +43,9 @@ pub(super) const PROVIDER: Provider = Provider {
     ack_deadline: Duration::from_secs(5),
     retry_horizon: Duration::from_secs(4 * 3_600),
     covers: Coverage { body: true, id: false, event_type: false, time: false },
-    quirks: "Gives up after 8 retries in 4 hours and then deletes subscriptions made through the API. Expects an answer within 5 seconds, 1 of them to connect. A rotated client secret may sign for another hour: keep both.",
+    quirks: "Shopify gives up after 8 retries in 4 hours, and then deletes the subscription if it was created through \
+             the API. It expects a response within 5 seconds, including 1 second to connect. After you rotate the \
+             client secret, Shopify may sign with the old one for another hour, so configure both.",
     samples: &[
         Sample {
             event: "orders/create",

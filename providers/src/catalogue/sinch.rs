@@ -24,7 +24,8 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/message/conversation_id"), Json("/project_id")],
     version: &[Json("/event_time")],
     covers: Coverage { body: true, id: false, event_type: false, time: true },
-    quirks: "Voice, Verification and Numbers sign differently and are not of this kind.",
+    quirks: "This provider does not support Sinch Voice, Verification or Numbers, which use different signature \
+             schemes.",
     samples: &[Sample {
         event: "",
         headers: &[

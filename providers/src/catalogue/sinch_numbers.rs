@@ -15,7 +15,7 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/resourceId")],
     version: &[Json("/timestamp")],
     covers: Coverage { body: true, id: true, event_type: true, time: false },
-    quirks: "Other Sinch products sign differently.",
+    quirks: "Other Sinch products use different signature schemes.",
     samples: &[Sample {
         event: "PROVISIONING_TO_VOICE_PLATFORM",
         headers: &[("content-type", "application/json")],

@@ -62,7 +62,9 @@ pub(super) const PROVIDER: Provider = Provider {
     // With Delayed Events: hourly for 24 hours, after three quick retries.
     retry_horizon: Duration::from_secs(25 * 3_600),
     covers: Coverage { body: true, id: true, event_type: true, time: true },
-    quirks: "Wants an answer within 3 seconds. Sends again three times in six minutes, with Delayed Events also hourly for a day. Slash commands and interactions are not sent again. `ssl_check` requests are unsigned and only answered.",
+    quirks: "Slack expects a response within 3 seconds. It retries three times in six minutes. With Delayed Events \
+             turned on, it then retries hourly for a day. Slash commands and interactions are not retried. `ssl_check` \
+             requests are unsigned; hookgate responds to them but creates no event.",
     samples: &[
         Sample {
             event: "message",

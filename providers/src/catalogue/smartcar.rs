@@ -28,7 +28,7 @@ pub(super) const PROVIDER: Provider = Provider {
     }],
     ack_deadline: Duration::from_secs(15),
     covers: Coverage { body: true, id: true, event_type: true, time: false },
-    quirks: "The challenge has to be answered within 15 seconds or the webhook stays inactive.",
+    quirks: "Smartcar activates a webhook only if its challenge is answered within 15 seconds.",
     samples: &[Sample {
         event: "VEHICLE_STATE",
         headers: &[("content-type", "application/json")],

@@ -21,7 +21,7 @@ pub(super) const PROVIDER: Provider = Provider {
         answer: Answer::Empty,
     }],
     covers: Coverage { body: true, id: false, event_type: false, time: false },
-    quirks: "The event's name carries its version.",
+    quirks: "The event type includes a version number.",
     samples: &[Sample {
         event: "project_snapshot/v0",
         headers: &[

@@ -43,7 +43,9 @@ pub(super) const PROVIDER: Provider = Provider {
     ack_deadline: Duration::from_secs(10),
     retry_horizon: Duration::from_secs(8 * 3_600),
     covers: Coverage { body: false, id: false, event_type: false, time: false },
-    quirks: "Nothing is signed: anyone who sees one request can send any event. Many events a request, sent again whole under one `X-MessageSystems-Batch-ID`. Only 200 within 10 seconds counts as success. Relay webhooks carry no event id.",
+    quirks: "Requests are not signed, so anyone who captures one request can send any event. A request can contain \
+             many events. A retry repeats the whole batch with the same `X-MessageSystems-Batch-ID`. Only a 200 \
+             response within 10 seconds counts as success. Relay webhooks have no event id.",
     samples: &[
         Sample {
             event: "delivery",

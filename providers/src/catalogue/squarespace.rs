@@ -15,7 +15,7 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/data/orderId")],
     version: &[Json("/createdOn")],
     covers: Coverage { body: true, id: true, event_type: true, time: false },
-    quirks: "The secret is hex and decoded before use.",
+    quirks: "The secret is a hex string, which hookgate decodes before use.",
     samples: &[Sample {
         event: "order.create",
         headers: &[("content-type", "application/json")],

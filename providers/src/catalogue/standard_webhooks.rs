@@ -28,7 +28,8 @@ pub(super) const PROVIDER: Provider = Provider {
     // The suggested schedule ends about three days after the event.
     retry_horizon: Duration::from_secs(4 * 86_400),
     covers: Coverage { body: true, id: true, event_type: true, time: true },
-    quirks: "A shared secret is base64: it is decoded, unlike Stripe's of the same prefix. 410 makes the sender disable the endpoint.",
+    quirks: "hookgate decodes a shared secret from base64. Stripe's secrets have the same `whsec_` prefix but are not \
+             decoded. A 410 response makes the sender disable the endpoint.",
     samples: &[
         Sample {
             event: "user.updated",

@@ -29,7 +29,8 @@ pub(super) const PROVIDER: Provider = Provider {
         answer: Answer::Json("verification_code", Json("/data/verification_code")),
     }],
     covers: Coverage { body: true, id: false, event_type: true, time: true },
-    quirks: "Config changes come many to a request and have no id. Exposures come as a bare array, which is one event here.",
+    quirks: "A request can contain many config changes, which have no id. Exposures arrive as a top-level JSON array, \
+             which hookgate treats as one event.",
     samples: &[Sample {
         event: "Feature Gate.updated",
         headers: &[("content-type", "application/json")],

@@ -21,7 +21,7 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/createdAt"), Json("/entry/updatedAt")],
     resends_automatically: false,
     covers: Coverage { body: false, id: false, event_type: false, time: false },
-    quirks: "Nothing is signed and nothing is sent again.",
+    quirks: "Requests are not signed. Strapi never retries.",
     samples: &[Sample {
         event: "entry.update",
         headers: &[("content-type", "application/json")],

@@ -27,7 +27,8 @@ pub(super) const PROVIDER: Provider = Provider {
     reply: Acknowledgement { status: 200, body: None },
     ack_deadline: Duration::from_secs(2),
     covers: Coverage { body: false, id: false, event_type: false, time: false },
-    quirks: "Wants an answer within 2 seconds; at most 3 attempts. Nothing is signed.",
+    quirks: "Strava expects a response within 2 seconds and makes at most 3 delivery attempts. Requests are not \
+             signed.",
     samples: &[Sample {
         event: "activity.create",
         headers: &[("content-type", "application/json")],

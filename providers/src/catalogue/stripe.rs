@@ -45,7 +45,9 @@ pub(super) const PROVIDER: Provider = Provider {
     // Automatic retries end after three days. The Dashboard resends an event for 15 days, the command line for 30.
     retry_horizon: Duration::from_secs(30 * 86_400),
     covers: Coverage { body: true, id: true, event_type: true, time: true },
-    quirks: "No promise of order: fetch the object. `created` is in whole seconds, so it does not order events. Two events may describe one change. A resend has the same event id.",
+    quirks: "Events may arrive out of order, so fetch the object's current state from the API. The field `created` is \
+             in whole seconds, which is too coarse to order events. Two events may describe the same change. A resent \
+             event keeps its id.",
     samples: &[
         Sample {
             event: "invoice.paid",

@@ -38,7 +38,9 @@ pub(super) const PROVIDER: Provider = Provider {
     retry_horizon: Duration::from_secs(60),
     resends_automatically: false,
     covers: Coverage { body: true, id: true, event_type: true, time: true },
-    quirks: "An auth hook's answer decides what happens to the user: it cannot be handled later. Retried only after 429 or 503 with `retry-after`, 2 seconds apart. A database webhook is sent once and not signed.",
+    quirks: "The response to an auth hook decides what happens to the user, so that decision cannot be made later in a \
+             handler. Supabase retries auth hooks 2 seconds apart, and only after a 429 or 503 response with \
+             `retry-after`. Database webhooks are not signed and are never retried.",
     samples: &[
         Sample {
             event: "before-user-created",

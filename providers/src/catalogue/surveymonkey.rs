@@ -21,7 +21,8 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/event_datetime")],
     handshake: &[Handshake { when: &[When::Method("HEAD")], proof: Proof::Nothing, answer: Answer::Empty }],
     covers: Coverage { body: true, id: true, event_type: true, time: false },
-    quirks: "Second-hand: confirm with a test event before relying on it.",
+    quirks: "This definition is based on third-party implementations. Confirm it with a test event before you rely on \
+             it.",
     samples: &[Sample {
         event: "response_completed",
         headers: &[("content-type", "application/json")],

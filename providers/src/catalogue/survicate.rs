@@ -16,7 +16,8 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/event/type"), Json("/event")],
     ordering_key: &[Json("/data/survey/id"), Json("/survey/id")],
     covers: Coverage { body: true, id: false, event_type: true, time: false },
-    quirks: "Unverified: that the signature is hex. Confirm with a test event before relying on it.",
+    quirks: "The signature is assumed to be hex-encoded, but this has not been verified. Confirm it with a test event \
+             before you rely on it.",
     samples: &[Sample {
         event: "survey_completed",
         headers: &[("content-type", "application/json")],

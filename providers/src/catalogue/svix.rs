@@ -26,7 +26,8 @@ pub(super) const PROVIDER: Provider = Provider {
     ack_deadline: Duration::from_secs(15),
     retry_horizon: Duration::from_secs(2 * 86_400),
     covers: Coverage { body: true, id: true, event_type: true, time: true },
-    quirks: "Many products send with it; any of them that has no provider of its own here can use this one.",
+    quirks: "Many products send their webhooks through Svix. Use this provider for any of them that has no built-in \
+             provider of its own.",
     samples: &[Sample {
         event: "user.updated",
         headers: &[("content-type", "application/json")],

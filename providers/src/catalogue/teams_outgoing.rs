@@ -19,7 +19,7 @@ pub(super) const PROVIDER: Provider = Provider {
     ack_deadline: Duration::from_secs(5),
     resends_automatically: false,
     covers: Coverage { body: true, id: true, event_type: true, time: false },
-    quirks: "Wants its answer as a message within 5 seconds; never sent again.",
+    quirks: "Teams expects a chat message as the response, within 5 seconds. It never retries.",
     samples: &[Sample {
         event: "message",
         headers: &[("content-type", "application/json")],

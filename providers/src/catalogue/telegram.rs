@@ -60,7 +60,8 @@ pub(super) const PROVIDER: Provider = Provider {
         Json("/chat_member/date"),
     ],
     covers: Coverage { body: false, id: false, event_type: false, time: false },
-    quirks: "Nothing is signed: anyone who sees one request can send any event. The type is the name of the one member beside `update_id`, which is the same on a retry.",
+    quirks: "Requests are not signed, so anyone who captures one request can send any event. The body has `update_id` \
+             and one other field, whose name is used as the event type. A retry keeps its `update_id`.",
     samples: &[
         Sample {
             event: "message",

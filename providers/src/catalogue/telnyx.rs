@@ -30,7 +30,8 @@ pub(super) const PROVIDER: Provider = Provider {
     ack_deadline: Duration::from_secs(2),
     reply: Acknowledgement { status: 200, body: None },
     covers: Coverage { body: true, id: true, event_type: true, time: true },
-    quirks: "Wants an answer within 2 seconds. Three tries for each URL, then the failover URL. Whether a retry has the same id is not documented.",
+    quirks: "Telnyx expects a response within 2 seconds. It makes three delivery attempts per URL and then switches to \
+             the failover URL. It does not document whether a retry keeps the same id.",
     samples: &[Sample {
         event: "message.received",
         headers: &[("content-type", "application/json")],

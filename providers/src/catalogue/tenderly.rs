@@ -23,7 +23,7 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/event_type")],
     ordering_key: &[Json("/transaction/hash")],
     covers: Coverage { body: true, id: true, event_type: true, time: true },
-    quirks: "The time is the standard `Date` header, which some proxies replace.",
+    quirks: "The signed timestamp is the standard `Date` header, which some proxies replace.",
     samples: &[Sample {
         event: "ALERT",
         headers: &[("content-type", "application/json")],

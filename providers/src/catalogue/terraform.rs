@@ -20,7 +20,8 @@ pub(super) const PROVIDER: Provider = Provider {
         answer: Answer::Empty,
     }],
     covers: Coverage { body: true, id: false, event_type: true, time: false },
-    quirks: "Sends a verification when a configuration is enabled; it must be answered with success.",
+    quirks: "When you enable a notification configuration, Terraform sends a verification request and expects a \
+             success response.",
     samples: &[Sample {
         event: "run:completed",
         headers: &[("content-type", "application/json")],

@@ -25,7 +25,8 @@ pub(super) const PROVIDER: Provider = Provider {
     }],
     reply: Acknowledgement { status: 200, body: None },
     covers: Coverage { body: true, id: true, event_type: true, time: false },
-    quirks: "Wants 200 at once and the result later at `task_result_callback_url`. Notifications are another scheme: the provider `terraform`.",
+    quirks: "Terraform expects a 200 response at once. Send the task's result to `task_result_callback_url` later. For \
+             notifications, which use a different scheme, use the provider `terraform`.",
     samples: &[Sample {
         event: "post_plan",
         headers: &[("content-type", "application/json")],

@@ -22,7 +22,7 @@ pub(super) const PROVIDER: Provider = Provider {
     ack_deadline: Duration::from_secs(3),
     retry_horizon: Duration::from_secs(16 * 3_600),
     covers: Coverage { body: true, id: true, event_type: true, time: false },
-    quirks: "Wants 200 without a body within 3 seconds. Types are numbers.",
+    quirks: "TikTok Shop expects an empty 200 response within 3 seconds. Event types are numbers.",
     samples: &[Sample {
         event: "1",
         headers: &[("content-type", "application/json")],

@@ -21,7 +21,8 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/finished_at")],
     resends_automatically: false,
     covers: Coverage { body: false, id: false, event_type: true, time: false },
-    quirks: "Only the field `payload` is signed, other fields are not signed. Not documented to be sent again. Fetch the key over TLS and pin it.",
+    quirks: "Only the form field `payload` is signed. The other fields are not signed. Travis CI does not document any \
+             retries. Fetch its public key over TLS and pin it.",
     samples: &[Sample {
         event: "push",
         headers: &[("content-type", "application/x-www-form-urlencoded")],

@@ -21,7 +21,7 @@ pub(super) const PROVIDER: Provider = Provider {
     handshake: &[Handshake { when: &[When::Method("HEAD")], proof: Proof::Nothing, answer: Answer::Empty }],
     retry_horizon: Duration::from_secs(3_600),
     covers: Coverage { body: true, id: true, event_type: true, time: false },
-    quirks: "The URL is signed. Retries after 30, 60 and 120 seconds. 410 deletes the webhook.",
+    quirks: "The URL is signed. Trello retries after 30, 60 and 120 seconds. A 410 response deletes the webhook.",
     samples: &[
         Sample {
             event: "createCard",

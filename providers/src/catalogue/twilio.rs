@@ -44,7 +44,9 @@ pub(super) const PROVIDER: Provider = Provider {
     ack_deadline: Duration::from_secs(15),
     retry_horizon: Duration::from_secs(4 * 3_600),
     covers: Coverage { body: true, id: false, event_type: true, time: false },
-    quirks: "Only Event Streams sends again after an error, for up to 4 hours. Nothing says when a request was made. The URL is signed: it must be the public URL of the source. The auth token signs for the whole account; a secondary one does not sign until it is promoted.",
+    quirks: "Only Event Streams retries after an error, for up to 4 hours. Requests have no timestamp. The URL is \
+             signed, so the URL that you register must exactly match the source's public URL. One auth token signs \
+             requests for the whole account. A secondary token is not used for signing until you promote it.",
     samples: &[
         Sample {
             event: "delivered",

@@ -29,7 +29,7 @@ pub(super) const PROVIDER: Provider = Provider {
         answer: Answer::Text(Json("/challenge")),
     }],
     covers: Coverage { body: true, id: true, event_type: true, time: true },
-    quirks: "Revokes a subscription whose deliveries fail or answer too slowly.",
+    quirks: "Twitch revokes a subscription if deliveries fail or responses are too slow.",
     samples: &[Sample {
         event: "channel.follow",
         headers: &[("content-type", "application/json")],

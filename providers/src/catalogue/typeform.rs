@@ -21,7 +21,8 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/form_response/submitted_at")],
     retry_horizon: Duration::from_secs(10 * 3_600),
     covers: Coverage { body: true, id: true, event_type: true, time: false },
-    quirks: "404 and 410 disable the webhook at once; 408, 423, 429 and 503 are retried for 10 hours, others some 5 times.",
+    quirks: "A 404 or 410 response disables the webhook at once. After a 408, 423, 429 or 503 response, Typeform \
+             retries for 10 hours. After other errors, it retries about 5 times.",
     samples: &[
         Sample {
             event: "form_response",

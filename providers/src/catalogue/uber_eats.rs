@@ -19,7 +19,8 @@ pub(super) const PROVIDER: Provider = Provider {
     reply: Acknowledgement { status: 200, body: Some(("text/plain", "")) },
     retry_horizon: Duration::from_secs(60 * 60),
     covers: Coverage { body: true, id: true, event_type: true, time: false },
-    quirks: "Wants 200 without a body. Seven attempts with doubling delays. An order has to be accepted through the API within 11.5 minutes whatever the answer here.",
+    quirks: "Uber expects an empty 200 response. It makes seven delivery attempts and doubles the delay each time. \
+             Regardless of the response, you must accept an order through Uber's API within 11.5 minutes.",
     samples: &[
         Sample {
             event: "orders.notification",

@@ -19,7 +19,9 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/message/call/id")],
     version: &[Json("/message/timestamp")],
     covers: Coverage { body: false, id: false, event_type: false, time: false },
-    quirks: "Nothing is signed: anyone who sees one request can send any event. `assistant-request`, `tool-calls` and `transfer-destination-request` want their answer in the response: a queue cannot give it. Events have no id.",
+    quirks: "Requests are not signed, so anyone who captures one request can send any event. `assistant-request`, \
+             `tool-calls` and `transfer-destination-request` need their result in the HTTP response. hookgate cannot \
+             provide that, because it queues events and handles them later. Events have no id.",
     samples: &[
         Sample {
             event: "status-update",

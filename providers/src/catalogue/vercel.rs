@@ -24,7 +24,8 @@ pub(super) const PROVIDER: Provider = Provider {
     ack_deadline: Duration::from_secs(30),
     retry_horizon: Duration::from_secs(24 * 3_600),
     covers: Coverage { body: true, id: true, event_type: true, time: false },
-    quirks: "An integration's webhooks have another secret than an account's. Old requests can only be told from new ones by their id. Retries for up to 24 hours.",
+    quirks: "Integration webhooks and account webhooks use different secrets. A replayed request can be detected only \
+             by its id. Vercel retries for up to 24 hours.",
     samples: &[
         Sample {
             event: "deployment.succeeded",

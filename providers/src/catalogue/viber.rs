@@ -26,7 +26,7 @@ pub(super) const PROVIDER: Provider = Provider {
     }],
     reply: Acknowledgement { status: 200, body: None },
     covers: Coverage { body: true, id: true, event_type: true, time: false },
-    quirks: "`message_token` is a number above 2^53: it is read as written.",
+    quirks: "`message_token` is a number larger than 2^53, so hookgate reads it as text to avoid rounding.",
     samples: &[Sample {
         event: "message",
         headers: &[("content-type", "application/json")],

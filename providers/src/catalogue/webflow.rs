@@ -33,7 +33,7 @@ pub(super) const PROVIDER: Provider = Provider {
     retry_horizon: Duration::from_secs(3_600),
     reply: Acknowledgement { status: 200, body: None },
     covers: Coverage { body: true, id: true, event_type: true, time: true },
-    quirks: "Webhooks made in the dashboard are not signed: make them through the API.",
+    quirks: "Webhooks created in Webflow's dashboard are not signed, so create them through the API.",
     samples: &[Sample {
         event: "form_submission",
         headers: &[("content-type", "application/json")],

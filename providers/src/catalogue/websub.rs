@@ -23,7 +23,9 @@ pub(super) const PROVIDER: Provider = Provider {
     }],
     refusal: Acknowledgement { status: 404, body: None },
     covers: Coverage { body: true, id: false, event_type: false, time: false },
-    quirks: "The body is XML: nothing is found in it, so copies are told by the whole body only. A challenge for another topic gets 404. Hubs may sign with SHA-1.",
+    quirks: "The body is XML, which hookgate does not parse, so duplicates can be detected only by comparing whole \
+             bodies. A challenge for a topic that you have not configured gets a 404 response. Hubs may sign with \
+             SHA-1.",
     samples: &[Sample {
         event: "",
         headers: &[("content-type", "application/atom+xml")],

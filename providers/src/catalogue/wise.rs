@@ -20,7 +20,8 @@ pub(super) const PROVIDER: Provider = Provider {
     ack_deadline: Duration::from_secs(5),
     retry_horizon: Duration::from_secs(14 * 86_400),
     covers: Coverage { body: true, id: false, event_type: true, time: false },
-    quirks: "At most 25 tries in two weeks, 3 after a status such as 400. The sandbox has another key. That a retry has the same id is unverified.",
+    quirks: "Wise makes at most 25 delivery attempts in two weeks, but only 3 after a status such as 400. The sandbox \
+             uses a different key. It has not been verified that a retry keeps the same id.",
     samples: &[Sample {
         event: "transfers#state-change",
         headers: &[("content-type", "application/json")],

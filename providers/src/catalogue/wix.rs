@@ -20,7 +20,7 @@ pub(super) const PROVIDER: Provider = Provider {
     ack_deadline: Duration::from_secs(1),
     retry_horizon: Duration::from_secs(2 * 86_400),
     covers: Coverage { body: true, id: false, event_type: false, time: false },
-    quirks: "Wants 200 within 1.25 seconds; 12 retries over two days.",
+    quirks: "Wix expects a 200 response within 1.25 seconds. It retries 12 times over two days.",
     samples: &[Sample {
         event: "",
         headers: &[("content-type", "text/plain")],

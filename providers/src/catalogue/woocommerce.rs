@@ -34,7 +34,8 @@ pub(super) const PROVIDER: Provider = Provider {
     ack_deadline: Duration::from_secs(60),
     resends_automatically: false,
     covers: Coverage { body: true, id: false, event_type: false, time: false },
-    quirks: "Does not send a failed delivery again; disables the webhook after 5 failures in a row. Events have no usable id: compare `date_modified_gmt`. 200 to 302 count as success.",
+    quirks: "WooCommerce does not retry, and it disables the webhook after 5 failures in a row. Events have no usable \
+             id, so compare `date_modified_gmt` instead. The statuses 200 to 302 count as success.",
     samples: &[
         Sample {
             event: "order.created",

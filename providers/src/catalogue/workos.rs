@@ -24,7 +24,7 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/data/updated_at")],
     retry_horizon: Duration::from_secs(3 * 86_400),
     covers: Coverage { body: true, id: true, event_type: true, time: true },
-    quirks: "No promise of order: compare `data.updated_at`.",
+    quirks: "Events may arrive out of order. Compare `data.updated_at` to find the newer one.",
     samples: &[Sample {
         event: "dsync.user.updated",
         headers: &[("content-type", "application/json")],

@@ -20,7 +20,8 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/eventDetails/transactionReference")],
     version: &[Json("/eventTimestamp")],
     covers: Coverage { body: true, id: true, event_type: true, time: false },
-    quirks: "Ask the implementation manager for the signature and its key. The order of signatures can change.",
+    quirks: "Ask your Worldpay implementation manager to turn on signing and to give you the key. The order of the \
+             signatures in the header can change.",
     samples: &[
         Sample {
             event: "authorized",

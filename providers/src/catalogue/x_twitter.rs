@@ -39,7 +39,8 @@ pub(super) const PROVIDER: Provider = Provider {
     reply: Acknowledgement { status: 200, body: None },
     ack_deadline: Duration::from_secs(3),
     covers: Coverage { body: true, id: true, event_type: true, time: false },
-    quirks: "Wants 200 within 3 seconds. Asks for the CRC every half hour to hour. The URL must be https without a port.",
+    quirks: "X expects a 200 response within 3 seconds. It sends a challenge-response check (CRC) every 30 to 60 \
+             minutes. The URL must use HTTPS and must not include a port.",
     samples: &[Sample {
         event: "tweet_create_events",
         headers: &[("content-type", "application/json")],

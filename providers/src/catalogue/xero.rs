@@ -35,7 +35,9 @@ pub(super) const PROVIDER: Provider = Provider {
     ack_deadline: Duration::from_secs(5),
     retry_horizon: Duration::from_secs(86_400),
     covers: Coverage { body: true, id: true, event_type: true, time: false },
-    quirks: "The key looks like base64 and is not decoded. Answers, refusals too, must have no body and no cookies. Deactivates a webhook that failed for 24 hours. Events have no id of their own: object, kind and time make one.",
+    quirks: "The key looks like base64 but is used as plain text. All responses, including refusals, must have no body \
+             and no cookies. Xero deactivates a webhook after 24 hours of failures. Events have no id, so hookgate \
+             builds one from the object, the event type and the time.",
     samples: &[
         Sample {
             event: "INVOICE.UPDATE",

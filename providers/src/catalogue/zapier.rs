@@ -16,7 +16,8 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/event")],
     ordering_key: &[Json("/object_id")],
     covers: Coverage { body: false, id: false, event_type: false, time: false },
-    quirks: "Nothing is signed: anyone who sees one request can send any event. The body is yours to shape: map id, event and object_id in the step.",
+    quirks: "Requests are not signed, so anyone who captures one request can send any event. You define the body \
+             yourself. Map the fields `id`, `event` and `object_id` in the Zap's step.",
     samples: &[Sample {
         event: "lead.created",
         headers: &[("content-type", "application/json")],

@@ -27,7 +27,8 @@ pub(super) const PROVIDER: Provider = Provider {
     ack_deadline: Duration::from_secs(12),
     retry_horizon: Duration::from_secs(3_600),
     covers: Coverage { body: true, id: true, event_type: true, time: true },
-    quirks: "The body of a trigger is yours to shape: keep an id in it. A request may have no body. 409 is retried up to 3 times, a timeout up to 5.",
+    quirks: "You define the body of a trigger's webhook yourself. Include an id in it. Some requests have no body. \
+             Zendesk retries up to 3 times after a 409 response, and up to 5 times after a timeout.",
     samples: &[
         Sample {
             event: "zen:event-type:ticket.created",

@@ -47,7 +47,8 @@ pub(super) const PROVIDER: Provider = Provider {
     ack_deadline: Duration::from_secs(3),
     retry_horizon: Duration::from_secs(2 * 3_600),
     covers: Coverage { body: true, id: true, event_type: true, time: true },
-    quirks: "Validates the URL again every 72 hours. Only 200 and 204 within 3 seconds count as success; retries after 5, 20 and 60 minutes.",
+    quirks: "Zoom revalidates the URL every 72 hours. Only a 200 or 204 response within 3 seconds counts as success. \
+             Zoom retries after 5, 20 and 60 minutes.",
     samples: &[
         Sample {
             event: "meeting.started",

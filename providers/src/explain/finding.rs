@@ -207,14 +207,14 @@ impl fmt::Display for Finding {
                 write!(f, "the header {name} comes several times and one is right: keep proxies from adding it again")
             }
             Self::Repeated { name: Some(name), .. } => {
-                write!(f, "the header {name} comes several times: somebody on the way adds it, or tries something")
+                write!(f, "the header {name} comes several times: a proxy may be adding it, or this may be an attack")
             }
             Self::Repeated { name: None, .. } => {
-                f.write_str("a header, or a value in one, that the sender writes once comes several times: look for a proxy that adds it")
+                f.write_str("a header or header value is repeated, although the sender writes it only once: look for a proxy that adds it")
             }
             Self::AnotherProvider { names } => write!(
                 f,
-                "it is signed with this source's secret the way of {}: change the source's provider to that",
+                "it is signed with this source's secret, but with the scheme of {}: change the source's provider to that",
                 List(names, " or ")
             ),
             Self::HeadersOfAnother { names } => write!(
@@ -224,13 +224,13 @@ impl fmt::Display for Finding {
             ),
             Self::Missing { wanted, carried } => missing(f, wanted, carried),
             Self::Malformed { reject, headers } => {
-                write!(f, "what authenticates it is not written as this provider writes it ({reject})")?;
+                write!(f, "the signature or a related value is not in this provider's format ({reject})")?;
                 if !headers.is_empty() {
                     write!(f, ": look at {}", List(headers, ", "))?;
                 }
                 Ok(())
             }
-            Self::EmptyBody => f.write_str("the body is empty: something before this has read it, or a redirect dropped it"),
+            Self::EmptyBody => f.write_str("the body is empty: a proxy or middleware has already read it, or a redirect dropped it"),
             Self::Length { claimed, received } => write!(
                 f,
                 "content-length is {claimed} but {received} bytes arrived: the body was cut or changed on its way"
@@ -244,10 +244,10 @@ impl fmt::Display for Finding {
                 crate::MAX_EVENTS
             ),
             Self::Undecodable => f.write_str(
-                "the sender signs what it then compresses, and this can't be decompressed: it was damaged on its way, or is too large",
+                "the signature covers the uncompressed body, but the body can't be decompressed: it was damaged on its way, or is too large",
             ),
             Self::LostCharacters => {
-                f.write_str("characters of the body were replaced because something took it for text: pass on the raw bytes")
+                f.write_str("characters of the body were replaced because a proxy or middleware decoded it as text: pass on the raw bytes")
             }
             Self::WrongSecret { tried, live } => {
                 match tried {
@@ -256,25 +256,25 @@ impl fmt::Display for Finding {
                 }
                 f.write_str(", and no usual change to the request explains it: copy the secret of this very endpoint again")?;
                 f.write_str(match live {
-                    Some(true) => ", of live mode, which the event says it is of",
-                    Some(false) => ", of test mode, which the event says it is of",
+                    Some(true) => " (the event is from live mode, so use the secret of live mode)",
+                    Some(false) => " (the event is from test mode, so use the secret of test mode)",
                     None => " (each endpoint has its own, as have test and live mode)",
                 })
             }
             Self::UrlMayDiffer => f.write_str(
-                "the URL is signed too: check that the source's public_url is, letter for letter, what the sender was given",
+                "the URL is signed too: check that the source's public_url exactly matches the URL registered with the sender",
             ),
             Self::UnusableSecret { index, error } => write!(f, "secret {}: {error}", index + 1),
             Self::Claims => f.write_str(
-                "the token is authentic, but about another body, URL or issuer: check public_url and that the body is passed on unchanged",
+                "the token is authentic, but was issued for another body, URL or issuer: check public_url and that the body is passed on unchanged",
             ),
             Self::NoSecret => f.write_str("the source has no secret: add the one the provider shows"),
             Self::TooManySecrets => f.write_str("the source has too many secrets: remove those no longer in use"),
-            Self::KeyNotFetched => f.write_str("the provider's key has to be fetched before it can be judged: allow that and send it again"),
+            Self::KeyNotFetched => f.write_str("the provider's key has to be fetched before the request can be verified: allow the fetch and resend the request"),
             Self::HandshakeRefused => {
                 f.write_str("a handshake with a wrong verify token: set the source's secret verify:TOKEN to what the provider was given")
             }
-            Self::HandshakeIncomplete => f.write_str("a handshake without the value to answer: let proxies pass query and body on"),
+            Self::HandshakeIncomplete => f.write_str("the handshake has no challenge value: make proxies forward the query and the body"),
             Self::Other(reject) => write!(f, "refused ({reject}); nothing more is known"),
         }
     }
@@ -282,7 +282,7 @@ impl fmt::Display for Finding {
 
 fn missing(f: &mut fmt::Formatter<'_>, wanted: &[Vec<String>], carried: &[String]) -> fmt::Result {
     if wanted.is_empty() {
-        f.write_str("nothing in it is a signature of this provider")?;
+        f.write_str("the request has no signature in this provider's format")?;
     } else {
         let ways: Vec<_> = wanted.iter().map(|names| List(names, ", ")).collect();
         write!(f, "it lacks {}", List(&ways, "; or "))?;

@@ -18,7 +18,7 @@ pub enum Reason {
     Attempt,
     /// A time.
     #[error(
-        "it is a time: events of one moment would be taken for duplicates, and retries may carry a new one. Use the provider's event id"
+        "it is a time: events with the same timestamp would be treated as duplicates, and retries may carry a new one. Use the provider's event id"
     )]
     Timestamp,
     /// A value that is the same for every request.
