@@ -13,22 +13,22 @@ pub(super) fn facts(provider: &Provider) -> Vec<(&'static str, String)> {
         ("signature", provider.scheme.to_string()),
         ("protects", protects(provider)),
         ("delivery id", places(provider.delivery_id)),
-        ("id names", id_names(provider)),
+        ("reused id", id_names(provider)),
         ("event type", places(provider.event_type)),
         ("ordering key", places(provider.ordering_key)),
         ("version", places(provider.version)),
         (
             "events",
             match provider.events {
-                Events::Whole => "one a request".to_owned(),
-                Events::Each("") => "each element of the array that is the body".to_owned(),
+                Events::Whole => "one per request".to_owned(),
+                Events::Each("") => "each element of the top-level JSON array".to_owned(),
                 Events::Each(pointer) => format!("each element of json:{pointer}"),
-                Events::EachIn(kind, "") => format!("each element of the array that is a {kind} body"),
+                Events::EachIn(kind, "") => format!("each element of the top-level array in a {kind} body"),
                 Events::EachIn(kind, pointer) => format!("each element of json:{pointer} in a {kind} body"),
             },
         ),
         ("methods", provider.accepts().collect::<Vec<_>>().join(", ")),
-        ("answer", format!("{} within {}", reply(&provider.reply), show_duration(provider.ack_deadline))),
+        ("response", format!("{} within {}", reply(&provider.reply), show_duration(provider.ack_deadline))),
         ("may resend for", resends(provider)),
     ];
     if let Some(bytes) = provider.max_body {
@@ -41,7 +41,7 @@ pub(super) fn facts(provider: &Provider) -> Vec<(&'static str, String)> {
     facts.extend(provider.handshake.iter().map(|handshake| ("handshake", self::handshake(handshake))));
     facts.push(("samples", provider.samples.iter().map(|sample| sample.event).collect::<Vec<_>>().join(", ")));
     if !provider.quirks.is_empty() {
-        facts.push(("mind", provider.quirks.to_owned()));
+        facts.push(("notes", provider.quirks.to_owned()));
     }
     facts.extend(provider.warnings().iter().map(|warning| ("warning", format!("{}: {warning}", warning.as_str()))));
     facts
@@ -62,15 +62,15 @@ fn protects(provider: &Provider) -> String {
 
 fn id_names(provider: &Provider) -> String {
     match provider.id_names {
-        _ if provider.delivery_id.is_empty() => "nothing: there is none".to_owned(),
-        IdNames::Event(page) => format!("one event; another body under it is parked ({page})"),
-        IdNames::Object => "an object; another body under it is another event".to_owned(),
+        _ if provider.delivery_id.is_empty() => "not applicable: events have no id".to_owned(),
+        IdNames::Event(page) => format!("the same id with a different body is a conflict and is parked ({page})"),
+        IdNames::Object => "the same id with a different body is handled as a new event".to_owned(),
     }
 }
 
 fn resends(provider: &Provider) -> String {
     let by = if provider.resends_automatically { "" } else { ", only when asked" };
-    let id = if provider.redelivery_keeps_id { "" } else { ", under another delivery id" };
+    let id = if provider.redelivery_keeps_id { "" } else { ", with a new delivery id" };
     format!("{}{by}{id}", show_duration(provider.retry_horizon))
 }
 
@@ -91,8 +91,8 @@ fn handshake(handshake: &Handshake) -> String {
         .map(|when| match when {
             When::Method(method) => (*method).to_owned(),
             When::Is(place, value) => format!("{place} is {value}"),
-            When::Present(place) => format!("{place} is there"),
-            When::Absent(place) => format!("{place} is not there"),
+            When::Present(place) => format!("{place} is present"),
+            When::Absent(place) => format!("{place} is absent"),
             other => format!("{other:?}"),
         })
         .collect();
@@ -100,7 +100,7 @@ fn handshake(handshake: &Handshake) -> String {
         Proof::Signature => "signed".to_owned(),
         Proof::Token(place) => format!("{place} is the token of a secret verify:TOKEN"),
         Proof::Nothing => "unsigned".to_owned(),
-        Proof::Offered(place) => format!("offers its secret in {place}, taken only while you pair"),
+        Proof::Offered(place) => format!("offers its secret in {place}, which is stored only while pairing is open"),
         other => format!("{other:?}"),
     };
     format!("{}; {proof} → {}", when.join(", "), answer(&handshake.answer))
@@ -124,7 +124,7 @@ fn answer(answer: &Answer) -> String {
         Answer::NamedMac(place) => format!("200 HMAC of {place}"),
         Answer::Fixed(_, body) => format!("200 {body}"),
         Answer::Hashed(key, place) => format!("200 {{\"{key}\": hash of {place}, verify:TOKEN and the URL}}"),
-        Answer::Visit(place, _) => format!("200, and the URL in {place} is visited"),
+        Answer::Visit(place, _) => format!("200, and the URL in {place} is fetched"),
         Answer::AllowOrigin => "200 with the origins and rates of secrets verify:ORIGIN RATE".to_owned(),
         Answer::Header(name) => format!("200 with header:{name}"),
         Answer::Headers(headers) => {

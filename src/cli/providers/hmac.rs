@@ -6,21 +6,21 @@ use crate::cli::screen::Screen;
 
 /// (option of `[source.NAME.hmac]`, its default, its meaning)
 const OPTIONS: [(&str, &str, &str); 12] = [
-    ("header", "(needed)", "the header with the signature"),
+    ("header", "(required)", "the header with the signature"),
     ("algorithm", "\"sha256\"", "sha1, sha256, sha384 or sha512"),
     ("encoding", "\"hex\"", "hex, base64 or base64url"),
     ("prefix", "\"\"", "text before the signature, such as sha256="),
-    ("pair", "(none)", "the key of the signature, where the header holds t=...,v1=..."),
+    ("pair", "(none)", "the key of the signature, if the header has the form t=...,v1=..."),
     (
         "signs",
         "[\"body\"]",
         "the signed parts, in order: body, timestamp, id, method, url, header:NAME, literal:TEXT, \".\"",
     ),
-    ("timestamp", "(none)", "where the time of sending is: header:NAME, or pair:KEY"),
+    ("timestamp", "(none)", "the location of the timestamp: header:NAME, or pair:KEY"),
     ("timestamp_unit", "\"seconds\"", "seconds, milliseconds or rfc3339"),
     ("delivery_id", "(none)", "the id that stays the same when the sender retries: header:NAME or json:/pointer"),
-    ("event_type", "(none)", "what `events` match on"),
-    ("ordering_key", "(none)", "the object the event is about"),
+    ("event_type", "(none)", "the location of the event type, which `events` patterns match"),
+    ("ordering_key", "(none)", "the location of the id of the object that the event is about"),
     ("version", "(none)", "a number or date that grows with each change of the object"),
 ];
 

@@ -61,7 +61,7 @@ fn alike(written: &str, known: &str) -> bool {
 }
 
 fn list(invocation: &Invocation, query: &[String]) -> Result<(), Failure> {
-    let found: Vec<&Provider> = ALL.iter().copied().filter(|provider| is_meant(provider, query)).collect();
+    let found: Vec<&Provider> = ALL.iter().copied().filter(|provider| matches_query(provider, query)).collect();
     if found.is_empty() {
         return Err(unknown(&query.join(" ")));
     }
@@ -70,20 +70,20 @@ fn list(invocation: &Invocation, query: &[String]) -> Result<(), Failure> {
         table.row([
             provider.name.to_owned(),
             provider.scheme.to_string(),
-            worst(provider),
+            forgery_warnings(provider),
             if provider.resends_automatically { "yes" } else { "no" }.to_owned(),
             provider.samples.len().to_string(),
             provider.docs.to_owned(),
         ]);
     }
     invocation.screen.table(&table);
-    invocation.screen.line("\nAny other sender that signs with an HMAC: `hookgate init hmac`.");
+    invocation.screen.line("\nFor any other sender that signs with an HMAC, run `hookgate init hmac`.");
     invocation.screen.value(&found.into_iter().map(facts::value).collect());
     Ok(())
 }
 
 /// Whether the provider's name, title, signature and warnings contain every word of the query.
-fn is_meant(provider: &Provider, query: &[String]) -> bool {
+fn matches_query(provider: &Provider, query: &[String]) -> bool {
     let warnings: Vec<&str> = provider.warnings().iter().map(|warning| warning.as_str()).collect();
     let text = format!("{} {} {} {}", provider.name, provider.title, provider.scheme, warnings.join(" "));
     let text = text.to_ascii_lowercase();
@@ -91,10 +91,10 @@ fn is_meant(provider: &Provider, query: &[String]) -> bool {
 }
 
 /// Lists only the warnings about weaknesses that let an attacker forge events. `providers show` lists all warnings.
-fn worst(provider: &Provider) -> String {
-    let makes_up =
+fn forgery_warnings(provider: &Provider) -> String {
+    let allows_forgery =
         |warning: &Warning| matches!(warning, Warning::SecretInRequest | Warning::SecretInUrl | Warning::BodyNotSigned);
-    provider.warnings().into_iter().filter(makes_up).map(Warning::as_str).collect::<Vec<_>>().join(", ")
+    provider.warnings().into_iter().filter(allows_forgery).map(Warning::as_str).collect::<Vec<_>>().join(", ")
 }
 
 fn show(invocation: &Invocation, provider: &Provider) {
@@ -124,7 +124,7 @@ mod tests {
     fn a_query_finds_by_name_signature_and_warning() {
         let found = |query: &str| -> Vec<&str> {
             let query: Vec<String> = query.split_whitespace().map(str::to_owned).collect();
-            ALL.iter().filter(|provider| is_meant(provider, &query)).map(|provider| provider.name).collect()
+            ALL.iter().filter(|provider| matches_query(provider, &query)).map(|provider| provider.name).collect()
         };
         assert_eq!(found("").len(), ALL.len());
         assert!(found("GitHub").contains(&"github"));
