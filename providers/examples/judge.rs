@@ -1,5 +1,6 @@
-//! Signs and verifies for a program in another language: one JSON command a line on standard input, one JSON answer a
-//! line on standard output. `tests/interop/` compares these answers with those of the providers' own packages.
+//! Signs and verifies for a program in another language: it reads one JSON command per line from standard input, and
+//! writes one JSON result per line to standard output. `tests/interop/` compares these answers with those of the
+//! providers' own packages.
 //!
 //! ```json
 //! {"op":"sign","provider":"stripe","secrets":["whsec_x"],"method":"POST","url":"https://example.com/","headers":[],"body":"e30=","id":"evt_1","now":1764500000}

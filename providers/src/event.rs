@@ -8,7 +8,8 @@ use crate::json::document::{Document, Keys};
 use crate::view::{self, Plan, Values, View};
 use crate::{Events, Locate, Provider, Reject, Repeated, Request, fingerprint, json, scheme};
 
-/// The most events of one request. Each costs rows, and all of them are recorded before the request is answered.
+/// The maximum number of events in one request. Each event needs database rows, and all of them are recorded before the
+/// request is answered.
 pub const MAX_EVENTS: usize = 25_000;
 
 /// An event of a verified request, with the values that its provider sends for it.

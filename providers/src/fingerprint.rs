@@ -1,4 +1,5 @@
-//! Fingerprints tell copies from conflicts: two events with one id are copies if their fingerprints are equal.
+//! Fingerprints distinguish duplicates from conflicts. Two events with the same id are duplicates if their fingerprints
+//! are equal.
 //!
 //! Some providers change a counter in each retry. Their documents are hashed without it, and independently of white space and the
 //! order of keys. Numbers are compared as written: `1.0` differs from `1`, and no digit is lost. If a key is repeated, its last

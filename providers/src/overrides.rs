@@ -38,7 +38,7 @@ pub enum OverrideError {
     Unreadable {
         /// The setting.
         field: &'static str,
-        /// Why.
+        /// The reason for the error.
         source: LocateError,
     },
     /// The value would not recognise duplicates.
@@ -46,7 +46,7 @@ pub enum OverrideError {
     NotADedupKey {
         /// The location.
         locate: Locate,
-        /// Why.
+        /// The reason for the error.
         reason: Reason,
     },
     /// An empty list.

@@ -59,7 +59,7 @@ mod tests {
         [Locate::Json(pointer)]
     }
 
-    fn look(body: &str, pointers: &[Option<&str>], places: &[Places<'_>]) -> Vec<Vec<Placed>> {
+    fn locate_in(body: &str, pointers: &[Option<&str>], places: &[Places<'_>]) -> Vec<Vec<Placed>> {
         let headers = Headers::new();
         let request = Request { method: "POST", url: "/in/x?tenant=7", headers: &headers, body: body.as_bytes() };
         place(&Provider::DEFAULT, &request, pointers, places)
@@ -73,7 +73,7 @@ mod tests {
             Places { ordering_key: &id, version: &id },
             Places { ordering_key: &[Locate::Query("tenant")], version: &[] },
         ];
-        let found = look(r#"{"id": "evt_1", "rev": 12, "data": {"customer": "cus_9"}}"#, &[None], &places);
+        let found = locate_in(r#"{"id": "evt_1", "rev": 12, "data": {"customer": "cus_9"}}"#, &[None], &places);
         let placed = |key: &str, version| Placed { ordering_key: Some(key.into()), version };
         assert_eq!(found, [[placed("cus_9", Some(12)), placed("evt_1", None), placed("7", None)]]);
     }
@@ -83,7 +83,7 @@ mod tests {
         let (key, version) = (at("/links/a~1b"), at("/n"));
         let places = [Places { ordering_key: &key, version: &version }];
         let body = r#"{"events": [{"n": 1}, {"n": 2, "links": {"a/b": "MD"}}], "n": 9}"#;
-        let found = look(body, &[Some("/events/0"), Some("/events/1"), Some("/events/7")], &places);
+        let found = locate_in(body, &[Some("/events/0"), Some("/events/1"), Some("/events/7")], &places);
         assert_eq!(found[0], [Placed { ordering_key: None, version: Some(1) }]);
         assert_eq!(found[1], [Placed { ordering_key: Some("MD".into()), version: Some(2) }]);
         assert_eq!(found[2], [Placed::default()], "an element that is not there has nothing");
@@ -92,6 +92,9 @@ mod tests {
     #[test]
     fn what_is_no_json_has_nothing_and_harms_nothing() {
         let key = at("/id");
-        assert_eq!(look("not json", &[None], &[Places { ordering_key: &key, version: &key }]), [[Placed::default()]]);
+        assert_eq!(
+            locate_in("not json", &[None], &[Places { ordering_key: &key, version: &key }]),
+            [[Placed::default()]]
+        );
     }
 }

@@ -33,7 +33,8 @@ pub struct Provider {
     pub delivery_id: &'static [Locate],
     /// Other values that must be equal for two requests with the same delivery id to be copies.
     pub dedup_scope: &'static [Locate],
-    /// Whether the delivery id identifies one event. If so, another body under a known id is a conflict.
+    /// Whether the delivery id identifies one event. If so, a request with a known id and a different body is a
+    /// conflict.
     pub id_names: IdNames,
     /// Beginnings of the ids that the provider's test button sends every time. They can't be used to recognise copies. See
     /// [`Provider::is_test_id`].
@@ -102,11 +103,11 @@ impl TypeSign {
 /// The kind of thing that a delivery id identifies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum IdNames {
-    /// A single event, according to this page of the provider (`""`: according to the source's own settings). Another body under a
-    /// known id is a conflict.
+    /// A single event, according to this page of the provider (`""`: according to the source's own settings). A request
+    /// with a known id and a different body is a conflict.
     Event(&'static str),
-    /// Something other than one event, such as a message, a ticket or a batch, or the provider promises nothing. Another body
-    /// under a known id is another event.
+    /// Something other than one event, such as a message, a ticket or a batch, or the provider promises nothing. A
+    /// request with a known id and a different body is a new event.
     Object,
 }
 

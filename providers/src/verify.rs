@@ -6,7 +6,7 @@ use crate::scheme::{Clock, Stop};
 use crate::view::View;
 use crate::{Event, KeyRequest, Keys, Provider, Reject, Reply, Request, Secret, event};
 
-/// Most live secrets of one source. Each one costs a hash of the body.
+/// The maximum number of live secrets of one source. Each one costs a hash of the body.
 pub const MAX_SECRETS: usize = 16;
 
 /// The kind of an accepted request.

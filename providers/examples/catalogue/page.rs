@@ -173,7 +173,7 @@ fn answer(provider: &Provider) -> String {
     format!("{}{body}, within {}{refusal}", provider.reply.status, span(provider.ack_deadline))
 }
 
-/// A handshake in words: when, what proves it, and the answer.
+/// Describes how hookgate recognizes a handshake, authenticates it and responds to it.
 fn describe_handshake(handshake: &Handshake) -> String {
     let when: Vec<_> = handshake.when.iter().map(condition).collect();
     let proof = match handshake.proof {

@@ -13,7 +13,7 @@ use serde_json::Value;
 use crate::secrets::secret_for;
 use crate::vector::{Vector, provider_name};
 
-/// Where this crate means to differ from what a vector states, and why.
+/// The intentional differences between this crate and the vectors, each with its reason.
 const DEVIATIONS: &[(&str, &str)] = &[
     ("bitbucket-cloud/-/valid", "that X-Request-UUID survives a retry is not documented: no delivery id"),
     ("bitbucket-server/-/valid", "X-Request-Id is new for each request: no delivery id"),
@@ -47,11 +47,11 @@ const DEVIATIONS: &[(&str, &str)] = &[
 /// The results of the runs so far.
 #[derive(Default)]
 pub(crate) struct Outcome {
-    /// How many vectors were run or could have been.
+    /// The number of vectors, including skipped ones.
     pub(crate) vectors: usize,
     /// How many differ as [`DEVIATIONS`] says.
     pub(crate) deviating: usize,
-    /// A line for each that differs.
+    /// A message for each vector with an unexpected result.
     pub(crate) differing: Vec<String>,
     /// Unknown providers, each with its number of vectors.
     pub(crate) unknown: BTreeMap<String, usize>,
@@ -101,7 +101,7 @@ impl Outcome {
         }
     }
 
-    /// Whether everything was known and as stated.
+    /// Whether all providers were known and all results matched the vectors.
     pub(crate) fn is_clean(&self) -> bool {
         self.differing.is_empty() && self.unknown.is_empty()
     }
@@ -130,7 +130,7 @@ impl Vector {
             && let Some(text) = secret_for(provider, "vector")
             && let Ok(secret) = Secret::new(text.as_str())
         {
-            // Signed handshakes are listed without a secret: what they pin is the answer, so they get a signature here.
+            // Signed handshakes are listed without a secret, because they only test the response. They are signed here.
             let with_token = format!("{url}{}token={text}", if url.contains('?') { '&' } else { '?' });
             for candidate in [url.clone(), with_token] {
                 let unsigned = Unsigned { method, url: &candidate, headers: &headers, body: &body, id: "vector", now };
@@ -264,7 +264,7 @@ fn differs(what: &str, same: bool) -> Result<(), String> {
 /// A version as the crate should have read it.
 fn number(text: &str) -> Option<i64> {
     let date = || chrono::DateTime::parse_from_rfc3339(text).ok().map(|time| time.timestamp_micros());
-    // Without a zone, or with its name behind it: UTC.
+    // A time without a zone, or followed by the zone's name, is read as UTC.
     let plain = text.trim_end_matches(" UTC").replace('T', " ");
     let zoneless = || chrono::NaiveDateTime::parse_from_str(&plain, "%Y-%m-%d %H:%M:%S%.f").ok();
     text.parse().ok().or_else(date).or_else(|| zoneless().map(|time| time.and_utc().timestamp_micros()))

@@ -1,4 +1,4 @@
-//! A vector as it stands in its file, and the source it describes: secrets, keys, and what fetching a key would give.
+//! Parses a test vector and derives its source's secrets, keys and responses to key fetches.
 
 use std::collections::BTreeMap;
 
@@ -121,7 +121,8 @@ impl Vector {
         }
     }
 
-    /// The key as one more secret of a source that fetches none; `None`: this provider's is never fetched.
+    /// Returns the key as an extra secret, for a source that does not fetch keys. Returns `None` if this provider's key
+    /// is never fetched.
     pub(crate) fn given_key(&self) -> Option<Secret> {
         self.meant()?;
         let key = self.key.as_ref()?;

@@ -1,4 +1,4 @@
-//! Any form: fields, signed pairs, what PHP makes of them.
+//! Fuzzes form handling: field lookup, signed name-value pairs and PHP serialization.
 #![no_main]
 
 use hookgate_providers::{Headers, Request, Secret, Unsigned, find, sign, verify};

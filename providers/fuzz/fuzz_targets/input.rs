@@ -1,4 +1,4 @@
-//! Makes requests of bytes.
+//! Builds requests from the fuzzer's input bytes.
 
 use hookgate_providers::{ALL, Headers, Provider, Request};
 
@@ -21,7 +21,7 @@ impl<'i> Input<'i> {
         *first
     }
 
-    /// Up to 255 bytes, their number first.
+    /// Reads a length byte, and then up to that many bytes.
     pub fn piece(&mut self) -> &'i [u8] {
         let length = usize::from(self.byte()).min(self.0.len());
         let (piece, rest) = self.0.split_at(length);
@@ -53,7 +53,7 @@ impl<'i> Input<'i> {
         headers
     }
 
-    /// A request with everything that is left as its body.
+    /// Builds a request whose body is the rest of the input.
     pub fn request(self, url: &'i str, headers: &'i Headers) -> Request<'i> {
         Request { method: "POST", url, headers, body: self.0 }
     }

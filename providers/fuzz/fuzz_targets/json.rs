@@ -1,4 +1,5 @@
-//! Any JSON: the same values are found with and without what is volatile, and a copy with other white space is a copy.
+//! Fuzzes JSON handling. Volatile fields must not affect which values are found, and white space must not affect
+//! duplicate detection.
 #![no_main]
 
 use hookgate_providers::scheme::{Scheme, Token};

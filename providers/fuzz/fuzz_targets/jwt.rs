@@ -1,4 +1,4 @@
-//! Any token: header and claims of any bytes, signed right or not at all.
+//! Fuzzes JWT verification with arbitrary headers and claims, with and without a valid signature.
 #![no_main]
 
 use base64::Engine;

@@ -1,4 +1,4 @@
-//! Locations as people write them, and any document in which they are looked for.
+//! Fuzzes the parsing of configured locations, and their lookup in arbitrary documents.
 #![no_main]
 
 #[path = "input.rs"]

@@ -1,4 +1,4 @@
-//! Any request, to any provider: nothing panics, and nobody's signature is right.
+//! Fuzzes every provider with arbitrary requests. Verification must never panic or accept a signature.
 #![no_main]
 
 #[path = "input.rs"]

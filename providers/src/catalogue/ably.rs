@@ -1,4 +1,4 @@
-//! Ably. HMAC-SHA256 of the body in base64. The secret is the API key, `NAME:SECRET`.
+//! Ably signs with an HMAC-SHA256 of the body in base64. The secret is the API key, `NAME:SECRET`.
 //! <https://ably.com/docs/platform/integrations/webhooks>
 
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Acuity Scheduling. HMAC-SHA256 of the form body in base64, keyed with the API key.
+//! Acuity Scheduling signs with an HMAC-SHA256 of the form body in base64, keyed with the API key.
 //! <https://developers.acuityscheduling.com/docs/webhooks>
 
 use crate::locate::Locate::{Form, Header};

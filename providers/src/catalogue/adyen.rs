@@ -1,8 +1,8 @@
 //! Adyen. Platform webhooks: HMAC-SHA256 of the body. Standard webhooks: an HMAC inside each item, over eight of its fields. The key is hex.
 //! <https://docs.adyen.com/development-resources/webhooks/verify-hmac-signatures>
 //!
-//! - In a standard webhook only reference, original reference, account, merchant reference, amount, event code and
-//!   success are protected: fetch anything else that matters.
+//! - In a standard webhook, the signature covers only the reference, original reference, account, merchant reference,
+//!   amount, event code and success flag. Fetch any other important value from the API.
 //! - The rest of a standard webhook is not signed: anyone who sees one request can change it and keep the signatures.
 //! - In a platform webhook, `data.id` is the transfer, and all its updates share it. `data.sequenceNumber` counts them:
 //!   <https://github.com/Adyen/adyen-openapi> (BalancePlatformTransferNotification). Other platform webhooks have no number, and

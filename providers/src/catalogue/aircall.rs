@@ -1,4 +1,4 @@
-//! Aircall. No signature: the webhook's token is in the body.
+//! Aircall. Requests are not signed. The webhook's token is in the body.
 //! <https://developer.aircall.io/api-references/#webhooks>
 
 use std::time::Duration;

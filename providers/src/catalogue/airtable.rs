@@ -1,4 +1,4 @@
-//! Airtable. HMAC-SHA256 of the body in hex; the key is base64.
+//! Airtable signs with an HMAC-SHA256 of the body in hex; the key is base64.
 //! <https://airtable.com/developers/web/api/webhooks-overview>
 
 use std::time::Duration;

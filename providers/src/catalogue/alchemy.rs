@@ -1,4 +1,4 @@
-//! Alchemy. HMAC-SHA256 of the body in hex.
+//! Alchemy signs with an HMAC-SHA256 of the body in hex.
 //! <https://www.alchemy.com/docs/reference/notify-api-quickstart>
 
 use crate::locate::Locate::{Header, Json};

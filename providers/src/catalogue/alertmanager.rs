@@ -1,4 +1,5 @@
-//! Prometheus Alertmanager. No signature: Basic, or the whole `Authorization` value as the secret (`Bearer …`).
+//! Prometheus Alertmanager. Requests are not signed. Use HTTP Basic, or the whole `Authorization` value as the secret
+//! (`Bearer …`).
 //! <https://prometheus.io/docs/alerting/latest/configuration/#webhook_config>
 
 use crate::locate::Locate::{Header, Json};

@@ -1,4 +1,5 @@
-//! Alloy. HMAC-SHA256 of the body in base64, bare in `Authorization`, if that method was chosen.
+//! Alloy signs with an HMAC-SHA256 of the body in base64, sent in `Authorization` without a prefix, if that method was
+//! chosen.
 //! <https://developer.alloy.com/public/docs/webhooks>
 //!
 //! - Retries: <https://developer.alloy.com/public/docs/retry-logic-and-webhook-logs>

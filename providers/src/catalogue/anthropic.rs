@@ -1,4 +1,4 @@
-//! Anthropic. Standard Webhooks.
+//! Anthropic signs with Standard Webhooks.
 //! <https://platform.claude.com/docs/>
 
 use std::time::Duration;

@@ -1,8 +1,8 @@
 //! Your own services and agents. They post commands with a bearer token and an `Idempotency-Key`.
 //! <https://github.com/hookgate/hookgate/blob/main/docs/IDEMPOTENCY.md>
 //!
-//! - The path behind the source's name is the event type. Without one, `type` in the body is.
-//! - A key counts only within its caller and its operation. The gateway reads it, because it knows both.
+//! - The URL path after the source's name is the event type. If there is no such path, the body's `type` field is used.
+//! - An idempotency key is scoped to its caller and its operation. The gateway reads the key, because it knows both.
 //! - **Nothing is signed**: anyone who has the token can send anything.
 
 use std::time::Duration;
@@ -33,7 +33,8 @@ pub(super) const PROVIDER: Provider = Provider {
 };
 
 impl Provider {
-    /// Whether requests are commands of the user's own services. Such a sender chooses its keys, and is told what is wrong.
+    /// Whether requests are commands of the user's own services. Such a sender chooses its idempotency keys and gets
+    /// detailed error responses.
     pub fn takes_commands(&self) -> bool {
         self.name == PROVIDER.name
     }

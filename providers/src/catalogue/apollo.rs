@@ -1,4 +1,4 @@
-//! Apollo.io (phone numbers that arrive later). No signature: put `?token=…` in `webhook_url`.
+//! Apollo.io (phone numbers that arrive later). Requests are not signed, so put `?token=…` in `webhook_url`.
 //! <https://docs.apollo.io/reference/people-enrichment>
 //!
 //! - No scheme was found in Apollo's documentation; the fields of the body are unverified.

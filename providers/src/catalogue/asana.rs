@@ -1,7 +1,7 @@
-//! Asana. HMAC-SHA256 of the body in hex. The secret comes in the handshake, as `X-Hook-Secret`.
+//! Asana signs with an HMAC-SHA256 of the body in hex. The secret comes in the handshake, as `X-Hook-Secret`.
 //! <https://developers.asana.com/docs/webhooks-guide>
 //!
-//! - The handshake is answered with the secret it carries, which is the source's from then on.
+//! - The response to the handshake echoes the secret, which then becomes the source's secret.
 
 use std::time::Duration;
 

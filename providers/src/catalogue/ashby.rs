@@ -1,7 +1,7 @@
-//! Ashby. HMAC-SHA256 of the body in hex behind `sha256=`.
+//! Ashby signs with an HMAC-SHA256 of the body in hex after the prefix `sha256=`.
 //! <https://developers.ashbyhq.com/docs/authenticating-webhooks>
 //!
-//! - `webhookActionId` is the same on each try: <https://developers.ashbyhq.com/docs/common-payload-data>
+//! - `webhookActionId` is the same on each attempt: <https://developers.ashbyhq.com/docs/common-payload-data>
 
 use crate::locate::Locate::{Header, Json};
 use crate::scheme::{Scheme, Signed};

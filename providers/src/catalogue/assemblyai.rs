@@ -1,4 +1,5 @@
-//! AssemblyAI. No signature: the header named in `webhook_auth_header_name`; name it `X-Webhook-Secret`.
+//! AssemblyAI. Requests are not signed. The secret is sent in a header: set `webhook_auth_header_name` to
+//! `X-Webhook-Secret`.
 //! <https://www.assemblyai.com/docs/deployment/webhooks>
 
 use std::time::Duration;

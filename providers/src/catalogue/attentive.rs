@@ -1,4 +1,4 @@
-//! Attentive. HMAC-SHA256 of the body in hex.
+//! Attentive signs with an HMAC-SHA256 of the body in hex.
 //! <https://docs.attentive.com/docs/create-and-manage-webhooks>
 //!
 //! - Second-hand: implementations agree on hex, some copies show base64. Confirm with a test event.

@@ -1,4 +1,4 @@
-//! Attio. HMAC-SHA256 of the body in hex, under a current and an older header name.
+//! Attio signs with an HMAC-SHA256 of the body in hex, under a current and an older header name.
 //! <https://docs.attio.com/rest-api/guides/webhooks>
 
 use crate::locate::Locate::{Header, Join, Json};

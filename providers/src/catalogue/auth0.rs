@@ -1,4 +1,5 @@
-//! Auth0. No signature: the whole `Authorization` value is the secret (`Bearer …` where that is what was set).
+//! Auth0. Requests are not signed. The whole `Authorization` value is the secret (`Bearer …` where that is what was
+//! set).
 //! <https://auth0.com/docs/customize/log-streams/custom-log-streams>
 
 use std::time::Duration;

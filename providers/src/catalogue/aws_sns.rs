@@ -1,15 +1,15 @@
-//! Amazon SNS. RSA with SHA-1 or SHA-256 over the message's fields, the signature among them; the key is the certificate
-//! that the message names, fetched from SNS's own hosts.
+//! Amazon SNS signs with RSA with SHA-1 or SHA-256 over the message's fields, the signature among them; the key is the
+//! certificate that the message names, fetched from SNS's own hosts.
 //! <https://docs.aws.amazon.com/sns/latest/dg/sns-verify-signature-of-message.html>
 //!
-//! - AWS signs for everybody's topics: the source's secrets are the ARNs of the topics that may come in.
+//! - AWS signs messages from every account's topics, so the source's secrets list the ARNs of the accepted topics.
 //! - A subscription takes effect when the URL in its confirmation is visited. That message is signed like the others,
-//!   and the URL has to be SNS's. The confirmation of an end of subscription also holds such a URL, which would undo it:
-//!   it is answered and not visited.
+//!   and the URL has to be SNS's. An unsubscribe confirmation also contains such a URL, which would subscribe again.
+//!   hookgate responds to that message without fetching the URL.
 //! - "Raw message delivery" takes the signature away: leave it off.
 //! - All fields of the body except `UnsubscribeURL` are signed. The JSON around them and the headers are not.
 //! - Each partition of AWS has its own domain, and all of them are known (`pinned.rs`).
-//! - Use topics with `SignatureVersion` 2: 1 means SHA-1.
+//! - Use topics with `SignatureVersion` 2, because version 1 uses SHA-1.
 
 use std::time::Duration;
 

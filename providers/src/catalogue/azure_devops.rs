@@ -1,4 +1,4 @@
-//! Azure DevOps. No signature: HTTP Basic.
+//! Azure DevOps. Requests are not signed and use HTTP Basic authentication.
 //! <https://learn.microsoft.com/en-us/azure/devops/service-hooks/services/webhooks>
 //!
 //! - The `resource.id` of an updated work item is that of the update. The item itself is in `revision`:

@@ -1,8 +1,9 @@
-//! Azure Event Grid. No signature: put `?code=…` in the endpoint URL.
+//! Azure Event Grid. Requests are not signed, so put `?code=…` in the endpoint URL.
 //! <https://learn.microsoft.com/en-us/azure/event-grid/webhook-event-delivery>
 //!
 //! - The validation is answered only when the URL holds the secret.
-//! - With the CloudEvents schema an OPTIONS request asks instead; only Event Grid's own origin is allowed.
+//! - With the CloudEvents schema, the validation is an OPTIONS request instead. Only Event Grid's own origin is
+//!   allowed.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
-//! BigCommerce. Standard Webhooks, keyed with the text of the app's client secret.
+//! BigCommerce signs with Standard Webhooks, keyed with the text of the app's client secret.
 //! <https://developer.bigcommerce.com/docs/integrations/webhooks>
 //!
-//! - Eleven retries, the last a little over 48 hours after the first try. `hash` tells copies:
+//! - BigCommerce retries eleven times over a little more than 48 hours. `hash` identifies duplicates:
 //!   <https://github.com/bigcommerce/docs/blob/main/docs/api-docs/webhooks/about-webhooks.mdx>
 
 use std::time::Duration;

@@ -1,8 +1,9 @@
-//! Bitbucket Cloud. HMAC-SHA256 of the body in `X-Hub-Signature`, the name GitHub uses for SHA-1.
+//! Bitbucket Cloud signs with an HMAC-SHA256 of the body in `X-Hub-Signature`, the name GitHub uses for SHA-1.
 //! <https://support.atlassian.com/bitbucket-cloud/docs/manage-webhooks/>
 //!
-//! - No page of Atlassian says whether a retry keeps `X-Request-UUID`, so it is no id here. Events of a pull request are recognised by
-//!   their name and the time of its last change. A push has no time, so a retry of it is handled again.
+//! - No page of Atlassian says whether a retry keeps `X-Request-UUID`, so that header is not used as the id. Events of
+//!   a pull request are recognised by their name and the time of its last change. A push has no time, so a retry of it
+//!   is handled again.
 
 use std::time::Duration;
 

@@ -1,14 +1,14 @@
-//! Bitbucket Data Center. HMAC-SHA256 of the body in `X-Hub-Signature`.
+//! Bitbucket Data Center signs with an HMAC-SHA256 of the body in `X-Hub-Signature`.
 //! <https://confluence.atlassian.com/bitbucketserver/manage-webhooks-938025878.html>
 //!
-//! - `X-Request-Id` is new for each request: no delivery id.
+//! - `X-Request-Id` is new for each request, so it cannot be the delivery id.
 //! - The body repeats the event's name, so it is read where it is signed:
 //!   <https://confluence.atlassian.com/bitbucketserver0816/event-payload-1333334207.html>
 //! - Events of a pull request name their repository inside the pull request only. Comments and approvals leave its `updatedDate`
 //!   unchanged, so the event's own `date` tells which is newer.
-//! - The test of a connection (`diagnostics:ping`) is answered and carries nothing. That it may come unsigned is second-hand,
-//!   so both forms are answered.
-//! - The page names no retries. By default, Bitbucket also skips events while 250 requests are in flight.
+//! - The connection test (`diagnostics:ping`) contains no event. Third parties report that it may be unsigned, so
+//!   hookgate responds to it with or without a signature.
+//! - The documentation mentions no retries. By default, Bitbucket also skips events while 250 requests are in flight.
 
 use crate::handshake::{Answer, Handshake, Proof, When};
 use crate::locate::Locate::{Header, Join, Json};

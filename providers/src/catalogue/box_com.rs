@@ -1,7 +1,7 @@
-//! Box. HMAC-SHA256 of the body and then the time (RFC 3339), one for each of two keys.
+//! Box signs with an HMAC-SHA256 of the body and then the time (RFC 3339), one for each of two keys.
 //! <https://developer.box.com/guides/webhooks/v2/signatures-v2/>
 //!
-//! - Give both keys as secrets; either signature may match under either.
+//! - Give both keys as secrets; each signature is checked against both.
 //! - The body is signed as sent, with its escapes.
 
 use crate::locate::Locate::{Header, Json};

@@ -1,11 +1,14 @@
-//! Braintree. HMAC-SHA1 of the form field `bt_payload`, keyed with the SHA-1 of the private key. The secret is `PUBLIC_KEY:PRIVATE_KEY`.
+//! Braintree signs with an HMAC-SHA1 of the form field `bt_payload`, keyed with the SHA-1 of the private key. The
+//! secret is `PUBLIC_KEY:PRIVATE_KEY`.
 //! <https://developer.paypal.com/braintree/docs/guides/webhooks/parse>
 //!
 //! - A form may hold signatures of several keys; only the one under our public key counts.
-//! - The payload is XML in base64 and is not looked into, so no type is found. It names what happened, to what and when, so its hash is
-//!   the id. No page says whether a retry has the same payload. If it does not, it is handled again.
+//! - The payload is XML in base64 and is not parsed, so no type is found. It contains the event type, the object and
+//!   the time, so its hash is the id. The documentation does not say whether a retry has the same payload. If it does
+//!   not, it is handled again.
 //! - Any 2xx within 30 seconds counts as success. Retries end after 24 hours, in the sandbox after 3.
-//! - The URL is checked with a challenge whose answer is signed with the same key, so only short hex is answered.
+//! - The URL is checked with a challenge whose answer is signed with the same key, so hookgate accepts only short hex
+//!   strings as challenges.
 //! - Only the field `bt_payload` is signed, which holds the whole notification; other fields of the form are not
 //!   signed.
 //! - The sample follows

@@ -1,4 +1,5 @@
-//! Braze Currents (custom HTTP connector). No signature: the whole `Authorization` value as the secret (`Bearer …`).
+//! Braze Currents (custom HTTP connector). Requests are not signed. The whole `Authorization` value is the secret
+//! (`Bearer …`).
 //! <https://www.braze.com/docs/partners/data_and_infrastructure_agility/custom_http_connector>
 //!
 //! - Second-hand: the envelope was read from notes on Braze's page. Without a token nothing is accepted.

@@ -1,4 +1,5 @@
-//! Brevo. No signature: Basic in the URL, or the whole `Authorization` value as the secret (`Bearer …`).
+//! Brevo. Requests are not signed. Use HTTP Basic credentials in the URL, or the whole `Authorization` value as the
+//! secret (`Bearer …`).
 //! <https://developers.brevo.com/docs/secure-webhooks>
 //!
 //! - Retries: <https://developers.brevo.com/docs/retry-mechanism>

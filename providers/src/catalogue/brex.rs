@@ -1,4 +1,4 @@
-//! Brex. Standard Webhooks.
+//! Brex signs with Standard Webhooks.
 //! <https://developer.brex.com/docs/webhooks/>
 
 use std::time::Duration;

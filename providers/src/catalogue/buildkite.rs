@@ -1,7 +1,9 @@
-//! Buildkite. HMAC-SHA256 of time and body, or the token as it is, by the webhook's setting.
+//! Buildkite signs with an HMAC-SHA256 of the timestamp and the body, or sends the plain token, depending on the
+//! webhook's settings.
 //! <https://buildkite.com/docs/apis/webhooks>
 //!
-//! - Events have no id, and no page says that Buildkite sends one again: <https://buildkite.com/docs/apis/webhooks/pipelines>
+//! - Events have no id, and the documentation does not say that Buildkite sends one again:
+//!   <https://buildkite.com/docs/apis/webhooks/pipelines>
 
 use crate::handshake::{Answer, Handshake, Proof, When};
 use crate::locate::Locate::{Header, Json, Pair};

@@ -1,4 +1,4 @@
-//! Cal.com. HMAC-SHA256 of the body in hex.
+//! Cal.com signs with an HMAC-SHA256 of the body in hex.
 //! <https://cal.com/docs/developing/guides/automation/webhooks>
 
 use crate::locate::Locate::{Header, Join, Json};

@@ -1,7 +1,7 @@
-//! Calendly. HMAC-SHA256 of time and body.
+//! Calendly signs with an HMAC-SHA256 of the timestamp and the body.
 //! <https://developer.calendly.com/api-docs/webhook-signatures>
 //!
-//! - Events have no id: kind, invitee and the time at which the webhook was made tell a retry from another event.
+//! - Events have no id, so retries are detected by the event type, the invitee and the creation time.
 
 use std::time::Duration;
 

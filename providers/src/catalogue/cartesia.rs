@@ -1,4 +1,4 @@
-//! Cartesia (Line agents). No signature: the secret in a header.
+//! Cartesia (Line agents). Requests are not signed. A header contains the secret.
 //! <https://docs.cartesia.ai/agents/webhooks>
 
 use crate::locate::Locate::{Header, Json};

@@ -1,8 +1,10 @@
-//! Chargebee. No signature: HTTP Basic.
+//! Chargebee. Requests are not signed and use HTTP Basic authentication.
 //! <https://www.chargebee.com/docs/2.0/webhook_settings.html>
 //!
-//! - The API's documentation counts any 2xx as success, an article of the support only 200, so the answer is 200.
-//! - The id is the event's. The last retry comes 3 days and 7 hours after it: <https://apidocs.chargebee.com/docs/api/events>
+//! - The API's documentation counts any 2xx as success, but a support article accepts only 200. hookgate therefore
+//!   responds with 200.
+//! - The id identifies the event. The last retry comes 3 days and 7 hours after the event:
+//!   <https://apidocs.chargebee.com/docs/api/events>
 //! - `webhook_status` and `webhooks` tell how the deliveries went, so they change between tries.
 
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Chatwoot. HMAC-SHA256 of time and body.
+//! Chatwoot signs with an HMAC-SHA256 of the timestamp and the body.
 //! <https://www.chatwoot.com/hc/user-guide/articles/1677693021-how-to-use-webhooks>
 
 use crate::locate::Locate::{Header, Json};

@@ -1,4 +1,4 @@
-//! Checkout.com. HMAC-SHA256 of the body in hex.
+//! Checkout.com signs with an HMAC-SHA256 of the body in hex.
 //! <https://www.checkout.com/docs/developer-resources/webhooks>
 
 use std::time::Duration;

@@ -1,7 +1,8 @@
-//! CircleCI. HMAC-SHA256 of the body in hex, under `v1` in a list of versions.
+//! CircleCI signs with an HMAC-SHA256 of the body in hex, under `v1` in a list of versions.
 //! <https://circleci.com/docs/guides/integration/outbound-webhooks/>
 //!
-//! - Requests may be duplicated, and `id` tells copies. How often and for how long CircleCI sends again is not documented.
+//! - Requests may be duplicated, and `id` identifies duplicates. How often and for how long CircleCI sends again is not
+//!   documented.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Clerk. Standard Webhooks under the names Svix gave the headers.
+//! Clerk signs with Standard Webhooks, using Svix's header names.
 //! <https://clerk.com/docs/webhooks/overview>
 //!
 //! - Only headers with the same prefix as the signature's are read: names are never mixed.

@@ -1,4 +1,4 @@
-//! ClickUp. HMAC-SHA256 of the body in hex.
+//! ClickUp signs with an HMAC-SHA256 of the body in hex.
 //! <https://developer.clickup.com/docs/webhooksignature>
 
 use crate::locate::Locate::{Header, Join, Json};

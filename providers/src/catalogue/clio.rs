@@ -1,7 +1,7 @@
-//! Clio Manage. HMAC-SHA256 of the body in hex. The secret comes in the handshake, as `X-Hook-Secret`.
+//! Clio Manage signs with an HMAC-SHA256 of the body in hex. The secret comes in the handshake, as `X-Hook-Secret`.
 //! <https://docs.developers.clio.com/guides/clio-manage/webhooks/>
 //!
-//! - The handshake is answered with the secret it carries, which is the source's from then on.
+//! - The response to the handshake echoes the secret, which then becomes the source's secret.
 
 use crate::handshake::{Answer, Handshake, Proof, When};
 use crate::locate::Locate::{Header, Json};

@@ -1,11 +1,11 @@
-//! CloudEvents over HTTP, from any sender: one event in the body, one in headers and body, or a batch. A shared token in
-//! `Authorization: Bearer` or, where the sender can do no better, in `?access_token=`.
+//! CloudEvents over HTTP, from any sender: one event in the body, one in headers and body, or a batch. A shared token
+//! in `Authorization: Bearer` or, if the sender cannot set that header, in `?access_token=`.
 //! <https://github.com/cloudevents/spec/blob/main/cloudevents/http-webhook.md>
 //!
-//! - The handshake (`OPTIONS`) is answered for the origins that are secrets of the source: `verify:ORIGIN`, with the
-//!   number of requests a minute it may make behind it, or `verify:*`.
+//! - The handshake (`OPTIONS`) succeeds for origins that are listed in the source's secrets. Write `verify:ORIGIN`,
+//!   optionally followed by the allowed requests per minute, or `verify:*` for any origin.
 //! - **Nothing is signed**: anyone who has the token can send anything.
-//! - The token in both places is refused, as the specification wants.
+//! - A request with a token in both places is refused, as the specification requires.
 
 use crate::handshake::{Answer, Handshake, Proof, When};
 use crate::locate::Locate::{Header, Join, Json, Query};

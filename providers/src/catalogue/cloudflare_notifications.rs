@@ -1,4 +1,4 @@
-//! Cloudflare Notifications. No signature: the secret in a header.
+//! Cloudflare Notifications. Requests are not signed. A header contains the secret.
 //! <https://developers.cloudflare.com/notifications/get-started/configure-webhooks/>
 
 use crate::locate::Locate::{Header, Json};

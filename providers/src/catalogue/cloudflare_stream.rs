@@ -1,4 +1,4 @@
-//! Cloudflare Stream. HMAC-SHA256 of time and body.
+//! Cloudflare Stream signs with an HMAC-SHA256 of the timestamp and the body.
 //! <https://developers.cloudflare.com/stream/manage-video-library/using-webhooks/>
 
 use crate::locate::Locate::{Json, Pair};

@@ -1,7 +1,8 @@
 //! Cloudinary. A plain hash (SHA-1 or SHA-256, by the account's setting) of body, time and API secret.
 //! <https://cloudinary.com/documentation/notification_signatures>
 //!
-//! - Cloudinary's own library allows 2 hours and any future time; a day ahead is allowed here.
+//! - Cloudinary's own library allows 2 hours and any future time. hookgate accepts timestamps up to one day in the
+//!   future.
 
 use crate::locate::Locate::{Header, Json};
 use crate::scheme::{Algorithm, Hash, Part, Scheme, Signed, Timestamp};

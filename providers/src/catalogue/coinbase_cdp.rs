@@ -1,7 +1,7 @@
 //! Coinbase Developer Platform. Sent by Hook0: HMAC-SHA256 of time, the headers it names, and the body.
 //! <https://docs.cdp.coinbase.com/onramp/core-features/webhooks>
 //!
-//! - `v1` also signs headers; where it is, the older `v0` beside it does not count.
+//! - `v1` also signs headers. If it is present, the older `v0` signature is ignored.
 
 use crate::locate::Locate::{Json, Pair};
 use crate::scheme::{Encoding, Part, Scheme, Signed, Timestamp};

@@ -1,4 +1,4 @@
-//! Coinbase Commerce. HMAC-SHA256 of the body in hex.
+//! Coinbase Commerce signs with an HMAC-SHA256 of the body in hex.
 //! <https://docs.cdp.coinbase.com/commerce/introduction/webhooks>
 //!
 //! - The signature is the one that Coinbase's own package checks: <https://github.com/coinbase/coinbase-commerce-node>

@@ -1,12 +1,14 @@
-//! Contentful. HMAC-SHA256 of method, path, the headers it lists, and the body; 30 seconds of tolerance.
+//! Contentful signs with an HMAC-SHA256 of method, path, the headers it lists, and the body. The timestamp tolerance is
+//! 30 seconds.
 //! <https://www.contentful.com/developers/docs/webhooks/request-verification/>
 //!
 //! - The list of signed headers is itself signed.
-//! - The attempt is one of them, so each retry has another signature.
-//! - A draft that is saved has `sys.version`, what is published has `sys.revision`, which counts something else: events of one
-//!   entry are ordered by `sys.updatedAt`, which both have.
-//! - The idempotency key is the delivery id; it counts as not signed, since whether it is depends on the list. It is the same if one
-//!   action fires a webhook twice: <https://www.contentful.com/developers/changelog/idempotency-key-headers-for-webhook-requests/>
+//! - The attempt number is one of the signed headers, so each retry has another signature.
+//! - Saved drafts have `sys.version`, while published entries have `sys.revision`, a different counter. Events of one
+//!   entry are therefore ordered by `sys.updatedAt`, which both have.
+//! - The idempotency key is the delivery id. It is treated as unsigned, because the list of signed headers may not
+//!   include it. It is the same if one action fires a webhook twice:
+//!   <https://www.contentful.com/developers/changelog/idempotency-key-headers-for-webhook-requests/>
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Courier. HMAC-SHA256 of time (milliseconds) and body.
+//! Courier signs with an HMAC-SHA256 of the timestamp (in milliseconds) and the body.
 //! <https://www.courier.com/docs/platform/workspaces/outbound-webhooks>
 
 use crate::locate::Locate::{Json, Pair};

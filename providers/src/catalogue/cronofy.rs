@@ -1,4 +1,5 @@
-//! Cronofy. HMAC-SHA256 of the body in base64, one a live secret, separated by commas.
+//! Cronofy signs with an HMAC-SHA256 of the body in base64. The header has one signature per active secret, separated
+//! by commas.
 //! <https://docs.cronofy.com/developers/api/push-notifications/authentication/>
 
 use crate::locate::Locate::{Header, Json};

@@ -1,4 +1,4 @@
-//! Customer.io. HMAC-SHA256 of version, time and body.
+//! Customer.io signs with an HMAC-SHA256 of the version, the timestamp and the body.
 //! <https://docs.customer.io/integrations/data-out/connections/reporting-webhooks/>
 
 use std::time::Duration;

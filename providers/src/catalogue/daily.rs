@@ -1,4 +1,4 @@
-//! Daily. HMAC-SHA256 of time and body in base64; the key is base64.
+//! Daily signs with an HMAC-SHA256 of the timestamp and the body in base64; the key is base64.
 //! <https://docs.daily.co/reference/rest-api/webhooks>
 
 use crate::locate::Locate::{Header, Json};

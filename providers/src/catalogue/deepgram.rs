@@ -1,4 +1,4 @@
-//! Deepgram. No signature: the id of the API key in a header.
+//! Deepgram. Requests are not signed. A header contains the id of the API key.
 //! <https://developers.deepgram.com/docs/using-callbacks-to-return-transcripts-to-your-server>
 
 use std::time::Duration;

@@ -2,7 +2,7 @@
 //! <https://developers.dialpad.com/docs/event-subscriptions>
 //!
 //! - Without a secret the body is plain JSON, which is refused here.
-//! - Texts are sent again ten times in four hours, calls three times in seconds:
+//! - SMS events are retried ten times in four hours, and call events three times within seconds:
 //!   <https://developers.dialpad.com/docs/webhook-delivery-failures>
 
 use std::time::Duration;

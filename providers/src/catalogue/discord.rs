@@ -1,10 +1,12 @@
-//! Discord. Ed25519 over time and body, for interactions and webhook events. The secret is the application's public key.
+//! Discord signs with Ed25519 over the timestamp and the body, for interactions and webhook events. The secret is the
+//! application's public key.
 //! <https://docs.discord.com/developers/events/webhook-events>
 //!
-//! - Two pings: `{"type":1}` of the interactions endpoint wants `{"type":1}` back, `{"type":0}` of webhook events
-//!   wants 204 with a content type.
+//! - There are two kinds of ping. Interactions send `{"type":1}` and expect the same body back. Webhook events send
+//!   `{"type":0}` and expect 204 with a content type.
 //! - Discord sends wrongly signed requests on purpose and removes an endpoint that does not refuse them.
-//! - Webhook events have no id and are tried again for 10 minutes: kind and time, to the microsecond, make one.
+//! - Webhook events have no id and are retried for 10 minutes. hookgate builds an id from the event type and the time
+//!   in microseconds.
 //! - An entitlement or message is named in `data.id`; its later events follow the earlier ones.
 //! - Discord names no tolerance; the time is signed, so five minutes are allowed.
 

@@ -1,4 +1,4 @@
-//! Dixa. HMAC-SHA256 of time (milliseconds) and body; the key is hex.
+//! Dixa signs with an HMAC-SHA256 of the timestamp (in milliseconds) and the body; the key is hex.
 //! <https://docs.dixa.io/docs/webhooks/webhooks-security>
 
 use crate::locate::Locate::{Json, Pair};

@@ -1,8 +1,8 @@
-//! DocuSign Connect. HMAC-SHA256 of the body in base64, one numbered header a live key.
+//! DocuSign Connect signs with an HMAC-SHA256 of the body in base64. Each active key has its own numbered header.
 //! <https://developers.docusign.com/platform/webhooks/connect/hmac/>
 //!
-//! - Events have no id: envelope, event and `generatedDateTime` make one. No page of DocuSign says whether a retry keeps that time. If it
-//!   does not, a retry is handled as an event of its own.
+//! - Events have no id, so hookgate builds one from the envelope, the event type and `generatedDateTime`. No page of
+//!   DocuSign says whether a retry keeps that time. If it does not, a retry is handled as an event of its own.
 //! - Only 200 counts as success, and only if the configuration requires acknowledgement.
 //! - DocuSign's SDK names up to ten retries, at least a day apart, but no total time (`requiresAcknowledgement` in
 //!   <https://www.npmjs.com/package/docusign-esign>). Its logs, from which people resend, go back 15 days:

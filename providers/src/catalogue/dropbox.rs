@@ -1,8 +1,8 @@
-//! Dropbox. HMAC-SHA256 of the body in hex.
+//! Dropbox signs with an HMAC-SHA256 of the body in hex.
 //! <https://www.dropbox.com/developers/reference/webhooks>
 //!
-//! - A notification has no id and no time, and no page says how a retry could be told from the next change of the same accounts. So each is
-//!   handled. That costs a look at the accounts' changes, which finds nothing new.
+//! - A notification has no id and no time. Dropbox documents no way to distinguish a retry from the next change to the
+//!   same accounts, so every notification is handled. A retry only causes an extra query that finds no changes.
 
 use crate::handshake::{Answer, Handshake, Proof, When};
 use crate::locate::Locate::{Header, Json, Query};

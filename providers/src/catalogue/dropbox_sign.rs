@@ -1,10 +1,11 @@
-//! Dropbox Sign (HelloSign). HMAC-SHA256 of time and type of the event, inside a JSON document that is the field `json` of
-//! a multipart form. The key is the API key of the account, or of the app's owner.
+//! Dropbox Sign (HelloSign) signs with an HMAC-SHA256 of time and type of the event, inside a JSON document that is the
+//! field `json` of a multipart form. The key is the API key of the account, or of the app's owner.
 //! <https://developers.hellosign.com/docs/events/walkthrough/>
 //!
-//! - **The rest of the event is not signed**: anyone who sees one can send another document's under its hash. Read the
-//!   signature request again by its id.
-//! - Anything but the demanded answer counts as a failure. The test request is answered the same way, signed or not.
+//! - **The rest of the event is not signed**: anyone who captures one event can reuse its hash for an event about
+//!   another document. Read the signature request again by its id.
+//! - Any response other than the required one counts as a failure. The test request is answered the same way, signed or
+//!   not.
 
 use std::time::Duration;
 

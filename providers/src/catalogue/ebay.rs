@@ -1,8 +1,10 @@
-//! eBay. ECDSA (P-256 with SHA-1) over the body; key id and signature are a JSON object in base64 in one header.
+//! eBay signs with ECDSA (P-256 with SHA-1) over the body; key id and signature are a JSON object in base64 in one
+//! header.
 //! <https://developer.ebay.com/api-docs/commerce/notification/overview.html>
 //!
 //! - The secrets: `verify:TOKEN` is the verification token of the endpoint, 32 to 80 characters; `CLIENT_ID:SECRET` are
-//!   the keyset's credentials, with which the public key is fetched. A public key, bare or as `KID` and PEM, spares that.
+//!   the keyset's credentials, with which the public key is fetched. A public key, bare or as `KID` and PEM, makes the
+//!   fetch unnecessary.
 //! - The challenge's answer hashes the endpoint's URL as eBay has it: the source's public URL must be exactly that one.
 
 use std::time::Duration;

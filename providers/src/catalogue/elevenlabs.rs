@@ -1,7 +1,8 @@
-//! ElevenLabs. HMAC-SHA256 of time and body.
+//! ElevenLabs signs with an HMAC-SHA256 of the timestamp and the body.
 //! <https://elevenlabs.io/docs/overview/administration/webhooks>
 //!
-//! - ElevenLabs' own library allows 30 minutes and any future time; a day ahead is allowed here.
+//! - ElevenLabs' own library allows 30 minutes and any future time. hookgate accepts timestamps up to one day in the
+//!   future.
 
 use crate::locate::Locate::{Json, Pair};
 use crate::scheme::{Part, Scheme, Signed, Timestamp};

@@ -1,4 +1,4 @@
-//! EmailOctopus. HMAC-SHA256 of the body in hex behind `sha256=`.
+//! EmailOctopus signs with an HMAC-SHA256 of the body in hex after the prefix `sha256=`.
 //! <https://emailoctopus.com/api-documentation/v2#tag/Webhooks>
 
 use crate::locate::Locate::{Header, Json};

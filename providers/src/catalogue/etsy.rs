@@ -1,4 +1,4 @@
-//! Etsy. Standard Webhooks.
+//! Etsy signs with Standard Webhooks.
 //! <https://developers.etsy.com/documentation/essentials/webhooks/>
 
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Amazon EventBridge. No signature: a connection with Basic, or with an API key named `x-api-key`.
+//! Amazon EventBridge. Requests are not signed. Use a connection with HTTP Basic, or with an API key named `x-api-key`.
 //! <https://docs.aws.amazon.com/eventbridge/latest/userguide/eb-api-destinations.html>
 
 use std::time::Duration;

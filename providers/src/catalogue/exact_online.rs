@@ -1,4 +1,5 @@
-//! Exact Online. HMAC-SHA256 of the text of `Content`, exactly as sent, in upper-case hex under `HashCode` beside it.
+//! Exact Online signs with an HMAC-SHA256 of the text of `Content`, exactly as sent, in upper-case hex under `HashCode`
+//! beside it.
 //! <https://support.exactonline.com/community/s/knowledge-base#All-All-DNO-Content-webhooksc>
 //!
 //! - Second-hand: what is signed was read from independent implementations. Confirm with a real event.

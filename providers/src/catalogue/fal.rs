@@ -1,4 +1,4 @@
-//! fal.ai. Ed25519 over request id, user id, time and the hash of the body.
+//! fal.ai signs with Ed25519 over request id, user id, time and the hash of the body.
 //! <https://docs.fal.ai/model-endpoints/webhooks>
 //!
 //! - The secret is a public key of fal's key set (`x`, base64url); give each as a secret.

@@ -1,4 +1,4 @@
-//! Fathom. Standard Webhooks.
+//! Fathom signs with Standard Webhooks.
 //! <https://developers.fathom.ai/webhooks>
 //!
 //! - There is one kind of event, a finished recording, and the body does not name it.

@@ -1,4 +1,5 @@
-//! Favro. HMAC-SHA1 of `payloadId` and the URL as registered, in base64; the rest of the body is not signed.
+//! Favro signs with an HMAC-SHA1 of `payloadId` and the URL as registered, in base64; the rest of the body is not
+//! signed.
 //! <https://favro.com/developer/#webhook-signatures>
 //!
 //! - Anyone who sees one request can send any event under its `payloadId`: fetch the card before acting on it. The

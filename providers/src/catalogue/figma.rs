@@ -1,7 +1,7 @@
-//! Figma. No signature: the passcode is in the body.
+//! Figma. Requests are not signed. The passcode is in the body.
 //! <https://developers.figma.com/docs/rest-api/webhooks-security/>
 //!
-//! - Any answer but 200 counts as a failure:
+//! - Any response other than 200 counts as a failure:
 //!   <https://developers.figma.com/docs/rest-api/webhooks>
 
 use crate::handshake::{Answer, Handshake, Proof, When};

@@ -1,4 +1,4 @@
-//! Fireflies.ai. HMAC-SHA256 of the body in hex, behind `sha256=` (V2) or bare (V1).
+//! Fireflies.ai signs with an HMAC-SHA256 of the body in hex, after the prefix `sha256=` (V2) or bare (V1).
 //! <https://docs.fireflies.ai/graphql-api/webhooks-v2>
 //!
 //! - Without a signing secret nothing is signed, and nothing is accepted.

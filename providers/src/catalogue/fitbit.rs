@@ -1,4 +1,4 @@
-//! Fitbit. HMAC-SHA1 of the body in base64, keyed with the client secret and `&`.
+//! Fitbit signs with an HMAC-SHA1 of the body in base64, keyed with the client secret and `&`.
 //! <https://dev.fitbit.com/build/reference/web-api/developer-guide/using-subscriptions/>
 //!
 //! - The subscriber's verification code is a secret of the source, written `verify:CODE`. A wrong code must get 404,

@@ -1,9 +1,9 @@
-//! Forgejo. HMAC-SHA256 of the JSON document, which in a form is the decoded field `payload`.
+//! Forgejo signs with an HMAC-SHA256 of the JSON document, which in a form is the decoded field `payload`.
 //! <https://forgejo.org/docs/latest/user/webhooks/>
 //!
-//! - Without a secret the signature header is there and empty, which counts as none.
-//! - The timeout of 5 seconds is the default of the server. A redelivery from its pages probably has a new id:
-//!   unverified.
+//! - Without a secret the signature header is empty, which is treated as a missing signature.
+//! - The timeout of 5 seconds is the default of the server. A redelivery from the web interface probably has a new id,
+//!   but this is unverified.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
-//! Framer Forms. HMAC-SHA256 of the body and then the submission id.
+//! Framer Forms signs with an HMAC-SHA256 of the body and then the submission id.
 //! <https://www.framer.com/help/articles/webhooks-for-forms/>
 //!
-//! - Second-hand: read from independent implementations.
+//! - This definition is second-hand: it is based on third-party implementations.
 
 use crate::locate::Locate::Header;
 use crate::scheme::{Part, Scheme, Signed};

@@ -1,7 +1,9 @@
-//! Freshdesk and Freshservice (automation rules). No signature: Basic, or the custom header `X-Webhook-Token`.
+//! Freshdesk and Freshservice (automation rules). Requests are not signed. Use HTTP Basic, or the custom header
+//! `X-Webhook-Token`.
 //! <https://support.freshdesk.com/support/solutions/articles/132589-using-webhooks-in-automation-rules>
 //!
-//! - The body is what the rule says; the simple content is `freshdesk_webhook` with the placeholders chosen.
+//! - The rule defines the body. With simple content, the body is a `freshdesk_webhook` object with the chosen
+//!   placeholders.
 
 use crate::locate::Locate::{Header, Json};
 use crate::scheme::{Scheme, Token};

@@ -1,4 +1,4 @@
-//! Front (application webhooks). HMAC-SHA256 of time (milliseconds) and body in base64.
+//! Front (application webhooks) signs with an HMAC-SHA256 of the timestamp (in milliseconds) and the body in base64.
 //! <https://dev.frontapp.com/docs/application-webhooks>
 
 use std::time::Duration;

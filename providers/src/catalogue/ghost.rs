@@ -1,7 +1,8 @@
-//! Ghost. HMAC-SHA256 of the body and then, without a separator, the time in milliseconds.
+//! Ghost signs with an HMAC-SHA256 of the body and then, without a separator, the time in milliseconds.
 //! <https://docs.ghost.org/webhooks>
 //!
-//! - A digit could move between the end of a body and the time; JSON does not end in one.
+//! - Without a separator, a digit at the end of the body could be moved to the timestamp. JSON objects never end in a
+//!   digit.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! GitBook. HMAC-SHA256 of time and body.
+//! GitBook signs with an HMAC-SHA256 of the timestamp and the body.
 //! <https://gitbook.com/docs/developers/integrations>
 //!
 //! - Retries repeat the time and signature of the first attempt.

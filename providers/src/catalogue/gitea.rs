@@ -1,11 +1,11 @@
-//! Gitea. HMAC-SHA256 of the JSON document, which in a form is the decoded field `payload`.
+//! Gitea signs with an HMAC-SHA256 of the JSON document, which in a form is the decoded field `payload`.
 //! <https://docs.gitea.com/usage/webhooks>
 //!
-//! - Without a secret the signature header is there and empty, which counts as none.
+//! - Without a secret the signature header is empty, which is treated as a missing signature.
 //! - GitHub signs the raw form; Gitea signs the document in it.
 //! - With method GET the document is the query parameter `payload`.
-//! - The timeout of 5 seconds is the default of the server. A redelivery from its pages probably has a new id:
-//!   unverified.
+//! - The timeout of 5 seconds is the default of the server. A redelivery from the web interface probably has a new id,
+//!   but this is unverified.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! GitGuardian. HMAC-SHA256 of the body in hex behind `sha256=`, keyed with the time and then the signature token.
+//! GitGuardian signs with an HMAC-SHA256 of the body in hex after the prefix `sha256=`, keyed with the time and then
+//! the signature token.
 //! <https://docs.gitguardian.com/platform/configure-alerting/notifiers-integrations/custom-webhook>
 //!
 //! - The time is signed by being part of the key.

@@ -1,8 +1,8 @@
-//! GitHub. HMAC-SHA256 over the raw body, JSON or form; in a form the JSON is the field `payload`, but the form is
-//! what is signed. <https://docs.github.com/en/webhooks/using-webhooks/validating-webhook-deliveries>
+//! GitHub signs with an HMAC-SHA256 over the raw body, JSON or form; in a form the JSON is the field `payload`, but the
+//! form is what is signed. <https://docs.github.com/en/webhooks/using-webhooks/validating-webhook-deliveries>
 //!
-//! - The older `x-hub-signature` (SHA-1) is never looked at: accepting it would be a downgrade.
-//! - Nothing is signed but the body: a forger with one captured request can give it another id or event name.
+//! - The older `x-hub-signature` (SHA-1) is ignored, because accepting it would be a downgrade.
+//! - Only the body is signed, so an attacker with one captured request can give it another id or event name.
 //! - No retries: a failed delivery is sent again only when somebody asks, within three days, with the same id.
 //!   <https://docs.github.com/en/webhooks/testing-and-troubleshooting-webhooks/redelivering-webhooks>
 //! - GitHub Enterprise Server waits 30 seconds for an answer and resends for seven days.

@@ -1,8 +1,8 @@
 //! GitLab. A signing token (Standard Webhooks, since 19.0) or the older secret token, sent as it is.
 //! <https://docs.gitlab.com/user/project/integrations/webhooks/>
 //!
-//! - A request with `webhook-signature` is judged by it alone and never falls back to the token beside it.
-//! - `X-Gitlab-Event-UUID` is shared by webhooks that trigger each other, so it is no delivery id.
+//! - A request with `webhook-signature` is verified only by that signature, with no fallback to the secret token.
+//! - `X-Gitlab-Event-UUID` is shared by webhooks that trigger each other, so it cannot be the delivery id.
 //! - A custom template can change the body into anything.
 
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! GoCardless. HMAC-SHA256 of the body in hex.
+//! GoCardless signs with an HMAC-SHA256 of the body in hex.
 //! <https://developer.gocardless.com/api-reference/#webhooks-overview>
 
 use crate::locate::Locate::{Header, Join, Json};

@@ -1,4 +1,4 @@
-//! HighLevel. RSA (SHA-256) over the body. The secret is HighLevel's published public key.
+//! HighLevel signs with RSA (SHA-256) over the body. The secret is HighLevel's published public key.
 //! <https://marketplace.gohighlevel.com/docs/webhook/WebhookIntegrationGuide>
 
 use crate::locate::Locate::{Header, Json};

@@ -1,4 +1,4 @@
-//! Gong. A token (RS256) with the URL and the hash of the body. The secret is the rule's public key.
+//! Gong sends a JSON Web Token (RS256) with the URL and the hash of the body. The secret is the rule's public key.
 //! <https://help.gong.io/docs/create-a-webhook-rule>
 
 use crate::locate::Locate::Json;

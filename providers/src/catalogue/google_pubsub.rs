@@ -1,10 +1,11 @@
-//! Google Cloud Pub/Sub, and what pushes through it (Gmail, Cloud Build …). A token (RS256) of the service account that
-//! the subscription pushes as; Google's keys are fetched.
+//! Google Cloud Pub/Sub, and services that push through it (Gmail, Cloud Build …). A token (RS256) of the service
+//! account that the subscription pushes as; Google's keys are fetched.
 //! <https://docs.cloud.google.com/pubsub/docs/authenticate-push-subscriptions>
 //!
-//! - **The body is not signed**: within the hour that a token lives, anyone who sees one can push anything.
-//! - Google signs for everybody's accounts: the secret is the account's address, and the audience if it is not the
-//!   source's URL: `EMAIL AUDIENCE`.
+//! - **The body is not signed**: a token is valid for an hour, and anyone who captures it can push any message in that
+//!   time.
+//! - Google signs tokens for every customer, so the secret is the email address of your service account. If the
+//!   audience is not the source's URL, add it: `EMAIL AUDIENCE`.
 //! - The payload is base64 in `/message/data`.
 
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Google Calendar and Drive push. No signature: the token chosen for the channel in a header.
+//! Google Calendar and Drive push. Requests are not signed. A header contains the token chosen for the channel.
 //! <https://developers.google.com/workspace/calendar/api/guides/push>
 
 use crate::locate::Locate::{Header, Join};

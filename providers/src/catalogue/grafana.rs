@@ -1,4 +1,5 @@
-//! Grafana Alerting. HMAC-SHA256 of the body, or of time and body where a timestamp header is configured.
+//! Grafana Alerting signs with an HMAC-SHA256 of the body, or of the timestamp and the body where a timestamp header is
+//! configured.
 //! <https://grafana.com/docs/grafana/latest/alerting/configure-notifications/manage-contact-points/integrations/webhook-notifier/>
 //!
 //! - Keep the default signature header and name the timestamp header `X-Grafana-Timestamp`.

@@ -1,4 +1,4 @@
-//! Microsoft Graph. No signature: `clientState` in every notification.
+//! Microsoft Graph. Requests are not signed. Every notification contains the secret in `clientState`.
 //! <https://learn.microsoft.com/en-us/graph/change-notifications-delivery-webhooks>
 //!
 //! - The handshake's token is returned as plain text, which browsers do not render as a page.

@@ -1,4 +1,4 @@
-//! Greenhouse. HMAC-SHA256 of the body in hex behind `sha256` and a space.
+//! Greenhouse signs with an HMAC-SHA256 of the body in hex after the prefix `sha256` and a space.
 //! <https://developers.greenhouse.io/webhooks.html>
 //!
 //! - The id is a header that is not signed.

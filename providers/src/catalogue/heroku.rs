@@ -1,4 +1,4 @@
-//! Heroku. HMAC-SHA256 of the body in base64.
+//! Heroku signs with an HMAC-SHA256 of the body in base64.
 //! <https://devcenter.heroku.com/articles/app-webhooks>
 
 use std::time::Duration;

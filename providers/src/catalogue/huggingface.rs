@@ -1,7 +1,8 @@
-//! Hugging Face. No signature: the secret in a header.
+//! Hugging Face. Requests are not signed. A header contains the secret.
 //! <https://huggingface.co/docs/hub/webhooks>
 //!
-//! - Events have no id. No page says that one is sent again by itself; people can replay them, and a replay is handled again.
+//! - Events have no id. The documentation does not say that one is sent again by itself; people can replay them, and a
+//!   replay is handled again.
 //! - The secret may only have ASCII characters.
 
 use crate::locate::Locate::{Header, Join, Json};

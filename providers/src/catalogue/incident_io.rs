@@ -1,4 +1,4 @@
-//! incident.io. Standard Webhooks, sent by Svix.
+//! incident.io signs with Standard Webhooks, sent by Svix.
 //! <https://docs.incident.io/integrations/webhooks>
 
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Increase. HMAC-SHA256 of time (ISO 8601) and body.
+//! Increase signs with an HMAC-SHA256 of time (ISO 8601) and body.
 //! <https://increase.com/documentation/webhooks>
 
 use crate::locate::Locate::{Json, Pair};

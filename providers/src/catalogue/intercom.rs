@@ -1,4 +1,4 @@
-//! Intercom. HMAC-SHA1 of the body, keyed with the app's client secret.
+//! Intercom signs with an HMAC-SHA1 of the body, keyed with the app's client secret.
 //! <https://developers.intercom.com/docs/webhooks/webhook-notifications>
 //!
 //! - `id` names the notification, and `delivery_attempts` counts its tries. Without an answer within 5 seconds, or after an error, it comes

@@ -1,8 +1,10 @@
-//! Jira Cloud. HMAC-SHA256 of the body in `X-Hub-Signature`, for webhooks an administrator made with a secret.
+//! Jira Cloud signs with an HMAC-SHA256 of the body in `X-Hub-Signature`, for webhooks an administrator made with a
+//! secret.
 //! <https://developer.atlassian.com/cloud/jira/platform/webhooks/>
 //!
-//! - `X-Atlassian-Webhook-Flow: Secondary` marks what follows from a bulk change or a deletion. Such events may come a quarter of
-//!   an hour later: <https://mrrefactoring.github.io/jira.js/api/interfaces/webhooks.WebhookHeaders> (second-hand)
+//! - `X-Atlassian-Webhook-Flow: Secondary` marks events caused by a bulk change or a deletion. Such events may come a
+//!   quarter of an hour later: <https://mrrefactoring.github.io/jira.js/api/interfaces/webhooks.WebhookHeaders>
+//!   (second-hand)
 
 use std::time::Duration;
 

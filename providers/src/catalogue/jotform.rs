@@ -1,8 +1,8 @@
-//! Jotform. No signature: put `?token=…` in the webhook URL.
+//! Jotform. Requests are not signed, so put `?token=…` in the webhook URL.
 //! <https://www.jotform.com/help/245-how-to-setup-a-webhook-with-jotform/>
 //!
-//! - The body is multipart and is not parsed: neither `formID` nor `submissionID` is found, and copies are recognised only by the
-//!   whole body.
+//! - The body is multipart and is not parsed: neither `formID` nor `submissionID` is found, so events have no id and a
+//!   duplicate is handled again.
 
 use crate::locate::Locate::Query;
 use crate::scheme::{Scheme, Token};

@@ -1,4 +1,5 @@
-//! Kit (formerly ConvertKit). HMAC-SHA256 of time and body, one `v1` a live secret.
+//! Kit (formerly ConvertKit) signs with an HMAC-SHA256 of the timestamp and the body. The header has one `v1` entry per
+//! active secret.
 //! <https://developers.kit.com/webhooks/verifying-signatures>
 
 use crate::locate::Locate::{Json, Pair};

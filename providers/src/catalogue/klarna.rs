@@ -1,4 +1,5 @@
-//! Klarna. HMAC-SHA256 of the body in hex. `Klarna-Signing-Key-Id` names the key; all of the source's secrets are tried.
+//! Klarna signs with an HMAC-SHA256 of the body in hex. `Klarna-Signing-Key-Id` names the key; all of the source's
+//! secrets are tried.
 //! <https://docs.klarna.com/>
 
 use std::time::Duration;

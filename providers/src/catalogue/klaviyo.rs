@@ -1,4 +1,4 @@
-//! Klaviyo. HMAC-SHA256 of the body and then the time.
+//! Klaviyo signs with an HMAC-SHA256 of the body and then the time.
 //! <https://developers.klaviyo.com/en/docs/working_with_system_webhooks>
 //!
 //! - The time is a date as in HTTP, `Thu, 04 Jan 2024 18:05:25 GMT`. Unix seconds, which other implementations expect, are taken

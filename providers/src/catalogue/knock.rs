@@ -1,4 +1,4 @@
-//! Knock. HMAC-SHA256 of time (milliseconds) and body in base64.
+//! Knock signs with an HMAC-SHA256 of the timestamp (in milliseconds) and the body in base64.
 //! <https://docs.knock.app/developer-tools/outbound-webhooks/overview>
 
 use std::time::Duration;

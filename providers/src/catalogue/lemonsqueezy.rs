@@ -1,9 +1,9 @@
-//! Lemon Squeezy. HMAC-SHA256 of the body in hex.
+//! Lemon Squeezy signs with an HMAC-SHA256 of the body in hex.
 //! <https://docs.lemonsqueezy.com/help/webhooks/signing-requests>
 //!
-//! - Events have no id: kind, object and the time of its last change tell a retry from another event.
-//! - `urls` holds links that are signed for a day, and nobody says what `webhook_id` names: both are left out when copies are
-//!   compared.
+//! - Events have no id, so retries are detected by the event type, the object and the time of its last change.
+//! - `urls` holds links that are signed for a day, and the meaning of `webhook_id` is undocumented. Both are left out
+//!   when copies are compared.
 
 use std::time::Duration;
 

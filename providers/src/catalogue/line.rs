@@ -1,7 +1,7 @@
-//! LINE. HMAC-SHA256 of the body in base64.
+//! LINE signs with an HMAC-SHA256 of the body in base64.
 //! <https://developers.line.biz/en/docs/messaging-api/verify-webhook-signature/>
 //!
-//! - The answer has to be there within two seconds, or the request counts as failed:
+//! - The response must arrive within two seconds, or the request counts as failed:
 //!   <https://developers.line.biz/en/docs/messaging-api/check-webhook-error-statistics/>
 
 use std::time::Duration;

@@ -1,7 +1,8 @@
-//! Linear. HMAC-SHA256 of the body in hex; the time is in the body.
+//! Linear signs with an HMAC-SHA256 of the body in hex; the time is in the body.
 //! <https://linear.app/developers/webhooks>
 //!
-//! - Anything but 200 within five seconds is tried again: <https://developers.linear.app/docs/graphql/webhooks>
+//! - Linear retries unless it gets a 200 response within five seconds:
+//!   <https://developers.linear.app/docs/graphql/webhooks>
 //! - The header `Linear-Timestamp` is not signed: only the body's `webhookTimestamp` counts.
 
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! LinkedIn. HMAC-SHA256 of `hmacsha256=` and the body: the prefix is signed, and may also stand in the header.
+//! LinkedIn signs with an HMAC-SHA256 of `hmacsha256=` and the body: the prefix is signed, and may also appear in the
+//! header.
 //! <https://learn.microsoft.com/en-us/linkedin/shared/api-guide/webhook-validation>
 
 use std::time::Duration;

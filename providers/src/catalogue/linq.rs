@@ -1,4 +1,4 @@
-//! Linq. Standard Webhooks.
+//! Linq signs with Standard Webhooks.
 //! <https://apidocs.linqapp.com/>
 //!
 //! - Second-hand: the scheme and the fields were read from independent implementations.

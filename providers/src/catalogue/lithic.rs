@@ -1,4 +1,4 @@
-//! Lithic. Standard Webhooks.
+//! Lithic signs with Standard Webhooks.
 //! <https://docs.lithic.com/docs/events-api>
 
 use std::time::Duration;

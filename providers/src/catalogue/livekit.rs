@@ -1,8 +1,9 @@
-//! LiveKit. A token (HS256) with the hash of the body, without `Bearer`. The secret is `API_KEY:API_SECRET`.
+//! LiveKit sends a JSON Web Token (HS256) with the hash of the body, without `Bearer`. The secret is
+//! `API_KEY:API_SECRET`.
 //! <https://docs.livekit.io/home/server/webhooks/>
 //!
-//! - The token is valid from the moment it is made. A clock slightly behind would refuse honest ones, so ten seconds are allowed,
-//!   as in LiveKit's own Node library (a minute in Python).
+//! - The token is valid from the moment it is made. A clock slightly behind would refuse valid tokens, so ten seconds
+//!   are allowed, as in LiveKit's own Node library (a minute in Python).
 
 use crate::locate::Locate::Json;
 use crate::scheme::jwt::{Issuer, TokenPlace};

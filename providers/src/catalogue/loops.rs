@@ -1,4 +1,4 @@
-//! Loops. Standard Webhooks.
+//! Loops signs with Standard Webhooks.
 //! <https://loops.so/docs/webhooks>
 
 use std::time::Duration;

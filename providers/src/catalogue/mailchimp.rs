@@ -1,8 +1,8 @@
-//! Mailchimp Marketing. A token in the callback URL (`?token=…`), or HMAC-SHA256 of time and body.
+//! Mailchimp Marketing. A token in the callback URL (`?token=…`), or HMAC-SHA256 of the timestamp and the body.
 //! <https://mailchimp.com/developer/marketing/guides/sync-audience-data-webhooks/>
 //!
 //! - When a webhook is saved, a GET to the same URL must get 200.
-//! - Events have no id: audience, member, kind and time make one.
+//! - Events have no id, so hookgate builds one from the audience, the member, the event type and the time.
 //! - Mailchimp Transactional signs and is the provider `mandrill`.
 //! - Mailchimp shows a signing secret once, when the webhook is created. It waits 10 seconds and retries for 75 minutes.
 //!   The source of its page, with the signature's layout:

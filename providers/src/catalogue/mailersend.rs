@@ -1,4 +1,4 @@
-//! MailerSend. HMAC-SHA256 of the body in hex.
+//! MailerSend signs with an HMAC-SHA256 of the body in hex.
 //! <https://developers.mailersend.com/api/v1/webhooks.html>
 
 use crate::locate::Locate::{Header, Json};

@@ -1,4 +1,4 @@
-//! Mailgun. HMAC-SHA256 of time and token, all three in the body.
+//! Mailgun signs with an HMAC-SHA256 of time and token. The timestamp, the token and the signature are all in the body.
 //! <https://documentation.mailgun.com/docs/mailgun/user-manual/webhooks/securing-webhooks>
 //!
 //! - The event itself is not signed: anyone who sees one request can send another event with its token while the time is

@@ -1,7 +1,8 @@
-//! Make (HTTP module as the sender). No signature: Basic, or the header `X-Webhook-Secret` set in the module.
+//! Make (HTTP module as the sender). Requests are not signed. Use HTTP Basic, or the header `X-Webhook-Secret` set in
+//! the module.
 //! <https://apps.make.com/http>
 //!
-//! - Make documents no scheme of its own: what the module sends is what is checked.
+//! - Make documents no scheme of its own, so hookgate checks the credentials that you set in the module.
 
 use crate::locate::Locate::{Header, Json};
 use crate::scheme::{Scheme, Token};

@@ -1,4 +1,4 @@
-//! Mailchimp Transactional. HMAC-SHA1 of the URL as registered and the decoded form fields, in base64.
+//! Mailchimp Transactional signs with an HMAC-SHA1 of the URL as registered and the decoded form fields, in base64.
 //! <https://mailchimp.com/developer/transactional/guides/track-respond-activity-webhooks/>
 //!
 //! - The key is shown only after the URL has answered a HEAD request, so that is answered without one. So is an empty batch, which

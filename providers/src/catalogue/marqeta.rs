@@ -1,4 +1,5 @@
-//! Marqeta. HMAC of the body in hex, SHA-1 or SHA-256 as the webhook is set, beside Basic credentials that are not looked at.
+//! Marqeta signs with an HMAC of the body in hex, SHA-1 or SHA-256 as the webhook is set, and the Basic credentials
+//! sent with it are ignored.
 //! <https://www.marqeta.com/docs/developer-guides/signature-verification>
 //!
 //! - Second-hand: the header was read in a copy of Marqeta's sample.

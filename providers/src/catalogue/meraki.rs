@@ -1,4 +1,4 @@
-//! Cisco Meraki. No signature: the shared secret is in the body.
+//! Cisco Meraki. Requests are not signed. The shared secret is in the body.
 //! <https://developer.cisco.com/meraki/webhooks/>
 
 use crate::locate::Locate::Json;

@@ -1,9 +1,9 @@
-//! MessageBird. A token (HS256, HS384, HS512) with the hashes of URL and body; before that, and again in the Bird platform,
-//! HMAC-SHA256 of time, query or URL, and the hash of the body.
+//! MessageBird sends a JSON Web Token (HS256, HS384, HS512) with the hashes of URL and body. Older webhooks and the
+//! Bird platform use an HMAC-SHA256 of time, query or URL, and the hash of the body.
 //! <https://developers.messagebird.com/api/#verifying-http-requests>
 //! <https://docs.bird.com/api/notifications-api/api-reference/webhook-subscriptions/verifying-a-webhook-subscription>
 //!
-//! - A claim about a body that is not there, or a body without its claim, is refused.
+//! - A request is refused if it has a body-hash claim but no body, or a body but no such claim.
 
 use crate::locate::Locate::{Header, Json};
 use crate::scheme::jwt::{Issuer, JwtAlgorithm, TokenPlace, UrlClaim};

@@ -1,4 +1,4 @@
-//! Meta (Facebook, Instagram, Messenger, WhatsApp). HMAC-SHA256 of the body, keyed with the app secret.
+//! Meta (Facebook, Instagram, Messenger, WhatsApp) signs with an HMAC-SHA256 of the body, keyed with the app secret.
 //! <https://developers.facebook.com/docs/graph-api/webhooks/getting-started>
 //!
 //! - The subscription's verify token is a secret of the source, written `verify:TOKEN`.

@@ -1,7 +1,8 @@
-//! Meta (older signature). HMAC-SHA1 of the body, for senders that copied Meta's older scheme. Meta itself: use `meta`.
+//! Meta (older signature) signs with an HMAC-SHA1 of the body, for senders that copied Meta's older scheme. Meta
+//! itself: use `meta`.
 //! <https://developers.facebook.com/docs/graph-api/webhooks/getting-started>
 //!
-//! - The documented answer is 200:
+//! - The documented response is 200:
 //!   <https://developers.facebook.com/docs/graph-api/webhooks/getting-started>
 
 use crate::handshake::{Answer, Handshake, Proof, When};

@@ -1,4 +1,4 @@
-//! Modern Treasury. HMAC-SHA256 of the body in hex.
+//! Modern Treasury signs with an HMAC-SHA256 of the body in hex.
 //! <https://docs.moderntreasury.com/platform/docs/webhooks-overview>
 
 use crate::locate::Locate::{Header, Json};

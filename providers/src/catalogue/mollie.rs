@@ -1,4 +1,5 @@
-//! Mollie. HMAC-SHA256 of the body, for next-generation webhooks. The header may come several times; any may match.
+//! Mollie signs with an HMAC-SHA256 of the body, for next-generation webhooks. The header may come several times; any
+//! may match.
 //! <https://docs.mollie.com/reference/webhooks-new>
 //!
 //! - Classic webhooks, a form with nothing but an id, are unsigned and are refused here.

@@ -1,8 +1,8 @@
-//! monday.com. A token (HS256) keyed with the app's signing secret; it says nothing about the body.
+//! monday.com sends a JSON Web Token (HS256) keyed with the app's signing secret; it says nothing about the body.
 //! <https://developer.monday.com/api-reference/reference/webhooks>
 //!
 //! - Only webhooks made by an app carry the token.
-//! - Anything but 200 is tried again:
+//! - Any response other than 200 causes a retry:
 //!   <https://developer.monday.com/apps/changelog/clarification-on-retry-policies-for-webhooks-and-custom-actions>
 
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! Moralis Streams. The Keccak-256 hash of body and secret.
 //! <https://docs.moralis.com/streams-api/evm/webhook-security>
 //!
-//! - Ethereum's Keccak, not the SHA-3 of the standard, and not an HMAC.
+//! - The hash is Ethereum's Keccak, which differs from standard SHA-3. It is not an HMAC.
 
 use crate::locate::Locate::{Header, Json};
 use crate::scheme::{Algorithm, Part, Scheme, Signed};

@@ -1,7 +1,7 @@
-//! Mux. HMAC-SHA256 of time and body, one `v1` a live secret.
+//! Mux signs with an HMAC-SHA256 of the timestamp and the body. The header has one `v1` entry per active secret.
 //! <https://www.mux.com/docs/core/verify-webhook-signatures>
 //!
-//! - Mux' own library accepts any future time; a day ahead is allowed here.
+//! - Mux' own library accepts any future time. hookgate accepts timestamps up to one day in the future.
 
 use crate::locate::Locate::{Json, Pair};
 use crate::scheme::{Part, Scheme, Signed, Timestamp};

@@ -1,4 +1,4 @@
-//! Netlify. A token (HS256) whose claim `sha256` is the hash of the body.
+//! Netlify sends a JSON Web Token (HS256) whose claim `sha256` is the hash of the body.
 //! <https://docs.netlify.com/site-deploys/notifications/>
 //!
 //! - The token carries no time, so old requests cannot be told from new ones.

@@ -1,4 +1,4 @@
-//! Notion. HMAC-SHA256 of the body in hex behind `sha256=`.
+//! Notion signs with an HMAC-SHA256 of the body in hex after the prefix `sha256=`.
 //! <https://developers.notion.com/reference/webhooks>
 //!
 //! - The key is the verification token that Notion sends when a subscription is made.

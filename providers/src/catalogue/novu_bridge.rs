@@ -1,4 +1,4 @@
-//! Novu Bridge. HMAC-SHA256 of time (milliseconds) and body.
+//! Novu Bridge signs with an HMAC-SHA256 of the timestamp (in milliseconds) and the body.
 //! <https://docs.novu.co/framework/endpoint>
 //!
 //! - The documentation says seconds; the sender writes milliseconds.

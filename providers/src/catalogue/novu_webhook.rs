@@ -1,4 +1,4 @@
-//! Novu (webhook providers). HMAC-SHA256 of the body in hex.
+//! Novu (webhook providers) signs with an HMAC-SHA256 of the body in hex.
 //! <https://docs.novu.co/platform/integrations/push/push-webhook>
 
 use crate::locate::Locate::{Header, Json};

@@ -1,8 +1,8 @@
-//! Nylas. HMAC-SHA256 of the body in hex.
+//! Nylas signs with an HMAC-SHA256 of the body in hex.
 //! <https://developer.nylas.com/docs/v3/notifications/>
 //!
-//! - A compressed body is signed as it travels, compressed.
-//! - The documented answer is 200:
+//! - If the body is compressed, the signature covers the compressed bytes.
+//! - The documented response is 200:
 //!   <https://developer.nylas.com/docs/cookbook/use-cases/build/retry-failed-webhooks/>
 
 use std::time::Duration;

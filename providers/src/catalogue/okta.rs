@@ -1,4 +1,4 @@
-//! Okta. No signature: the whole `Authorization` value is the secret.
+//! Okta. Requests are not signed. The whole `Authorization` value is the secret.
 //! <https://developer.okta.com/docs/concepts/event-hooks/>
 
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Onfido. HMAC-SHA256 of the body in hex.
+//! Onfido signs with an HMAC-SHA256 of the body in hex.
 //! <https://documentation.identity.entrust.com/api/latest/#webhooks>
 
 use crate::locate::Locate::{Header, Json};

@@ -1,4 +1,4 @@
-//! OpenAI. Standard Webhooks.
+//! OpenAI signs with Standard Webhooks.
 //! <https://platform.openai.com/docs/guides/webhooks>
 
 use std::time::Duration;

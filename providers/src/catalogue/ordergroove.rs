@@ -1,4 +1,5 @@
-//! Ordergroove. HMAC-SHA256 of time and body; during the 24 hours of a rotation there are two `sig`.
+//! Ordergroove signs with an HMAC-SHA256 of the timestamp and the body; during the 24 hours of a rotation there are two
+//! `sig`.
 //! <https://developer.ordergroove.com/data/webhook-verification>
 
 use crate::locate::Locate::{Json, Pair};

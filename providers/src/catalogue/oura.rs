@@ -1,4 +1,4 @@
-//! Oura. HMAC-SHA256 of time and body in upper-case hex, keyed with the client secret.
+//! Oura signs with an HMAC-SHA256 of the timestamp and the body in upper-case hex, keyed with the client secret.
 //! <https://cloud.ouraring.com/docs/webhooks>
 //!
 //! - The verification token is a secret of the source, written `verify:TOKEN`.

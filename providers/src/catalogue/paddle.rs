@@ -1,4 +1,4 @@
-//! Paddle Billing. HMAC-SHA256 of time and body; pairs are separated by semicolons.
+//! Paddle Billing signs with an HMAC-SHA256 of the timestamp and the body; pairs are separated by semicolons.
 //! <https://developer.paddle.com/webhooks/about/signature-verification>
 //!
 //! - While a secret is rotated there are several `h1`; any may match, though Paddle's Node library looks at the last
@@ -7,7 +7,7 @@
 //!   <https://developer.paddle.com/webhooks/about/how-webhooks-work>
 //! - Live accounts send up to 60 times in about two days, sandboxes three times in two minutes:
 //!   <https://developer.paddle.com/webhooks/about/respond-to-webhooks>
-//! - Paddle suggests 5 seconds of tolerance, which an honest clock misses now and then; here it is five minutes.
+//! - Paddle suggests 5 seconds of tolerance, which normal clock drift sometimes exceeds. hookgate allows five minutes.
 
 use std::time::Duration;
 

@@ -1,7 +1,8 @@
-//! Paddle Classic. RSA (SHA-1) over the sorted form fields as PHP serialises them. The secret is the account's public key.
+//! Paddle Classic signs with RSA (SHA-1) over the sorted form fields as PHP serialises them. The secret is the
+//! account's public key.
 //! <https://developer.paddle.com/classic/guides/verify-webhooks>
 //!
-//! - Second-hand: read from an independent implementation. Lengths count bytes.
+//! - This definition is second-hand: it is based on a third-party implementation. Lengths count bytes.
 //! - The answer is 200, as Paddle Billing requires. For Classic this is unverified:
 //!   <https://developer.paddle.com/webhooks/about/respond-to-webhooks>
 

@@ -1,7 +1,7 @@
-//! PagerDuty. HMAC-SHA256 of the body in hex, one `v1` a live secret.
+//! PagerDuty signs with an HMAC-SHA256 of the body in hex. The header has one `v1` entry per active secret.
 //! <https://developer.pagerduty.com/docs/verifying-webhook-signatures>
 //!
-//! - `X-Webhook-Id` is the same for each try. Events of one incident come in order:
+//! - `X-Webhook-Id` is the same for each attempt. Events of one incident come in order:
 //!   <https://github.com/PagerDuty/developer-docs/blob/main/docs/webhooks/02-Behavior.md>
 //! - A note or a status update has an id of its own and names its incident.
 //! - The sample follows

@@ -1,7 +1,7 @@
-//! PandaDoc. HMAC-SHA256 of the body in hex, in the query parameter `signature`.
+//! PandaDoc signs with an HMAC-SHA256 of the body in hex, in the query parameter `signature`.
 //! <https://developers.pandadoc.com/docs/webhook-verification>
 //!
-//! - `X-PandaDoc-Webhook-Event-Id` is the same on each try, and one for all elements of a request:
+//! - `X-PandaDoc-Webhook-Event-Id` is the same on each attempt, and is shared by all elements of a request:
 //!   <https://developers.pandadoc.com/docs/webhook-deduplication>
 //! - The sample's shape is second-hand, from other receivers.
 

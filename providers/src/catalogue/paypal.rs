@@ -1,5 +1,5 @@
-//! PayPal. RSA with SHA-256 over transmission id, time, webhook id and the CRC-32 of the body. The key is the certificate
-//! that a header names, fetched from PayPal's own hosts.
+//! PayPal signs with RSA with SHA-256 over transmission id, time, webhook id and the CRC-32 of the body. The key is the
+//! certificate that a header names, fetched from PayPal's own hosts.
 //! <https://developer.paypal.com/api/rest/webhooks/rest/>
 //!
 //! - **The body is not signed**, only its CRC is. Anyone who has one delivery can write another body with the same CRC. Read the

@@ -1,4 +1,4 @@
-//! Paystack. HMAC-SHA512 of the body in hex, keyed with the secret API key.
+//! Paystack signs with an HMAC-SHA512 of the body in hex, keyed with the secret API key.
 //! <https://paystack.com/docs/payments/webhooks/>
 //!
 //! - Without a 200, live events come again every three minutes for the first four tries, and then hourly for 72 hours.

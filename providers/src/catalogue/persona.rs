@@ -1,4 +1,5 @@
-//! Persona. HMAC-SHA256 of time and body; during rotation two pairs of time and signature, separated by a space.
+//! Persona signs with an HMAC-SHA256 of the timestamp and the body. During secret rotation, the header has two pairs of
+//! timestamp and signature, separated by a space.
 //! <https://docs.withpersona.com/webhooks-best-practices>
 
 use std::time::Duration;

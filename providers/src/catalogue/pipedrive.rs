@@ -1,4 +1,5 @@
-//! Pipedrive. No signature: HTTP Basic, `http_auth_user` and `http_auth_password` of the webhook.
+//! Pipedrive. Requests are not signed and use HTTP Basic authentication, with `http_auth_user` and `http_auth_password`
+//! of the webhook.
 //! <https://pipedrive.readme.io/docs/guide-for-webhooks-v2>
 
 use std::time::Duration;

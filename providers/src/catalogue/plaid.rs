@@ -1,10 +1,11 @@
-//! Plaid. A token (ES256) with the hash of the body. Its keys are fetched one by one, with the client's credentials.
+//! Plaid sends a JSON Web Token (ES256) with the hash of the body. Its keys are fetched one by one, with the client's
+//! credentials.
 //! <https://plaid.com/docs/api/webhooks/webhook-verification/>
 //!
 //! - The secret is `CLIENT_ID:SECRET` of the environment that the webhooks come from; or a key (JWK, JWKS, PEM), with
 //!   which nothing is fetched.
 //! - A key that was withdrawn (`expired_at`) is refused.
-//! - Any answer but 200 counts as a failure:
+//! - Any response other than 200 counts as a failure:
 //!   <https://plaid.com/docs/api/webhooks/>
 
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! Plivo (voice). HMAC-SHA256 of the URL with its query sorted, the sorted fields of the form, and a nonce. The key is the
-//! auth token.
+//! Plivo (voice) signs with an HMAC-SHA256 of the URL with its query sorted, the sorted fields of the form, and a
+//! nonce. The key is the auth token.
 //! <https://www.plivo.com/docs/voice/concepts/signature-validation>
 
 use crate::locate::Locate::{Form, Header, Join, Query};

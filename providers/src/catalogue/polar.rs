@@ -1,4 +1,4 @@
-//! Polar. Standard Webhooks, keyed with the secret's text.
+//! Polar signs with Standard Webhooks, keyed with the secret's text.
 //! <https://docs.polar.sh/integrate/webhooks/delivery>
 //!
 //! - The key is the secret as shown, even where it starts with `whsec_` or looks like base64.

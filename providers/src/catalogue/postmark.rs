@@ -1,4 +1,5 @@
-//! Postmark. No signature: HTTP Basic, with user and password in the URL given to Postmark.
+//! Postmark. Requests are not signed and use HTTP Basic authentication, with user and password in the URL given to
+//! Postmark.
 //! <https://postmarkapp.com/developer/webhooks/webhooks-overview>
 //!
 //! - Only bounces and complaints have an `ID`. `MessageID` is the message, which may be opened and clicked many times.

@@ -1,4 +1,4 @@
-//! Prismic. No signature: the secret is in the body.
+//! Prismic. Requests are not signed. The secret is in the body.
 //! <https://prismic.io/docs/webhooks>
 
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Pusher Channels. HMAC-SHA256 of the body in hex. The secret is `KEY:SECRET`; the request names the key.
+//! Pusher Channels signs with an HMAC-SHA256 of the body in hex. The secret is `KEY:SECRET`; the request names the key.
 //! <https://pusher.com/docs/channels/server_api/webhooks/>
 //!
 //! - Retries: <https://docs.bird.com/pusher/channels/channels/webhooks/channels-webhook-timeouts-and-retries>

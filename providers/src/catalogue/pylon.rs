@@ -1,7 +1,7 @@
-//! Pylon. HMAC-SHA256 of time and body in hex behind `hs256=`.
+//! Pylon signs with an HMAC-SHA256 of the timestamp and the body in hex after the prefix `hs256=`.
 //! <https://docs.usepylon.com/pylon-docs/developer/webhooks>
 //!
-//! - The body is a template of yours: nothing in it has a fixed place.
+//! - The user defines the body with a template, so no field has a fixed location.
 
 use crate::locate::Locate::{Header, Json};
 use crate::scheme::{Part, Scheme, Signed, Timestamp};

@@ -1,4 +1,4 @@
-//! Qonto. HMAC-SHA256 of time and body.
+//! Qonto signs with an HMAC-SHA256 of the timestamp and the body.
 //! <https://docs.qonto.com/guides/webhooks/setup>
 //!
 //! - Qonto does not say the unit of the time; it is read as seconds. The body's fields are unverified. Confirm both with a

@@ -1,7 +1,7 @@
-//! QuickNode. HMAC-SHA256 of nonce, time and body.
+//! QuickNode signs with an HMAC-SHA256 of a nonce, the timestamp and the body.
 //! <https://www.quicknode.com/docs/streams/validating-incoming-streams-webhook-messages>
 //!
-//! - A compressed body is signed as it was before.
+//! - If the body is compressed, the signature covers the uncompressed bytes.
 
 use crate::locate::Locate::Header;
 use crate::scheme::{Part, Scheme, Signed, Timestamp};

@@ -1,4 +1,4 @@
-//! Razorpay. HMAC-SHA256 of the body in hex.
+//! Razorpay signs with an HMAC-SHA256 of the body in hex.
 //! <https://razorpay.com/docs/webhooks/validate-test/>
 //!
 //! - After a change of the secret, retries of older events are still signed with the old one: keep both for a day.

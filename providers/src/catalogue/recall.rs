@@ -1,4 +1,4 @@
-//! Recall.ai. Standard Webhooks.
+//! Recall.ai signs with Standard Webhooks.
 //! <https://docs.recall.ai/docs/authenticating-requests-from-recallai>
 
 use std::time::Duration;

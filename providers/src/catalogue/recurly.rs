@@ -1,4 +1,5 @@
-//! Recurly. HMAC-SHA256 of time and body; the header is the time and then one signature a live secret.
+//! Recurly signs with an HMAC-SHA256 of the timestamp and the body; the header is the time and then one signature per
+//! active secret.
 //! <https://docs.recurly.com/recurly-subscriptions/docs/webhooks>
 //!
 //! - The older XML webhooks are unsigned and are refused here.

@@ -1,4 +1,4 @@
-//! Replicate. Standard Webhooks.
+//! Replicate signs with Standard Webhooks.
 //! <https://replicate.com/docs/topics/webhooks/verify-webhook>
 
 use std::time::Duration;

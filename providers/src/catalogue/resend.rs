@@ -1,4 +1,4 @@
-//! Resend. Standard Webhooks under the names Svix gave the headers.
+//! Resend signs with Standard Webhooks, using Svix's header names.
 //! <https://resend.com/docs/dashboard/webhooks/introduction>
 //!
 //! - Only headers with the same prefix as the signature's are read: names are never mixed.

@@ -1,4 +1,4 @@
-//! RingCentral. No signature: the verification token in a header.
+//! RingCentral. Requests are not signed. A header contains the verification token.
 //! <https://developers.ringcentral.com/guide/notifications/webhooks/creating-webhooks>
 
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Rootly. HMAC-SHA256 of time and body, with nothing between them.
+//! Rootly signs with an HMAC-SHA256 of the timestamp and the body, with nothing between them.
 //! <https://docs.rootly.com/configuration/webhooks>
 
 use crate::locate::Locate::{Json, Pair};

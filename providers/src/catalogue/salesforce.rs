@@ -1,8 +1,9 @@
-//! Salesforce outbound messages. No signature: SOAP, with a token that you put in the URL, `?token=…`.
+//! Salesforce outbound messages. The SOAP requests are not signed. They are authenticated by a token that you put in
+//! the URL, `?token=…`.
 //! <https://developer.salesforce.com/docs/atlas.en-us.api.meta/api/sforce_api_om_outboundmessaging.htm>
 //!
 //! - Anything but a SOAP acknowledgement counts as a failure, and Salesforce sends the messages again for a day.
-//! - Up to 100 notifications share a message. It is XML, which is not looked into: one message is one event, and a repeated
+//! - Up to 100 notifications share a message. It is XML, which is not parsed: one message is one event, and a repeated
 //!   one is not recognised; each notification's `Id` stays the same.
 
 use std::time::Duration;

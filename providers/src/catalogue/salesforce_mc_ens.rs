@@ -1,4 +1,4 @@
-//! Salesforce Marketing Cloud ENS. HMAC-SHA256 of the body in base64.
+//! Salesforce Marketing Cloud ENS signs with an HMAC-SHA256 of the body in base64.
 //! <https://developer.salesforce.com/docs/marketing/marketing-cloud/guide/ens-notification-signing.html>
 //!
 //! - How the key is decoded is not stated; it is used as text, as the vectors do. Confirm with a real event.

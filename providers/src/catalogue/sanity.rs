@@ -1,4 +1,4 @@
-//! Sanity. HMAC-SHA256 of time (milliseconds) and body in unpadded base64url.
+//! Sanity signs with an HMAC-SHA256 of the timestamp (in milliseconds) and the body in unpadded base64url.
 //! <https://www.sanity.io/docs/webhooks>
 //!
 //! - Two retries, 30 seconds apart, after a 429 or 5xx:

@@ -1,4 +1,4 @@
-//! SavvyCal. HMAC-SHA256 of the body in hex behind `sha256=`.
+//! SavvyCal signs with an HMAC-SHA256 of the body in hex after the prefix `sha256=`.
 //! <https://developers.savvycal.com/webhooks>
 //!
 //! - SavvyCal's own example is in upper case, so both cases count.

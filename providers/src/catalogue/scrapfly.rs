@@ -1,4 +1,5 @@
-//! Scrapfly. HMAC-SHA256 of the body in upper-case hex; a second header repeats it in lower case and is not looked at.
+//! Scrapfly signs with an HMAC-SHA256 of the body in upper-case hex; a second header repeats it in lower case and is
+//! ignored.
 //! <https://scrapfly.io/docs/scrape-api/webhook>
 //!
 //! - Scrape results carry the signing secret inside the body: keep stored payloads as safe as the secret.

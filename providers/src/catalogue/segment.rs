@@ -1,4 +1,4 @@
-//! Segment. HMAC-SHA1 of the body or, of a batch, of its first event only.
+//! Segment signs with an HMAC-SHA1 of the body or, for a batch, of only its first event.
 //! <https://www.twilio.com/docs/segment/connections/destinations/catalog/webhooks>
 //!
 //! - All but the first event of a batch are unsigned: keep the batch size at 1 where that matters.

@@ -1,4 +1,5 @@
-//! Twilio SendGrid. ECDSA (P-256, SHA-256) over time and body. The secret is the webhook's public key.
+//! Twilio SendGrid signs with ECDSA (P-256, SHA-256) over the timestamp and the body. The secret is the webhook's
+//! public key.
 //! <https://www.twilio.com/docs/sendgrid/for-developers/tracking-events/getting-started-event-webhook-security-features>
 //!
 //! - Anybody can turn one valid signature into a second one, so a signature can't serve as an id.

@@ -1,8 +1,8 @@
-//! Sentry. HMAC-SHA256 of the body in hex, keyed with the client secret.
+//! Sentry signs with an HMAC-SHA256 of the body in hex, keyed with the client secret.
 //! <https://docs.sentry.io/organization/integrations/integration-platform/webhooks/>
 //!
 //! - `Sentry-Hook-Timestamp` is not signed, so it proves nothing.
-//! - `Request-ID` is new for each attempt: no delivery id.
+//! - `Request-ID` is new for each attempt, so it cannot be the delivery id.
 
 use std::time::Duration;
 

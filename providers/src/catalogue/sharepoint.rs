@@ -1,7 +1,7 @@
-//! SharePoint lists and libraries. No signature: `clientState` in every notification.
+//! SharePoint lists and libraries. Requests are not signed. Every notification contains the secret in `clientState`.
 //! <https://learn.microsoft.com/en-us/sharepoint/dev/apis/webhooks/overview-sharepoint-webhooks>
 //!
-//! - As Microsoft Graph, but `validationtoken` is lower case and a notification does not say what changed.
+//! - This works like Microsoft Graph, but `validationtoken` is lower case and a notification does not say what changed.
 
 use std::time::Duration;
 

@@ -1,9 +1,9 @@
-//! Shopify. HMAC-SHA256 over the raw body in base64, keyed with the app's client secret.
+//! Shopify signs with an HMAC-SHA256 over the raw body in base64, keyed with the app's client secret.
 //! <https://shopify.dev/docs/apps/build/webhooks/subscribe/https>
 //!
 //! - Two header families: `x-shopify-…`, and `shopify-…` of the newer Events. A request can have both; only the
 //!   family that carries the signature used is read, `shopify-…` first, as Shopify's own library does.
-//! - The Webhook-Id identifies copies, and is the same on each try:
+//! - The Webhook-Id identifies copies, and is the same on each attempt:
 //!   <https://shopify.dev/docs/apps/build/webhooks/verify-deliveries>. The Event-Id is that of the merchant's action. All its
 //!   deliveries share it, over several topics and subscriptions:
 //!   <https://shopify.dev/docs/apps/build/webhooks/delivery-structure>. So the Event-Id is shown as the id, and copies must also

@@ -1,4 +1,4 @@
-//! Sinch. HMAC-SHA256 of body, nonce and time, for the Conversation API and SMS.
+//! Sinch signs with an HMAC-SHA256 of body, nonce and time, for the Conversation API and SMS.
 //! <https://developers.sinch.com/docs/conversation/callbacks/>
 
 use crate::locate::Locate::{Header, Json};

@@ -1,5 +1,5 @@
-//! Sinch (voice, verification). HMAC-SHA256 of method, MD5 of the body, content type, time and path, in the
-//! `Authorization` header. The secret is `APPLICATION_KEY:APPLICATION_SECRET`.
+//! Sinch (voice, verification) signs with an HMAC-SHA256 of method, MD5 of the body, content type, time and path, in
+//! the `Authorization` header. The secret is `APPLICATION_KEY:APPLICATION_SECRET`.
 //! <https://developers.sinch.com/docs/voice/api-reference/authentication/callback-signed-request/>
 //!
 //! - The body is signed only through its MD5. That resists forgers who see a request, but not those who can also influence the

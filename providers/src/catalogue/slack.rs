@@ -6,10 +6,11 @@
 //!   <https://docs.slack.dev/reference/events/url_verification>
 //! - `ssl_check=1` comes unsigned and is answered 200; nothing else of such a request is read, so nothing can be
 //!   smuggled in beside it.
-//! - `x-slack-retry-num` counts attempts and is no id; `event_id` names the event: <https://docs.slack.dev/apis/events-api/>
+//! - `x-slack-retry-num` counts attempts and is not an id; `event_id` names the event:
+//!   <https://docs.slack.dev/apis/events-api/>
 //! - Slack sends again at once, after a minute and after five. An app with Delayed Events gets hourly tries for 24 hours after that.
-//! - `app_rate_limited` comes once for each minute in which a workspace had too many events. It has no `event_id`: the minute and the
-//!   workspace make one.
+//! - `app_rate_limited` comes once for each minute in which a workspace had too many events. It has no `event_id`, so
+//!   hookgate builds an id from the minute and the workspace.
 //! - Interactions and commands are not retried; their `trigger_id` is unique.
 
 use std::time::Duration;

@@ -1,8 +1,8 @@
-//! Smartcar. HMAC-SHA256 of the body in hex, keyed with the application management token.
+//! Smartcar signs with an HMAC-SHA256 of the body in hex, keyed with the application management token.
 //! <https://smartcar.com/docs/integrations/webhooks/payload-verification>
 //!
-//! - The `VERIFY` challenge comes unsigned and is answered with its HMAC under the same key: only short plain tokens are
-//!   answered, so that nobody can have an event signed.
+//! - The `VERIFY` challenge comes unsigned and is answered with its HMAC under the same key. hookgate accepts only
+//!   short plain tokens as challenges, so that an attacker cannot obtain a signature for an event.
 
 use std::time::Duration;
 

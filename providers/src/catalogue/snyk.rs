@@ -1,4 +1,4 @@
-//! Snyk. HMAC-SHA256 of the body in `X-Hub-Signature`.
+//! Snyk signs with an HMAC-SHA256 of the body in `X-Hub-Signature`.
 //! <https://docs.snyk.io/snyk-api/using-specific-snyk-apis/webhooks-apis>
 
 use crate::handshake::{Answer, Handshake, Proof, When};

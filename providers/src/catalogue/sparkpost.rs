@@ -1,4 +1,5 @@
-//! SparkPost. No signature: Basic, the older `X-MessageSystems-Webhook-Token`, or the whole `Authorization` value (`Bearer …`).
+//! SparkPost. Requests are not signed. Use HTTP Basic, the older `X-MessageSystems-Webhook-Token`, or the whole
+//! `Authorization` value (`Bearer …`).
 //! <https://developers.sparkpost.com/api/webhooks/>
 
 use std::time::Duration;

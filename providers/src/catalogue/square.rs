@@ -1,4 +1,4 @@
-//! Square. HMAC-SHA256 of the URL as registered and the body, in base64.
+//! Square signs with an HMAC-SHA256 of the URL as registered and the body, in base64.
 //! <https://developer.squareup.com/docs/webhooks/step3validate>
 //!
 //! - The older `x-square-signature` (SHA-1) does not count.

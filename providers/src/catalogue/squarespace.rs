@@ -1,4 +1,4 @@
-//! Squarespace. HMAC-SHA256 of the body in hex; the key is hex.
+//! Squarespace signs with an HMAC-SHA256 of the body in hex; the key is hex.
 //! <https://developers.squarespace.com/commerce-apis/webhook-subscriptions-overview>
 
 use crate::locate::Locate::{Header, Json};

@@ -1,7 +1,7 @@
-//! Statsig. HMAC-SHA256 of version, time (milliseconds) and body.
+//! Statsig signs with an HMAC-SHA256 of the version, the timestamp (in milliseconds) and the body.
 //! <https://docs.statsig.com/integrations/event_webhook>
 //!
-//! - Second-hand: read from independent implementations.
+//! - This definition is second-hand: it is based on third-party implementations.
 //! - Statsig checks the URL with an unsigned `url_verification`. Its code is sent back, which reveals nothing.
 
 use crate::handshake::{Answer, Handshake, Proof, When};

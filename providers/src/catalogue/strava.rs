@@ -1,4 +1,4 @@
-//! Strava. No signature: put `?token=…` in the callback URL.
+//! Strava. Requests are not signed, so put `?token=…` in the callback URL.
 //! <https://developers.strava.com/docs/webhooks/>
 //!
 //! - The verify token is a secret of the source, written `verify:TOKEN`.

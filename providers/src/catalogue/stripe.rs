@@ -2,10 +2,11 @@
 //! <https://docs.stripe.com/webhooks#verify-manually>
 //!
 //! - The key is the whole secret as text, `whsec_` included.
-//! - `v0` entries are there to test receivers and never count.
+//! - `v0` entries exist to test receivers and are ignored.
 //! - Official libraries disagree on a repeated `t` and accept any future time: a repeated `t` and a time more than
 //!   five minutes off in either direction are refused here.
-//! - Each try is signed anew, with a new time. No page says how many seconds Stripe waits for an answer; ten are assumed.
+//! - Each try is signed anew, with a new time. The documentation does not say how many seconds Stripe waits for an
+//!   answer; ten are assumed.
 //! - A Connect event is about an object of a connected account: the account is part of the ordering key.
 //! - `created` is in whole seconds, and Stripe says not to order events by it: <https://docs.stripe.com/webhooks#event-ordering>.
 //!   No other value in a snapshot event grows, so it is the version all the same.

@@ -1,4 +1,4 @@
-//! Sumsub. HMAC of the body in hex, SHA-256 or SHA-512 as a header says.
+//! Sumsub signs with an HMAC of the body in hex, SHA-256 or SHA-512 as a header says.
 //! <https://docs.sumsub.com/docs/webhook-manager>
 //!
 //! - The sender chooses the header, so the deprecated SHA-1 is not accepted.

@@ -2,10 +2,10 @@
 //! <https://supabase.com/docs/guides/auth/auth-hooks>
 //!
 //! - The secret is `v1,whsec_…`; several may be joined by `|`.
-//! - `webhook-id` is new for each try. The id that stays is in the body, `metadata.uuid`:
+//! - `webhook-id` is new for each attempt. The stable id is in the body, `metadata.uuid`:
 //!   <https://supabase.com/docs/guides/auth/auth-hooks/before-user-created-hook>,
 //!   <https://github.com/supabase/auth> (`internal/hooks`)
-//! - For a database webhook, set the header `x-webhook-secret`. Nothing of it is signed, and it has no id:
+//! - For a database webhook, set the header `x-webhook-secret`. Such a request is not signed, and it has no id:
 //!   <https://supabase.com/docs/guides/database/webhooks>
 
 use std::time::Duration;

@@ -1,7 +1,7 @@
-//! SurveyMonkey. HMAC-SHA1 of the body in base64. The secret is `CLIENT_ID:CLIENT_SECRET`.
+//! SurveyMonkey signs with an HMAC-SHA1 of the body in base64. The secret is `CLIENT_ID:CLIENT_SECRET`.
 //! <https://developer.surveymonkey.com/api/v3/#webhooks>
 //!
-//! - Second-hand: read from independent implementations.
+//! - This definition is second-hand: it is based on third-party implementations.
 
 use crate::handshake::{Answer, Handshake, Proof, When};
 use crate::locate::Locate::{Header, Json};

@@ -1,8 +1,8 @@
-//! Survicate. HMAC-SHA256 of the body in the header `Hmac`; the token beside it is not looked at.
+//! Survicate signs with an HMAC-SHA256 of the body in the header `Hmac`; the token beside it is ignored.
 //! <https://developers.survicate.com/webhooks/security/>
 //!
-//! - How the signature is written was not read anywhere and is taken to be lower-case hex: unverified. Confirm with a test
-//!   event.
+//! - No source for the signature's encoding was found. It is assumed to be lower-case hex, which is unverified. Confirm
+//!   with a test event.
 
 use crate::locate::Locate::{Header, Json};
 use crate::scheme::{Scheme, Signed};

@@ -1,4 +1,4 @@
-//! Svix. Standard Webhooks under the names Svix gave the headers.
+//! Svix signs with Standard Webhooks, using Svix's header names.
 //! <https://docs.svix.com/receiving/verifying-payloads/how>
 //!
 //! - Only headers with the same prefix as the signature's are read: names are never mixed.

@@ -1,4 +1,4 @@
-//! Tally. HMAC-SHA256 of the body in base64.
+//! Tally signs with an HMAC-SHA256 of the body in base64.
 //! <https://tally.so/help/webhooks>
 
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Microsoft Teams (outgoing webhook). HMAC-SHA256 of the body in base64 behind `HMAC `; the key is base64.
+//! Microsoft Teams (outgoing webhook) signs with an HMAC-SHA256 of the body in base64 after the prefix `HMAC `; the key
+//! is base64.
 //! <https://learn.microsoft.com/en-us/microsoftteams/platform/webhooks-and-connectors/how-to/add-outgoing-webhook>
 
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Telegram Bot API. No signature: the `secret_token` of `setWebhook` in a header.
+//! Telegram Bot API. Requests are not signed. A header contains the `secret_token` given to `setWebhook`.
 //! <https://core.telegram.org/bots/api#setwebhook>
 //!
 //! - `update_id` grows by one, but after a week without updates the next one is random:

@@ -1,7 +1,7 @@
-//! Tenderly. HMAC-SHA256 of the body and then the `Date` header.
+//! Tenderly signs with an HMAC-SHA256 of the body and then the `Date` header.
 //! <https://docs.tenderly.co/alerts/webhooks>
 //!
-//! - A proxy that rewrites `Date` breaks it.
+//! - A proxy that rewrites `Date` invalidates the signature.
 
 use crate::locate::Locate::{Header, Json};
 use crate::scheme::{Part, Scheme, Signed, Timestamp, Unit};

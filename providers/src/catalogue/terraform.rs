@@ -1,4 +1,4 @@
-//! HCP Terraform. HMAC-SHA512 of the body in hex.
+//! HCP Terraform signs with an HMAC-SHA512 of the body in hex.
 //! <https://developer.hashicorp.com/terraform/cloud-docs/api-docs/notification-configurations>
 
 use crate::handshake::{Answer, Handshake, Proof, When};

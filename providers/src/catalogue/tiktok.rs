@@ -1,7 +1,7 @@
-//! TikTok. HMAC-SHA256 of time and body, keyed with the client secret.
+//! TikTok signs with an HMAC-SHA256 of the timestamp and the body, keyed with the client secret.
 //! <https://developers.tiktok.com/doc/webhooks-verification>
 //!
-//! - Any answer but 200 counts as a failure:
+//! - Any response other than 200 counts as a failure:
 //!   <https://developers.tiktok.com/doc/webhooks-overview/>
 
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Travis CI. RSA (SHA-1) over the decoded form field `payload`. The secret is Travis' public key.
+//! Travis CI signs with RSA (SHA-1) over the decoded form field `payload`. The secret is Travis' public key.
 //! <https://docs.travis-ci.com/user/notifications/#configuring-webhook-notifications>
 //!
 //! - The key is published in <https://api.travis-ci.com/config> under `webhook.public_key`.

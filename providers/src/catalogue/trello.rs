@@ -1,4 +1,4 @@
-//! Trello. HMAC-SHA1 of the body and the callback URL as registered, in base64, keyed with the API secret.
+//! Trello signs with an HMAC-SHA1 of the body and the callback URL as registered, in base64, keyed with the API secret.
 //! <https://developer.atlassian.com/cloud/trello/guides/rest-api/webhooks/>
 
 use std::time::Duration;

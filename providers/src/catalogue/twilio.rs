@@ -1,8 +1,8 @@
-//! Twilio. HMAC over the URL and the form's fields, or over a URL with the hash of the body.
+//! Twilio signs with an HMAC over the URL and the form's fields, or over a URL with the hash of the body.
 //! <https://www.twilio.com/docs/usage/security#validating-requests>
 //!
-//! - A shared key is a secret of the source written `webhooks_sharedkey_…:SECRET`; a request that names one is judged
-//!   by it alone.
+//! - A shared key is a secret of the source written `webhooks_sharedkey_…:SECRET`; a request that names a shared key is
+//!   verified only with that key.
 //! - A fragment in the URL given to Twilio sets timeouts and retries and is not part of the request.
 //! - Event Streams sends an array of CloudEvents, each an event of its own; everything else is a form.
 //! - Event Streams sends again for up to four hours: <https://www.twilio.com/docs/events/event-delivery-and-duplication>. Other

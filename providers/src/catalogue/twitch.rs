@@ -1,4 +1,4 @@
-//! Twitch EventSub. HMAC-SHA256 of message id, time (RFC 3339) and body.
+//! Twitch EventSub signs with an HMAC-SHA256 of message id, time (RFC 3339) and body.
 //! <https://dev.twitch.tv/docs/eventsub/handling-webhook-events/>
 //!
 //! - The headers with the type of message and subscription are not signed, so these values are read from the body.

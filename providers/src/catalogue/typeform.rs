@@ -1,7 +1,7 @@
-//! Typeform. HMAC-SHA256 of the body in base64 behind `sha256=`.
+//! Typeform signs with an HMAC-SHA256 of the body in base64 after the prefix `sha256=`.
 //! <https://www.typeform.com/developers/webhooks/secure-your-webhooks/>
 //!
-//! - That `event_id` is unique is second-hand, from Microsoft's connector for Typeform.
+//! - The uniqueness of `event_id` is known only from Microsoft's connector for Typeform.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Uber Eats (and other Uber products). HMAC-SHA256 of the body in hex, keyed with the client secret or signing key.
+//! Uber Eats (and other Uber products) signs with an HMAC-SHA256 of the body in hex, keyed with the client secret or
+//! signing key.
 //! <https://developer.uber.com/docs/eats/guides/webhooks>
 
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Vapi. No signature: the secret in `X-Vapi-Secret`, or the whole `Authorization` value (`Bearer …`).
+//! Vapi. Requests are not signed. The secret is in `X-Vapi-Secret`, or the whole `Authorization` value (`Bearer …`).
 //! <https://docs.vapi.ai/server-url/server-authentication>
 //!
 //! - Vapi can also sign, with an algorithm, header and layout of your choice: describe that one with `custom`.

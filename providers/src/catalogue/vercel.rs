@@ -1,4 +1,4 @@
-//! Vercel. HMAC-SHA1 of the body in hex.
+//! Vercel signs with an HMAC-SHA1 of the body in hex.
 //! <https://vercel.com/docs/webhooks/webhooks-api>
 //!
 //! - Webhooks of an integration are signed with the integration's client secret.

@@ -1,4 +1,4 @@
-//! Veriff. HMAC-SHA256 of the body in hex, keyed with the shared secret.
+//! Veriff signs with an HMAC-SHA256 of the body in hex, keyed with the shared secret.
 //! <https://devdocs.veriff.com/docs/webhooks-guide>
 
 use crate::locate::Locate::{Header, Json};

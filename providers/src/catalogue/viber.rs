@@ -1,4 +1,4 @@
-//! Viber. HMAC-SHA256 of the body in hex, keyed with the bot's token.
+//! Viber signs with an HMAC-SHA256 of the body in hex, keyed with the bot's token.
 //! <https://developers.viber.com/docs/api/rest-bot-api/>
 //!
 //! - The sample's shape is second-hand, from other receivers.

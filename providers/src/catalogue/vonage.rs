@@ -1,8 +1,8 @@
-//! Vonage. A token (HS256) with the hash of the body, keyed with the account's signature secret.
+//! Vonage sends a JSON Web Token (HS256) with the hash of the body, keyed with the account's signature secret.
 //! <https://developer.vonage.com/en/getting-started/concepts/webhooks>
 //!
-//! - No official library compares the hash of the body; here it must be there and right.
-//! - The documented answer is 200:
+//! - No official library compares the hash of the body. hookgate requires the hash and checks it.
+//! - The documented response is 200:
 //!   <https://api.support.vonage.com/hc/en-us/articles/360028543292>
 
 use crate::locate::Locate::{Join, Json};

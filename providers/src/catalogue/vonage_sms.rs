@@ -1,8 +1,8 @@
-//! Vonage (signed SMS). An HMAC or a hash over all parameters, which is one of them.
+//! Vonage (signed SMS). An HMAC or a hash over all other parameters, sent in the parameter `sig`.
 //! <https://developer.vonage.com/en/getting-started/concepts/signing-messages>
 //!
-//! - Choose SHA-256 or SHA-512 as the account's method. MD5 is what accounts start with.
-//! - The documented answer is 200:
+//! - Choose SHA-256 or SHA-512 as the account's method. New accounts use MD5.
+//! - The documented response is 200:
 //!   <https://api.support.vonage.com/hc/en-us/articles/360028543292>
 
 use std::time::Duration;

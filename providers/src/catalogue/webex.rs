@@ -1,4 +1,4 @@
-//! Webex. HMAC-SHA1 of the body in hex.
+//! Webex signs with an HMAC-SHA1 of the body in hex.
 //! <https://developer.webex.com/docs/api/guides/webhooks>
 
 use crate::locate::Locate::{Header, Join, Json};

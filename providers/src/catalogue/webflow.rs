@@ -1,9 +1,9 @@
-//! Webflow. HMAC-SHA256 of time (milliseconds) and body.
+//! Webflow signs with an HMAC-SHA256 of the timestamp (in milliseconds) and the body.
 //! <https://developers.webflow.com/data/docs/working-with-webhooks>
 //!
 //! - Orders have an `orderId` and no `id`: <https://developers.webflow.com/data/reference/all-events>
 //! - Three retries, ten minutes apart: <https://developers.webflow.com/data/v1.0.0/docs/limits-and-retries>
-//! - Any answer but 200 counts as a failure:
+//! - Any response other than 200 counts as a failure:
 //!   <https://developers.webflow.com/data/docs/working-with-webhooks>
 
 use std::time::Duration;

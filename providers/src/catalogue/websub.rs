@@ -1,4 +1,5 @@
-//! WebSub (YouTube and other feeds). HMAC of the body with the hash function the signature names, of the four the specification registers.
+//! WebSub (YouTube and other feeds) signs with an HMAC of the body with the hash function the signature names, of the
+//! four the specification registers.
 //! <https://www.w3.org/TR/websub/>
 //!
 //! - The topic is a secret of the source, written `verify:TOPIC`: only subscriptions to it are confirmed.
@@ -23,9 +24,9 @@ pub(super) const PROVIDER: Provider = Provider {
     }],
     refusal: Acknowledgement { status: 404, body: None },
     covers: Coverage { body: true, id: false, event_type: false, time: false },
-    quirks: "The body is XML, which hookgate does not parse, so duplicates can be detected only by comparing whole \
-             bodies. A challenge for a topic that you have not configured gets a 404 response. Hubs may sign with \
-             SHA-1.",
+    quirks: "The body is XML, which hookgate does not parse, so events have no id and a duplicate is handled again. \
+             Your handler can detect duplicates only by comparing whole bodies. A challenge for a topic that you have \
+             not configured gets a 404 response. Hubs may sign with SHA-1.",
     samples: &[Sample {
         event: "",
         headers: &[("content-type", "application/atom+xml")],

@@ -1,4 +1,5 @@
-//! Wise. RSA (SHA-256) over the body. The secret is Wise's public key, one for production and one for the sandbox.
+//! Wise signs with RSA (SHA-256) over the body. The secret is Wise's public key, one for production and one for the
+//! sandbox.
 //! <https://docs.wise.com/guides/developer/webhooks/event-handling>
 
 use std::time::Duration;

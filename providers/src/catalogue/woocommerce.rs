@@ -1,7 +1,9 @@
-//! WooCommerce. HMAC-SHA256 of the body in base64, keyed with the secret after HTML entities in it are resolved.
+//! WooCommerce signs with an HMAC-SHA256 of the body in base64, keyed with the secret after HTML entities in it are
+//! resolved.
 //! <https://woocommerce.com/document/webhooks/>
 //!
-//! - `X-WC-Webhook-Delivery-ID` is new for each attempt and equal for two deliveries of one second: no delivery id.
+//! - `X-WC-Webhook-Delivery-ID` is new for each attempt and the same for two deliveries in the same second, so it
+//!   cannot be the delivery id.
 //! - When a webhook is saved, an unsigned form `webhook_id=…` must be answered with 200; it carries nothing.
 
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! WorkOS. HMAC-SHA256 of time (milliseconds) and body; a comma and a space between the pairs.
+//! WorkOS signs with an HMAC-SHA256 of the timestamp (in milliseconds) and the body; a comma and a space between the
+//! pairs.
 //! <https://workos.com/docs/events/data-syncing/webhooks>
 
 use std::time::Duration;

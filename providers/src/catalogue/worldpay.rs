@@ -1,7 +1,8 @@
-//! Worldpay Access. HMAC-SHA256 of the body in hex, behind the id of its key and `SHA256`. The secret is `KEY_ID:SECRET`.
+//! Worldpay Access signs with an HMAC-SHA256 of the body in hex, behind the id of its key and `SHA256`. The secret is
+//! `KEY_ID:SECRET`.
 //! <https://developer.worldpay.com/products/events/signature>
 //!
-//! - A header may hold signatures of several keys; only the one under ours counts.
+//! - A header may hold signatures of several keys; only the signature with the configured key id is checked.
 //! - Worldpay signs only if asked to: nothing unsigned is accepted.
 
 use crate::locate::Locate::{Header, Json};

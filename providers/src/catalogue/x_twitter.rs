@@ -1,8 +1,8 @@
-//! X. HMAC-SHA256 of the body in base64, keyed with the consumer secret.
+//! X signs with an HMAC-SHA256 of the body in base64, keyed with the consumer secret.
 //! <https://docs.x.com/x-api/webhooks/introduction>
 //!
-//! - The CRC answer is the HMAC of what was asked, the same as an event's signature: only short plain tokens are
-//!   answered, so that nobody can have an event signed.
+//! - The response to the challenge (CRC) is its HMAC, computed in the same way as an event's signature. hookgate
+//!   accepts only short plain tokens as challenges, so that an attacker cannot obtain a signature for an event.
 //! - The Account Activity API waits 3 seconds for an answer. Where retries are part of the plan, there are three in five minutes:
 //!   <https://developer.x.com/en/docs/x-api/enterprise/account-activity-api/guides/activity-retries>
 

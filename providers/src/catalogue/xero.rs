@@ -1,8 +1,8 @@
-//! Xero. HMAC-SHA256 of the body in base64, keyed with the webhook key as text.
+//! Xero signs with an HMAC-SHA256 of the body in base64, keyed with the webhook key as text.
 //! <https://developer.xero.com/documentation/guides/webhooks/overview/>
 //!
-//! - Before a webhook becomes active Xero sends requests without events, some wrongly signed on purpose: the right
-//!   ones want 200, the wrong ones 401, neither with a body.
+//! - Before a webhook becomes active Xero sends requests without events, some with deliberately invalid signatures. It
+//!   expects 200 for valid signatures and 401 for invalid ones, both without a body.
 
 use std::time::Duration;
 

@@ -1,7 +1,8 @@
-//! Zapier (Webhooks by Zapier as the sender). No signature: Basic, or the header `X-Webhook-Secret` set in the step.
+//! Zapier (Webhooks by Zapier as the sender). Requests are not signed. Use HTTP Basic, or the header `X-Webhook-Secret`
+//! set in the step.
 //! <https://zapier.com/apps/webhook/integrations>
 //!
-//! - Zapier documents no scheme of its own: what the step sends is what is checked.
+//! - Zapier documents no scheme of its own, so hookgate checks the credentials that you set in the step.
 
 use crate::locate::Locate::{Header, Json};
 use crate::scheme::{Scheme, Token};

@@ -1,4 +1,4 @@
-//! Zendesk. HMAC-SHA256 of time (ISO 8601) and body in base64.
+//! Zendesk signs with an HMAC-SHA256 of time (ISO 8601) and body in base64.
 //! <https://developer.zendesk.com/documentation/webhooks/verifying/>
 //!
 //! - An old page has body and time the other way round: that order is refused.

@@ -1,8 +1,9 @@
-//! Zoom. HMAC-SHA256 of version, time and body.
+//! Zoom signs with an HMAC-SHA256 of the version, the timestamp and the body.
 //! <https://developers.zoom.us/docs/api/webhooks/>
 //!
-//! - Events have no id: name, object and time make one. Meetings have a `uuid`, calls a `call_id`, and users, channels and others only an
-//!   `id`: <https://zoom.github.io/rivet-javascript/types/Users.UserUpdatedEvent.html>
+//! - Events have no id, so hookgate builds one from the event type, the object and the time. Meetings have a `uuid`,
+//!   calls a `call_id`, and users, channels and others only an `id`:
+//!   <https://zoom.github.io/rivet-javascript/types/Users.UserUpdatedEvent.html>
 //! - Retries: <https://developers.zoom.us/blog/webhook-delays>
 
 use std::time::Duration;

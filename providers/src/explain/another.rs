@@ -3,9 +3,9 @@
 use super::finding::Finding;
 use super::trial::Trial;
 use super::{Refused, place};
-use crate::{Provider, Request};
+use crate::Provider;
 
-/// Most providers named in a finding.
+/// The maximum number of providers named in a finding.
 const MOST: usize = 5;
 /// Headers that many providers use, so they do not identify one.
 const COMMON: [&str; 6] =
@@ -27,16 +27,15 @@ pub(super) fn carried(refused: &Refused<'_>) -> Option<Finding> {
     let is_own = |name: &String| own.iter().any(|places| places.headers.contains(name));
     let is_carried = |provider: &Provider| {
         place::of(provider, request).iter().any(|places| {
-            let tells = |name: &String| !COMMON.contains(&name.as_str()) && !is_own(name) && tells_of(request, name);
-            !places.headers.is_empty() && places.missing(request).next().is_none() && places.headers.iter().any(tells)
+            let is_distinctive =
+                |name: &String| !COMMON.contains(&name.as_str()) && !is_own(name) && place::carries(request, name);
+            !places.headers.is_empty()
+                && places.missing(request).next().is_none()
+                && places.headers.iter().any(is_distinctive)
         })
     };
     let names = named(refused, is_carried);
     (!names.is_empty()).then_some(Finding::HeadersOfAnother { names })
-}
-
-fn tells_of(request: &Request<'_>, name: &str) -> bool {
-    place::carries(request, name)
 }
 
 fn named(refused: &Refused<'_>, is_it: impl Fn(&Provider) -> bool) -> Vec<&'static str> {

@@ -121,7 +121,7 @@ pub enum Finding {
     UnusableSecret {
         /// The index of the secret.
         index: usize,
-        /// Why.
+        /// The reason for the error.
         error: SecretError,
     },
     /// The token is authentic, but belongs to another request.

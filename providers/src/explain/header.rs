@@ -8,7 +8,7 @@ use crate::{ALL, Headers, Reject, Request};
 
 /// The longest header name that findings may show.
 const LONGEST_NAME: usize = 64;
-/// Most header names in one finding.
+/// The maximum number of header names in one finding.
 const MOST_NAMES: usize = 12;
 
 /// The first change to the headers that makes the signature valid when it is undone.

@@ -1,4 +1,4 @@
-//! Finds a wrong reading of a secret that is right in itself.
+//! Finds secrets that are correct, but that the sender decodes or formats differently.
 
 use std::fmt;
 

@@ -5,9 +5,9 @@ use std::cell::Cell;
 use super::Refused;
 use crate::{Headers, Provider, Reject, Request, Secret, authenticate};
 
-/// Most verifications for one explanation. Each one hashes the body.
+/// The maximum number of verifications for one explanation. Each one hashes the body.
 const MOST: u32 = 4_000;
-/// Most bytes that all verifications together may hash.
+/// The maximum number of bytes that all verifications together may hash.
 const MOST_BYTES: usize = 1 << 30;
 
 /// A refused request that is changed and verified repeatedly.

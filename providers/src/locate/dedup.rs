@@ -66,7 +66,7 @@ const ATTEMPTS: &[&str] =
     &["attempt", "attempts", "retry", "retries", "retried", "redelivery", "redelivered", "tries", "try"];
 const TIMES: &[&str] = &["timestamp", "time", "ts", "date", "datetime", "created", "updated", "at"];
 
-/// Why the value at `locate` must not be a dedup key; `None` if nothing speaks against it.
+/// Why the value at `locate` must not be a dedup key; `None` if the value is suitable.
 ///
 /// A time may be part of a composite key if another part names the object.
 pub fn refuse_as_dedup_key(locate: &Locate) -> Option<Reason> {

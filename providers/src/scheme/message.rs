@@ -226,7 +226,7 @@ fn listed_in(request: &Request<'_>, header: &str, time: &str, timestamp: &str) -
     Ok(names.iter().map(line).collect::<Result<Vec<_>, _>>()?.join(&b';'))
 }
 
-/// Most headers that a signature may list.
+/// The maximum number of headers that a signature may list.
 const MAX_NAMES: usize = 64;
 
 /// Path and query.

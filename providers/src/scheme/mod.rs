@@ -62,7 +62,7 @@ use std::borrow::Cow;
 use crate::view::family_header;
 use crate::{Headers, Keys, Locate, Reject, Request, Secret, SecretError, SignError, Unsigned};
 
-/// Most signatures in one request. Key rotation needs two or three.
+/// The maximum number of signatures in one request. Key rotation needs two or three.
 pub const MAX_SIGNATURES: usize = 20;
 
 /// How a provider's requests are authenticated.

@@ -1,4 +1,4 @@
-//! Many events in one request, and retries that differ in a counter, shown on a provider made up here.
+//! Uses a fictional provider to test batches, and retries that differ only in a counter.
 
 use hookgate_providers::{
     Event, Events, Headers, Locate, MAX_EVENTS, Provider, Reject, Request, Secret, Unsigned, Verdict, find, sign,

@@ -16,9 +16,9 @@ struct Batch {
     /// Two elements.
     one: &'static str,
     other: &'static str,
-    /// The first, sent again by an honest sender.
+    /// The first element, as the provider sends it in a retry.
     again: &'static str,
-    /// Id, type, key and version of the first.
+    /// The id, type, ordering key and version of the first element.
     says: (Option<&'static str>, &'static str, &'static str, i64),
 }
 

@@ -1,4 +1,5 @@
-//! Hostile input costs memory in proportion to its size, and no more: counted, not timed.
+//! Checks that memory use is proportional to the size of hostile input. The tests count allocated bytes and do not
+//! measure time.
 
 use allocation_counter::measure;
 use hookgate_providers::{ALL, Events, Headers, Keys, Refused, Request, Secret, Unsigned, explain, sign, verify};

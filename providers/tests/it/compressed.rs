@@ -16,7 +16,7 @@ use ruzstd::encoding::{CompressionLevel, compress_to_vec};
 use crate::signed::NOW;
 
 const PLAIN: &[u8] = br#"{"id":"evt_1","type":"order.paid","order":{"id":"or_7"}}"#;
-/// The same, by Google's encoder: there is none in the tree.
+/// The same body, compressed in advance with Google's encoder, because the dependencies include no such encoder.
 const BROTLI: &str = "8b1b807b226964223a226576745f31222c2274797065223a226f726465722e70616964222c226f72646572223a7b226964223a226f725f37227d7d03";
 
 fn gzip(plain: &[u8]) -> Vec<u8> {

@@ -1,4 +1,4 @@
-//! Every provider keeps the same promises: its samples, signed, are accepted; anything else is not.
+//! Checks that every provider accepts its correctly signed samples and refuses other requests.
 
 use hookgate_providers::{ALL, IdNames, Locate, Provider, Reject, Verdict};
 
@@ -228,8 +228,8 @@ fn the_same_event_sent_again_is_a_copy_and_a_changed_one_is_not() {
     }
 }
 
-/// Providers without ids: kind, object and time of an event make one. Since that is no name of the event, copies must also have the
-/// same body.
+/// For providers without ids, the id is built from the event type, the object and the time. Such an id may not be
+/// unique, so duplicates must also have the same body.
 const HAVE_TIMES_AS_IDS: [&str; 9] =
     ["bitbucket-cloud", "brevo", "calcom", "calendly", "discord", "figma", "lemonsqueezy", "mailchimp", "paystack"];
 

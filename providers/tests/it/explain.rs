@@ -1,4 +1,4 @@
-//! Why was it refused? The likeliest reason comes first, for every kind of mistake people make.
+//! Checks that, for each common mistake, the explanation of a refusal lists the most likely reason first.
 
 use hookgate_providers::{
     ALL, BodyChange, Finding, Headers, Keys, Provider, Refused, Request, Secret, SecretReading, Unsigned, UrlPart,
@@ -88,7 +88,7 @@ fn a_secret_that_should_be_read_another_way_is_recognised() {
         let found = Case::signed(name, right, &[], &body).with_secret(&configured).first();
         assert_eq!(found, Finding::Secret { index: 0, reading }, "{name}");
     }
-    // Where a provider decodes its secrets and the sender does not.
+    // In this case, the provider's definition decodes the secret but the sender uses it as text.
     let as_text = format!("whsec_{}", "YWJjZGVm");
     let signed_as_text = Case::signed("standard-webhooks", &as_text, &[], "{}").with_secret("abcdef");
     assert!(signed_as_text.all().contains(&Finding::Secret { index: 0, reading: SecretReading::AsText }));

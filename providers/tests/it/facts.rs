@@ -32,7 +32,7 @@ fn klaviyo_writes_the_time_as_a_date_and_names_its_events() {
     let klaviyo = provider("klaviyo");
     let body = br#"{"data":[{"external_id":"evt-7","topic":"event:klaviyo.sent_sms"}]}"#;
     let date = "Thu, 04 Jan 2024 18:05:25 GMT";
-    // By another implementation: HMAC-SHA256 of the body and the date.
+    // Another implementation computed this HMAC-SHA256 of the body and the date.
     let signature = "31608988dbc4bd59d0a01e1349eed160512a80a1f57d32de5c1ec9d94cdb03d6";
     let headers: Headers = [("klaviyo-timestamp", date), ("klaviyo-signature", signature)].into_iter().collect();
     let request = Request { method: "POST", url: "https://example.com/", headers: &headers, body };
@@ -281,7 +281,7 @@ fn a_telegram_update_has_the_name_of_its_member_as_its_type() {
 
 #[test]
 fn mailchimp_is_judged_by_its_token_or_else_by_its_signature() {
-    // By Python's hmac.
+    // This value was computed with Python's `hmac` module.
     let signature = "t=1700000000,v1=a64f29c51b61dc1b5d90877a85097efa74aee86f46b9b9b9a15ebb4b309b8cda";
     let headers: Headers = [("x-mailchimp-signature", signature)].into_iter().collect();
     let accepts = |query: &str, secret: &str, body: &str, age: i64| {

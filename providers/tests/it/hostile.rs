@@ -1,4 +1,4 @@
-//! Anything at all may arrive.
+//! Tests verification with arbitrary requests.
 
 use hookgate_providers::{ALL, Events, Headers, Reject, Request, Secret, Unsigned, Verdict, sign, verify};
 use proptest::prelude::*;
@@ -26,7 +26,7 @@ fn name() -> impl Strategy<Value = String> {
     prop_oneof![proptest::sample::select(known.to_vec()).prop_map(str::to_owned), "[a-z-]{0,12}"]
 }
 
-/// Values that look like what is expected, and those that do not.
+/// Generates both plausible and malformed values.
 fn value() -> impl Strategy<Value = Vec<u8>> {
     prop_oneof![
         proptest::collection::vec(any::<u8>(), 0..80),

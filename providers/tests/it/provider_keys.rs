@@ -1,4 +1,4 @@
-//! Keys of the provider's own: when they are asked for, from where, and what they are good for.
+//! Tests providers' public keys: when and from where they are fetched, and which requests they verify.
 
 use std::sync::LazyLock;
 

@@ -1,4 +1,4 @@
-//! Signs and judges one request.
+//! Signs and verifies one request.
 
 use hookgate_providers::{Event, Headers, Provider, Reject, Request, Secret, Unsigned, Verdict, find, sign, verify};
 

@@ -1,4 +1,4 @@
-//! A request that was received, signed anew for another receiver: every provider keeps the same promises.
+//! Tests, for every provider, that a received request can be signed again for another receiver.
 
 use hookgate_providers::{
     Event, Headers, Request, Secret, SignError, Unsigned, Verdict, find, resign, signature_headers, verify,
@@ -6,7 +6,7 @@ use hookgate_providers::{
 
 use crate::signed::{ID, NOW, Signed, secret};
 
-/// Beyond every tolerance: PayPal's is three days.
+/// This exceeds every provider's timestamp tolerance, including PayPal's three days.
 const DAYS_LATER: i64 = NOW + 5 * 86_400;
 const DESTINATION: &str = "https://app.example.net/hooks?shop=7";
 

@@ -1,4 +1,4 @@
-//! While a secret rolls, requests carry a signature of the old and one of the new: either is enough.
+//! During secret rotation, requests are signed with both the old and the new secret. Either signature is enough.
 
 use hookgate_providers::scheme::{Listing, Scheme};
 use hookgate_providers::{Headers, Locate, Provider, Reject, Secret, Unsigned, sign};
@@ -7,17 +7,17 @@ use crate::signed::{ID, NOW, Signed, secret};
 
 /// How a second signature is added.
 enum Second {
-    /// Behind the first, after this text.
+    /// The second signature follows the first, with this separator.
     Joined(&'static str),
     /// The value of this key, after this text.
     Pair(&'static str, &'static str),
     /// The part after its first comma is appended, with a comma between.
     BehindTime,
-    /// In a line of its own.
+    /// The second signature has its own header line.
     Line,
-    /// Under the next number.
+    /// The second signature is in the next numbered header.
     Numbered,
-    /// In another header.
+    /// The second signature is in another header.
     In(&'static str),
 }
 

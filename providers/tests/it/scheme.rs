@@ -12,7 +12,7 @@ impl Signed {
         }
     }
 
-    /// Seconds a request may be old, and ahead.
+    /// How many seconds a request's timestamp may be in the past and in the future.
     pub(crate) fn tolerance(&self) -> Option<(i64, i64)> {
         match self.first_scheme() {
             Scheme::Signed(signed) => {
@@ -25,7 +25,8 @@ impl Signed {
         }
     }
 
-    /// Whether letters in another case mean the same: hex in some providers, the names of HTTP's schemes.
+    /// Whether the value is case-insensitive, as are some providers' hex signatures and the names of HTTP
+    /// authentication schemes.
     pub(crate) fn takes_any_case(&self) -> bool {
         match self.first_scheme() {
             Scheme::Signed(signed) => signed.encoding == Encoding::HexAnyCase,
@@ -41,8 +42,8 @@ impl Signed {
         matches!(self.first_scheme(), Scheme::Signed(signed) if matches!(signed.listing, Listing::Repeated | Listing::Numbered))
     }
 
-    /// Every byte of a provider's first sample is tried, some of the others: they are signed the same way. Public-key
-    /// signatures take a while without optimisation.
+    /// Tests try every byte of a provider's first sample, but only some bytes of its other samples, which are signed
+    /// the same way. Public-key signatures take a while without optimisation.
     pub(crate) fn stride(&self) -> usize {
         let is_first = self.provider.samples.first().is_some_and(|first| first.event == self.sample.event);
         match self.first_scheme() {

@@ -23,7 +23,7 @@ pub(crate) struct Signed {
 }
 
 impl Signed {
-    /// The samples of every provider whose requests can be made with what a receiver holds.
+    /// The samples of every provider whose requests can be made with a receiver's secrets.
     pub(crate) fn every() -> &'static [Self] {
         static EVERY: LazyLock<Vec<Signed>> = LazyLock::new(|| {
             let samples =
@@ -86,7 +86,8 @@ impl Signed {
         lines.collect()
     }
 
-    /// The headers that make the request authentic: those added, but for an id that is not signed.
+    /// The headers that make the request authentic. These are the headers that signing added, except for an unsigned
+    /// id.
     pub(crate) fn authenticating(&self) -> Vec<(&str, &[u8])> {
         let id = |value: &[u8]| value == ID.as_bytes() && !self.provider.covers.id;
         self.added.iter().filter(|(_, value)| !id(value)).collect()

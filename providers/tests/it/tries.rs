@@ -114,7 +114,8 @@ fn event(tries: &Tries, number: usize) -> Event {
     let secret = Secret::new(text.as_str()).unwrap();
     let query: String = form_urlencoded::byte_serialize(text.as_bytes()).collect();
     let url = format!("https://hooks.example.com/in/source?token={query}");
-    // Some senders of Standard Webhooks make a new id for each try. Those that keep it show it to be the id.
+    // Some senders of Standard Webhooks make a new id for each attempt. For senders that keep it, it is the delivery
+    // id.
     let id =
         if provider.delivery_id.first() == Some(&Locate::Json("/metadata/uuid")) { [ID, "new"][number] } else { ID };
     let unsigned = Unsigned { method: "POST", url: &url, headers: &headers, body: body.as_bytes(), id, now };
