@@ -34,6 +34,7 @@ const PUT_OFF_WAIT: Duration = Duration::from_millis(25);
 pub(crate) struct Claim {
     held: Held,
     token: Token,
+    pub(super) made_at: Instant,
     /// Marks the claim as in use, so that `hand_back::sweep` does not release it as a stray.
     _live: Hold,
     /// While this exists, no other suspect runs in this process.
@@ -78,6 +79,7 @@ impl Claim {
         Self {
             held,
             token,
+            made_at: Instant::now(),
             _live: worker.live.number().hold(held),
             _suspect: None,
             subscription: job.subscription,
@@ -220,6 +222,7 @@ pub(super) async fn claim(
     let made = makings.into_iter().map(|Making { subscription, sequence, held, suspect, jobs }| Claim {
         held,
         token,
+        made_at: began,
         _live: number.hold(held),
         _suspect: suspect,
         subscription,

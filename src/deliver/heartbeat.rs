@@ -16,32 +16,49 @@ use crate::database::single;
 use crate::store::workers;
 use crate::telemetry::outage;
 
-/// When this worker last sent a successful heartbeat, by its own monotonic clock.
+/// Tracks this worker's successful heartbeats, by its own monotonic clock.
 #[derive(Debug)]
-pub(crate) struct Pulse(Mutex<Instant>);
+pub(crate) struct Pulse {
+    /// How long a heartbeat is trusted: three quarters of a lease.
+    valid_for: Duration,
+    beats: Mutex<Beats>,
+}
+
+#[derive(Debug)]
+struct Beats {
+    last_sent: Instant,
+    /// When the last long gap between heartbeats ended. Earlier claims may have been revoked during that gap.
+    unbroken_since: Instant,
+}
 
 impl Pulse {
-    pub(crate) fn new() -> Self {
-        Self(Mutex::new(Instant::now()))
+    pub(crate) fn new(lease: Duration) -> Self {
+        let now = Instant::now();
+        Self { valid_for: lease.mul_f64(0.75), beats: Mutex::new(Beats { last_sent: now, unbroken_since: now }) }
     }
 
-    fn mark(&self, spoken: Instant) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = spoken;
+    fn mark(&self, sent: Instant) {
+        let mut beats = self.beats.lock().unwrap_or_else(PoisonError::into_inner);
+        if beats.last_sent.elapsed() >= self.valid_for {
+            beats.unbroken_since = Instant::now();
+        }
+        beats.last_sent = sent;
     }
 
-    /// Whether our claims certainly still hold: the last heartbeat is less than three quarters of a lease old.
-    pub(crate) fn is_fresh(&self, lease: Duration) -> bool {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).elapsed() < lease.mul_f64(0.75)
+    /// Whether a claim that was made at this time certainly still holds, because heartbeats have had no long gap since.
+    pub(crate) fn covers(&self, claimed_at: Instant) -> bool {
+        let beats = self.beats.lock().unwrap_or_else(PoisonError::into_inner);
+        beats.unbroken_since <= claimed_at && beats.last_sent.elapsed() < self.valid_for
     }
 }
 
 /// Registers the worker. Registration counts as a heartbeat, so the worker has a valid lease before its first claim.
 pub(crate) async fn introduce(worker: &Worker, pool: &PgPool) -> sqlx::Result<()> {
-    let spoken = Instant::now();
+    let sent = Instant::now();
     let mut conn = single(pool).await?;
     workers::introduce(&mut conn, &worker.introduction()).await?;
     conn.done().await?;
-    worker.pulse.mark(spoken);
+    worker.pulse.mark(sent);
     Ok(())
 }
 
@@ -62,7 +79,7 @@ pub(crate) async fn beat(worker: &Worker, pool: &PgPool) {
 /// Sends one heartbeat. The time is taken before sending, so that a slow response can't make us overestimate the lease.
 /// The timeout leaves time for another heartbeat within the lease.
 async fn say(worker: &Worker, pool: &PgPool) -> sqlx::Result<()> {
-    let spoken = Instant::now();
+    let sent = Instant::now();
     let within = worker.patience() / 2;
     let beat = async {
         let mut conn = single(pool).await?;
@@ -72,7 +89,7 @@ async fn say(worker: &Worker, pool: &PgPool) -> sqlx::Result<()> {
     };
     let known = answered(within, beat).await?;
     if known {
-        worker.pulse.mark(spoken);
+        worker.pulse.mark(sent);
         return Ok(());
     }
     answered(within, introduce(worker, pool)).await

@@ -185,6 +185,7 @@ impl Worker {
             settler: Settler::start(pools.engine.clone(), patience),
             reader: Reader::start(&pools.engine, Arc::clone(&data_keys), patience, running.clone()),
             memory: Memory::new(settings.memory),
+            pulse: Pulse::new(settings.lease),
             pool: pools.engine.clone(),
             lent: pools.worker.clone(),
             settings,
@@ -192,7 +193,6 @@ impl Worker {
             wake,
             stop,
             cut,
-            pulse: Pulse::new(),
             breakers: Arc::new(breakers),
             answers,
             data_keys,
@@ -272,7 +272,7 @@ impl Worker {
 
     /// Searches for work once, for every handler that has free slots and is not blocked by a breaker or a rate limit.
     async fn look(self: &Arc<Self>, plan: &mut Option<Plan>) -> sqlx::Result<Looked> {
-        if !self.pulse.is_fresh(self.settings.lease) {
+        if !self.pulse.covers(Instant::now()) {
             // Search again soon. This search may have used up a wake-up, and the next poll may be far away.
             return Ok(Looked::Nothing { again_in: Some(AFTER_FAILURE) });
         }

@@ -44,7 +44,7 @@ pub(crate) async fn work(worker: &Worker, served: &Served, claim: &mut Claim) {
     loop {
         let starting = served.stages.enter(Stage::Starting);
         let place = served.place(PLACE_WAIT, &worker.stop).await;
-        if place.is_none() || served.is_over() || is_held_up(worker, handler, claim) || !is_surely_ours(worker) {
+        if place.is_none() || !may_start(worker, served, claim) {
             return Box::pin(not_started(worker, handler, claim, &job, Duration::ZERO)).await;
         }
         let small = match read_ahead.take() {
@@ -64,6 +64,10 @@ pub(crate) async fn work(worker: &Worker, served: &Served, claim: &mut Claim) {
                 }
             }
         };
+        // The wait for the payload has no time limit, so check again.
+        if !may_start(worker, served, claim) {
+            return Box::pin(not_started(worker, handler, claim, &job, Duration::ZERO)).await;
+        }
         drop(starting);
         read_ahead = claim.jobs().front().map(|next| worker.reader.ask(next));
         let (running, started) = (served.stages.enter(Stage::Running), Instant::now());
@@ -85,10 +89,8 @@ pub(crate) async fn work(worker: &Worker, served: &Served, claim: &mut Claim) {
         let goes_on = transition == job::Transition::Done
             && began.elapsed() < worker.settings.lane_turn
             && !worker.stop.is_cancelled()
-            && !served.is_over()
             && !worker.paused.covers(claim.subscription())
-            && !is_held_up(worker, handler, claim)
-            && is_surely_ours(worker);
+            && may_start(worker, served, claim);
         let next = if goes_on { claim.jobs().pop_front() } else { None };
         let has_published = ran.has_published || (ran.may_undo && matches!(transition, job::Transition::Dead(_)));
         let settled = settle_surely(worker, handler, claim, &job, ran, transition, next.as_ref()).await;
@@ -133,10 +135,10 @@ async fn not_started(worker: &Worker, handler: &Handler, claim: &Claim, job: &Jo
     }
 }
 
-/// Whether this process certainly still holds its claims. They may have been revoked if the process was suspended or
-/// its heartbeats failed, even if other queries succeeded.
-fn is_surely_ours(worker: &Worker) -> bool {
-    worker.pulse.is_fresh(worker.settings.lease)
+/// Whether a job of this claim may start now. Since the claim was made, a reload may have replaced the handler, the
+/// breaker may have opened, or the claim may have been revoked while heartbeats failed.
+fn may_start(worker: &Worker, served: &Served, claim: &Claim) -> bool {
+    !served.is_over() && !is_held_up(worker, &served.handler, claim) && worker.pulse.covers(claim.made_at)
 }
 
 /// Whether the job must wait because the breaker opened after the claim was made. A probe is exempt. The caller can

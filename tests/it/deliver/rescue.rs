@@ -3,7 +3,7 @@
 use hookgate::{Order, on};
 
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, start};
+use crate::support::gateway::{SHORT_LEASE, Signed, config, start, start_with};
 use crate::support::puppet::puppet;
 use crate::support::work::{attempts, database_with_effects, execute, number, unfinished};
 
@@ -120,4 +120,36 @@ async fn a_worker_that_resumes_during_a_rescue_keeps_its_claims() {
         drop(held);
         gateway.shutdown().await;
     }
+}
+
+#[tokio::test]
+async fn a_job_that_was_rescued_while_it_waited_for_memory_does_not_start_under_its_old_claim() {
+    let (database, pool) = database_with_effects().await;
+    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("large"));
+    let mut config = config(&database, "");
+    config.worker.lease = SHORT_LEASE;
+    // Running jobs get a quarter of this, which is enough for one of the two payloads.
+    config.server.bytes_in_flight = 4 << 20;
+    let gateway = start_with(config, vec![handler]).await;
+    for id in ["1", "2"] {
+        let event = format!(r#"{{"id": "{id}", "type": "a.b", "padding": "{}"}}"#, "x".repeat(600 << 10));
+        assert_eq!(Signed::stripe(event).send(gateway.ingest_addr().unwrap()).await.status, 202);
+    }
+    let first = calls.next().await;
+    let claimed = async |attempt: i32| {
+        number(&pool, &format!("select count(*) from hookgate.jobs where state = 'running' and attempt >= {attempt}"))
+            .await
+    };
+    eventually("both are claimed", 2, async || claimed(1).await).await;
+    execute(&pool, "alter table hookgate.workers add constraint no_heartbeats check (false) not valid").await;
+    eventually("both are rescued", 0, async || claimed(1).await).await;
+    execute(&pool, "alter table hookgate.workers drop constraint no_heartbeats").await;
+    eventually("both are claimed again", 2, async || claimed(2).await).await;
+    first.succeed();
+    for _ in 0..2 {
+        let call = calls.next().await;
+        assert_ne!(call.attempt, 1, "the first attempt was revoked");
+        call.succeed();
+    }
+    gateway.shutdown().await;
 }
