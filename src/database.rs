@@ -18,7 +18,7 @@ use crate::store::session::forget;
 use crate::{Error, config};
 
 pub(crate) use answered::{answered, is_spent, polled, serves};
-pub(crate) use connections::{Kept, acquire, begin, begin_on, begin_snapshot, begin_with, single, single_on};
+pub(crate) use connections::{Kept, Single, acquire, begin, begin_on, begin_snapshot, begin_with, single, single_on};
 pub(crate) use said::without_rows;
 
 /// Migrations can't be reverted. The docs say which locks each migration takes, and whether the previous release can

@@ -115,7 +115,12 @@ impl Breakers {
         };
         let began = Instant::now();
         let read = async { store::read(&mut *single(&self.pool).await?, &names).await };
-        match with_timeout(read).await {
+        let rows = with_timeout(read).await;
+        if began.elapsed() >= STALE {
+            // Otherwise a busy pool would make every search for jobs wait for another slow read.
+            self.seen().read_at = Some(Instant::now());
+        }
+        match rows {
             Ok(rows) => {
                 let mut seen = self.seen();
                 // Keep cache entries that this process updated during the query, because the result may be older.

@@ -1,20 +1,26 @@
 //! Sends this worker's heartbeats, and notes when they fail.
 //!
-//! Heartbeats use a pool that no handler shares: a worker must not look dead because its handlers hold all their
-//! connections.
+//! A worker must not look dead because its connections are busy. So heartbeats use the operator pool, which no handler
+//! shares. If the API and maintenance occupy that pool, heartbeats use the engine's pool.
 
 use std::sync::Mutex;
 use std::sync::PoisonError;
 use std::time::{Duration, Instant};
 
+use futures_util::FutureExt;
+use futures_util::future::select_ok;
 use sqlx::PgPool;
+use tokio::sync::Notify;
 
 use super::Worker;
 use super::hand_back::sweep;
 use super::patience::answered;
-use crate::database::single;
+use crate::database::{Single, single};
 use crate::store::workers;
 use crate::telemetry::outage;
+
+/// How long a heartbeat waits for the operator pool before it also tries the engine's pool.
+const FALL_BACK_AFTER: Duration = Duration::from_millis(250);
 
 /// Tracks this worker's successful heartbeats, by its own monotonic clock.
 #[derive(Debug)]
@@ -55,34 +61,50 @@ impl Pulse {
 /// Registers the worker. Registration counts as a heartbeat, so the worker has a valid lease before its first claim.
 pub(crate) async fn introduce(worker: &Worker, pool: &PgPool) -> sqlx::Result<()> {
     let sent = Instant::now();
-    let mut conn = single(pool).await?;
+    let mut conn = connection(worker, pool).await?;
     workers::introduce(&mut conn, &worker.introduction()).await?;
     conn.done().await?;
     worker.pulse.mark(sent);
     Ok(())
 }
 
-/// Sends heartbeats until the future is dropped. After each successful heartbeat, releases claims that no task runs.
+/// Sends heartbeats, and releases claims that no task runs, until the future is dropped. The two loops are separate, so
+/// that a slow sweep can't delay a heartbeat.
 pub(crate) async fn beat(worker: &Worker, pool: &PgPool) {
-    let mut interval = tokio::time::interval(worker.settings.heartbeat);
-    interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    loop {
-        interval.tick().await;
-        let said = say(worker, pool).await;
-        outage::noted("heartbeat", &said);
-        if said.is_ok() {
+    let sent = Notify::new();
+    let heartbeats = async {
+        let mut interval = tokio::time::interval(worker.settings.heartbeat);
+        interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        loop {
+            interval.tick().await;
+            let result = send(worker, pool).await;
+            outage::noted("heartbeat", &result);
+            if result.is_ok() {
+                sent.notify_one();
+            }
+        }
+    };
+    let sweeps = async {
+        loop {
+            sent.notified().await;
             outage::noted("sweep", &answered(worker.patience(), sweep(worker, pool)).await);
         }
-    }
+    };
+    tokio::join!(heartbeats, sweeps);
+}
+
+async fn connection(worker: &Worker, operator: &PgPool) -> sqlx::Result<Single<'static>> {
+    let engine = tokio::time::sleep(FALL_BACK_AFTER).then(|()| single(&worker.pool));
+    select_ok([single(operator).boxed(), engine.boxed()]).await.map(|(conn, _)| conn)
 }
 
 /// Sends one heartbeat. The time is taken before sending, so that a slow response can't make us overestimate the lease.
 /// The timeout leaves time for another heartbeat within the lease.
-async fn say(worker: &Worker, pool: &PgPool) -> sqlx::Result<()> {
+async fn send(worker: &Worker, pool: &PgPool) -> sqlx::Result<()> {
     let sent = Instant::now();
     let within = worker.patience() / 2;
     let beat = async {
-        let mut conn = single(pool).await?;
+        let mut conn = connection(worker, pool).await?;
         let known = workers::beat(&mut conn, worker.id, &worker.attended()).await?;
         conn.done().await?;
         Ok::<_, sqlx::Error>(known)

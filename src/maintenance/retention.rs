@@ -48,7 +48,9 @@ pub(super) async fn drop_days(
     for class in RetentionClass::ALL {
         let horizon = TimeDelta::from_std(retention.of(class)).unwrap_or(TimeDelta::MAX);
         let Some(end) = now.checked_sub_signed(horizon) else { continue };
-        for day in expired::days(&mut *single(pool).await?, class.as_str(), end).await? {
+        // In the head of the loop, this connection would be held while the body waits for another.
+        let days = expired::days(&mut *single(pool).await?, class.as_str(), end).await?;
+        for day in days {
             match drop_day_with_retries(pool, &day, held).await {
                 Ok(Fate::Dropped) => tracing::info!(class = day.class, day = %day.day, "retention.dropped"),
                 Ok(Fate::Kept) if asks => {

@@ -92,9 +92,11 @@ async fn unfinished(pool: &PgPool, class: &str, delivery: Uuid) {
     .await;
 }
 
-/// A gateway. Its maintenance begins when it starts.
+/// A gateway whose maintenance begins at once. It has one connection for that, so a step that needs two would fail.
 pub(crate) async fn maintained(database: &TestDatabase) -> hookgate::Running {
-    start_with(config(database, ""), Vec::new()).await
+    let mut config = config(database, "");
+    config.database.operator_connections = 1;
+    start_with(config, Vec::new()).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -154,3 +154,26 @@ async fn what_just_came_does_not_wait_until_all_that_piled_up_is_done() {
         gateway.shutdown().await;
     }
 }
+
+#[tokio::test]
+async fn heartbeats_go_on_while_the_operator_pool_is_occupied() {
+    let (database, pool) = database_with_effects().await;
+    let mut config = config(&database, "");
+    config.database.operator_connections = 1;
+    let gateway = start_with(config, vec![writing("any", Order::None)]).await;
+    execute(
+        &pool,
+        "create function note() returns trigger language plpgsql as $$ begin
+             insert into effect values (current_setting('application_name'), 0);
+             return new;
+         end $$;
+         create trigger note before update on hookgate.workers for each row execute function note()",
+    )
+    .await;
+    // The poll for bulk replays waits for this lock on the pool's only connection.
+    let mut lock = pool.begin().await.unwrap();
+    sqlx::raw_sql("lock table hookgate.bulk_replays").execute(&mut *lock).await.unwrap();
+    eventually("heartbeats use the engine's pool", true, async || effects(&pool, "hookgate worker").await >= 2).await;
+    lock.rollback().await.unwrap();
+    gateway.shutdown().await;
+}
