@@ -54,8 +54,8 @@ impl Pools {
     pub(crate) fn new(options: &PgConnectOptions, settings: &config::Database) -> Self {
         let to = |limits: &connections::Limits| limits.of_sessions(options, settings.pooler);
         let pool = |connections, patience| pool(connections, Duration::from_secs(patience));
-        // Ingest connections never expire: a server that is short of connections might refuse their replacements.
-        let kept = pool(settings.ingest_connections, 2).idle_timeout(None).max_lifetime(None);
+        // Our own connections never expire: a server that is short of connections might refuse their replacements.
+        let kept = |connections, patience| pool(connections, patience).idle_timeout(None).max_lifetime(None);
         // The acquire timeout is a whole day, because the handler's own timeout already limits the wait.
         let mut lent = pool(settings.worker_connections, 24 * 3600);
         if !settings.pooler {
@@ -66,10 +66,10 @@ impl Pools {
             });
         }
         Self {
-            ingest: kept.connect_lazy_with(to(&connections::INGEST)),
-            engine: pool(ENGINE, 30).connect_lazy_with(to(&connections::WORKER)),
+            ingest: kept(settings.ingest_connections, 2).connect_lazy_with(to(&connections::INGEST)),
+            engine: kept(ENGINE, 30).connect_lazy_with(to(&connections::WORKER)),
             worker: lent.connect_lazy_with(to(&connections::LENT)),
-            operator: pool(settings.operator_connections, 3).connect_lazy_with(to(&connections::OPERATOR)),
+            operator: kept(settings.operator_connections, 3).connect_lazy_with(to(&connections::OPERATOR)),
         }
     }
 
@@ -180,6 +180,24 @@ mod tests {
                 let value: String = sqlx::query_scalar(show).fetch_one(&mut *tx).await.unwrap();
                 assert_eq!(value, "off", "{setting}, pooler: {pooler}");
             }
+        }
+    }
+
+    #[tokio::test]
+    async fn a_cancelled_begin_keeps_neither_its_connection_nor_its_transaction() {
+        let database = database().await;
+        let toml = format!("[database]\nurl = {:?}\nworker_connections = 1\noperator_connections = 1", database.url());
+        let settings = Config::from_toml(&toml, &BTreeMap::new(), Mode::Dev).unwrap().database;
+        let pools = Pools::new(&database.options(), &settings);
+        // The last case simulates a host that never answers.
+        for (pool, seconds) in [(&pools.operator, 0.5), (&pools.worker, 0.5), (&pools.worker, 60.0)] {
+            drop(acquire(pool).await.unwrap());
+            let slow = format!("set local work_mem = '123kB'; select pg_sleep({seconds})");
+            answered(Duration::from_millis(200), begin_with(pool, &slow)).await.unwrap_err();
+            let mut conn = answered(4 * SILENT, acquire(pool)).await.unwrap();
+            let value: String = sqlx::query_scalar("show work_mem").fetch_one(&mut *conn).await.unwrap();
+            assert_ne!(value, "123kB");
+            assert!(may_write(&mut conn).await.unwrap());
         }
     }
 

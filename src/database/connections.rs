@@ -40,19 +40,23 @@ pub(super) const INGEST: Limits = Limits {
 
 /// A process that freezes inside a transaction keeps its row locks, which blocks ingest and rescues. The idle timeout
 /// ends such a transaction. Handlers' transactions set a longer timeout.
+const IDLE_TIMEOUT: (&str, &str) = ("idle_in_transaction_session_timeout", "5s");
+
+/// A session that waits for a lock does not notice that its client has given up. Without the statement timeout, each
+/// retry would leave one more session behind.
 pub(super) const WORKER: Limits = Limits {
     name: "hookgate worker",
-    settings: &[("idle_in_transaction_session_timeout", "5s")],
+    settings: &[("statement_timeout", "30s"), IDLE_TIMEOUT],
     planning: &ONCE_BY_INDEX,
 };
 
 /// Handlers' transactions keep the server's planner settings, except for `jit`, which is off.
 pub(super) const LENT: Limits =
-    Limits { name: "hookgate worker, lent", settings: WORKER.settings, planning: &[("jit", "off")] };
+    Limits { name: "hookgate worker, lent", settings: &[IDLE_TIMEOUT], planning: &[("jit", "off")] };
 
 pub(super) const OPERATOR: Limits = Limits {
     name: "hookgate operator",
-    settings: &[("lock_timeout", "2s"), ("statement_timeout", "5s"), ("idle_in_transaction_session_timeout", "5s")],
+    settings: &[("lock_timeout", "2s"), ("statement_timeout", "5s"), IDLE_TIMEOUT],
     // Operators search with changing filters in growing tables, so each query is planned for its parameters.
     planning: &[("plan_cache_mode", "force_custom_plan")],
 };
@@ -172,11 +176,8 @@ pub(crate) async fn begin_snapshot(pool: &PgPool) -> sqlx::Result<Transaction<'s
     begin_as(pool, "begin isolation level repeatable read read only", None).await
 }
 
-/// Runs BEGIN in a task of its own, so that it completes even if the caller is dropped.
-///
-/// If BEGIN were cancelled midway, the server could start a transaction that sqlx does not know about. The connection
-/// would return to the pool with that transaction open, and the next user's writes would never be committed. The task
-/// instead finishes BEGIN and drops the unused transaction, which rolls it back.
+/// If the caller is dropped during BEGIN, the server may start a transaction that sqlx does not know about. The next
+/// user's writes would never be committed. So each pool closes connections that return with an open transaction.
 async fn begin_as(
     pool: &PgPool,
     begin: &str,
@@ -186,8 +187,7 @@ async fn begin_as(
     let mut begin = Limits::of_lent(pool).map_or_else(|| begin.to_owned(), |limits| limits.begin(begin));
     // The caller's statements come last, so that they can override the pool's limits.
     begin.extend(statements.into_iter().flat_map(|statements| ["; ", statements]));
-    let begun = tokio::spawn(Transaction::begin(conn, Some(AssertSqlSafe(begin).into_sql_str())));
-    begun.await.unwrap_or(Err(sqlx::Error::WorkerCrashed))
+    Transaction::begin(conn, Some(AssertSqlSafe(begin).into_sql_str())).await
 }
 
 /// Begins a transaction on a connection of this pool. If this future is dropped before it completes, the caller must

@@ -53,20 +53,25 @@ pub(crate) async fn notify(pool: &PgPool, channel: &str) -> sqlx::Result<()> {
     Ok(())
 }
 
-/// Whether this session's server accepts writes. Uses the simple query protocol to avoid creating a prepared statement.
+/// True if the server accepts writes and the session has no open transaction. In the simple query protocol, the two
+/// times are equal only during a transaction's first message.
+/// <https://www.postgresql.org/docs/current/functions-datetime.html#FUNCTIONS-DATETIME-CURRENT>
+const IS_USABLE: &str =
+    "select current_setting('transaction_read_only') = 'off' and transaction_timestamp() = statement_timestamp()";
+
+/// Whether writes on this session would be committed. See [`IS_USABLE`].
 pub(crate) async fn may_write(conn: &mut PgConnection) -> sqlx::Result<bool> {
-    let row = sqlx::raw_sql("show transaction_read_only").fetch_one(conn).await?;
-    Ok(row.try_get::<&str, _>(0)? == "off")
+    sqlx::raw_sql(IS_USABLE).fetch_one(conn).await?.try_get(0)
 }
 
-/// Resets the session's settings, temporary tables and advisory locks, and returns whether the server accepts writes.
+/// Resets the session's settings, temporary tables and advisory locks, and returns the same as [`may_write`].
 /// Avoids `discard all`, because that command would also drop the prepared statements.
 pub(crate) async fn forget(conn: &mut PgConnection) -> sqlx::Result<bool> {
     // `reset all` does not reset the session's user and role.
     const FORGET: &str = "reset session authorization; reset role; reset all; discard temp; \
-                          select pg_advisory_unlock_all(); show transaction_read_only";
-    let last = sqlx::raw_sql(FORGET).fetch_all(conn).await?.pop().ok_or(sqlx::Error::RowNotFound)?;
-    Ok(last.try_get::<&str, _>(0)? == "off")
+                          select pg_advisory_unlock_all()";
+    let mut rows = sqlx::raw_sql(sqlx::AssertSqlSafe(format!("{FORGET}; {IS_USABLE}"))).fetch_all(conn).await?;
+    rows.pop().ok_or(sqlx::Error::RowNotFound)?.try_get(0)
 }
 
 /// Limits the duration of each statement in this transaction. The setting ends with the transaction, so this also works

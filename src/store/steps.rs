@@ -23,7 +23,7 @@ static FULL: LazyLock<[String; 2]> = LazyLock::new(|| logged_and_not(include_str
 static PLAIN: LazyLock<[String; 2]> = LazyLock::new(|| logged_and_not(without(include_str!("steps.sql"), "--full\n")));
 
 /// Returns the statement and a fallback that does not use the table `attempts`. With the fallback, jobs can finish even
-/// if that table is locked or a permission on it is missing.
+/// if Postgres refuses the insert, for example because a permission is missing.
 fn logged_and_not(statement: String) -> [String; 2] {
     let unlogged = without(&statement, "--log\n");
     [statement, unlogged]
