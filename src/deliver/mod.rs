@@ -156,7 +156,7 @@ pub(crate) struct Worker {
     paused: Paused,
     suspects: Suspects,
     running: TaskTracker,
-    /// Counts claims made and jobs ended.
+    /// Counts each time that a handler is called, a handler returns, or a result is stored.
     moves: AtomicU64,
     /// Why the worker's loop ended before it was asked to stop.
     pub(crate) crashed: OnceLock<String>,
@@ -307,7 +307,6 @@ impl Worker {
         }
         again_in = sooner(again_in, claimed.again_in);
         let is_empty = claimed.claims.is_empty();
-        self.moves.fetch_add(claimed.claims.len() as u64, Ordering::Relaxed);
         for claim in claimed.claims {
             let asked = asked.iter_mut().find(|asked| asked.has(claim.subscription()));
             if let Some((served, hand)) = asked.and_then(Asked::take_one) {

@@ -106,7 +106,7 @@ async fn read_all(
             let read = answered(patience, reading).await;
             kept.note(&read);
             match read {
-                Ok(small) => tell(wanted, small),
+                Ok(small) => hand_out(wanted, small),
                 Err(error) => tracing::debug!(%error, "payload.unread"),
             }
         }
@@ -115,7 +115,7 @@ async fn read_all(
 }
 
 /// Sends payloads to the jobs that wait for them. Several handlers may have a job of the same delivery.
-fn tell(wanted: Vec<Wanted>, small: Vec<Stored>) {
+fn hand_out(wanted: Vec<Wanted>, small: Vec<Stored>) {
     let small: HashMap<Uuid, Stored> = small.into_iter().map(|stored| (stored.id, stored)).collect();
     for Wanted { delivery, told, .. } in wanted {
         if let Some(stored) = small.get(&delivery) {

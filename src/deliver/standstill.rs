@@ -16,7 +16,7 @@ use crate::database::single;
 use crate::store::unserved;
 use crate::telemetry;
 
-/// A worker is stalled if jobs are due but no job was claimed or finished for this multiple of `worker.lease`. By
+/// A worker is stalled if jobs are due but no job was started or finished for this multiple of `worker.lease`. By
 /// default, that is one minute.
 const LEASES: u32 = 3;
 /// How often the log repeats the message.
@@ -73,31 +73,31 @@ impl Drop for InStage<'_> {
 }
 
 /// Why workers of this process are stuck, by worker id. Global, like the process's log.
-static STANDING: Mutex<BTreeMap<Uuid, String>> = Mutex::new(BTreeMap::new());
+static STALLED: Mutex<BTreeMap<Uuid, String>> = Mutex::new(BTreeMap::new());
 
-fn standing() -> MutexGuard<'static, BTreeMap<Uuid, String>> {
-    STANDING.lock().unwrap_or_else(PoisonError::into_inner)
+fn stalled() -> MutexGuard<'static, BTreeMap<Uuid, String>> {
+    STALLED.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Why this process's worker is stuck, if it is.
 pub(crate) fn why() -> Option<String> {
-    standing().values().next().cloned()
+    stalled().values().next().cloned()
 }
 
-/// Removes a worker's entry from [`STANDING`] when dropped.
-struct Said(Uuid);
+/// Removes a worker's entry from [`STALLED`] when dropped.
+struct StallEntry(Uuid);
 
-impl Drop for Said {
+impl Drop for StallEntry {
     fn drop(&mut self) {
-        standing().remove(&self.0);
+        stalled().remove(&self.0);
     }
 }
 
 /// Checks the worker regularly until dropped.
 pub(crate) async fn watch(worker: Arc<Worker>, pool: PgPool) {
-    let (said, lease) = (Said(worker.id), worker.settings.lease);
+    let (entry, lease) = (StallEntry(worker.id), worker.settings.lease);
     let mut seen = (worker.moves.load(Ordering::Relaxed), Instant::now());
-    let mut told: Option<Instant> = None;
+    let mut logged_at: Option<Instant> = None;
     loop {
         tokio::time::sleep(lease / 4).await;
         let moves = worker.moves.load(Ordering::Relaxed);
@@ -108,24 +108,26 @@ pub(crate) async fn watch(worker: Arc<Worker>, pool: PgPool) {
         let why = match worker.crashed.get() {
             Some(why) => Some(format!("the worker crashed ({why}): restart this process")),
             None if still < lease * LEASES => None,
-            None => waits(&worker, &pool, lease * LEASES).await,
+            None => {
+                waits(&worker, &pool, lease * LEASES).await.filter(|_| worker.moves.load(Ordering::Relaxed) == moves)
+            }
         };
         metrics::gauge!(telemetry::STANDSTILL_SECONDS).set(why.as_ref().map_or(0.0, |_| still.as_secs_f64()));
         match why {
             Some(why) => {
-                if told.is_none_or(|told| told.elapsed() >= REPEAT) {
-                    told = Some(Instant::now());
+                if logged_at.is_none_or(|logged_at| logged_at.elapsed() >= REPEAT) {
+                    logged_at = Some(Instant::now());
                     tracing::error!(
                         seconds = still.as_secs(),
                         waits = why,
                         "worker.standstill: jobs are due and none has ended"
                     );
                 }
-                standing().insert(said.0, why);
+                stalled().insert(entry.0, why);
             }
             None => {
-                standing().remove(&said.0);
-                if told.take().is_some() {
+                stalled().remove(&entry.0);
+                if logged_at.take().is_some() {
                     tracing::info!("worker.moves_again");
                 }
             }
@@ -144,16 +146,19 @@ async fn waits(worker: &Worker, pool: &PgPool, long: Duration) -> Option<String>
             && served.handler.limit().is_none()
             && breaker.is_none_or(|name| worker.breakers.standing(name) == Availability::Closed)
     });
-    let stuck: Vec<(&str, String)> = stuck
-        .filter_map(|served| Some((&*served.handler.name, served.stages.why_waiting(served.handler.concurrency)?)))
-        .collect();
-    let names: Vec<&str> = stuck.iter().map(|(name, _)| *name).collect();
+    let stuck: Vec<_> =
+        stuck.filter_map(|served| Some((served, served.stages.why_waiting(served.handler.concurrency)?))).collect();
+    let names: Vec<&str> = stuck.iter().map(|(served, _)| &*served.handler.name).collect();
     let due = async { unserved::overdue(&mut *single(pool).await?, &names, long).await };
     // Database errors are reported elsewhere.
     let due = answered(worker.patience(), due).await.ok()?;
-    let told = stuck.iter().filter(|(name, _)| due.iter().any(|due| due == name));
-    let told: Vec<String> = told.map(|(name, why)| format!("{name}: {why}")).collect();
-    (!told.is_empty()).then(|| told.join("; "))
+    // `due` covers only unclaimed jobs. A result that has not been stored in all this time counts too.
+    let late = stuck
+        .iter()
+        .zip(names)
+        .filter(|((served, _), name)| served.stages.count(Stage::Settling) > 0 || due.iter().any(|due| due == name));
+    let reasons: Vec<String> = late.map(|((_, why), name)| format!("{name}: {why}")).collect();
+    (!reasons.is_empty()).then(|| reasons.join("; "))
 }
 
 #[cfg(test)]
@@ -169,7 +174,7 @@ mod tests {
         drop(running);
         let _two = [stages.enter(Stage::Settling), stages.enter(Stage::Settling)];
         let _one = stages.enter(Stage::Starting);
-        let told = stages.why_waiting(1).expect("they wait");
-        assert_eq!(told, "1 wait for their payload, 2 wait for the database to take their results");
+        let why = stages.why_waiting(1).expect("they wait");
+        assert_eq!(why, "1 wait for their payload, 2 wait for the database to take their results");
     }
 }

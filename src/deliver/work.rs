@@ -69,11 +69,13 @@ pub(crate) async fn work(worker: &Worker, served: &Served, claim: &mut Claim) {
             return Box::pin(not_started(worker, handler, claim, &job, Duration::ZERO)).await;
         }
         drop(starting);
+        worker.moves.fetch_add(1, Ordering::Relaxed);
         read_ahead = claim.jobs().front().map(|next| worker.reader.ask(next));
         let (running, started) = (served.stages.enter(Stage::Running), Instant::now());
         let ran = execute::execute(worker, handler, claim, &job, payload).await;
         served.ran(started.elapsed());
         drop(running);
+        worker.moves.fetch_add(1, Ordering::Relaxed);
         let settling = served.stages.enter(Stage::Settling);
         // If the handler opened a transaction, keep the concurrency slot until the job's result is stored.
         let place = place.filter(|_| ran.transaction.is_some());

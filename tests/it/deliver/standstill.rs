@@ -34,3 +34,18 @@ async fn a_worker_that_stands_still_names_the_handler_and_says_when_it_goes_on()
     eventually("it is handled", 1, async || booked(&pool, "p1").await).await;
     eventually("it says that, too", true, async || told("worker.moves_again")).await;
 }
+
+#[tokio::test]
+async fn a_result_that_cannot_be_stored_is_reported_though_no_other_job_waits() {
+    let (database, pool) = database_with_ledger().await;
+    let working = Ledger::start(&database);
+    let mut lock = pool.begin().await.unwrap();
+    sqlx::raw_sql("lock table hookgate.attempts in share mode").execute(&mut *lock).await.unwrap();
+    let event =
+        json!({"id": "evt_1", "type": "payment_intent.succeeded", "data": {"object": {"id": "p1", "amount": 1}}});
+    assert_eq!(Signed::stripe(event.to_string()).send(working.ingest()).await.status, 202);
+    let reason = "ledger: 1 wait for the database to take their results";
+    eventually("the log names the cause", true, async || working.log().contains(reason)).await;
+    lock.rollback().await.unwrap();
+    eventually("the job is done", 1, async || booked(&pool, "p1").await).await;
+}
