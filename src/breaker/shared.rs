@@ -170,6 +170,13 @@ impl Breakers {
         }
     }
 
+    /// Returns how often to test a destination whose last call failed, while its breaker is still closed. With few
+    /// events, failures are too rare to open the breaker, and the next retry may be an hour away.
+    pub(crate) fn retest_interval(&self, name: &str) -> Option<Duration> {
+        let breaker = self.known(name)?.breaker;
+        (breaker.state == State::Closed && breaker.failures > 0).then(|| self.policy.load().longest.saturating_mul(2))
+    }
+
     /// The time since an open breaker or an HTTP 429 last delayed jobs, or `None` if no delay is known. Only this time
     /// counts toward `block_for`.
     pub(crate) fn closed_for(&self, name: &str) -> Option<Duration> {

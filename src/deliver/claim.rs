@@ -200,10 +200,11 @@ pub(super) async fn claim(
     let started: Vec<usize> = asked.iter().map(started).collect();
     permits.take(&mut tx, asked, &started, token, &worker.breakers).await?;
     let mut is_hastened = false;
-    for (asked, _) in asked.iter().zip(&started).filter(|(asked, started)| asked.probes().is_some() && **started == 0) {
-        // The breaker needs a probe, but no job is due. The destination may recover long before the next retry, so make
-        // a waiting job due now.
-        if permits.places(asked) > 0
+    for (asked, &started) in asked.iter().zip(&started) {
+        // A failing destination may recover long before the next retry. If no job is due to test it, make one due now.
+        let needs_test = asked.needs_retest(started, &worker.breakers) || (asked.probes().is_some() && started == 0);
+        if needs_test
+            && permits.places(asked) > 0
             && let Some(subscriptions) = asked.hastens()
         {
             is_hastened |= pick::hasten_one(&mut tx, &subscriptions).await?;

@@ -49,6 +49,8 @@ pub(super) struct Served {
     favours_fresh: AtomicBool,
     /// When a job was last made due for a breaker's probe.
     hastened: Mutex<Option<Instant>>,
+    /// When a job was last claimed, or made due to test a failing destination.
+    last_tried: Mutex<Instant>,
     /// Ensures that only one of the pull workers' waiting requests polls for jobs at a time.
     pub(super) turn: tokio::sync::Mutex<()>,
     /// When a worker of a pull handler last asked for jobs.
@@ -113,6 +115,7 @@ impl Served {
             is_behind: AtomicBool::new(false),
             favours_fresh: AtomicBool::new(false),
             hastened: Mutex::new(None),
+            last_tried: Mutex::new(Instant::now()),
             turn: tokio::sync::Mutex::new(()),
             asked_at: Mutex::new(None),
             is_over: AtomicBool::new(false),
@@ -311,6 +314,21 @@ impl Asked {
         }
         *last = Some(Instant::now());
         Some(self.sources.iter().map(|(id, _)| *id).collect())
+    }
+
+    /// Whether to retry a job early, because the destination's last call failed and none has followed for a while.
+    /// `started` is the number of jobs that were just claimed. Handlers that set `attempts` or `retry` keep their
+    /// schedule.
+    pub(super) fn needs_retest(&self, started: usize, breakers: &Breakers) -> bool {
+        let Handler { policy, breaker, .. } = self.handler();
+        let name = breaker.as_ref().filter(|_| policy.attempts == u32::MAX && policy.retry.is_empty());
+        let interval = name.filter(|_| started == 0).and_then(|name| breakers.retest_interval(name));
+        let mut last = locked(&self.served.last_tried);
+        let is_due = interval.is_some_and(|interval| last.elapsed() >= interval);
+        if is_due || started > 0 {
+            *last = Instant::now();
+        }
+        is_due
     }
 
     /// Records the result of a claim query, so that the next query divides the slots fairly.

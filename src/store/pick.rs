@@ -142,7 +142,7 @@ pub(crate) async fn pick(
 }
 
 /// Cuts short the retry delay of one job, so that a circuit breaker can use the job as its probe now. Returns whether
-/// such a job was found.
+/// such a job was found. The job's failure count is reduced by one, so that the extra attempt does not use up a retry.
 pub(crate) async fn hasten_one(conn: &mut PgConnection, subscriptions: &[i32]) -> sqlx::Result<bool> {
     sqlx::query_scalar(
         "with lane as (
@@ -155,9 +155,10 @@ pub(crate) async fn hasten_one(conn: &mut PgConnection, subscriptions: &[i32]) -
                                         limit 1 for no key update skip locked))
              returning l.lane
          ), head as (
-             update hookgate.jobs j set due = now() from lane l where j.lane = l.lane and j.state = 'waiting' and j.due > now()
+             update hookgate.jobs j set due = now(), failures = greatest(j.failures - 1, 0)
+               from lane l where j.lane = l.lane and j.state = 'waiting' and j.due > now()
          ), alone as (
-             update hookgate.jobs j set due = now()
+             update hookgate.jobs j set due = now(), failures = greatest(j.failures - 1, 0)
               where j.ctid = any(array(select w.ctid from hookgate.jobs w
                                         where w.subscription = any($1) and w.lane is null and w.state = 'waiting'
                                           and w.due > now() and not exists (select from lane)

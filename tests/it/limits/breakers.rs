@@ -135,6 +135,25 @@ async fn a_try_does_not_wait_for_the_retry_of_the_only_job() {
 }
 
 #[tokio::test]
+async fn a_destination_with_too_few_events_to_open_it_is_tested_too_and_that_uses_up_no_retry() {
+    for order in ["none", "lane"] {
+        let (database, pool) = database_with_effects().await;
+        let moody = Moody::answering(500).await;
+        let toml = format!(
+            "breaker = {{ open_for = '250ms', longest = '250ms' }}\n[[forward]]\nname = 'app'\nfrom = 'stripe'\n\
+             to = '{}/app'\nsign = 'none'\norder = '{order}'\nbackoff_base = '1d'\nbackoff_cap = '1d'\n{}\n",
+            moody.origin(),
+            if order == "lane" { "block_for = '2d'" } else { "" }
+        );
+        let gateway = start(&database, &toml, vec![]).await;
+        send(&gateway, 0..1, "in_1").await;
+        eventually("an early retry", true, async || ended(&pool, "app", "failed").await >= 2).await;
+        assert_eq!((state(&pool).await, jobs(&pool).await[0].failures), ("closed".to_owned(), 1));
+        gateway.shutdown().await;
+    }
+}
+
+#[tokio::test]
 async fn what_an_event_is_to_blame_for_opens_nothing() {
     let (database, pool) = database_with_effects().await;
     let moody = Moody::answering(400).await;
