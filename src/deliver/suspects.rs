@@ -5,7 +5,7 @@
 //! once and concurrently, but two suspects never run together. So only the job that causes the crashes is marked dead.
 //!
 //! A forward runs our own code, which can't kill its process. Its jobs are never suspects, and never poison. Pulled jobs
-//! run in other processes, so they are never suspects here.
+//! run in other processes, so their limit is one suspect in each lease.
 
 use std::sync::Arc;
 
@@ -36,8 +36,10 @@ impl Suspects {
     /// The number of rescues after which a job of this handler becomes a suspect.
     pub(super) fn begin_at(&self, handler: &Handler) -> i32 {
         match handler.kind {
-            Kind::Forward | Kind::Pull => i32::MAX,
-            Kind::Rust => i32::try_from(handler.policy.rescues.saturating_sub(1)).unwrap_or(i32::MAX).max(1),
+            Kind::Forward => i32::MAX,
+            Kind::Rust | Kind::Pull => {
+                i32::try_from(handler.policy.rescues.saturating_sub(1)).unwrap_or(i32::MAX).max(1)
+            }
         }
     }
 }

@@ -341,3 +341,18 @@ secrets = [{{ name = "planner", literal = "{READER}" }}]
     );
     gateway.shutdown().await;
 }
+
+/// Otherwise a job that crashes its worker would make all jobs of its lease poison.
+#[tokio::test(flavor = "multi_thread")]
+async fn jobs_that_are_one_crash_away_from_poison_do_not_share_a_lease() {
+    let database = database().await;
+    let gateway = start(&database, AGENT, Vec::new()).await;
+    for id in ["1", "2", "3"] {
+        deliver(&gateway, id, id).await;
+    }
+    execute(&database.pool().await, "update hookgate.jobs set rescues = 2").await;
+    for id in ["1", "2", "3"] {
+        assert_eq!(claim(&gateway, id, 3).await.len(), 1);
+    }
+    gateway.shutdown().await;
+}
