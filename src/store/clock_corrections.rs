@@ -8,11 +8,12 @@ use sqlx::PgConnection;
 
 /// The statements that correct the rows. Each runs in its own transaction, so it never waits while holding an earlier
 /// statement's locks. The statements are safe to repeat.
-pub(crate) const CORRECTIONS: [&str; 5] = [
+pub(crate) const CORRECTIONS: [&str; 6] = [
     "update hookgate.workers
         set heartbeat_at = now(), leased_until = leased_until - (heartbeat_at - now())
       where heartbeat_at > now()",
     "update hookgate.buckets set filled_at = clock_timestamp() where filled_at > clock_timestamp()",
+    "update hookgate.bulk_replays set paced_at = clock_timestamp() where paced_at > clock_timestamp()",
     "update hookgate.breakers b
         set opened_at = now(), open_until = open_until - w.ahead, probe_until = probe_until - w.ahead,
             counting_since = least(counting_since, now()), closed_at = least(closed_at, now())

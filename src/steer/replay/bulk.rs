@@ -257,7 +257,8 @@ async fn advance_all(pool: &PgPool, keys: &DataKeys, wake: &Wake) -> sqlx::Resul
 /// first, or the replay was stopped.
 async fn advance_replay(pool: &PgPool, keys: &DataKeys, wake: &Wake, due: &Due) -> sqlx::Result<bool> {
     let limit = due.allowed.min(A_TURN);
-    if limit == 0 {
+    // The limit is negative just after the clock was set back.
+    if limit <= 0 {
         return Ok(true);
     }
     let wanted: Wanted =
