@@ -8,6 +8,7 @@ Copy this file. It needs Python 3.9 and nothing else. The contract is docs/IDEMP
 """
 
 import hashlib
+import http.client
 import json
 import os
 import sys
@@ -51,7 +52,7 @@ class Commands:
                 if answer is None:
                     answer = self._send("POST", operation, step, key, json.dumps(arguments).encode())
                     was_accepted = True
-            except OSError as error:
+            except (OSError, http.client.HTTPException) as error:
                 lost = error
             if answer and answer.get("state", "pending") != "pending":
                 return answer
