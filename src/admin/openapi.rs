@@ -246,6 +246,10 @@ fn problems(route: &Route, may_fail: bool) -> Vec<StatusCode> {
             statuses.extend([StatusCode::CONFLICT, StatusCode::PAYLOAD_TOO_LARGE]);
         }
     }
+    // The body was erased.
+    if route.path.ends_with("/deliveries/{id}/body") {
+        statuses.extend([StatusCode::GONE]);
+    }
     if request_keys::covers(route) {
         statuses.extend([StatusCode::GONE, StatusCode::UNPROCESSABLE_ENTITY]);
     }
