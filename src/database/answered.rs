@@ -30,10 +30,10 @@ pub(crate) async fn polled<T>(query: impl Future<Output = sqlx::Result<T>>) -> s
     answered(Duration::from_secs(4), query).await
 }
 
-/// Whether the connection's server accepts writes. After a failover, connections to the old primary stay open. Without
-/// this check, the pool would keep using them and never connect to the new primary.
+/// Whether the connection has no open transaction and its server accepts writes. After a failover, connections to the
+/// old primary stay open. Without this check, the pool would keep using them and never connect to the new primary.
 pub(crate) async fn serves(connection: &mut PgConnection, within: Duration) -> sqlx::Result<bool> {
-    answered(within, session::may_write(connection)).await
+    answered(within, session::is_usable(connection)).await
 }
 
 /// Whether a connection with this error must be closed instead of going back to its pool.

@@ -59,12 +59,18 @@ pub(crate) async fn notify(pool: &PgPool, channel: &str) -> sqlx::Result<()> {
 const IS_USABLE: &str =
     "select current_setting('transaction_read_only') = 'off' and transaction_timestamp() = statement_timestamp()";
 
-/// Whether writes on this session would be committed. See [`IS_USABLE`].
+/// Whether this session's server accepts writes.
 pub(crate) async fn may_write(conn: &mut PgConnection) -> sqlx::Result<bool> {
+    let row = sqlx::raw_sql("show transaction_read_only").fetch_one(conn).await?;
+    Ok(row.try_get::<&str, _>(0)? == "off")
+}
+
+/// Whether a pool may hand out this connection. See [`IS_USABLE`].
+pub(crate) async fn is_usable(conn: &mut PgConnection) -> sqlx::Result<bool> {
     sqlx::raw_sql(IS_USABLE).fetch_one(conn).await?.try_get(0)
 }
 
-/// Resets the session's settings, temporary tables and advisory locks, and returns the same as [`may_write`].
+/// Resets the session's settings, temporary tables and advisory locks, and returns the same as [`is_usable`].
 /// Avoids `discard all`, because that command would also drop the prepared statements.
 pub(crate) async fn forget(conn: &mut PgConnection) -> sqlx::Result<bool> {
     // `reset all` does not reset the session's user and role.
