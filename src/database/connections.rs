@@ -117,7 +117,8 @@ pub(crate) async fn acquire(pool: &PgPool) -> sqlx::Result<PoolConnection<Postgr
     };
     tokio::select! {
         biased;
-        conn = pool.acquire() => conn,
+        // Boxed, because in release builds this future would add many kilobytes to every caller's.
+        conn = Box::pin(pool.acquire()) => conn,
         conn = came_back => Ok(conn),
     }
 }
