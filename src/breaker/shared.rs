@@ -58,6 +58,8 @@ struct Seen {
     known: HashMap<String, Known>,
     /// The end of each breaker's latest pause after an HTTP 429 response. Pauses are not shared between processes.
     pauses: HashMap<String, Instant>,
+    /// The end of the delay that each destination's latest 503 requested with `Retry-After`.
+    unavailable_until: HashMap<String, Instant>,
 }
 
 #[derive(Clone, Copy)]
@@ -173,6 +175,9 @@ impl Breakers {
     /// Returns how often to test a destination whose last call failed, while its breaker is still closed. With few
     /// events, failures are too rare to open the breaker, and the next retry may be an hour away.
     pub(crate) fn retest_interval(&self, name: &str) -> Option<Duration> {
+        if self.seen().unavailable_until.get(name).is_some_and(|until| *until > Instant::now()) {
+            return None;
+        }
         let breaker = self.known(name)?.breaker;
         (breaker.state == State::Closed && breaker.failures > 0).then(|| self.policy.load().longest.saturating_mul(2))
     }
@@ -240,6 +245,11 @@ impl Breakers {
             let mut seen = self.seen();
             let known = seen.pauses.entry(name.to_owned()).or_insert(until);
             *known = until.max(*known);
+        }
+        if let Report::Failed { unavailable_for: Some(delay) } = report
+            && let Some(until) = Instant::now().checked_add(delay)
+        {
+            self.seen().unavailable_until.insert(name.to_owned(), until);
         }
         if !self.may_change_state(name, report, is_probe) {
             return;

@@ -1,5 +1,7 @@
 //! The runtime state of one handler in a worker. Tracks its concurrency slots ("places") and claims, and decides how
-//! many more jobs to claim. `serving.rs` has the list of all handlers.
+//! many more jobs to claim, and whether to retry one early. `serving.rs` has the list of all handlers.
+//!
+//! Before each claim query, [`Served::ask`] reserves slots and returns an [`Asked`]. [`Got`] is the query's result.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -13,6 +15,7 @@ use super::share::Shares;
 use super::standstill::Stages;
 use crate::breaker::{Availability, Breakers};
 use crate::handler::{Handler, Kind};
+use crate::job::Policy;
 use crate::registry::Plan;
 use crate::store::pick::Grab;
 use crate::store::unserved::TOLERATED;
@@ -317,11 +320,11 @@ impl Asked {
     }
 
     /// Whether to retry a job early, because the destination's last call failed and none has followed for a while.
-    /// `started` is the number of jobs that were just claimed. Handlers that set `attempts` or `retry` keep their
-    /// schedule.
+    /// `started` is the number of jobs that were just claimed. A handler with its own retry schedule keeps it.
     pub(super) fn needs_retest(&self, started: usize, breakers: &Breakers) -> bool {
         let Handler { policy, breaker, .. } = self.handler();
-        let name = breaker.as_ref().filter(|_| policy.attempts == u32::MAX && policy.retry.is_empty());
+        let schedule = |of: &Policy| (of.attempts, of.backoff_base, of.backoff_cap, of.retry.len());
+        let name = breaker.as_ref().filter(|_| schedule(policy) == schedule(&Policy::default()));
         let interval = name.filter(|_| started == 0).and_then(|name| breakers.retest_interval(name));
         let mut last = locked(&self.served.last_tried);
         let is_due = interval.is_some_and(|interval| last.elapsed() >= interval);

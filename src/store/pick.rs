@@ -5,6 +5,7 @@ use sqlx::{FromRow, PgConnection};
 use uuid::Uuid;
 
 use super::JobKey;
+use crate::config::GIVE_UP_AFTER;
 
 /// A queue of claimable work.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -143,31 +144,39 @@ pub(crate) async fn pick(
 
 /// Cuts short the retry delay of one job, so that a circuit breaker can use the job as its probe now. Returns whether
 /// such a job was found. The job's failure count is reduced by one, so that the extra attempt does not use up a retry.
+/// That ends once the job has failed for [`GIVE_UP_AFTER`], or a job that always fails could be the probe for ever.
 pub(crate) async fn hasten_one(conn: &mut PgConnection, subscriptions: &[i32]) -> sqlx::Result<bool> {
     sqlx::query_scalar(
-        "with lane as (
+        "with unpaused as (
+             select id from hookgate.subscriptions where id = any($1) and not paused
+         ), lane as (
              update hookgate.lanes l set due = now()
               where l.ctid = any(array(select w.ctid from hookgate.lanes w
-                                        where w.subscription = any($1) and w.state = 'ready' and w.due > now()
-                                          -- Skip lanes whose first job awaits approval.
+                                        where w.subscription = any(array(table unpaused))
+                                          and w.state = 'ready' and w.due > now()
+                                          -- Skip lanes that wait for an approval or for their `reorder_window`.
                                           and (select h.state from hookgate.jobs h where h.lane = w.lane
                                                 order by h.seq, h.run limit 1) is distinct from 'held'
+                                          and exists (select from hookgate.jobs h where h.lane = w.lane and h.state = 'waiting')
                                         limit 1 for no key update skip locked))
              returning l.lane
          ), head as (
-             update hookgate.jobs j set due = now(), failures = greatest(j.failures - 1, 0)
+             update hookgate.jobs j
+                set due = now(), failures = j.failures - (j.failures > 0 and (j.failing_since > now() - $2) is true)::int
                from lane l where j.lane = l.lane and j.state = 'waiting' and j.due > now()
          ), alone as (
-             update hookgate.jobs j set due = now(), failures = greatest(j.failures - 1, 0)
+             update hookgate.jobs j
+                set due = now(), failures = j.failures - (j.failures > 0 and (j.failing_since > now() - $2) is true)::int
               where j.ctid = any(array(select w.ctid from hookgate.jobs w
-                                        where w.subscription = any($1) and w.lane is null and w.state = 'waiting'
-                                          and w.due > now() and not exists (select from lane)
+                                        where w.subscription = any(array(table unpaused)) and w.lane is null
+                                          and w.state = 'waiting' and w.due > now() and not exists (select from lane)
                                         limit 1 for no key update skip locked))
              returning 1
          )
          select exists (select from lane) or exists (select from alone)",
     )
     .bind(subscriptions)
+    .bind(GIVE_UP_AFTER)
     .fetch_one(conn)
     .await
 }

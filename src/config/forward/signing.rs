@@ -206,7 +206,7 @@ mod tests {
             ("from = 'shop'", "the secret that the destination verifies Stripe with"),
             (
                 "from = 'games'\nsecret = '3b6a27bcceb6a42d62a3a8d02a6f0d73653215771de243a63ac048a18b59da29'",
-                "what a receiver holds; write sign = \"standard-webhooks\" or sign = \"none\"",
+                "the keys that a receiver has; write sign = \"standard-webhooks\" or sign = \"none\"",
             ),
             ("from = 'mail'\nsecret = 'x'", "into the body, which is sent on as it was received; write sign ="),
             (

@@ -130,6 +130,7 @@ async fn a_job_that_was_rescued_while_it_waited_for_memory_does_not_start_under_
     config.worker.lease = SHORT_LEASE;
     // Running jobs get a quarter of this, which is enough for one of the two payloads.
     config.server.bytes_in_flight = 4 << 20;
+    config.server.max_body = 1 << 20;
     let gateway = start_with(config, vec![handler]).await;
     for id in ["1", "2"] {
         let event = format!(r#"{{"id": "{id}", "type": "a.b", "padding": "{}"}}"#, "x".repeat(600 << 10));
