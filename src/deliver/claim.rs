@@ -11,7 +11,7 @@ use super::low_water::Read;
 use super::own_claims::{Hold, Number};
 use super::permit::Permits;
 use super::served::{Asked, Got};
-use super::suspects::SuspectPlace;
+use super::suspects::{SuspectPlace, Suspects};
 use super::{Back, Worker, sooner};
 use crate::database::begin;
 use crate::store::jobs::{self, Job};
@@ -162,7 +162,8 @@ pub(super) async fn claim(
     lease: Option<&Lease>,
     now: Instant,
 ) -> sqlx::Result<Claimed> {
-    let mut suspect = worker.suspects.place();
+    // A lease runs in another process, so it has its own slot for a suspect.
+    let mut suspect = if lease.is_some() { Suspects::default().place() } else { worker.suspects.place() };
     let token = lease.map_or(Token { worker: worker.id, n: number.get() }, |lease| lease.token);
     let mut tx = begin(&worker.pool).await?;
     let mut permits = Permits::lock(&mut tx, asked, token).await?;
