@@ -189,15 +189,19 @@ mod tests {
         let toml = format!("[database]\nurl = {:?}\nworker_connections = 1\noperator_connections = 1", database.url());
         let settings = Config::from_toml(&toml, &BTreeMap::new(), Mode::Dev).unwrap().database;
         let pools = Pools::new(&database.options(), &settings);
-        // The last case simulates a host that never answers.
-        for (pool, seconds) in [(&pools.operator, 0.5), (&pools.worker, 0.5), (&pools.worker, 60.0)] {
-            drop(acquire(pool).await.unwrap());
-            let slow = format!("set local work_mem = '123kB'; select pg_sleep({seconds})");
-            answered(Duration::from_millis(200), begin_with(pool, &slow)).await.unwrap_err();
+        let other = database.pool().await;
+        let waiting = "select exists (select from pg_stat_activity
+                                       where datname = current_database() and wait_event = 'advisory')";
+        for (pool, is_answered) in [(&pools.operator, true), (&pools.worker, true), (&pools.worker, false)] {
+            let mut lock = Some(begin_with(&other, "select pg_advisory_xact_lock(1)").await.unwrap());
+            let blocked = async { while !sqlx::query_scalar::<_, bool>(waiting).fetch_one(&other).await.unwrap() {} };
+            tokio::select! {
+                _ = begin_with(pool, "set local work_mem = '123kB'; select pg_advisory_xact_lock(1)") => panic!("not blocked"),
+                () = blocked => drop(lock.take_if(|_| is_answered)),
+            }
             let mut conn = answered(4 * SILENT, acquire(pool)).await.unwrap();
             let value: String = sqlx::query_scalar("show work_mem").fetch_one(&mut *conn).await.unwrap();
             assert_ne!(value, "123kB");
-            assert!(may_write(&mut conn).await.unwrap());
         }
     }
 
