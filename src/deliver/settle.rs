@@ -204,11 +204,11 @@ async fn lock_and_apply(tx: &mut Transaction<'static, Postgres>, step: &Step) ->
 /// Builds the job update (`Step`) for the decision, without writing anything.
 fn step(worker: &Worker, ended: &Ended<'_>) -> Step {
     let Ended { claim, job, ran, decision, next } = ended;
-    let epitaph = |text: &str| worker.data_keys.seal_text(job.delivery, text);
+    let sealed = |text: &str| worker.data_keys.seal_text(job.delivery, text);
     let in_lane = matches!(claim.held(), Held::Lane(_));
     let fate = match decision.job {
         Transition::Done => Fate::Done,
-        Transition::Dead(death) => Fate::Dead(death, death.error_text(ran.error.as_deref()).map(|text| epitaph(&text))),
+        Transition::Dead(death) => Fate::Dead(death, death.error_text(ran.error.as_deref()).map(|text| sealed(&text))),
         Transition::RetryOutside { wait } if in_lane => Fate::Back(Waiting::Outside(wait)),
         Transition::Retry { wait } | Transition::RetryOutside { wait } => Fate::Back(Waiting::InPlace(wait)),
         Transition::Halt => Fate::Back(Waiting::InPlace(Duration::ZERO)),
@@ -231,7 +231,7 @@ fn step(worker: &Worker, ended: &Ended<'_>) -> Step {
             ending: ending(&ran.outcome),
             started_at: Some(ran.started_at),
             status: ran.status,
-            error: ran.error.as_deref().map(epitaph),
+            error: ran.error.as_deref().map(sealed),
         }),
         release: release.filter(|_| in_lane),
         mark: claim.mark(job).filter(|_| decision.job == Transition::Done),

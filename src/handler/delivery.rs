@@ -120,7 +120,7 @@ impl Delivery {
         stored.or(key)
     }
 
-    /// Whether this run is a replay that an operator requested.
+    /// Whether this run repeats a finished job, because an operator used `replay --force`.
     pub fn is_replay(&self) -> bool {
         self.replay
     }

@@ -244,9 +244,9 @@ impl Serialize for Row<'_> {
             row.serialize_entry("run", &key.run)?;
             match fate {
                 Fate::Done => {}
-                Fate::Dead(death, epitaph) => {
-                    row.serialize_entry("dies", death.as_str())?;
-                    row.serialize_entry("epitaph", &epitaph.as_deref().map(|text| storable(text, ERROR_LIMIT)))?;
+                Fate::Dead(death, error) => {
+                    row.serialize_entry("dead_reason", death.as_str())?;
+                    row.serialize_entry("dead_error", &error.as_deref().map(|text| storable(text, ERROR_LIMIT)))?;
                 }
                 Fate::Back(waiting) => waiting.write(&mut row)?,
             }
@@ -261,7 +261,7 @@ impl Serialize for Row<'_> {
         row.serialize_entry("halts", &(step.release == Some(Release::Halted)))?;
         row.serialize_entry("unless_more", &matches!(step.release, Some(Release::AfterUnlessMore(_))))?;
         if let Some(Release::After(wait) | Release::AfterUnlessMore(wait)) = step.release {
-            row.serialize_entry("rests", &milliseconds(wait))?;
+            row.serialize_entry("lane_wait", &milliseconds(wait))?;
         }
         if let Some(mark) = step.mark {
             row.serialize_entry("version", &mark.version)?;
@@ -300,7 +300,7 @@ impl Waiting {
                 row.serialize_entry("wait", &milliseconds(wait))?;
                 row.serialize_entry("fails", &ends)
             }
-            Self::Aside(wait) => row.serialize_entry("aside", &milliseconds(wait)),
+            Self::Aside(wait) => row.serialize_entry("snooze", &milliseconds(wait)),
             Self::Held { tried } => {
                 row.serialize_entry("attempts", &if tried { 0 } else { -1 })?;
                 row.serialize_entry("wait", &milliseconds(HELD))

@@ -12,12 +12,22 @@ with step as materialized (
            j.ctid as job_at, j.retention, j.home, j.seq, j.version as job_version, j.attempt, j.elements, j.ambiguous,
            j.out_of_order, j.started_at as job_started_at
       from json_to_recordset($1::json) as s(
+               -- The step's index in the batch, the claim's token, and the claimed lane. All delays are in milliseconds.
                n int, worker uuid, claim bigint, lane bytea,
+               -- The job that was running, if any.
                delivery uuid, event int, subscription int, run int,
-               leaves bool, dies text, epitaph text,
-               state text, attempts int, failures int, fails bool, rescues int, wait float8, outside bool, aside float8,
+               -- Whether the job leaves the queue, because it is done or dead.
+               leaves bool, dead_reason text, dead_error text,
+               -- If the job stays queued: its new state, the increments of its counters, and its delay. `fails` starts
+               -- the `give_up_after` timer without counting a failure. `outside` moves the job out of its lane.
+               state text, attempts int, failures int, fails bool, rescues int, wait float8, outside bool, snooze float8,
+               -- The attempt's row.
                outcome text, started_at timestamptz, status smallint, error text,
-               releases bool, rests float8, halts bool, unless_more bool, version bigint, mark bigint, must_raise bool,
+               -- Whether the claim on the lane ends. With `unless_more`, the lane does not wait if it has another job.
+               releases bool, lane_wait float8, halts bool, unless_more bool,
+               -- The handled event's version and `seq`. With `must_raise`, the step is refused unless that is the newest.
+               version bigint, mark bigint, must_raise bool,
+               -- The job to start next, whether it must be the lane's first, and whether another job has its version.
                next_delivery uuid, next_event int, next_run int, next_first bool, next_tied bool)
       --full
       left join lateral (
@@ -62,9 +72,9 @@ buried as (
            (delivery, event, subscription, run, retention, lane, lane_label, seq, version, attempt, reason, error, elements)
     select delivery, event, subscription, run, retention, coalesce(lane, home),
            (select label from hookgate.lanes l where l.lane = coalesce(s.lane, s.home)),
-           seq, job_version, attempt, dies, epitaph, elements
+           seq, job_version, attempt, dead_reason, dead_error, elements
       from step s
-     where dies is not null
+     where dead_reason is not null
 ), kept as (
     update hookgate.jobs j
        set state = s.state,
@@ -80,8 +90,8 @@ buried as (
            lane = case when s.outside then null else j.lane end,
            home = case when s.outside then j.lane else j.home end,
            out_of_order = j.out_of_order or s.outside is true,
-           snoozed_ms = j.snoozed_ms + coalesce(s.aside, 0)::bigint,
-           snoozed_until = clock_timestamp() + s.aside * interval '1 millisecond'
+           snoozed_ms = j.snoozed_ms + coalesce(s.snooze, 0)::bigint,
+           snoozed_until = clock_timestamp() + s.snooze * interval '1 millisecond'
       from step s
      where j.ctid = s.job_at and not s.leaves
 ), moved as (
@@ -89,7 +99,7 @@ buried as (
        set pending = l.pending - (s.leaves or s.outside is true)::int,
            done_seq = greatest(l.done_seq, case when s.leaves then s.seq end),
            -- When a job of the lane ends, snoozed jobs may run again.
-           snoozed = case when s.leaves then 0 else l.snoozed + (s.aside is not null)::int end,
+           snoozed = case when s.leaves then 0 else l.snoozed + (s.snooze is not null)::int end,
            state = case when not (s.releases or l.pausing) then l.state
                         when s.halts then 'halted'
                         when l.pausing then 'paused'
@@ -100,7 +110,7 @@ buried as (
            claim = case when s.releases or l.pausing then null else l.claim end,
            due = case when not (s.releases or l.pausing) then l.due
                       when s.unless_more and l.pending - s.leaves::int > 1 then clock_timestamp()
-                      else clock_timestamp() + coalesce(s.rests, 0) * interval '1 millisecond' end,
+                      else clock_timestamp() + coalesce(s.lane_wait, 0) * interval '1 millisecond' end,
            version = case when s.raises then s.version else l.version end,
            mark_seq = case when s.raises then s.mark else l.mark_seq end,
            -- now() would be too early: this may be the last statement of a handler's long transaction.

@@ -114,15 +114,17 @@ fn section(page: &mut String, provider: &Provider) {
     line(page, &format!("### {}\n\n{}. <{}>\n\n{}\n", provider.name, provider.title, provider.docs, provider.quirks));
     let mut fact = |label: &str, text: String| {
         if !text.is_empty() {
+            // Spells out header names that start with the prefix of a family.
+            let text = text.replace("header:…", &format!("header:{}", provider.families.first().unwrap_or(&"")));
             line(page, &format!("- {label}: {text}"));
         }
     };
-    fact("Signature", provider.scheme.to_string());
+    fact("Authentication", provider.scheme.to_string());
     fact("Delivery id", places(provider.delivery_id));
     if !provider.delivery_id.is_empty() {
         let names = match provider.id_names {
             IdNames::Event(page) => {
-                format!("treated as a conflict, because the provider documents its ids as unique: <{page}>")
+                format!("treated as a conflict, because the ids are documented as unique: <{page}>")
             }
             IdNames::Object => "handled as a new event, because the id may not be unique to one event".to_owned(),
         };
