@@ -12,7 +12,7 @@ const REASONS = {
   address_not_allowed: 'The sender’s address is not allowed',
   method_not_allowed: 'The provider does not use this method',
   too_large: 'The body is too large',
-  not_durable: 'The database did not take it in time',
+  not_durable: 'The database did not store the request in time',
   rate: 'More came than the source takes at once',
   peer_rate: 'One address sent too much at once',
 };

@@ -125,7 +125,7 @@ function about({
       fact('Documentation', link),
       fact('Waits for an answer', card && duration(card.ack_deadline_seconds)),
       fact(
-        'Sends again',
+        'Resends events',
         card &&
           (card.retry_horizon_seconds > 0
             ? `for ${duration(card.retry_horizon_seconds)}${card.resends_automatically ? '' : ', only when asked'}`
@@ -135,7 +135,7 @@ function about({
       fact('Secrets', secrets !== null && many(secrets + paired, 'secret')),
       fact('Handlers', handlers.join(', ') || 'none'),
       fact('Payloads are kept for', kept && days(kept)),
-      fact('Another body under a known id', { park: 'waits for you', process: 'runs' }[conflict]),
+      fact('Same id, different body', { park: 'stored for review', process: 'processed' }[conflict]),
     ),
   );
 }

@@ -1,4 +1,4 @@
-//! Reads settings that are written as a text, a number, or either.
+//! Reads settings that are written as a string, a number, or either.
 
 use std::fmt;
 

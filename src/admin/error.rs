@@ -280,7 +280,7 @@ impl From<SteerError> for ApiError {
                 Self::NotFound("there is no source of this name; GET /api/v1/sources lists them")
             }
             SteerError::NotSubscribed { .. } => {
-                Self::NotFound("this handler has nothing to do with this source; GET /api/v1/handlers has its sources")
+                Self::NotFound("this handler is not subscribed to this source; GET /api/v1/handlers lists its sources")
             }
             SteerError::Itself(name) => Self::Invalid(format!(
                 "the jobs already belong to handler '{}': name another handler in \"to\", or replay the deliveries",

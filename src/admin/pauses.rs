@@ -90,9 +90,9 @@ fn scope(asked: &Asked) -> Result<Scope<'_>, ApiError> {
         (false, None, Some(handler)) => Ok(Scope::Handler(handler)),
         (false, Some(source), Some(handler)) => Ok(Scope::Subscription { source, handler }),
         (true, ..) => Err(ApiError::Invalid("\"all\" can't be combined with \"source\" or \"handler\"".to_owned())),
-        (false, None, None) => {
-            Err(ApiError::Invalid("say what: {\"all\": true}, a \"source\", a \"handler\", or both names".to_owned()))
-        }
+        (false, None, None) => Err(ApiError::Invalid(
+            "specify a scope: {\"all\": true}, a \"source\", a \"handler\", or both names".to_owned(),
+        )),
     }
 }
 

@@ -68,7 +68,7 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
     let items: Vec<Value> = found.iter().flat_map(failures).collect();
     let screen = invocation.screen;
     if items.is_empty() {
-        screen.line("No handler fails on an event that fits.");
+        screen.line("No matching failures.");
     } else {
         screen.table(&table(&items));
         screen.line("\n`hookgate deliveries show ID` shows all attempts.");

@@ -129,9 +129,9 @@ fn result_line(verb: &str, done: &Value) -> String {
     let name = format!("{} of {}", text(lane, "key"), text(lane, "handler"));
     match verb {
         "pause" if lane["pausing"] == true => format!("{name} will be paused when its running job ends."),
-        "skip" => format!("{name}: its first job is among the dead. The lane is {}.", text(lane, "state")),
+        "skip" => format!("{name}: its first job is now marked dead. The lane is {}.", text(lane, "state")),
         "cancel" => format!(
-            "{name}: {} among the dead. The lane is {}.",
+            "{name}: {} now marked dead. The lane is {}.",
             counted(left, "job is", "jobs are"),
             text(lane, "state")
         ),
@@ -240,7 +240,7 @@ mod tests {
         assert_eq!(result_line("resume", &done(halted())), "in_1 of billing is halted.");
         assert_eq!(
             result_line("cancel", &done(halted())),
-            "in_1 of billing: 2 jobs are among the dead. The lane is halted."
+            "in_1 of billing: 2 jobs are now marked dead. The lane is halted."
         );
         let mut pausing = halted();
         pausing["pausing"] = true.into();

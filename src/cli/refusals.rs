@@ -82,7 +82,9 @@ pub(super) fn help(refusal: &Value) -> String {
             "the body is incomplete: check the network or the proxy in front of hookgate".to_owned()
         }
         "no_memory" => "`server.bytes_in_flight` was reached: raise it, or let the sender retry".to_owned(),
-        "not_durable" => "the database did not take it in time: the sender tries again; see /readyz".to_owned(),
+        "not_durable" => {
+            "the database did not store the request in time, so the sender must retry; see /readyz".to_owned()
+        }
         "rate" | "peer_rate" | "handshake_limited" => format!("a rate limit of {source} was exceeded"),
         "pairing_closed" | "pairing_used" => format!("run `hookgate sources pair {source}`, then subscribe again"),
         "pairing_no_key" => "set `secrets.sealing_key`, so that the offered secret can be kept".to_owned(),

@@ -80,7 +80,7 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
         screen.line(format!("{}: {help}", counted(count, one, many)));
     }
     if troubles.is_empty() {
-        screen.line("Nothing needs you.");
+        screen.line("Nothing needs attention.");
     }
     screen.value(&json!({
         "ok": troubles.is_empty(), "handlers": backlog, "retrying": retrying, "dead": dead, "held": held,

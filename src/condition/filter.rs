@@ -233,14 +233,14 @@ impl Reader {
         let shown = pointer.escape_debug();
         if !pointer.starts_with('/') {
             return Err(format!(
-                "`{at}.json` is no JSON pointer (`{shown}`): it begins with a slash, as in \"/data/object/id\""
+                "`{at}.json` is not a JSON pointer (`{shown}`): it must begin with a slash, as in \"/data/object/id\""
             ));
         }
         let escapes = pointer.match_indices('~');
         let is_escape = |(tilde, _): (usize, &str)| matches!(pointer.as_bytes().get(tilde + 1), Some(b'0' | b'1'));
         if !escapes.into_iter().all(is_escape) {
             return Err(format!(
-                "`{at}.json` is no JSON pointer (`{shown}`): in a name, ~ is written ~0 and / is written ~1"
+                "`{at}.json` is not a JSON pointer (`{shown}`): in a name, ~ is written ~0 and / is written ~1"
             ));
         }
         if !self.pointers.iter().any(|known| known == pointer) {

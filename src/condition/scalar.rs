@@ -76,7 +76,7 @@ impl<'de> Deserialize<'de> for Scalar {
         impl Visitor<'_> for Any {
             type Value = Scalar;
             fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                f.write_str("a text, a number, true or false")
+                f.write_str("a string, a number, true or false")
             }
             fn visit_str<E: Error>(self, text: &str) -> Result<Scalar, E> {
                 Ok(text.into())

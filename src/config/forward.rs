@@ -332,7 +332,10 @@ pub(super) fn destination(prefix: &str, setting: &str, text: &str) -> Result<Url
         format!("`{prefix}.{setting}` is not a URL ({error}): write http://host/path or https://host/path")
     })?;
     if !matches!(url.scheme(), "http" | "https") {
-        return Err(format!("`{prefix}.{setting}` has the scheme `{}`: only http and https are spoken", url.scheme()));
+        return Err(format!(
+            "`{prefix}.{setting}` has the scheme `{}`: only http and https are supported",
+            url.scheme()
+        ));
     }
     if !url.username().is_empty() || url.password().is_some() {
         return Err(format!(
@@ -359,7 +362,7 @@ fn written_out(key: &str, text: &str, url: &Url) -> Result<(), String> {
     if after.is_some_and(|after| after.is_empty() || after.starts_with([':', '/', '?', '#'])) {
         return Ok(());
     }
-    Err(format!("`{key}` means {address} and says it in other words: write the address itself"))
+    Err(format!("`{key}` is a non-standard form of {address}: use standard dotted-decimal notation"))
 }
 
 const CREDENTIALS: [&str; 3] = ["authorization", "cookie", "x-api-key"];
@@ -377,7 +380,7 @@ fn header(prefix: &str, name: &str, setting: SecretSetting, keyring: &Keyring<'_
     let literal = matches!(setting.place, Place::Literal(_));
     if literal && keyring.mode != Mode::Dev && CREDENTIALS.contains(&name.as_str()) {
         return Err(format!(
-            "`{key}` holds a credential in clear: write {{ env = \"VARIABLE\" }} or {{ file = \"path\" }}"
+            "`{key}` contains a plaintext credential: write {{ env = \"VARIABLE\" }} or {{ file = \"path\" }}"
         ));
     }
     let secret = keyring.fetch_any(&key, setting)?;

@@ -84,8 +84,8 @@ fn usable(setting: &str, secret: Secret) -> Result<Secret, String> {
         return match TokenHash::parse(secret.expose()) {
             Some(_) => Ok(secret),
             None => Err(format!(
-                "`{setting}` ({}) is no hash: sha256: must be followed by 64 hexadecimal digits; `hookgate token` \
-                 makes a token and its hash",
+                "`{setting}` ({}) is not a valid hash: sha256: must be followed by 64 hexadecimal digits; \
+                 `hookgate token` makes a token and its hash",
                 secret.reference()
             )),
         };

@@ -40,7 +40,7 @@ fn rephrase(message: &str, defaults: &str) -> String {
         return format!("the key {field} is missing here");
     }
     if message.starts_with("data did not match any variant") {
-        return "found neither a text nor a list of texts".to_owned();
+        return "expected a string or a list of strings".to_owned();
     }
     if message == "invalid socket address syntax" {
         return format!("found a string, where {ADDRESS} belongs");

@@ -52,7 +52,7 @@ impl ReplySettings {
         if let Some(text) = &self.content_type
             && (text.trim().is_empty() || !text.contains('/') || HeaderValue::from_str(text).is_err())
         {
-            return Err(format!("`{setting}.content_type` is no content type: write one such as \"text/plain\""));
+            return Err(format!("`{setting}.content_type` is not a content type: write one such as \"text/plain\""));
         }
         let content_type = self.content_type.or_else(|| has_body.then(|| TEXT.to_owned()));
         Ok(Reply { status, body: self.body, content_type })

@@ -164,7 +164,7 @@ impl Keyring<'_> {
     pub(super) fn fetch(&self, setting: &str, wanted: SecretSetting) -> Result<Secret, String> {
         if matches!(wanted.place, Place::Literal(_)) && self.mode != Mode::Dev {
             return Err(format!(
-                "`{setting}` holds a secret in clear: put it in an environment variable or a file and write \
+                "`{setting}` contains a plaintext secret: put it in an environment variable or a file and write \
                  {{ env = \"VARIABLE\" }} or {{ file = \"path\" }} (only `hookgate dev` and `hookgate check --dev` accept literals)"
             ));
         }

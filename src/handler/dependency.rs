@@ -83,7 +83,7 @@ impl Dependency {
         match breakers.enter(&self.name, self.by, self.left.saturating_add(MARGIN)).await {
             Ok(is_probe) => Ok(begun(is_probe)),
             Err(wait) => {
-                Err(HandlerError::deferred(wait, format!("`{}` is left alone: its breaker is open", self.name)))
+                Err(HandlerError::deferred(wait, format!("`{}` was not called: its breaker is open", self.name)))
             }
         }
     }

@@ -16,10 +16,10 @@ pub(super) enum Place {
     Special(&'static str),
 }
 
-const METADATA: Place = Place::Special("where clouds hand out credentials");
-const NOBODY: Place = Place::Special("which is no destination's address; this machine is 127.0.0.1");
+const METADATA: Place = Place::Special("where cloud metadata services expose credentials");
+const NOBODY: Place = Place::Special("which is not a valid destination address; this machine is 127.0.0.1");
 const RESERVED: Place = Place::Special("which is a reserved address");
-const WRAPPED: Place = Place::Special("an IPv4 address in disguise; write the IPv4 address itself");
+const WRAPPED: Place = Place::Special("an IPv4 address embedded in IPv6; write the IPv4 address itself");
 
 impl Place {
     pub(super) fn of(address: IpAddr) -> Self {

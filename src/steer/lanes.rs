@@ -56,7 +56,7 @@ enum Step {
 /// Why a command for a lane failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LaneError {
-    #[error("there is no such lane; one without work is forgotten after a while")]
+    #[error("there is no such lane; idle lanes are deleted after a while")]
     NotFound,
     #[error("the lane is halted, so none of its jobs can start: resume it, or skip its first job")]
     Halted,

@@ -187,7 +187,7 @@ impl fmt::Display for Finding {
             Self::Url(part) => write!(
                 f,
                 "the {part} of the URL is not what the sender signed: set the source's public_url to the address the sender \
-                 calls, and let proxies pass the request target on unchanged"
+                 calls, and configure proxies to forward the path and query unchanged"
             ),
             Self::Method => f.write_str("the method is not the one the sender signed: let proxies and redirects keep it"),
             Self::Family { carried, wanted } => write!(
@@ -201,7 +201,7 @@ impl fmt::Display for Finding {
             Self::WrittenOtherwise { header } => write!(
                 f,
                 "the signature in {header} is right, but not written as the provider writes it (case, encoding, prefix or \
-                 quotes): let proxies pass the header on unchanged, or choose the provider that writes it so"
+                 quotes): configure proxies to forward the header unchanged, or choose a provider with this format"
             ),
             Self::Repeated { name: Some(name), one_is_right: true } => {
                 write!(f, "the header {name} comes several times and one is right: keep proxies from adding it again")
@@ -287,7 +287,7 @@ fn missing(f: &mut fmt::Formatter<'_>, wanted: &[Vec<String>], carried: &[String
         let ways: Vec<_> = wanted.iter().map(|names| List(names, ", ")).collect();
         write!(f, "it lacks {}", List(&ways, "; or "))?;
     }
-    f.write_str(": let proxies pass everything on, and check that signing is switched on at the sender")?;
+    f.write_str(": configure proxies to forward the whole request, and check that the sender has signing enabled")?;
     if !carried.is_empty() {
         write!(f, "; it has {}", List(carried, ", "))?;
     }

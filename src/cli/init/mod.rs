@@ -22,7 +22,7 @@ use guide::{Guide, Origin, guide, tunnels};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
-    /// The provider, or "hmac" for any other that signs with an HMAC
+    /// The provider, or "hmac" for another sender that signs with an HMAC
     provider: String,
     /// The source's name, also in its URL [default: the provider's name]
     #[arg(long)]

@@ -42,7 +42,8 @@ pub(super) fn unknown(name: &str) -> Failure {
     let near: Vec<&str> = ALL.iter().map(|provider| provider.name).filter(|known| alike(name, known)).collect();
     let failure = Failure::new(Exit::NotFound, format!("no provider is called \"{name}\""));
     match near.as_slice() {
-        [] => failure.advise("`hookgate providers list` shows them; \"hmac\" is for any other that signs with an HMAC"),
+        [] => failure
+            .advise("`hookgate providers list` shows them; use \"hmac\" for other senders that sign with an HMAC"),
         near => failure.advise(format!("did you mean {}?", near.join(" or "))),
     }
 }

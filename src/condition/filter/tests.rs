@@ -117,7 +117,10 @@ fn what_cannot_be_meant_is_refused_with_its_place_and_what_to_write() {
         (serde_json::json!([{"json": "/a"}]), "add equals, in, prefix or exists"),
         (serde_json::json!([{"json": "/a", "equals": 1, "prefix": "x"}]), "has both `equals` and `prefix`"),
         (serde_json::json!([{"json": "/a", "header": "b", "equals": "1"}]), "has both `header` and `json`"),
-        (serde_json::json!([{"event": "a"}, {"json": "a", "exists": true}]), "`when[1].json` is no JSON pointer (`a`)"),
+        (
+            serde_json::json!([{"event": "a"}, {"json": "a", "exists": true}]),
+            "`when[1].json` is not a JSON pointer (`a`)",
+        ),
         (serde_json::json!([{"json": "", "exists": true}]), "begins with a slash"),
         (serde_json::json!([{"json": "/a~2", "exists": true}]), "~ is written ~0"),
         (serde_json::json!([{"json": "/a~", "exists": true}]), "~ is written ~0"),

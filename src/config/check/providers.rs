@@ -66,13 +66,13 @@ fn promises(source: &Source, config: &Config, found: &mut Findings) {
     if !provider.resends_automatically {
         if config.intake.log == IntakeLog::Off {
             found.warning(format!(
-                "`source.{name}`: {} does not send again by itself and `intake.log` is \"off\", so you must manually \
+                "`source.{name}`: {} does not retry automatically and `intake.log` is \"off\", so you must manually \
                  resend webhooks that arrive during a database outage: set `intake.log` to \"local\"",
                 provider.title
             ));
         } else {
             found.note(format!(
-                "`source.{name}`: {} does not send again by itself, so you must manually resend webhooks that arrive \
+                "`source.{name}`: {} does not retry automatically, so you must manually resend webhooks that arrive \
                  while hookgate is down",
                 provider.title
             ));
@@ -82,7 +82,7 @@ fn promises(source: &Source, config: &Config, found: &mut Findings) {
     if receipts < provider.retry_horizon {
         found.error(format!(
             "`retention.receipts` ({}) is shorter than the retry period of `source.{name}`\'s provider ({}), so a \
-             late duplicate would be handled twice: guards outlive what they guard, so raise it",
+             late duplicate would be handled twice: raise `retention.receipts`",
             show(receipts),
             show(provider.retry_horizon)
         ));
@@ -128,7 +128,7 @@ fn coverage(source: &Source, config: &Config, found: &mut Findings) {
     let (name, provider) = (&source.name, &source.provider);
     if !provider.covers.body && source.url_key.is_none() && !provider.takes_commands() {
         found.warning(format!(
-            "`source.{name}`: nothing that {} sends vouches for the body, so anyone who captures a request can forge \
+            "`source.{name}`: {} does not sign the whole body, so anyone who captures a request can forge \
              others: set `source.{name}.url_key`, and keep the whole URL secret",
             provider.title
         ));

@@ -120,7 +120,7 @@ fn horizons(config: &Config, found: &mut Findings) {
         if receipts < kept {
             found.error(format!(
                 "`retention.receipts` ({}) is shorter than `retention.{}` ({}), so a payload could be handled twice \
-                 after its receipt is gone: guards outlive what they guard, so raise the receipts or lower the class",
+                 after its receipt is gone: keep receipts at least as long as payloads",
                 show(receipts),
                 class.as_str(),
                 show(kept)

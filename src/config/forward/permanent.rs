@@ -69,9 +69,11 @@ impl Statuses {
             Ok(status) if (300..600).contains(&status) && !is_retryable(status) => Ok(Self::One(status)),
             Ok(200..300) => Err(format!("{status} is a success: nothing is retried after it anyway")),
             Ok(status @ 300..600) => {
-                Err(format!("{status} asks for another try later, so it is always retried: leave it out"))
+                Err(format!("{status} indicates a temporary failure, so it is always retried: leave it out"))
             }
-            _ => Err(format!("{status} is no HTTP status that can end a job: use 300 to 499, or \"3xx\" and \"4xx\"")),
+            _ => Err(format!(
+                "{status} is not an HTTP status that can end a job: use 300 to 499, or \"3xx\" and \"4xx\""
+            )),
         }
     }
 }
@@ -83,11 +85,11 @@ impl FromStr for Statuses {
         match text {
             "3xx" => Ok(Self::Class(3)),
             "4xx" => Ok(Self::Class(4)),
-            "5xx" => Err("\"5xx\" asks for another try later, so it is always retried: leave it out".to_owned()),
+            "5xx" => Err("\"5xx\" indicates a temporary failure, so it is always retried: leave it out".to_owned()),
             _ => match text.parse() {
                 Ok(status) => Self::one(status),
                 Err(_) => Err(format!(
-                    "`{}` is no HTTP status: write one such as 410, \"3xx\" or \"4xx\"",
+                    "`{}` is not an HTTP status: write one such as 410, \"3xx\" or \"4xx\"",
                     text.escape_debug()
                 )),
             },

@@ -143,7 +143,7 @@ impl TlsSettings {
         for (name, pem) in [("client_cert", &tls.client_cert), ("ca", &tls.ca)] {
             if pem.as_ref().is_some_and(|pem| !has_certificates(pem.expose().as_bytes())) {
                 return Err(format!(
-                    "`{key}.{name}` is no certificate in PEM: it begins with -----BEGIN CERTIFICATE-----"
+                    "`{key}.{name}` is not a PEM certificate: it must begin with -----BEGIN CERTIFICATE-----"
                 ));
             }
         }

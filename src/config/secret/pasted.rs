@@ -39,7 +39,7 @@ pub(crate) fn fault(secret: &str, variable: Option<&str>) -> Option<&'static str
         return Some("begins with the name of a variable and `=`: keep only the value after the `=`");
     }
     is_reference(trimmed).then_some(
-        "is a reference that nothing replaced, such as ${NAME}: put the secret itself there, or have your deployment \
+        "is an unexpanded variable reference, such as ${NAME}: put the secret itself there, or have your deployment \
          replace it",
     )
 }

@@ -93,8 +93,8 @@ fn is_http2(heard: &[u8]) -> bool {
 fn other_protocol(heard: &[u8]) -> &'static str {
     match heard {
         // A TLS alert (0x15) or handshake (0x16) record, followed by the major version 3.
-        [0x15 | 0x16, 3, ..] => "; TLS is spoken there: `to` may have to begin with https://",
-        _ if is_http2(heard) => "; HTTP/2 is spoken there: set `http2 = \"prior-knowledge\"`",
+        [0x15 | 0x16, 3, ..] => "; the destination uses TLS: `to` may have to begin with https://",
+        _ if is_http2(heard) => "; the destination uses HTTP/2: set `http2 = \"prior-knowledge\"`",
         _ => "",
     }
 }

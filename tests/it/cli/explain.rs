@@ -198,6 +198,6 @@ fn a_forgotten_prefix_or_encoding_is_blamed_on_the_description() {
         let request = http("/in/shop", &sign(&truth, &unsigned, &Secret::new(LIVE).unwrap()).unwrap(), BODY);
         let told = explained(&folder, "--source shop", &request);
         let said = out(&told);
-        assert!(said.contains(setting) && !said.contains("let proxies pass"), "{said}");
+        assert!(said.contains(setting) && !said.contains("configure proxies to forward"), "{said}");
     }
 }

@@ -125,7 +125,7 @@ async fn one_look_says_what_needs_an_operator_and_the_next_one_why() {
     let forward = "[[forward]]\nname = \"app\"\nfrom = \"stripe\"\nto = \"http://127.0.0.1:1/\"\nsign = \"none\"\n";
     let served = Served::start(&database, forward).await;
     let calm = served.run("status").await;
-    assert!(code(&calm) == 0 && out(&calm).contains("Nothing needs you"), "{}{}", out(&calm), err(&calm));
+    assert!(code(&calm) == 0 && out(&calm).contains("Nothing needs attention"), "{}{}", out(&calm), err(&calm));
     assert_eq!(code(&served.run("send github issues.opened --id gh-1").await), 0);
     eventually("it is dead", 1, async || count(&pool, "dead").await).await;
 
@@ -135,7 +135,7 @@ async fn one_look_says_what_needs_an_operator_and_the_next_one_why() {
     let failure = &failures["items"][0];
     assert_eq!((&failure["handler"], &failure["state"]), (&json!("refuse"), &json!("dead")), "{failures}");
     assert!(failure["error"].as_str().is_some_and(|error| !error.is_empty()), "{failures}");
-    assert!(out(&served.run("failures --source stripe").await).contains("No handler fails"));
+    assert!(out(&served.run("failures --source stripe").await).contains("No matching failures"));
     for command in ["failures", "deliveries list", "refusals list"] {
         assert_eq!(code(&served.run(&format!("{command} --source strype")).await), 5, "{command}: no such source");
     }

@@ -42,7 +42,7 @@ fn each_contradiction_names_both_settings() {
             Error,
             &["`secrets.seal_payloads` is on and `secrets.sealing_key` is not set"],
         ),
-        (of("okta"), Warning, &["nothing that Okta sends vouches for the body", "set `source.stripe.url_key`"]),
+        (of("okta"), Warning, &["Okta does not sign the whole body", "set `source.stripe.url_key`"]),
         (of("github"), Note, &["`source.stripe`: the delivery id is not signed", "`replay_guard = \"park\"`"]),
         (of("sentry"), Note, &["`source.stripe`: the event type is not signed"]),
         (
@@ -96,7 +96,7 @@ fn each_contradiction_names_both_settings() {
         (
             "[retention]\nreceipts = \"60d\"".into(),
             Error,
-            &["`retention.receipts` (60d)", "`retention.long` (90d)", "guards outlive what they guard"],
+            &["`retention.receipts` (60d)", "`retention.long` (90d)", "keep receipts at least as long as payloads"],
         ),
         ("[recorder]\nbatch = 5000".into(), Error, &["`recorder.batch` (5000)", "`recorder.queue` (4096)"]),
         (
@@ -215,12 +215,12 @@ fn each_contradiction_names_both_settings() {
         (
             github.clone(),
             Warning,
-            &["`source.github`: GitHub does not send again by itself", "set `intake.log` to \"local\""],
+            &["`source.github`: GitHub does not retry automatically", "set `intake.log` to \"local\""],
         ),
         (
             format!("[intake]\nlog = \"local\"\n{github}"),
             Severity::Note,
-            &["`source.github`: GitHub does not send again by itself"],
+            &["`source.github`: GitHub does not retry automatically"],
         ),
         (
             format!("[intake]\nlog = \"local\"\nsize = \"1MB\"\n{STRIPE}"),

@@ -14,10 +14,10 @@ fn forward(line: &str) -> String {
 fn what_cannot_work_is_refused_with_what_to_change() {
     let secure = |line: &str| forward(line).replace("http://127.0.0.1:3000", "https://app.internal");
     let table = [
-        (forward("auth = { bearer = \"t0ken\" }"), "`forward.billing.auth.bearer` holds a secret in clear"),
+        (forward("auth = { bearer = \"t0ken\" }"), "`forward.billing.auth.bearer` contains a plaintext secret"),
         (
             forward("auth = { basic = { user = \"u\", password = \"t0ken\" } }"),
-            "`forward.billing.auth.basic.password` holds a secret in clear",
+            "`forward.billing.auth.basic.password` contains a plaintext secret",
         ),
         (
             forward("auth = { basic = { user = \"u:v\", password = { env = \"T\" } } }"),
@@ -29,8 +29,8 @@ fn what_cannot_work_is_refused_with_what_to_change() {
             "`forward.billing.auth` and `forward.billing.headers.authorization`",
         ),
         (forward("tls = { ca = { env = \"CA\" } }"), "`forward.billing.tls` needs an https:// address"),
-        (secure("tls = { ca = { env = \"T\" } }"), "`forward.billing.tls.ca` is no certificate in PEM"),
-        (secure("tls = { ca = \"t0ken\" }"), "`forward.billing.tls.ca` holds a secret in clear"),
+        (secure("tls = { ca = { env = \"T\" } }"), "`forward.billing.tls.ca` is not a PEM certificate"),
+        (secure("tls = { ca = \"t0ken\" }"), "`forward.billing.tls.ca` contains a plaintext secret"),
         (secure("tls = { client_cert = { env = \"T\" } }"), "has no `forward.billing.tls.client_key`"),
         (secure("tls = { client_key = { env = \"T\" } }"), "has no `forward.billing.tls.client_cert`"),
         (forward("proxy = \"socks5://127.0.0.1\""), "`forward.billing.proxy` has the scheme `socks5`"),
@@ -42,11 +42,11 @@ fn what_cannot_work_is_refused_with_what_to_change() {
         ),
         (forward("connect_timeout = \"0s\""), "`forward.billing.connect_timeout` is 0"),
         (forward("http2 = \"always\""), "unknown value `always`; known here: auto, never, prior-knowledge"),
-        (forward("permanent = \"5xx\""), "\"5xx\" asks for another try later"),
-        (forward("permanent = [429]"), "429 asks for another try later"),
-        (forward("permanent = [\"5xx\"]"), "\"5xx\" asks for another try later"),
+        (forward("permanent = \"5xx\""), "\"5xx\" indicates a temporary failure"),
+        (forward("permanent = [429]"), "429 indicates a temporary failure"),
+        (forward("permanent = [\"5xx\"]"), "\"5xx\" indicates a temporary failure"),
         (forward("permanent = [200]"), "200 is a success"),
-        (forward("permanent = [\"40x\"]"), "`40x` is no HTTP status"),
+        (forward("permanent = [\"40x\"]"), "`40x` is not an HTTP status"),
         (forward("retry = [\"5\"]"), "`5` is not a duration"),
         (forward("retry = \"5s\""), "hookgate.toml:11: found a string, where"),
     ];

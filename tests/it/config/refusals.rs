@@ -105,7 +105,7 @@ fn each_refusal_says_where_and_what_to_write() {
         (
             to("localhost:3000/x"),
             &[],
-            "`forward.billing.to` has the scheme `localhost`: only http and https are spoken",
+            "`forward.billing.to` has the scheme `localhost`: only http and https are supported",
         ),
         (to("/hooks"), &[], "`forward.billing.to` is not a URL"),
         (to("ftp://h/x"), &[], "has the scheme `ftp`"),
@@ -136,7 +136,7 @@ fn each_refusal_says_where_and_what_to_write() {
         (
             forward("headers = { authorization = \"Bearer x\" }"),
             &[],
-            "`forward.billing.headers.authorization` holds a credential in clear",
+            "`forward.billing.headers.authorization` contains a plaintext credential",
         ),
         (forward("order = \"lanes\""), &[], "unknown value `lanes`; did you mean `lane`?"),
         // Operator.
@@ -148,12 +148,12 @@ fn each_refusal_says_where_and_what_to_write() {
         (
             "[[operator.token]]\nname = \"a\"\nrole = \"read\"\nsecret = \"sha256:12\"".into(),
             &[],
-            "`operator.token.a.secret` (literal) is no hash",
+            "`operator.token.a.secret` (literal) is not a valid hash",
         ),
         (
             "[[operator.token]]\nname = \"a\"\nrole = \"read\"\nsecret = \"sixteen-bytes-or-more\"".into(),
             &[],
-            "`operator.token.a.secret` holds a secret in clear",
+            "`operator.token.a.secret` contains a plaintext secret",
         ),
         (
             "[[operator.token]]\nname = \"a\"\nrole = \"root\"\nsecret = { env = \"SHORT\" }".into(),

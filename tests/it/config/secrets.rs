@@ -12,7 +12,7 @@ const LITERAL: &str = "[source.s]\nprovider = \"stripe\"\nsecrets = [{ literal =
 fn a_literal_secret_is_refused_outside_dev_and_not_repeated() {
     for text in [LITERAL, &LITERAL.replace("{ literal = \"whsec_in_the_clear\" }", "\"whsec_in_the_clear\"")] {
         let refused = load(text, &[]).unwrap_err().to_string();
-        assert!(refused.contains("`source.s.secrets` holds a secret in clear"), "{refused}");
+        assert!(refused.contains("`source.s.secrets` contains a plaintext secret"), "{refused}");
         assert!(!refused.contains("whsec_in_the_clear"), "{refused}");
         let config = Config::from_toml(text, &BTreeMap::new(), Mode::Dev).unwrap();
         assert_eq!(config.sources["s"].secrets[0].expose(), "whsec_in_the_clear");
@@ -57,7 +57,7 @@ fn a_secret_that_was_pasted_wrongly_is_told_by_its_variable_and_never_by_its_val
         (STRIPE, "whsec_k3y-of-the-shop\u{a0}", "no-break space"),
         (STRIPE, "\u{feff}whsec_k3y-of-the-shop", "byte order mark"),
         (STRIPE, "STRIPE_SECRET=whsec_k3y-of-the-shop", "name of a variable"),
-        (STRIPE, "${k3y}", "a reference that nothing replaced"),
+        (STRIPE, "${k3y}", "an unexpanded variable reference"),
         (STRIPE, "sk_test_k3y", "an API key, which signs no webhooks"),
         (&svix, "v1,whsec_k3yoftheshop", "begins with `v1,`"),
         (&svix, "whsec_k3y of the shop", "not valid base64"),

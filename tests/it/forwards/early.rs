@@ -65,7 +65,7 @@ async fn what_is_no_answer_is_quoted_with_what_is_wrong_with_it() {
         (b"SSH-2.0-OpenSSH_9.9\r\n", &["did not answer in valid HTTP", "It sent: SSH-2.0-OpenSSH_9.9"]),
         (b"HTTP/1.1 200 OK\r\ncontent-length: some\r\n\r\n", &["did not answer in valid HTTP", "content-length: some"]),
         (b"HTTP/1.1 200 OK\r\nx-half", &["broke before its answer was complete", "It sent: HTTP/1.1 200 OK x-half"]),
-        (b"\x15\x03\x01\x00\x02\x02\x46", &["TLS is spoken there: `to` may have to begin with https://"]),
+        (b"\x15\x03\x01\x00\x02\x02\x46", &["the destination uses TLS: `to` may have to begin with https://"]),
         (large.as_bytes(), &["a head of more than 400 kB or 100 headers", "x-filler", "… (cut off here)"]),
     ];
     for (answer, told) in table {

@@ -65,7 +65,7 @@ async fn a_call_that_is_refused_costs_no_attempt_and_keeps_its_place() {
         eventually("it opens", "open".to_owned(), async || state(&pool).await).await;
         let refused = "select count(*) from hookgate.attempts where outcome = 'snoozed'";
         eventually("a call is refused", true, async || number(&pool, refused).await > 0).await;
-        assert!(last_error(&pool).await.contains("`ledger` is left alone"), "{}", last_error(&pool).await);
+        assert!(last_error(&pool).await.contains("`ledger` was not called"), "{}", last_error(&pool).await);
         assert_eq!(ledger.calls(), 2);
         let waiting = jobs(&pool).await;
         assert_eq!(waiting.iter().map(|job| job.failures).sum::<i32>(), 2, "{waiting:?}");

@@ -296,7 +296,7 @@ async fn the_command_line_lists_shows_and_moves_a_lane() {
     }
     assert_eq!(run("deliveries list").1.matches("halted").count(), 2, "the event behind it waits too");
     let (code, skipped) = run(&format!("lanes skip {id}"));
-    assert!(code == 0 && skipped.contains("among the dead"), "{skipped}");
+    assert!(code == 0 && skipped.contains("now marked dead"), "{skipped}");
     let running = scene.calls.next().await;
     let (code, paused) = run(&format!("lanes pause {id}"));
     assert!(code == 0 && paused.contains("paused when its running job ends"), "{paused}");

@@ -189,8 +189,8 @@ async fn what_can_not_be_paused_is_refused_with_what_to_do() {
     let table = [
         (json!({"handler": "male"}), 404, "handler"),
         (json!({"source": "strip"}), 404, "source"),
-        (json!({"source": "github", "handler": "mail"}), 404, "nothing to do with"),
-        (json!({}), 400, "say what"),
+        (json!({"source": "github", "handler": "mail"}), 404, "is not subscribed to"),
+        (json!({}), 400, "specify a scope"),
         (json!({"all": true, "source": "stripe"}), 400, "without"),
     ];
     for (body, status, said) in table {

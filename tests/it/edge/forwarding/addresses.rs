@@ -25,30 +25,30 @@ async fn start(
 
 #[test]
 fn g01_an_address_is_refused_in_disguise_and_where_no_webhook_is_for() {
-    let in_other_words = "says it in other words: write the address itself";
+    let non_standard = "use standard dotted-decimal notation";
     let table = [
-        ("0x7f000001", in_other_words),
-        ("2130706433", in_other_words),
-        ("0177.0.0.1", in_other_words),
-        ("127.1", in_other_words),
-        ("127.0.0.1.", in_other_words),
-        ("127.0.0.%31", in_other_words),
-        ("１２７.0.0.1", in_other_words),
-        ("0", in_other_words),
+        ("0x7f000001", non_standard),
+        ("2130706433", non_standard),
+        ("0177.0.0.1", non_standard),
+        ("127.1", non_standard),
+        ("127.0.0.1.", non_standard),
+        ("127.0.0.%31", non_standard),
+        ("１２７.0.0.1", non_standard),
+        ("0", non_standard),
         ("a@127.0.0.1", "credentials"),
-        ("0.0.0.0", "leads to 0.0.0.0, which is no destination's address"),
-        ("[::]", "leads to ::, which is no destination's address"),
-        ("[::ffff:127.0.0.1]", "an IPv4 address in disguise"),
-        ("[::ffff:7f00:1]", "an IPv4 address in disguise"),
-        ("[::127.0.0.1]", "an IPv4 address in disguise"),
-        ("[64:ff9b::a00:1]", "an IPv4 address in disguise"),
-        ("[2002:7f00:1::]", "an IPv4 address in disguise"),
+        ("0.0.0.0", "leads to 0.0.0.0, which is not a valid destination address"),
+        ("[::]", "leads to ::, which is not a valid destination address"),
+        ("[::ffff:127.0.0.1]", "an IPv4 address embedded in IPv6"),
+        ("[::ffff:7f00:1]", "an IPv4 address embedded in IPv6"),
+        ("[::127.0.0.1]", "an IPv4 address embedded in IPv6"),
+        ("[64:ff9b::a00:1]", "an IPv4 address embedded in IPv6"),
+        ("[2002:7f00:1::]", "an IPv4 address embedded in IPv6"),
         (
             "169.254.169.254",
-            "where clouds hand out credentials: if that is right, add \"169.254.169.254\" or its network",
+            "cloud metadata services expose credentials: if that is right, add \"169.254.169.254\" or its network",
         ),
-        ("100.100.100.200", "where clouds hand out credentials"),
-        ("[fd00:ec2::254]", "where clouds hand out credentials"),
+        ("100.100.100.200", "where cloud metadata services expose credentials"),
+        ("[fd00:ec2::254]", "where cloud metadata services expose credentials"),
         ("224.0.0.1", "reserved"),
         ("192.0.2.1", "reserved"),
     ];
@@ -105,8 +105,9 @@ async fn g01_a_name_that_leads_inward_is_not_called_and_its_attempt_says_what_to
         (
             "metadata",
             format!(
-                "failed: metadata.internal:{port} was not called, since its name leads to 169.254.169.254, where clouds hand out \
-                 credentials: if that is right, add \"169.254.169.254\" or its network to `outbound.allow`"
+                "failed: metadata.internal:{port} was not called, since its name leads to 169.254.169.254, where cloud \
+                 metadata services expose credentials: if that is right, add \"169.254.169.254\" or its network \
+                 to `outbound.allow`"
             ),
         ),
         (
