@@ -1,7 +1,7 @@
 //! Apollo.io (phone numbers that arrive later). Requests are not signed, so put `?token=…` in `webhook_url`.
 //! <https://docs.apollo.io/reference/people-enrichment>
 //!
-//! - No scheme was found in Apollo's documentation; the fields of the body are unverified.
+//! - No signature scheme was found in Apollo's documentation. The body's field names are unverified.
 
 use crate::locate::Locate::{Json, Query};
 use crate::scheme::{Scheme, Token};

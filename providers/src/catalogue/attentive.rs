@@ -1,7 +1,8 @@
 //! Attentive signs with an HMAC-SHA256 of the body in hex.
 //! <https://docs.attentive.com/docs/create-and-manage-webhooks>
 //!
-//! - Second-hand: implementations agree on hex, some copies show base64. Confirm with a test event.
+//! - Third-party implementations encode the signature in hex, but some second-hand sources show base64. Confirm the
+//!   encoding with a test event.
 
 use crate::locate::Locate::{Header, Json};
 use crate::scheme::{Scheme, Signed};

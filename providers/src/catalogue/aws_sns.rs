@@ -6,9 +6,9 @@
 //! - A subscription takes effect when the URL in its confirmation is visited. That message is signed like the others,
 //!   and the URL has to be SNS's. An unsubscribe confirmation also contains such a URL, which would subscribe again.
 //!   hookgate responds to that message without fetching the URL.
-//! - "Raw message delivery" takes the signature away: leave it off.
+//! - Keep "Raw message delivery" disabled, because it removes the signature.
 //! - All fields of the body except `UnsubscribeURL` are signed. The JSON around them and the headers are not.
-//! - Each partition of AWS has its own domain, and all of them are known (`pinned.rs`).
+//! - Each AWS partition has its own domain. `pinned.rs` lists all of them.
 //! - Use topics with `SignatureVersion` 2, because version 1 uses SHA-1.
 
 use std::time::Duration;

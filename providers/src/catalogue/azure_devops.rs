@@ -1,9 +1,10 @@
 //! Azure DevOps. Requests are not signed and use HTTP Basic authentication.
 //! <https://learn.microsoft.com/en-us/azure/devops/service-hooks/services/webhooks>
 //!
-//! - The `resource.id` of an updated work item is that of the update. The item itself is in `revision`:
+//! - When a work item is updated, `resource.id` identifies the update. The work item itself is in `revision`:
 //!   <https://github.com/MicrosoftDocs/azure-devops-docs/blob/main/docs/service-hooks/events.md>
-//! - Pull requests and pushes have no `resource.id`: their number or branch, within the repository, is the key.
+//! - Pull requests and pushes have no `resource.id`. Their ordering key is the repository plus the pull request number
+//!   or the branch.
 
 use crate::locate::Locate::{Join, Json};
 use crate::scheme::Scheme;

@@ -1,7 +1,7 @@
 //! Azure Event Grid. Requests are not signed, so put `?code=…` in the endpoint URL.
 //! <https://learn.microsoft.com/en-us/azure/event-grid/webhook-event-delivery>
 //!
-//! - The validation is answered only when the URL holds the secret.
+//! - hookgate responds to the validation request only if its URL contains the secret.
 //! - With the CloudEvents schema, the validation is an OPTIONS request instead. Only Event Grid's own origin is
 //!   allowed.
 

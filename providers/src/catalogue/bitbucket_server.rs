@@ -2,10 +2,10 @@
 //! <https://confluence.atlassian.com/bitbucketserver/manage-webhooks-938025878.html>
 //!
 //! - `X-Request-Id` is new for each request, so it cannot be the delivery id.
-//! - The body repeats the event's name, so it is read where it is signed:
+//! - hookgate reads the event type from the body, because the body is signed and the header is not:
 //!   <https://confluence.atlassian.com/bitbucketserver0816/event-payload-1333334207.html>
-//! - Events of a pull request name their repository inside the pull request only. Comments and approvals leave its `updatedDate`
-//!   unchanged, so the event's own `date` tells which is newer.
+//! - In pull request events, the repository appears only inside the pull request object. Comments and approvals do not
+//!   change `updatedDate`, so the event's `date` is used as the version.
 //! - The connection test (`diagnostics:ping`) contains no event. Third parties report that it may be unsigned, so
 //!   hookgate responds to it with or without a signature.
 //! - The documentation mentions no retries. By default, Bitbucket also skips events while 250 requests are in flight.

@@ -1,8 +1,8 @@
 //! Box signs with an HMAC-SHA256 of the body and then the time (RFC 3339), one for each of two keys.
 //! <https://developer.box.com/guides/webhooks/v2/signatures-v2/>
 //!
-//! - Give both keys as secrets; each signature is checked against both.
-//! - The body is signed as sent, with its escapes.
+//! - Configure both keys as secrets. Each signature is checked against both keys.
+//! - The signature covers the raw body, including its escape sequences.
 
 use crate::locate::Locate::{Header, Json};
 use crate::scheme::{Listing, Part, Scheme, Signed, Timestamp};

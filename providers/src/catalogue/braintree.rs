@@ -2,7 +2,7 @@
 //! secret is `PUBLIC_KEY:PRIVATE_KEY`.
 //! <https://developer.paypal.com/braintree/docs/guides/webhooks/parse>
 //!
-//! - A form may hold signatures of several keys; only the one under our public key counts.
+//! - A form may contain signatures from several keys. Only the signature for the configured public key is checked.
 //! - The payload is XML in base64 and is not parsed, so no type is found. It contains the event type, the object and
 //!   the time, so its hash is the id. The documentation does not say whether a retry has the same payload. If it does
 //!   not, it is handled again.

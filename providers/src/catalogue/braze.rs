@@ -2,7 +2,7 @@
 //! (`Bearer …`).
 //! <https://www.braze.com/docs/partners/data_and_infrastructure_agility/custom_http_connector>
 //!
-//! - Second-hand: the envelope was read from notes on Braze's page. Without a token nothing is accepted.
+//! - The body's format is based on third-party notes about Braze's documentation. Requests without a token are refused.
 
 use crate::locate::Locate::{Header, Json};
 use crate::scheme::{Scheme, Token};

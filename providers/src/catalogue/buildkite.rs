@@ -2,8 +2,7 @@
 //! webhook's settings.
 //! <https://buildkite.com/docs/apis/webhooks>
 //!
-//! - Events have no id, and the documentation does not say that Buildkite sends one again:
-//!   <https://buildkite.com/docs/apis/webhooks/pipelines>
+//! - Events have no id, and the documentation mentions no retries: <https://buildkite.com/docs/apis/webhooks/pipelines>
 
 use crate::handshake::{Answer, Handshake, Proof, When};
 use crate::locate::Locate::{Header, Json, Pair};

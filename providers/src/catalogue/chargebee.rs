@@ -5,7 +5,7 @@
 //!   responds with 200.
 //! - The id identifies the event. The last retry comes 3 days and 7 hours after the event:
 //!   <https://apidocs.chargebee.com/docs/api/events>
-//! - `webhook_status` and `webhooks` tell how the deliveries went, so they change between tries.
+//! - `webhook_status` and `webhooks` report the delivery status, so they change between attempts.
 
 use std::time::Duration;
 

@@ -1,8 +1,7 @@
 //! CircleCI signs with an HMAC-SHA256 of the body in hex, under `v1` in a list of versions.
 //! <https://circleci.com/docs/guides/integration/outbound-webhooks/>
 //!
-//! - Requests may be duplicated, and `id` identifies duplicates. How often and for how long CircleCI sends again is not
-//!   documented.
+//! - Requests may be duplicated, and `id` identifies duplicates. CircleCI does not document its retry schedule.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! Clerk signs with Standard Webhooks, using Svix's header names.
 //! <https://clerk.com/docs/webhooks/overview>
 //!
-//! - Only headers with the same prefix as the signature's are read: names are never mixed.
+//! - All headers must use the same prefix as the signature header. Headers with the other prefix are ignored.
 //! - Deleted objects have no `updated_at`, so the event's `timestamp` is their version. Both are in milliseconds.
 
 use std::time::Duration;

@@ -2,7 +2,8 @@
 //! <https://docs.cdp.coinbase.com/commerce/introduction/webhooks>
 //!
 //! - The signature is the one that Coinbase's own package checks: <https://github.com/coinbase/coinbase-commerce-node>
-//! - The document around the event describes the attempt: its `id`, `attempt_number` and `scheduled_for` are new each time.
+//! - The envelope around the event describes the delivery attempt. Its `id`, `attempt_number` and `scheduled_for`
+//!   change with each retry.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! Dialpad. The body is a token (HS256); its claims are the event.
 //! <https://developers.dialpad.com/docs/event-subscriptions>
 //!
-//! - Without a secret the body is plain JSON, which is refused here.
+//! - If the webhook has no secret, Dialpad sends plain JSON, which hookgate refuses.
 //! - SMS events are retried ten times in four hours, and call events three times within seconds:
 //!   <https://developers.dialpad.com/docs/webhook-delivery-failures>
 

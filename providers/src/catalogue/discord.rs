@@ -7,8 +7,8 @@
 //! - Discord sends wrongly signed requests on purpose and removes an endpoint that does not refuse them.
 //! - Webhook events have no id and are retried for 10 minutes. hookgate builds an id from the event type and the time
 //!   in microseconds.
-//! - An entitlement or message is named in `data.id`; its later events follow the earlier ones.
-//! - Discord names no tolerance; the time is signed, so five minutes are allowed.
+//! - `data.id` identifies an entitlement or message, so events about the same object are handled in order.
+//! - Discord signs a timestamp but documents no tolerance. hookgate allows five minutes.
 
 use std::time::Duration;
 

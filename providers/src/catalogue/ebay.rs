@@ -2,10 +2,11 @@
 //! header.
 //! <https://developer.ebay.com/api-docs/commerce/notification/overview.html>
 //!
-//! - The secrets: `verify:TOKEN` is the verification token of the endpoint, 32 to 80 characters; `CLIENT_ID:SECRET` are
-//!   the keyset's credentials, with which the public key is fetched. A public key, bare or as `KID` and PEM, makes the
-//!   fetch unnecessary.
-//! - The challenge's answer hashes the endpoint's URL as eBay has it: the source's public URL must be exactly that one.
+//! - The source has two secrets. `verify:TOKEN` is the endpoint's verification token (32 to 80 characters).
+//!   `CLIENT_ID:SECRET` holds the keyset's credentials, which hookgate uses to fetch the public key. To avoid the
+//!   fetch, configure the public key, either alone or as `KID` and PEM.
+//! - The challenge response includes a hash of the endpoint's URL. The source's public URL must therefore exactly match
+//!   the URL registered with eBay.
 
 use std::time::Duration;
 

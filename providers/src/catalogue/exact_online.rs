@@ -2,7 +2,7 @@
 //! beside it.
 //! <https://support.exactonline.com/community/s/knowledge-base#All-All-DNO-Content-webhooksc>
 //!
-//! - Second-hand: what is signed was read from independent implementations. Confirm with a real event.
+//! - The signed content was determined from third-party implementations. Confirm it with a real event.
 //! - Only `Content` is signed, which holds the whole event. Anything beside it in the body is not signed.
 
 use crate::locate::Locate::{Join, Json};

@@ -1,7 +1,7 @@
 //! fal.ai signs with Ed25519 over request id, user id, time and the hash of the body.
 //! <https://docs.fal.ai/model-endpoints/webhooks>
 //!
-//! - The secret is a public key of fal's key set (`x`, base64url); give each as a secret.
+//! - Configure each public key in fal's key set as a secret (the field `x`, in base64url).
 
 use std::time::Duration;
 

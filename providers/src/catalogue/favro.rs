@@ -2,8 +2,8 @@
 //! signed.
 //! <https://favro.com/developer/#webhook-signatures>
 //!
-//! - Anyone who sees one request can send any event under its `payloadId`: fetch the card before acting on it. The
-//!   `payloadId` is the delivery id, so each works once only.
+//! - Anyone who captures a request can send any event with its `payloadId`, so fetch the card before acting on an
+//!   event. The `payloadId` is the delivery id, so each value can be used only once.
 
 use crate::handshake::{Answer, Handshake, Proof, When};
 use crate::locate::Locate::{Header, Json};

@@ -1,7 +1,7 @@
 //! Fireflies.ai signs with an HMAC-SHA256 of the body in hex, after the prefix `sha256=` (V2) or bare (V1).
 //! <https://docs.fireflies.ai/graphql-api/webhooks-v2>
 //!
-//! - Without a signing secret nothing is signed, and nothing is accepted.
+//! - If no signing secret is set, Fireflies sends unsigned requests, which hookgate refuses.
 
 use std::time::Duration;
 

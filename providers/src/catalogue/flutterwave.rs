@@ -1,7 +1,8 @@
 //! Flutterwave. v4: HMAC-SHA256 of the body in base64. v3: the secret hash as it is.
 //! <https://developer.flutterwave.com/docs/webhooks>
 //!
-//! - Read from independent implementations: fetch the transaction before acting on it, as Flutterwave advises.
+//! - This definition is based on third-party implementations. Fetch the transaction before acting on an event, as
+//!   Flutterwave advises.
 //! - The time limit of 60 seconds is unverified.
 
 use std::time::Duration;

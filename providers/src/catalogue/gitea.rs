@@ -2,8 +2,8 @@
 //! <https://docs.gitea.com/usage/webhooks>
 //!
 //! - Without a secret the signature header is empty, which is treated as a missing signature.
-//! - GitHub signs the raw form; Gitea signs the document in it.
-//! - With method GET the document is the query parameter `payload`.
+//! - Unlike GitHub, which signs the raw form, Gitea signs the JSON document inside the form.
+//! - In a GET request, the JSON document is in the query parameter `payload`.
 //! - The timeout of 5 seconds is the default of the server. A redelivery from the web interface probably has a new id,
 //!   but this is unverified.
 

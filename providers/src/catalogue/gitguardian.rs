@@ -2,7 +2,7 @@
 //! the signature token.
 //! <https://docs.gitguardian.com/platform/configure-alerting/notifiers-integrations/custom-webhook>
 //!
-//! - The time is signed by being part of the key.
+//! - The timestamp is part of the HMAC key, so the signature covers it.
 
 use crate::locate::Locate::{Header, Join, Json};
 use crate::scheme::{KeyForm, Scheme, Signed, Timestamp};

@@ -3,11 +3,11 @@
 //!
 //! - The older `x-hub-signature` (SHA-1) is ignored, because accepting it would be a downgrade.
 //! - Only the body is signed, so an attacker with one captured request can give it another id or event name.
-//! - No retries: a failed delivery is sent again only when somebody asks, within three days, with the same id.
+//! - GitHub does not retry automatically. A user can request a redelivery within three days, and it keeps the same id:
 //!   <https://docs.github.com/en/webhooks/testing-and-troubleshooting-webhooks/redelivering-webhooks>
 //! - GitHub Enterprise Server waits 30 seconds for an answer and resends for seven days.
-//! - Objects have different ids in different events, so the ordering key is the first object the event is about,
-//!   within its repository; a push is about its ref.
+//! - An object can have different ids in different events. The ordering key is therefore the repository plus the first
+//!   object that the event refers to. For a push, that object is the ref.
 
 use std::time::Duration;
 

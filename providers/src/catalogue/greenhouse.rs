@@ -1,7 +1,7 @@
 //! Greenhouse signs with an HMAC-SHA256 of the body in hex after the prefix `sha256` and a space.
 //! <https://developers.greenhouse.io/webhooks.html>
 //!
-//! - The id is a header that is not signed.
+//! - The event id is in a header that is not signed.
 
 use crate::handshake::{Answer, Handshake, Proof, When};
 use crate::locate::Locate::{Header, Join, Json, Lit};

@@ -1,8 +1,8 @@
 //! Hugging Face. Requests are not signed. A header contains the secret.
 //! <https://huggingface.co/docs/hub/webhooks>
 //!
-//! - Events have no id. The documentation does not say that one is sent again by itself; people can replay them, and a
-//!   replay is handled again.
+//! - Events have no id, and the documentation mentions no automatic retries. If a user replays an event, it is handled
+//!   again.
 //! - The secret may only have ASCII characters.
 
 use crate::locate::Locate::{Header, Join, Json};

@@ -1,11 +1,12 @@
 //! Intercom signs with an HMAC-SHA1 of the body, keyed with the app's client secret.
 //! <https://developers.intercom.com/docs/webhooks/webhook-notifications>
 //!
-//! - `id` names the notification, and `delivery_attempts` counts its tries. Without an answer within 5 seconds, or after an error, it comes
-//!   once more after a minute: <https://developers.intercom.com/docs/references/webhooks/webhook-models>
+//! - `id` identifies the notification, and `delivery_attempts` counts its attempts. After an error or a timeout (5
+//!   seconds), Intercom retries once, a minute later:
+//!   <https://developers.intercom.com/docs/references/webhooks/webhook-models>
 //! - After a 429, notifications are delayed by up to two hours and then dropped. A 410 ends the subscription.
 //! - Intercom's pages disagree on whether any 2xx or only 200 counts as success.
-//! - A tag's events are about its contact, and `data.item` has no id of its own there.
+//! - In tag events, `data.item` has no id, so they are ordered by the tagged contact.
 
 use std::time::Duration;
 

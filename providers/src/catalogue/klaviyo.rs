@@ -1,11 +1,13 @@
 //! Klaviyo signs with an HMAC-SHA256 of the body and then the time.
 //! <https://developers.klaviyo.com/en/docs/working_with_system_webhooks>
 //!
-//! - The time is a date as in HTTP, `Thu, 04 Jan 2024 18:05:25 GMT`. Unix seconds, which other implementations expect, are taken
-//!   too.
-//! - Each element of `data` has the id of its event, `external_id`, and in `payload` what Klaviyo's Get Event returns.
-//! - The time is that of sending, not of the events, so the usual tolerance applies. A user reports local time labelled GMT,
-//!   five hours off; this is unverified. A larger `tolerance` of the source accepts such requests.
+//! - The timestamp is an HTTP date, such as `Thu, 04 Jan 2024 18:05:25 GMT`. hookgate also accepts Unix seconds, which
+//!   other implementations expect.
+//! - In each element of `data`, `external_id` is the event id. `payload` has the same content as a response of
+//!   Klaviyo's Get Event API.
+//! - The timestamp is the time of sending, not the time of the events, so the usual tolerance applies. A user reports
+//!   receiving local time labelled GMT, five hours off; this is unverified. To accept such requests, raise the source's
+//!   `tolerance`.
 
 use crate::locate::Locate::{Header, Json};
 use crate::scheme::{Part, Scheme, Signed, Timestamp, Unit};

@@ -1,7 +1,7 @@
 //! Linq signs with Standard Webhooks.
 //! <https://apidocs.linqapp.com/>
 //!
-//! - Second-hand: the scheme and the fields were read from independent implementations.
+//! - The signature scheme and the field names are based on third-party implementations.
 
 use std::time::Duration;
 

@@ -3,7 +3,7 @@
 //!
 //! - When a webhook is saved, a GET to the same URL must get 200.
 //! - Events have no id, so hookgate builds one from the audience, the member, the event type and the time.
-//! - Mailchimp Transactional signs and is the provider `mandrill`.
+//! - For Mailchimp Transactional, which has its own signature scheme, use the provider `mandrill`.
 //! - Mailchimp shows a signing secret once, when the webhook is created. It waits 10 seconds and retries for 75 minutes.
 //!   The source of its page, with the signature's layout:
 //!   <https://github.com/mailchimp/fern-marketing-api-docs/blob/049af8b70f427c631313071890cabb20bea698f1/fern/docs/pages/api-concepts/webhooks.mdx>

@@ -3,9 +3,11 @@
 //!
 //! - The event itself is not signed: anyone who sees one request can send another event with its token while the time is
 //!   fresh. The token is the delivery id, so it works once only.
-//! - Mailgun sends again for up to eight hours, and no page of Mailgun says whether a retry is signed anew. Others found time and token
-//!   unchanged: <https://github.com/hookdeck/webhook-skills/blob/main/skills/mailgun-webhooks/references/verification.md>. So times are
-//!   accepted for as long as retries last. If the token did change, a retry would be an event of its own.
+//! - Mailgun retries for up to eight hours and does not document whether a retry gets a new signature. Third parties
+//!   report that the timestamp and token stay the same:
+//!   <https://github.com/hookdeck/webhook-skills/blob/main/skills/mailgun-webhooks/references/verification.md>.
+//!   hookgate therefore accepts timestamps for the whole retry period. A retry with a different token would count as a
+//!   new event.
 
 use std::time::Duration;
 

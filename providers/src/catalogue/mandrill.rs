@@ -1,10 +1,11 @@
 //! Mailchimp Transactional signs with an HMAC-SHA1 of the URL as registered and the decoded form fields, in base64.
 //! <https://mailchimp.com/developer/transactional/guides/track-respond-activity-webhooks/>
 //!
-//! - The key is shown only after the URL has answered a HEAD request, so that is answered without one. So is an empty batch, which
-//!   Mandrill may send for the same purpose, signed with the key `test-webhook`.
+//! - Mandrill shows the key only after the URL has responded to a HEAD request, so hookgate responds without
+//!   verification. The same applies to an empty batch, which Mandrill may send as a URL check, signed with the key
+//!   `test-webhook`.
 //! - Only 200 counts as success. A failed batch is retried up to 20 times, 15 to 25 minutes apart, and later batches wait.
-//! - `_id` is the message. The test button sends the same made-up ones each time.
+//! - `_id` identifies the message. The test button sends the same sample ids each time.
 //! - Inbound mail has no `_id`, so its `Message-Id` is used. The test ids are second-hand.
 
 use crate::handshake::{Answer, Handshake, Proof, When};

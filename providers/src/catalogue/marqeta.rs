@@ -2,7 +2,7 @@
 //! sent with it are ignored.
 //! <https://www.marqeta.com/docs/developer-guides/signature-verification>
 //!
-//! - Second-hand: the header was read in a copy of Marqeta's sample.
+//! - The header's name comes from a third-party copy of Marqeta's sample.
 
 use crate::handshake::{Answer, Handshake, Proof, When};
 use crate::locate::Locate::{Header, Json};

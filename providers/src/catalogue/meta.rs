@@ -2,7 +2,7 @@
 //! <https://developers.facebook.com/docs/graph-api/webhooks/getting-started>
 //!
 //! - The subscription's verify token is a secret of the source, written `verify:TOKEN`.
-//! - The bytes as sent are signed: Meta escapes slashes and everything beyond ASCII.
+//! - The signature covers the raw body, in which Meta escapes slashes and non-ASCII characters.
 
 use std::time::Duration;
 

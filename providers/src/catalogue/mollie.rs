@@ -2,7 +2,7 @@
 //! may match.
 //! <https://docs.mollie.com/reference/webhooks-new>
 //!
-//! - Classic webhooks, a form with nothing but an id, are unsigned and are refused here.
+//! - Classic webhooks are unsigned forms that contain only an id. hookgate refuses them.
 
 use std::time::Duration;
 

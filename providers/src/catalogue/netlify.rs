@@ -1,11 +1,12 @@
 //! Netlify sends a JSON Web Token (HS256) whose claim `sha256` is the hash of the body.
 //! <https://docs.netlify.com/site-deploys/notifications/>
 //!
-//! - The token carries no time, so old requests cannot be told from new ones.
+//! - The token has no timestamp, so hookgate cannot check the age of a request.
 //! - The body is the object that the event is about. The members of a deploy are defined in
 //!   <https://www.npmjs.com/package/@netlify/open-api>
 //! - The header `X-Netlify-Event` is second-hand. Without the header, the deploy's state is the type.
-//! - The page names no event id and no retries. So no request counts as a copy, and no retry is relied on.
+//! - The documentation mentions neither event ids nor retries. hookgate therefore treats no request as a duplicate and
+//!   does not rely on retries.
 
 use crate::locate::Locate::{Header, Join, Json};
 use crate::scheme::jwt::{Issuer, TokenPlace};

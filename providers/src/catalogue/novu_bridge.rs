@@ -1,7 +1,7 @@
 //! Novu Bridge signs with an HMAC-SHA256 of the timestamp (in milliseconds) and the body.
 //! <https://docs.novu.co/framework/endpoint>
 //!
-//! - The documentation says seconds; the sender writes milliseconds.
+//! - Novu sends the timestamp in milliseconds, although its documentation says seconds.
 
 use crate::locate::Locate::{Json, Pair};
 use crate::scheme::{Part, Scheme, Signed, Timestamp};

@@ -1,8 +1,8 @@
 //! Paddle Billing signs with an HMAC-SHA256 of the timestamp and the body; pairs are separated by semicolons.
 //! <https://developer.paddle.com/webhooks/about/signature-verification>
 //!
-//! - While a secret is rotated there are several `h1`; any may match, though Paddle's Node library looks at the last
-//!   only.
+//! - During secret rotation, the header has several `h1` signatures. hookgate accepts a match with any of them, while
+//!   Paddle's Node library checks only the last.
 //! - `event_id` is the same in each try and for each destination; `notification_id` is not:
 //!   <https://developer.paddle.com/webhooks/about/how-webhooks-work>
 //! - Live accounts send up to 60 times in about two days, sandboxes three times in two minutes:

@@ -1,7 +1,8 @@
 //! Paystack signs with an HMAC-SHA512 of the body in hex, keyed with the secret API key.
 //! <https://paystack.com/docs/payments/webhooks/>
 //!
-//! - Without a 200, live events come again every three minutes for the first four tries, and then hourly for 72 hours.
+//! - Until it gets a 200 response, Paystack retries live events: every three minutes for the first four attempts, and
+//!   then hourly for 72 hours.
 //! - A transfer has no `paid_at`, but each outcome comes once. A refund has no id at all, and two partial refunds can look the same, so
 //!   a retry of one is handled again:
 //!   <https://github.com/PaystackOSS/doc-code-snippets/tree/main/src/doc/payments/webhooks/events>

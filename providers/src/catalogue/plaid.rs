@@ -2,8 +2,8 @@
 //! credentials.
 //! <https://plaid.com/docs/api/webhooks/webhook-verification/>
 //!
-//! - The secret is `CLIENT_ID:SECRET` of the environment that the webhooks come from; or a key (JWK, JWKS, PEM), with
-//!   which nothing is fetched.
+//! - The secret is the `CLIENT_ID:SECRET` of the Plaid environment that sends the webhooks. Alternatively, configure a
+//!   public key (JWK, JWKS or PEM), so that no key is fetched.
 //! - A key that was withdrawn (`expired_at`) is refused.
 //! - Any response other than 200 counts as a failure:
 //!   <https://plaid.com/docs/api/webhooks/>

@@ -1,7 +1,7 @@
 //! Resend signs with Standard Webhooks, using Svix's header names.
 //! <https://resend.com/docs/dashboard/webhooks/introduction>
 //!
-//! - Only headers with the same prefix as the signature's are read: names are never mixed.
+//! - All headers must use the same prefix as the signature header. Headers with the other prefix are ignored.
 
 use std::time::Duration;
 

@@ -1,7 +1,8 @@
 //! Salesforce Marketing Cloud ENS signs with an HMAC-SHA256 of the body in base64.
 //! <https://developer.salesforce.com/docs/marketing/marketing-cloud/guide/ens-notification-signing.html>
 //!
-//! - How the key is decoded is not stated; it is used as text, as the vectors do. Confirm with a real event.
+//! - The documentation does not say how to decode the key. hookgate uses it as text, as the test vectors do. Confirm
+//!   this with a real event.
 
 use crate::locate::Locate::{Header, Json};
 use crate::scheme::{Scheme, Signed};

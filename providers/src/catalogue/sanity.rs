@@ -1,7 +1,7 @@
 //! Sanity signs with an HMAC-SHA256 of the timestamp (in milliseconds) and the body in unpadded base64url.
 //! <https://www.sanity.io/docs/webhooks>
 //!
-//! - Two retries, 30 seconds apart, after a 429 or 5xx:
+//! - After a 429 or 5xx response, Sanity retries twice, 30 seconds apart:
 //!   <https://www.sanity.io/docs/changelog/50ec6abf-fe0c-475b-ae72-314148860132>
 
 use std::time::Duration;

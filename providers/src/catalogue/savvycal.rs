@@ -1,7 +1,7 @@
 //! SavvyCal signs with an HMAC-SHA256 of the body in hex after the prefix `sha256=`.
 //! <https://developers.savvycal.com/webhooks>
 //!
-//! - SavvyCal's own example is in upper case, so both cases count.
+//! - SavvyCal's example signature is in upper case, so hookgate accepts both upper and lower case.
 
 use crate::locate::Locate::{Header, Json};
 use crate::scheme::{Encoding, Scheme, Signed};

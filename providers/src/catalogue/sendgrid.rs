@@ -4,7 +4,7 @@
 //!
 //! - Anybody can turn one valid signature into a second one, so a signature can't serve as an id.
 //! - Every webhook of an account has a key of its own.
-//! - Events come again for up to 24 hours:
+//! - SendGrid retries for up to 24 hours:
 //!   <https://www.twilio.com/docs/sendgrid/for-developers/tracking-events/getting-started-event-webhook>
 //! - SendGrid says that `sg_event_id` is for recognising copies. Some users got copies with other ids, which are handled again:
 //!   <https://github.com/sendgrid/sendgrid-nodejs/issues/1435>

@@ -1,8 +1,9 @@
 //! Shopify signs with an HMAC-SHA256 over the raw body in base64, keyed with the app's client secret.
 //! <https://shopify.dev/docs/apps/build/webhooks/subscribe/https>
 //!
-//! - Two header families: `x-shopify-…`, and `shopify-…` of the newer Events. A request can have both; only the
-//!   family that carries the signature used is read, `shopify-…` first, as Shopify's own library does.
+//! - Shopify uses two header prefixes: `x-shopify-…`, and `shopify-…` for the newer Events. A request can have both.
+//!   hookgate reads only the headers with the same prefix as the signature that it checks. Like Shopify's library, it
+//!   prefers `shopify-…`.
 //! - The Webhook-Id identifies copies, and is the same on each attempt:
 //!   <https://shopify.dev/docs/apps/build/webhooks/verify-deliveries>. The Event-Id is that of the merchant's action. All its
 //!   deliveries share it, over several topics and subscriptions:

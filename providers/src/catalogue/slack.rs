@@ -4,11 +4,12 @@
 //! - The key is the signing secret as text, though it looks like hex.
 //! - `url_verification` is signed like any event and answered with its challenge.
 //!   <https://docs.slack.dev/reference/events/url_verification>
-//! - `ssl_check=1` comes unsigned and is answered 200; nothing else of such a request is read, so nothing can be
-//!   smuggled in beside it.
+//! - A request with `ssl_check=1` is unsigned and gets a 200 response. The rest of the request is ignored, so it cannot
+//!   be used to inject an event.
 //! - `x-slack-retry-num` counts attempts and is not an id; `event_id` names the event:
 //!   <https://docs.slack.dev/apis/events-api/>
-//! - Slack sends again at once, after a minute and after five. An app with Delayed Events gets hourly tries for 24 hours after that.
+//! - Slack retries immediately, after one minute and after five minutes. If the app uses Delayed Events, Slack then
+//!   retries hourly for 24 hours.
 //! - `app_rate_limited` comes once for each minute in which a workspace had too many events. It has no `event_id`, so
 //!   hookgate builds an id from the minute and the workspace.
 //! - Interactions and commands are not retried; their `trigger_id` is unique.

@@ -1,7 +1,7 @@
 //! Square signs with an HMAC-SHA256 of the URL as registered and the body, in base64.
 //! <https://developer.squareup.com/docs/webhooks/step3validate>
 //!
-//! - The older `x-square-signature` (SHA-1) does not count.
+//! - The older header `x-square-signature` (SHA-1) is ignored.
 //! - The events of one order name different types of object (`order_created`, `order_updated`), so the order's id is read from the
 //!   object:
 //!   <https://github.com/square/square-php-sdk/blob/master/src/Types/OrderUpdatedEventData.php>

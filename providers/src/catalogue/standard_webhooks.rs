@@ -1,7 +1,8 @@
 //! Any sender of Standard Webhooks: id, timestamp and signature in `webhook-…` headers.
 //! <https://www.standardwebhooks.com>
 //!
-//! - Secrets: `whsec_…` (base64, shared) or `whpk_…` (Ed25519, public). The prefix of a shared secret may be missing.
+//! - A secret is either a shared key in base64 (`whsec_…`) or an Ed25519 public key (`whpk_…`). The prefix `whsec_` is
+//!   optional.
 //! - The header may list several signatures, of several versions; one that matches is enough.
 //! - The id stays the same over retries, the timestamp does not.
 

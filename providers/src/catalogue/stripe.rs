@@ -3,15 +3,16 @@
 //!
 //! - The key is the whole secret as text, `whsec_` included.
 //! - `v0` entries exist to test receivers and are ignored.
-//! - Official libraries disagree on a repeated `t` and accept any future time: a repeated `t` and a time more than
-//!   five minutes off in either direction are refused here.
-//! - Each try is signed anew, with a new time. The documentation does not say how many seconds Stripe waits for an
-//!   answer; ten are assumed.
+//! - Official libraries disagree on how to treat a repeated `t`, and they accept any future timestamp. hookgate refuses
+//!   a repeated `t`, and timestamps more than five minutes in the past or future.
+//! - Each attempt has a new timestamp and signature. Stripe does not document its response timeout, so hookgate assumes
+//!   ten seconds.
 //! - A Connect event is about an object of a connected account: the account is part of the ordering key.
-//! - `created` is in whole seconds, and Stripe says not to order events by it: <https://docs.stripe.com/webhooks#event-ordering>.
-//!   No other value in a snapshot event grows, so it is the version all the same.
-//! - Thin (v2) events name their object in `related_object` and write `created` as a date. The version is seconds for
-//!   the former kind and microseconds for the latter; the two kinds do not share objects.
+//! - `created` is in whole seconds, and Stripe says not to order events by it:
+//!   <https://docs.stripe.com/webhooks#event-ordering>. hookgate still uses it as the version, because a snapshot event
+//!   has no other increasing value.
+//! - Thin (v2) events name their object in `related_object` and write `created` as a date. The version is in seconds
+//!   for snapshot events and in microseconds for thin events. The two kinds never refer to the same object.
 
 use std::time::Duration;
 

@@ -1,7 +1,8 @@
 //! Sumsub signs with an HMAC of the body in hex, SHA-256 or SHA-512 as a header says.
 //! <https://docs.sumsub.com/docs/webhook-manager>
 //!
-//! - The sender chooses the header, so the deprecated SHA-1 is not accepted.
+//! - The sender controls the header that selects the algorithm. To prevent a downgrade, hookgate refuses the deprecated
+//!   SHA-1.
 
 use crate::locate::Locate::{Header, Json};
 use crate::scheme::{Algorithm, Hash, Scheme, Signed};

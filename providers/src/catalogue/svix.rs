@@ -1,7 +1,7 @@
 //! Svix signs with Standard Webhooks, using Svix's header names.
 //! <https://docs.svix.com/receiving/verifying-payloads/how>
 //!
-//! - Only headers with the same prefix as the signature's are read: names are never mixed.
+//! - All headers must use the same prefix as the signature header. Headers with the other prefix are ignored.
 //! - Each product defines its own body. The sample and the locations follow the layout that Standard Webhooks suggests.
 
 use std::time::Duration;

@@ -1,8 +1,8 @@
 //! Telnyx signs with Ed25519 over the timestamp and the body. The secret is the account's public key.
 //! <https://developers.telnyx.com/docs/messaging/messages/receiving-webhooks>
 //!
-//! - Up to three tries for each URL. Products differ, and all may send an event twice. The documentation does not say
-//!   that `data.id` is then the same:
+//! - Telnyx makes up to three attempts per URL. Its products differ, but all may send an event twice. The documentation
+//!   does not say whether a duplicate has the same `data.id`:
 //!   <https://developers.telnyx.com/docs/development/api-fundamentals/webhooks>
 //! - After any answer but 200, the Voice API sends the event to the failover URL:
 //!   <https://developers.telnyx.com/docs/voice/programmable-voice/receiving-webhooks>

@@ -5,9 +5,9 @@
 //!   verified only with that key.
 //! - A fragment in the URL given to Twilio sets timeouts and retries and is not part of the request.
 //! - Event Streams sends an array of CloudEvents, each an event of its own; everything else is a form.
-//! - Event Streams sends again for up to four hours: <https://www.twilio.com/docs/events/event-delivery-and-duplication>. Other
-//!   callbacks come again once, and only if no connection was made, unless the URL's fragment asks for more:
-//!   <https://www.twilio.com/docs/usage/webhooks/webhooks-connection-overrides>
+//! - Event Streams retries for up to four hours: <https://www.twilio.com/docs/events/event-delivery-and-duplication>.
+//!   Other callbacks are retried once, and only if the connection failed, unless the URL's fragment configures more
+//!   retries: <https://www.twilio.com/docs/usage/webhooks/webhooks-connection-overrides>
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! Viber signs with an HMAC-SHA256 of the body in hex, keyed with the bot's token.
 //! <https://developers.viber.com/docs/api/rest-bot-api/>
 //!
-//! - The sample's shape is second-hand, from other receivers.
+//! - The sample's format is based on third-party webhook receivers.
 //! - The answer is 200, as in Viber's own example. Whether 202 would count is unverified:
 //!   <https://github.com/Viber/viber-bot-python>
 

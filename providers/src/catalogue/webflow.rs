@@ -2,7 +2,8 @@
 //! <https://developers.webflow.com/data/docs/working-with-webhooks>
 //!
 //! - Orders have an `orderId` and no `id`: <https://developers.webflow.com/data/reference/all-events>
-//! - Three retries, ten minutes apart: <https://developers.webflow.com/data/v1.0.0/docs/limits-and-retries>
+//! - Webflow retries three times, ten minutes apart:
+//!   <https://developers.webflow.com/data/v1.0.0/docs/limits-and-retries>
 //! - Any response other than 200 counts as a failure:
 //!   <https://developers.webflow.com/data/docs/working-with-webhooks>
 

@@ -4,7 +4,8 @@
 //!
 //! - `X-WC-Webhook-Delivery-ID` is new for each attempt and the same for two deliveries in the same second, so it
 //!   cannot be the delivery id.
-//! - When a webhook is saved, an unsigned form `webhook_id=…` must be answered with 200; it carries nothing.
+//! - When a webhook is saved, WooCommerce sends an unsigned form `webhook_id=…` and expects 200. The form contains no
+//!   event.
 
 use std::time::Duration;
 

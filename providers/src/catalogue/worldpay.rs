@@ -3,7 +3,7 @@
 //! <https://developer.worldpay.com/products/events/signature>
 //!
 //! - A header may hold signatures of several keys; only the signature with the configured key id is checked.
-//! - Worldpay signs only if asked to: nothing unsigned is accepted.
+//! - Worldpay signs requests only if you have signing enabled. hookgate refuses unsigned requests.
 
 use crate::locate::Locate::{Header, Json};
 use crate::scheme::{KeyForm, Listing, Scheme, Signed};

@@ -1,7 +1,8 @@
 //! Zendesk signs with an HMAC-SHA256 of time (ISO 8601) and body in base64.
 //! <https://developer.zendesk.com/documentation/webhooks/verifying/>
 //!
-//! - An old page has body and time the other way round: that order is refused.
+//! - An old documentation page swaps the body and the timestamp in the signed content. hookgate refuses such
+//!   signatures.
 //! - The secret looks like base64 and is not decoded.
 
 use std::time::Duration;

@@ -125,7 +125,7 @@ impl Batch {
     }
 }
 
-/// Adyen's HMAC over eight fields of an item; nothing for others.
+/// Computes Adyen's HMAC over eight fields of an item. Other providers do not need it.
 fn item_hmac(element: &str, secret: &str) -> String {
     let value: serde_json::Value = serde_json::from_str(element).unwrap();
     let item = &value["NotificationRequestItem"];

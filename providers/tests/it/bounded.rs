@@ -6,7 +6,7 @@ use hookgate_providers::{ALL, Events, Headers, Keys, Refused, Request, Secret, U
 
 use crate::signed::{NOW, Signed};
 
-/// How large the bodies are. Large enough for anything quadratic to stand out.
+/// The body size, which is large enough to reveal quadratic memory use.
 const SIZE: usize = 8 << 10;
 /// Bytes that may be allocated, in sum, for each byte of the request.
 const FACTOR: u64 = 40;

@@ -40,14 +40,14 @@ fn every_coding() -> Vec<(&'static str, Vec<u8>)> {
     ]
 }
 
-fn saying(coding: &str) -> Headers {
+fn encoding_headers(coding: &str) -> Headers {
     [("content-encoding", coding)].into_iter().collect()
 }
 
 #[test]
 fn each_coding_is_undone_and_damage_or_a_tail_is_not_guessed_at() {
     for (name, body) in every_coding() {
-        let coding = Coding::of(&saying(name)).unwrap();
+        let coding = Coding::of(&encoding_headers(name)).unwrap();
         assert_eq!(coding.decode(&body, 1000).as_deref(), Some(PLAIN), "{name}");
         assert_eq!(coding.decode(&body, PLAIN.len()).as_deref(), Some(PLAIN), "{name}");
         assert_eq!(coding.decode(&body, PLAIN.len() - 1), None, "{name}: more than was allowed");
@@ -62,18 +62,18 @@ fn each_coding_is_undone_and_damage_or_a_tail_is_not_guessed_at() {
 #[test]
 fn no_coding_and_identity_are_the_same_and_what_is_unknown_or_stacked_is_refused() {
     for nothing in ["", "identity", "Identity , identity", "utf-8", "UTF8"] {
-        assert_eq!(Coding::of(&saying(nothing)), Some(Coding::Identity), "{nothing}");
+        assert_eq!(Coding::of(&encoding_headers(nothing)), Some(Coding::Identity), "{nothing}");
     }
     assert_eq!(Coding::of(&Headers::new()), Some(Coding::Identity));
-    assert_eq!(Coding::of(&saying("gzip, identity")), Some(Coding::Gzip));
+    assert_eq!(Coding::of(&encoding_headers("gzip, identity")), Some(Coding::Gzip));
     for unknown in ["gzip, gzip", "compress", "aws-chunked", "gzip;q=1", "g zip", "*"] {
-        assert_eq!(Coding::of(&saying(unknown)), None, "{unknown}");
+        assert_eq!(Coding::of(&encoding_headers(unknown)), None, "{unknown}");
     }
     let twice: Headers = [("content-encoding", "gzip"), ("content-encoding", "br")].into_iter().collect();
     assert_eq!(Coding::of(&twice), None);
 }
 
-/// Ten gigabytes in 320 kB: a frame of blocks that each say "this byte, 128 KiB of it".
+/// A 320 kB frame that decompresses to ten gigabytes. Each block repeats one byte for 128 KiB.
 fn bomb() -> Vec<u8> {
     let mut frame = vec![0x28, 0xb5, 0x2f, 0xfd, 0x00, 0x38];
     let block = |is_last: u32| (is_last | 1 << 1 | (128 << 10) << 3).to_le_bytes();
@@ -91,14 +91,14 @@ fn a_bomb_costs_what_is_allowed_and_not_what_it_claims() {
     let bomb = bomb();
     let cost = measure(|| assert_eq!(Coding::Zstd.decode(&bomb, 1 << 20), None));
     assert!(cost.bytes_max < 24 << 20, "{}", cost.bytes_max);
-    // Windows that the specification for HTTP does not allow: refused before any memory is taken.
+    // Window sizes that are not allowed in HTTP are refused before any memory is allocated.
     let zstd = [0x28, 0xb5, 0x2f, 0xfd, 0x00, 0xa0, 0x01, 0x00, 0x00];
     let brotli = [0x11, 0x1e, 0x00, 0x00, 0x00];
     let cost = measure(|| assert!(Coding::Zstd.decode(&zstd, 1 << 20).or(Coding::Brotli.decode(&brotli, 1)).is_none()));
     assert!(cost.bytes_max < 1 << 20, "{}", cost.bytes_max);
 }
 
-/// A request of a provider that signs the body in this form, compressed after or before.
+/// A compressed request that was signed either before or after compression.
 struct Compressed {
     provider: Provider,
     headers: Headers,
@@ -108,7 +108,7 @@ struct Compressed {
 impl Compressed {
     fn new(signed: SignedForm, body: Vec<u8>) -> Self {
         let provider = Provider { signed, ..*find("stripe").unwrap() };
-        let mut headers = saying("gzip");
+        let mut headers = encoding_headers("gzip");
         let unsigned = Unsigned { method: "POST", url: "", headers: &headers, body: &body, id: "", now: NOW };
         let added = sign(&provider, &unsigned, &Secret::new("s").unwrap()).unwrap();
         headers.extend(added.iter());

@@ -111,7 +111,7 @@ fn a_repeated_id_or_type_header_is_refused() {
             let Some(Locate::Header(name)) = locators.first() else {
                 continue;
             };
-            // Providers that send in several forms have it in the body in some.
+            // Some providers have several formats, and this sample may have the value in its body instead.
             if signed.headers.single(name) == Ok(None) {
                 continue;
             }
@@ -247,7 +247,7 @@ fn where_times_serve_as_ids_the_body_counts_too() {
     }
 }
 
-/// Providers that sign the body or the URL so that no header can be added to make a request theirs: vectors cover them.
+/// If the signature is in the body or the URL, adding headers can't sign a request. Test vectors cover those providers.
 #[test]
 fn every_provider_can_be_signed_but_those_that_sign_inside_the_body_or_url() {
     let made: Vec<_> = Signed::every().iter().map(|signed| signed.provider.name).collect();

@@ -65,7 +65,7 @@ fn times_ids_and_headers_can_be_signed_and_ids_are_found_where_they_are_said_to_
     assert!(provider.covers.id && provider.covers.time);
 }
 
-/// `id` "d-12" and body "3" are signed as "d-1" and "23" are.
+/// Without a separator, id "d-12" with body "3" has the same signature as id "d-1" with body "23".
 #[test]
 fn an_id_whose_end_is_not_signed_is_not_covered() {
     let covers_id = |signs: &[&str], id: &str| {

@@ -1,4 +1,4 @@
-//! Requests in the shape that providers' own pages print them.
+//! Tests requests in the formats shown in the providers' documentation.
 
 use hookgate_providers::{Event, find};
 
@@ -190,7 +190,8 @@ fn a_note_in_pagerduty_is_about_its_incident() {
     assert_eq!(sent(note), sent(r#""id":"PGR0VU2","type":"incident""#));
 }
 
-/// Slack with Delayed Events, Twilio's Event Streams, Intercom after a 429, the sums of the others' delays.
+/// The periods apply to Slack with Delayed Events, Twilio's Event Streams and Intercom after a 429. For other
+/// providers, the period is the sum of the retry delays.
 #[test]
 fn receipts_must_outlive_the_last_retry_that_a_page_names() {
     let last_retries = [

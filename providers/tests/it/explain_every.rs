@@ -15,7 +15,7 @@ impl Signed {
         std::slice::from_ref(&self.secret)
     }
 
-    /// Public-key signatures take a while to try many times over without optimisation.
+    /// Repeated public-key verification is slow in unoptimised builds.
     fn is_cheap(&self) -> bool {
         self.stride() == 1
     }
@@ -63,7 +63,7 @@ fn for_every_provider_a_missing_header_is_named() {
                         signed.name()
                     );
                 }
-                // Without it, the request is signed another way.
+                // Without this header, another of the provider's signature schemes applies.
                 found => assert!(!matches!(found, Finding::Accepted), "{}: {name} {found:?}", signed.name()),
             }
         }

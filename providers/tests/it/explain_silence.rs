@@ -17,7 +17,7 @@ fn printed(refused: &Refused<'_>, findings: &[Finding]) -> String {
 
 fn holds_a_piece(printed: &str, of: &[u8]) -> bool {
     let of = of.to_ascii_lowercase();
-    // Times are numbers, and ours may be printed.
+    // Skip runs of digits, because an explanation may print the gateway's own time.
     let mut pieces = of.windows(8).filter(|piece| !piece.iter().all(u8::is_ascii_digit));
     pieces.any(|piece| printed.as_bytes().windows(8).any(|window| window == piece))
 }
@@ -28,7 +28,7 @@ fn provider() -> impl Strategy<Value = &'static Provider> {
     proptest::sample::select(cheap)
 }
 
-/// No word of ours in it.
+/// Generates random text that contains no word used in explanations.
 fn gibberish(length: std::ops::Range<usize>) -> impl Strategy<Value = String> {
     proptest::collection::vec(proptest::sample::select(b"qzxjkvwQZXJKVW0123456789".to_vec()), length)
         .prop_map(|bytes| String::from_utf8(bytes).unwrap())

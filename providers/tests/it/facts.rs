@@ -73,7 +73,8 @@ fn shopify_s_webhook_id_tells_copies_and_its_event_id_does_not() {
     assert_ne!(sent("w-1").dedup_key, sent("w-2").dedup_key);
 }
 
-/// Postmark's message is opened twice, an Instagram message is taken back, a ticket changes.
+/// Such ids repeat across events, for example when a Postmark message is opened twice, an Instagram message is unsent
+/// or a ticket changes.
 #[test]
 fn where_an_id_names_an_object_the_provider_says_so() {
     let objects = [
@@ -243,7 +244,7 @@ fn mandrill_s_test_events_are_never_copies() {
     assert!(!mandrill.is_test_id("7761629d118b4e0c9c1f/send/1580762074"));
 }
 
-/// Each module links the page.
+/// Each provider's module links to the documentation of this requirement.
 #[test]
 fn providers_that_ask_for_200_get_200() {
     for name in [

@@ -108,7 +108,8 @@ impl Asked {
         verify(provider(self.provider), &request, &self.secrets_of_source(), NOW)
     }
 
-    /// The request as sent: unsigned where that is answered, else signed with the first secret.
+    /// Verifies the handshake. It is sent unsigned if the provider allows that, and otherwise signed with the first
+    /// secret.
     fn answered(&self) -> Result<Verdict, Reject> {
         let plain: Headers = self.headers.iter().copied().collect();
         let unsigned = self.verdict(&plain);

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 const SECRET: &str = "whsec_MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIzNDU2Nzg5MDE=";
 const URL: &str = "https://example.com/in/x";
 
-/// Header names that some provider reads, among others.
+/// Generates header names, including names that providers use.
 fn name() -> impl Strategy<Value = String> {
     let known = [
         "x-hub-signature-256",
@@ -74,7 +74,7 @@ proptest! {
             let free: Headers = lines.iter().map(|(name, value)| (format!("x-other-{name}"), value.clone())).collect();
             let mut headers = free.clone();
             let unsigned = Unsigned { method: "POST", url: URL, headers: &free, body: &body, id: "id-1", now };
-            // Other kinds of secrets, and what has to be in the body or in headers first, are not this test's matter.
+            // Skip providers that need another kind of secret, or specific body fields or headers.
             let Ok(added) = sign(provider, &unsigned, &secrets[0]) else { continue };
             headers.extend(added.iter());
             let verdict = verify(provider, &Request { method: "POST", url: URL, headers: &headers, body: &body }, &secrets, now);

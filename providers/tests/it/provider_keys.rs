@@ -46,7 +46,7 @@ fn p256_jwk(index: usize) -> Value {
 /// A request that is authentic under the provider's key.
 struct Sent {
     provider: &'static Provider,
-    /// Without the key.
+    /// The source's secret, which does not include the public key.
     secret: Secret,
     headers: Headers,
     body: Vec<u8>,
@@ -173,7 +173,7 @@ fn each_provider_asks_at_its_own_address_and_says_nothing_secret_about_it() {
 #[test]
 fn nothing_is_fetched_for_a_request_that_is_refused_anyway() {
     let none = Keys::new();
-    // eBay signs no time.
+    // eBay's signature has no timestamp.
     for sent in Sent::every().iter().filter(|sent| sent.provider.name != "ebay") {
         let late = |keys: &Keys| sent.judge_at(std::slice::from_ref(&sent.secret), keys, NOW + 4 * 86_400);
         assert_eq!(late(&none), Err(Reject::KeyNotFetched), "{}", sent.provider.name);
@@ -229,7 +229,7 @@ fn a_certificate_is_fetched_from_paypals_own_hosts_and_nowhere_else() {
     }
 }
 
-/// Its audience is the URL, unless the secret names another.
+/// The token's audience must be the URL, unless the secret specifies another audience.
 #[test]
 fn a_url_that_a_proxy_changed_is_named_for_google_too() {
     let google = Sent::new("google-pubsub");

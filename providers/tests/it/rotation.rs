@@ -9,7 +9,7 @@ use crate::signed::{ID, NOW, Signed, secret};
 enum Second {
     /// The second signature follows the first, with this separator.
     Joined(&'static str),
-    /// The value of this key, after this text.
+    /// The second signature is taken from this key's value and appended after the given text.
     Pair(&'static str, &'static str),
     /// The part after its first comma is appended, with a comma between.
     BehindTime,
@@ -39,13 +39,14 @@ fn second(scheme: &Scheme) -> Option<Second> {
         },
         // Such samples carry only the token.
         Scheme::FirstCarried([Scheme::Token(_), ..]) => None,
-        // Signed in the first way for which there is a secret: an older one, where the newer needs more headers.
+        // Samples use the first scheme that can sign them. This is an older scheme if the newer one needs more headers.
         Scheme::FirstCarried(schemes) | Scheme::OnlyCarried(schemes) => schemes.iter().filter_map(second).next_back(),
         _ => None,
     }
 }
 
-/// The URL of a signed sample holds its secret, and some sign the URL: what rolls is the secret, not the request.
+/// Signs the same request with another secret. The old URL is kept, because a sample's URL contains its secret and some
+/// providers sign the URL.
 fn same_request_under_another_secret(old: &Signed) -> Signed {
     let new = Signed::new(old.provider, old.sample, "other").unwrap();
     let (headers, _) = old.sample.render(ID, NOW);

@@ -37,7 +37,7 @@ impl Signed {
         }
     }
 
-    /// Whether the sender writes several lines, or numbered ones.
+    /// Whether the provider sends multiple signatures in repeated or numbered headers.
     pub(crate) fn is_one_of_many_lines(&self) -> bool {
         matches!(self.first_scheme(), Scheme::Signed(signed) if matches!(signed.listing, Listing::Repeated | Listing::Numbered))
     }

@@ -38,7 +38,7 @@ impl Signed {
         Self::of(provider, sample, seed, headers, body)
     }
 
-    /// `None`: only the provider can make such a request.
+    /// Returns `None` if only the provider can sign such a request.
     pub(crate) fn of(
         provider: &'static Provider,
         sample: &'static Sample,
@@ -93,7 +93,7 @@ impl Signed {
         self.added.iter().filter(|(_, value)| !id(value)).collect()
     }
 
-    /// Whether this kind of event has a delivery id of its own: some have none, or one made of what they are about.
+    /// Whether this sample has an explicit delivery id. Some events have no id, or an id derived from their object.
     pub(crate) fn shows_id(&self) -> bool {
         let holds = |text: &str| text.contains("{{id}}");
         holds(self.sample.body)

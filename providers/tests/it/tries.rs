@@ -1,4 +1,4 @@
-//! A retry is a copy of the first try, although providers change some of what they send.
+//! Tests that a retry is detected as a duplicate, even if the provider changes parts of the request.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use hmac::{Hmac, KeyInit, Mac};
@@ -9,8 +9,8 @@ use sha2::Sha256;
 use crate::secrets::secret_for;
 use crate::signed::{ID, NOW};
 
-/// A sample, and what its provider changes when it sends the event again: texts of headers, and texts of the body. Each has the
-/// value of the first try and that of the second. The signature and its time are always new.
+/// A sample, with the header and body values that its provider changes in a retry. Each change lists the values for the
+/// first and second attempt. The signature and timestamp always change.
 struct Tries {
     provider: &'static str,
     event: &'static str,
