@@ -56,7 +56,7 @@ impl Database {
         database
     }
 
-    /// The form that the tests' configuration needs.
+    /// Converts this database to the type that the test configuration needs.
     pub(crate) fn as_test_database(&self) -> TestDatabase {
         TestDatabase::at(NAME, self.connect.clone())
     }

@@ -80,12 +80,12 @@ impl Destination {
 
 async fn accept(listener: TcpListener, shared: Arc<Shared>) {
     while let Ok((socket, _)) = listener.accept().await {
-        tokio::spawn(converse(socket, Arc::clone(&shared)));
+        tokio::spawn(serve_connection(socket, Arc::clone(&shared)));
     }
 }
 
 /// Answers the requests of one connection. Written by hand, because no HTTP server disconnects on purpose.
-async fn converse(mut socket: TcpStream, shared: Arc<Shared>) -> Option<()> {
+async fn serve_connection(mut socket: TcpStream, shared: Arc<Shared>) -> Option<()> {
     let mut buffered = Vec::new();
     loop {
         let (head, body) = request(&mut socket, &mut buffered).await?;

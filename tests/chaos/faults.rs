@@ -31,7 +31,7 @@ impl Faults {
     }
 
     /// Causes one fault after another, until the profile's time is over.
-    pub(crate) async fn rain(&mut self, profile: Profile, ledger: &Ledger) {
+    pub(crate) async fn inject_faults(&mut self, profile: Profile, ledger: &Ledger) {
         let until = Instant::now() + profile.lasts;
         while Instant::now() < until {
             let pause = profile.between_faults.mul_f64(self.dice.random_range(0.2..1.8));

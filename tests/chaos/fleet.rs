@@ -62,7 +62,7 @@ impl Fleet {
             std::thread::spawn({
                 let gateway = Arc::clone(gateway);
                 let ledger = Arc::clone(&ledger);
-                move || watch_over(&gateway, &ledger)
+                move || supervise(&gateway, &ledger)
             });
         }
         let fleet = Self { gateways, ledger };
@@ -134,8 +134,8 @@ impl Fleet {
     }
 }
 
-/// Short times, so that a minute has many leases, and a rescue budget that the faults can't use up. These are
-/// environment variables because they override the tests' configuration file.
+/// Timeouts are short, so that a minute covers many leases. The rescue limit is too high for the faults to reach. These
+/// are environment variables because they override the tests' configuration file.
 const ENVIRONMENT: [(&str, &str); 4] = [
     ("HOOKGATE__WORKER__LEASE", "4s"),
     ("HOOKGATE__WORKER__HEARTBEAT", "1s"),
@@ -163,7 +163,7 @@ backoff_cap = "1s"
 }
 
 /// Starts the process, waits for its end, and starts it again, as long as it should be running.
-fn watch_over(gateway: &Mutex<Gateway>, ledger: &Ledger) {
+fn supervise(gateway: &Mutex<Gateway>, ledger: &Ledger) {
     loop {
         let output = {
             let mut gateway = gateway.lock().expect("no panic");

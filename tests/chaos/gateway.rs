@@ -66,7 +66,7 @@ async fn book_loose(event: Received, cx: &mut Context) -> Result<(), HandlerErro
 /// Writes one effect, in the transaction that completes its job. The table has no unique key, so a repeated effect
 /// would show.
 async fn book(kind: Kind, event: Received, cx: &mut Context) -> Result<(), HandlerError> {
-    stumble("before").await?;
+    maybe_fail("before").await?;
     let (attempt, sequence) = (cx.attempt() as i32, cx.delivery().sequence());
     sqlx::query("insert into effect (kind, event, key, n, attempt, sequence) values ($1, $2, $3, $4, $5, $6)")
         .bind(kind.name())
@@ -77,11 +77,11 @@ async fn book(kind: Kind, event: Received, cx: &mut Context) -> Result<(), Handl
         .bind(sequence)
         .execute(cx.tx().await?)
         .await?;
-    stumble("after").await
+    maybe_fail("after").await
 }
 
 /// Mostly does nothing. Sometimes it is slow, fails, panics, or hangs until the timeout.
-async fn stumble(at: &str) -> Result<(), HandlerError> {
+async fn maybe_fail(at: &str) -> Result<(), HandlerError> {
     let drawn = rand::rng().random_range(0..1000);
     match drawn {
         0..10 => Err(HandlerError::because(format!("as the dice told it, {at} it wrote"))),

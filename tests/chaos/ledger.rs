@@ -1,4 +1,4 @@
-//! The counts of what was sent, answered, processed and broken. The soak prints them at its end.
+//! Counts requests, responses, processed events and injected faults. The soak test prints the counts at the end.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

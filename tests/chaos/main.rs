@@ -130,7 +130,7 @@ async fn soak(profile: Profile) -> ExitCode {
     let sender = sender::Sender::start(profile, Arc::clone(&fleet), Arc::clone(&ledger));
     let resuming = tokio::spawn(Operator::new(Arc::clone(&fleet)).resume_halted(Arc::clone(&ledger)));
     let mut faults = Faults::new(StdRng::seed_from_u64(profile.seed), Arc::clone(&fleet), Arc::clone(&database));
-    faults.rain(profile, &ledger).await;
+    faults.inject_faults(profile, &ledger).await;
     // From here on there are no new faults, except in the handlers. All events must now be processed.
     destination.calm_down();
     fleet.all_up().await;

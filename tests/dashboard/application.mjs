@@ -1,4 +1,4 @@
-// The application behind the gateway. It refuses what a test tells it to.
+// A mock application behind the gateway. Tests choose which requests it refuses.
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 

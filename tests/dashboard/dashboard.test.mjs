@@ -1,4 +1,4 @@
-// What people do with the dashboard, in a real browser.
+// Tests the dashboard's user workflows in a real browser.
 import assert from 'node:assert/strict';
 import { exec } from 'node:child_process';
 import { after, before, test } from 'node:test';
@@ -295,7 +295,7 @@ test('a request that was refused for a missing secret is released once the secre
 });
 
 test('who may only read sees no buttons that change something', async () => {
-  // Something to replay, to resume, to pause and to close.
+  // Create failures, so that the pages can offer the replay, resume, pause and close buttons.
   stage.application.refuses = ({ path }) => path !== '/archive';
   const { id } = await stage.send(partner(order('for-the-reader')));
   await stage.send(stripe('invoice.paid', { invoice: 'in_reader' }));

@@ -1,4 +1,4 @@
-// What must hold on every page: hostile text stays text, and everybody can use it.
+// Checks that every page escapes untrusted text and is accessible.
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';

@@ -67,7 +67,7 @@ async function picture(name, options, hash, heading) {
   await stage.visit(page, hash, heading);
   const path = `${IMAGES}${name}.png`;
   await page.screenshot({ path });
-  // A third of the size, where it is installed.
+  // If pngquant is installed, it shrinks the image to a third of its size.
   const packed = spawnSync('pngquant', ['--force', '--skip-if-larger', '--quality', '70-95', '--output', path, path]);
   console.log(`${path}${packed.error ? ' (install pngquant for smaller files)' : ''}`);
 }

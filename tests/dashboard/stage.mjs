@@ -1,4 +1,4 @@
-// A gateway with an application behind it, and a browser in front.
+// Sets up a gateway, a mock application and a browser for the tests.
 import { chmodSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

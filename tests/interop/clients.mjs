@@ -13,7 +13,7 @@ import { python } from './python.mjs';
 const JSON_TYPE = { 'content-type': 'application/json' };
 const FORM_TYPE = { 'content-type': 'application/x-www-form-urlencoded' };
 
-// Spaces and letters beyond ASCII, so that a program that parses the body and prints it again changes its bytes.
+// Includes spaces and non-ASCII letters, so that parsing and re-serializing the body changes its bytes.
 const text = (value) => JSON.stringify(value, null, 1).replaceAll('\n', ' \n');
 const id = (prefix) => `${prefix}_${randomBytes(9).toString('hex')}`;
 const now = () => Math.floor(Date.now() / 1000);
@@ -177,7 +177,7 @@ const list = [
   },
 ];
 
-// One secret for each source, because two clients of a provider sign for the same endpoint.
+// Clients of the same provider share a secret, because they sign for the same source.
 const secrets = new Map();
 export const clients = list.map((client) => {
   if (!secrets.has(client.source)) secrets.set(client.source, client.newSecret());

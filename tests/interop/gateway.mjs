@@ -1,4 +1,4 @@
-// A gateway of this run: its configuration, its process, its own Postgres in the run's folder.
+// Configures and runs a gateway process, with an embedded Postgres in the test run's folder.
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { openSync, readFileSync, readdirSync, writeFileSync } from 'node:fs';
@@ -14,7 +14,7 @@ export class Gateway {
   #ingest;
   #operator;
 
-  // `settings`: more lines for every source and forward.
+  // `settings` holds extra configuration lines for every source and forward.
   static async start({ binary, folder, clients, destination, forwardSecret, settings = {} }) {
     const sources = [...new Map(clients.map((client) => [client.source, client])).values()];
     const env = { FORWARD_SECRET: forwardSecret };

@@ -45,7 +45,7 @@ try {
 }
 process.exitCode = checks.close();
 
-// One request of one client: accepted once, refused in every wrong form, forwarded byte for byte.
+// Checks that a client's request is accepted once and forwarded unchanged, and that its invalid variants are refused.
 async function through(client, { what, body, headers: extra = {} }) {
   const label = `${client.name}: ${what}`;
   const headers = { ...extra, ...(await client.sign(body, client.secret)) };

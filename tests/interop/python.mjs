@@ -1,4 +1,4 @@
-// The clients that are Python packages. Each question starts a short process.
+// Wraps the Python client packages. Each call starts a short-lived process.
 import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 

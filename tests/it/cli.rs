@@ -1,4 +1,4 @@
-//! The command line as a person and a script use it: the real binary, its output, its exit codes.
+//! Runs the real binary and checks its output and exit codes.
 
 mod dev;
 mod explain;
@@ -153,7 +153,7 @@ impl Served {
         tokio::task::spawn_blocking(move || command.output()).await.expect("joined").expect("the binary runs")
     }
 
-    /// Asks until the delivery is in this state.
+    /// Polls until the delivery is in this state.
     async fn until(&self, id: &str, state: &str) -> Value {
         let deadline = tokio::time::Instant::now() + std::time::Duration::from_secs(20);
         loop {

@@ -15,7 +15,7 @@ use hookgate::config::{
     Config, ConfigError, LoadOptions, Mode, OnConflict, Order, ProcessRole, RetentionClass, Signing,
 };
 
-/// 32 bytes, as a destination would hold them.
+/// A 32-byte signing key in the format that destinations use.
 const WHSEC: &str = "whsec_MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIzNDU2Nzg5MDE=";
 
 fn env(variables: &[(&str, &str)]) -> BTreeMap<String, String> {

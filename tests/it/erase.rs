@@ -1,4 +1,4 @@
-//! Erasing: nothing of a request's content is left anywhere, what must stay stays, and a crash loses no step.
+//! Tests that an erasure removes all of a request's content, keeps the required records, and completes after a crash.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::support::puppet::puppet;
 use crate::support::rows::{count, tables_with};
 use crate::support::work::{database_with_effects, deaths, execute, number, unfinished};
 
-/// Stands in every part of a request that may name a person.
+/// A marker placed in every part of a request that may contain personal data.
 const MARK: &str = "alice-liddell";
 
 async fn call(gateway: &Running, path: &str, body: Option<&Value>) -> (StatusCode, Value) {
@@ -53,7 +53,7 @@ async fn deliver(gateway: &Running, id: &str, key: &str) -> String {
 }
 
 /// Leaves the event's text wherever a handler can: in a step's name and result, a message, an answer and an error.
-async fn talkative(raw: Raw, cx: &mut Context) -> Result<(), HandlerError> {
+async fn leak_payload(raw: Raw, cx: &mut Context) -> Result<(), HandlerError> {
     let text = String::from_utf8_lossy(&raw.0).into_owned();
     let said: String = cx.step(format!("greet {MARK}"), async move |_| Ok(text)).await?;
     cx.publish("greeted", json!({ "said": said })).key(MARK).await?;
@@ -78,7 +78,7 @@ async fn nothing_of_an_erased_request_is_left_in_any_table() {
             if seal { &sealing } else { "" }
         );
         let handlers = vec![
-            on("asks", &["*"]).name("talks").retry(&[Duration::from_millis(10)]).respond().run(talkative),
+            on("asks", &["*"]).name("talks").retry(&[Duration::from_millis(10)]).respond().run(leak_payload),
             on("asks", &["*"]).name("dies").order(Order::Latest).run(hopeless),
             on("@outbox", &["*"]).name("reads").order(Order::Lane).run(hopeless),
         ];
@@ -151,14 +151,14 @@ async fn nothing_of_an_erased_request_is_left_in_any_table() {
     }
 }
 
-/// Its step is undone.
+/// Fails permanently after a step, so that the step is compensated.
 async fn undone(raw: Raw, cx: &mut Context) -> Result<(), HandlerError> {
     let text = String::from_utf8_lossy(&raw.0).into_owned();
     let _: String = cx.step("greet", async |_| Ok(text.clone())).compensate("undo", text.clone()).await?;
     Err(HandlerError::because("hopeless").permanent())
 }
 
-/// It is held, and the reason names the step.
+/// Causes the job to be held, with the step's name in the reason.
 async fn unsure(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
     cx.step(format!("greet {MARK}"), async |_| Err::<(), _>(HandlerError::because("no answer")))
         .key_ttl(Duration::ZERO)
@@ -218,7 +218,7 @@ async fn unfinished_work_is_left_alone_unless_it_is_asked_for() {
     running.succeed();
     eventually("the last one is done", 0, async || unfinished(&pool).await).await;
     assert_eq!(erase(&gateway, asked).await["erased"], 1);
-    // Only the orders themselves still have the key, and not the trail that is kept for good.
+    // The key remains only in the erasure orders, and not in the permanent audit trail.
     assert_eq!(tables_with(&pool, "cus_1").await, ["erasures"]);
     assert_eq!(number(&pool, "select count(*) from hookgate.audit where action = 'erasure.start'").await, 3);
     gateway.shutdown().await;
@@ -286,7 +286,7 @@ async fn a_webhook_recorded_right_after_an_erasure_is_erased_too() {
                 last = (select id from hookgate.deliveries order by id desc limit 1)",
     )
     .await;
-    // Each process looks when it starts, and once a minute.
+    // Each process runs this check at startup and then once a minute.
     let other = start(&database, "", Vec::new()).await;
     eventually("they are erased", 3, async || count(&pool, "deliveries where erased_at is not null").await).await;
     eventually("it is done", 1, async || count(&pool, "erasures where state = 'done'").await).await;

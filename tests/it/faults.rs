@@ -1,4 +1,4 @@
-//! Other faults around a gateway: batches that meet, a database that refuses writes, wrong clocks.
+//! Tests concurrent batches, a database that refuses writes, and wrong clocks.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -108,7 +108,7 @@ async fn a_database_that_refuses_writes_costs_503_and_when_it_takes_them_again_a
     }
 }
 
-/// The library that shows another time to a process. If it is not installed, prints that and returns `None`.
+/// Finds libfaketime, which fakes a process's clock. If it is not installed, prints that and returns `None`.
 fn faketime() -> Option<PathBuf> {
     let found = ["x86_64-linux-gnu", "aarch64-linux-gnu"]
         .map(|machine| PathBuf::from(format!("/usr/lib/{machine}/faketime/libfaketime.so.1")))

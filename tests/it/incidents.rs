@@ -32,7 +32,7 @@ async fn looked_again(pool: &PgPool) {
     }
 }
 
-async fn told(pool: &PgPool) -> BTreeSet<String> {
+async fn incident_types(pool: &PgPool) -> BTreeSet<String> {
     let sql = "select event_type from hookgate.deliveries d join hookgate.sources s on s.id = d.source where s.name = 'hookgate'";
     let types: Vec<String> = sqlx::query_scalar(sql).fetch_all(pool).await.expect("read the own events");
     types.into_iter().collect()
@@ -95,7 +95,7 @@ async fn a_reader_that_dies_starts_no_chain() {
     eventually("both are dead", 2, async || deaths(&pool).await.len()).await;
     looked_again(&pool).await;
     assert_eq!(count(&pool, "incidents").await, 1);
-    assert_eq!(told(&pool).await, ["job.dead".to_owned()].into());
+    assert_eq!(incident_types(&pool).await, ["job.dead".to_owned()].into());
     assert!(!reads.has_more());
     gateway.shutdown().await;
 }
@@ -129,7 +129,7 @@ async fn each_problem_is_found() {
     let gateway = start(&database, "", vec![reader]).await;
     let all =
         ["delivery.conflict", "destination.open", "queue.old", "secret.unused", "source.silent"].map(str::to_owned);
-    eventually("all are told", all.into(), async || told(&pool).await).await;
+    eventually("all are told", all.into(), async || incident_types(&pool).await).await;
     assert_eq!(
         count(&pool, "incidents where kind = 'source.silent'").await,
         1,

@@ -1,4 +1,4 @@
-//! Legal holds: neither an erasure nor retention touches what they cover, and everything else goes.
+//! Tests that legal holds protect the deliveries they cover, and no others, from erasure and expiry.
 
 use hookgate::on;
 use http::StatusCode;
@@ -22,7 +22,7 @@ async fn an_erasure_leaves_held_deliveries_alone_until_the_hold_is_released() {
     for (id, key) in [("evt_1", "cus_1"), ("evt_2", "cus_2"), ("evt_3", "cus_1")] {
         let to = gateway.ingest_addr().expect("listens");
         if id == "evt_3" {
-            // It covers later deliveries, too.
+            // The hold also covers deliveries that arrive later.
             let asked = json!({"filter": {"ordering_key": "cus_1"}, "reason": "case 12"});
             let (status, hold) = post(&gateway, "legal-holds", asked).await;
             assert_eq!((status, &hold["reason"]), (StatusCode::CREATED, &json!("case 12")), "{hold}");

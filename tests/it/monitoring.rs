@@ -90,7 +90,7 @@ async fn succeed(_: Raw, _: &mut Context) -> Result<(), HandlerError> {
     Ok(())
 }
 
-/// The metrics of gateways to which everything happened that the alerts are about.
+/// Causes every problem that has an alert, and returns the gateways' metrics.
 async fn metrics_after_trouble() -> String {
     let database = database().await;
     let pool = database.pool().await;
@@ -123,7 +123,7 @@ async fn metrics_after_trouble() -> String {
     }
     gateway.shutdown().await;
 
-    // Nobody runs the next event's jobs.
+    // No worker runs the next event's jobs.
     let with_role = |role| {
         let mut config = config(&database, "");
         config.server.roles = [role].into();
@@ -162,7 +162,7 @@ async fn alerts_and_panels_use_only_metrics_and_labels_that_a_gateway_exports() 
     let mut variables = Vec::new();
     for variable in dashboard()["templating"]["list"].as_array().unwrap() {
         let query = variable["query"].as_str().unwrap().strip_prefix("label_values(");
-        // Written as a query that groups by the label, whose parenthesis is already there.
+        // Rewrite the variable as a query that groups by the label. `label` already ends with the closing parenthesis.
         variables.extend(
             query.and_then(|query| query.split_once(", ")).map(|(metric, label)| format!("by ({label} {metric}")),
         );
@@ -222,7 +222,8 @@ fn prometheus_accepts_the_rules_the_queries_and_the_configuration() {
     }
 }
 
-/// By <https://grafana.com/docs/grafana/latest/dashboards/build-dashboards/view-dashboard-json-model/>.
+/// The expected format is documented at
+/// <https://grafana.com/docs/grafana/latest/dashboards/build-dashboards/view-dashboard-json-model/>.
 #[test]
 fn the_dashboard_has_the_shape_that_grafana_documents() {
     let dashboard = dashboard();

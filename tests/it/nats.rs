@@ -22,7 +22,7 @@ struct Server {
 }
 
 impl Server {
-    /// `None`: it is not installed.
+    /// Returns `None` if `nats-server` is not installed.
     async fn start() -> Option<Self> {
         if Command::new("nats-server").arg("--version").output().is_err() {
             skipped("nats-server is not installed");
@@ -81,7 +81,7 @@ impl Server {
         serde_json::from_slice(&answer.expect("an answer").payload).expect("JSON")
     }
 
-    /// Makes the stream `EVENTS` for `hooks.>`, which recognises messages for this long.
+    /// Creates the stream `EVENTS` for `hooks.>`, with this deduplication window.
     async fn stream(&self, window: Duration) {
         let stream = json!({ "name": "EVENTS", "subjects": ["hooks.>"], "retention": "limits", "storage": "file",
                              "num_replicas": 1, "duplicate_window": window.as_nanos() as u64 });
@@ -207,7 +207,7 @@ async fn consume(pool: &sqlx::PgPool, headers: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn it_republishes_after_the_nats_window_one_effect() {
     let Some(server) = Server::start().await else { return };
-    // The shortest that a server takes.
+    // This is the shortest deduplication window that the server accepts.
     let window = Duration::from_millis(100);
     server.stream(window).await;
     let database = database().await;

@@ -28,7 +28,7 @@ async fn gateway() -> (PgPool, Running, SocketAddr) {
     gateway_waiting(Duration::from_secs(10)).await
 }
 
-/// The same with this timeout for a body.
+/// Like `gateway`, but with this timeout for reading a body.
 async fn gateway_waiting(body_timeout: Duration) -> (PgPool, Running, SocketAddr) {
     let database = database().await;
     let more = format!("{SMALL}secrets = [{{ literal = {GITHUB_SECRET:?} }}]\n");

@@ -1,4 +1,4 @@
-//! A webhook, from the sender to the handler.
+//! Tests one webhook end to end, from the sender to the handler.
 
 use std::sync::{Arc, Mutex};
 

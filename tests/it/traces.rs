@@ -165,7 +165,7 @@ async fn a_collector_that_refuses_is_logged_once_and_delays_nothing() {
 #[tokio::test]
 async fn an_unreachable_collector_holds_up_neither_jobs_nor_the_end() {
     let (database, mut app) = (database().await, Destination::answering(&[]).await);
-    // Bound and not listening: it refuses connections, and no other program can take the port.
+    // The socket is bound but not listening, so it refuses connections and no other program can take the port.
     let closed = tokio::net::TcpSocket::new_v4().unwrap();
     closed.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let settings = traced(&app, &app).replacen(&app.url(), &format!("http://{}", closed.local_addr().unwrap()), 1);

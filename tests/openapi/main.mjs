@@ -1,4 +1,4 @@
-// A gateway with a few deliveries, and schemathesis in front of it.
+// Starts a gateway with a few deliveries and runs schemathesis against it.
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { chmodSync, mkdtempSync, rmSync } from 'node:fs';
@@ -15,7 +15,7 @@ const SECRET = 'whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw';
 const here = dirname(fileURLToPath(import.meta.url));
 const binary = process.argv[2];
 const folder = mkdtempSync(join(tmpdir(), 'hookgate-openapi-'));
-// Started as root, the gateway runs its Postgres as another user, who has to get in.
+// If root starts the gateway, its Postgres runs as another user, who needs access to the folder.
 chmodSync(folder, 0o755);
 
 const { token, hash } = JSON.parse(spawnSync(binary, ['token', '--json'], { cwd: folder }).stdout);
@@ -24,7 +24,7 @@ let gateway;
 try {
   const toml = configuration(destination.url, hash);
   gateway = await Gateway.run({ binary, folder, toml, env: { SECRET, HOOKGATE_TOKEN: token } });
-  // A delivery with a copy, another one, and a refused request.
+  // Create a delivery with a duplicate, a second delivery and a refused request.
   for (const more of ['--same-id --times 2', '--times 1', '--tamper']) {
     const args = ['send', 'shop', 'user.updated', ...more.split(' '), '--to', new URL('in/shop', gateway.ingest).href];
     const sent = spawnSync(binary, args, { cwd: folder, env: { ...process.env, SECRET }, encoding: 'utf8' });

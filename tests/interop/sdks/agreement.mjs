@@ -1,5 +1,5 @@
-// An official package and hookgate judge the same requests: a valid one from each of them that can sign, and every
-// forgery and variant of it.
+// Compares how an official package and hookgate verify the same requests. Each side that can sign provides a valid
+// request, from which forgeries and variants are derived.
 import { differences } from './differences.mjs';
 import { forgeries, variants } from './forgeries.mjs';
 

@@ -70,7 +70,7 @@ const TABLE = Object.entries(REASONS).flatMap(([because, differences]) =>
 const seen = new Set();
 
 export const differences = {
-  // Whether the table has it: `explain('npm stripe', 'accepts', 'stale')`.
+  // Returns whether this is a known difference. Example: `explain('npm stripe', 'accepts', 'stale')`.
   explain(sdk, does, what) {
     const entry = TABLE.find((entry) => entry.sdk === sdk && entry.difference === `${does} ${what}`);
     if (entry) seen.add(entry);

@@ -2,7 +2,7 @@
 // must judge alike.
 const TWO_DAYS = 2 * 86_400;
 const A_WHILE = 45;
-// A usual difference between two clocks.
+// Typical clock skew, in seconds.
 const A_MOMENT = 3;
 
 export function forgeries(sender, unsigned, signed, { sign, isTimed }, now) {

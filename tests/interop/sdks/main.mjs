@@ -1,4 +1,5 @@
-// Official packages of npm and PyPI, and hookgate-providers: each verifies what the other signs, both refuse what is forged.
+// Checks that hookgate-providers and the official npm and PyPI packages accept each other's signatures and refuse
+// forgeries.
 import { agreement } from './agreement.mjs';
 import { differences } from './differences.mjs';
 import { Hookgate } from './hookgate.mjs';

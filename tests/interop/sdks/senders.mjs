@@ -1,4 +1,4 @@
-// What each provider sends, before it is signed: one secret and one request a run, nothing in them real.
+// Defines an unsigned request and a secret for each provider. All values are test data, created once per run.
 //
 // `secret()` gives the secret three ways: as the packages take it (`package`), as hookgate verifies with it (`verify`) and
 // as hookgate signs with it (`sign`, absent where hookgate cannot sign as this provider).
@@ -22,7 +22,7 @@ const request = (body, headers = {}, url = URL_OF_SOURCE) => ({
   body,
   id: `msg_${token(9)}`,
 });
-// Letters beyond ASCII, but no spaces, because one of the packages parses the body and signs what it prints again.
+// Includes non-ASCII letters but no spaces, because one package re-serializes the body before signing it.
 const event = (fields = {}) =>
   JSON.stringify({ id: `evt_${token(9)}`, type: 'invoice.paid', amount: Number(AMOUNT), note: 'Müller ☕', ...fields });
 
@@ -80,7 +80,7 @@ export const senders = Object.fromEntries(
     }),
     sender('box', { isTimed: true, request: () => request(event({ trigger: 'FILE.UPLOADED', note: 'plain' })) }),
     sender('braintree', {
-      // The public key goes with the private one; the packages take both.
+      // The packages need both the public and the private key.
       secret: () => {
         const keys = { publicKey: token(8), privateKey: token(16) };
         return { package: keys, verify: `${keys.publicKey}:${keys.privateKey}` };

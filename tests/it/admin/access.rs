@@ -1,4 +1,4 @@
-//! Which role may do what.
+//! Tests the permissions of each role.
 
 use axum::body::Body;
 use hookgate::admin::Role;

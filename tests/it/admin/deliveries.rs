@@ -1,4 +1,4 @@
-//! Finding deliveries and looking into them.
+//! Tests searching for deliveries and reading their details.
 
 use std::collections::HashSet;
 

@@ -1,4 +1,4 @@
-//! Readiness, metrics, and what is declared.
+//! Tests readiness, metrics and the API's view of the configuration.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -41,7 +41,7 @@ fn every_route_of_the_listener_is_described() {
     }
 }
 
-/// Generated clients name their functions and types by these.
+/// Client generators derive function and type names from these names.
 #[test]
 fn names_are_unique_and_references_lead_somewhere() {
     let ids: Vec<&str> = operations().map(|(.., operation)| operation["operationId"].as_str().unwrap()).collect();

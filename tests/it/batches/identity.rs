@@ -1,4 +1,4 @@
-//! Many events in one request: each has a receipt and jobs of its own.
+//! Tests that each event in a batch gets its own receipt and jobs.
 
 use hookgate::on;
 use serde_json::{Value, json};

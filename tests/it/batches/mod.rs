@@ -1,5 +1,5 @@
-//! Many events in one request. Each event has a receipt, and a job for each Rust handler. A forward gets the whole
-//! request once.
+//! Tests batches of events. Each event has a receipt, and a job for each Rust handler. A forward gets the whole request
+//! once.
 
 mod elements;
 mod forwards;

@@ -43,7 +43,7 @@ impl Terminal {
         Self(terminal)
     }
 
-    /// The end that a program sees.
+    /// Opens the side of the pseudo-terminal that the child process uses.
     fn inside(&self) -> File {
         let path = ptsname(&self.0, Vec::new()).expect("its name").into_string().expect("text");
         File::options().read(true).write(true).custom_flags(OFlags::NOCTTY.bits() as i32).open(path).expect("opened")
@@ -150,7 +150,7 @@ async fn dev_tells_what_becomes_of_each_event() {
     assert_eq!(gateway.end(), Some(0));
 }
 
-/// Reads one request and answers it when told to.
+/// Reads the head of one request and returns the connection, so that the test can respond later.
 async fn held(listener: TcpListener) -> TcpStream {
     let (mut stream, _) = listener.accept().await.expect("a connection");
     let mut head = Vec::new();

@@ -1,4 +1,4 @@
-//! `probe` and `mock`, against each other.
+//! Runs `hookgate probe` against `hookgate mock`.
 
 use std::io::{BufRead, BufReader, Lines};
 use std::path::Path;

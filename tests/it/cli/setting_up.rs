@@ -1,4 +1,4 @@
-//! From an empty folder to a source that receives, with what the commands print.
+//! Sets up a working source in an empty folder by following the instructions that the commands print.
 
 use std::path::Path;
 

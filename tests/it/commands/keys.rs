@@ -1,4 +1,4 @@
-//! Which request an idempotency key belongs to, and the answers to invalid keys.
+//! Tests the scope of idempotency keys and the responses to invalid keys.
 
 use super::{ACME, Ask, GLOBEX, SOURCE, location, order, pays, problem};
 use crate::support::gateway::{start, start_receiving};

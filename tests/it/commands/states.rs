@@ -66,7 +66,7 @@ async fn after_a_lost_answer_every_state_can_be_seen_and_nothing_is_sent_twice()
     becomes("order-4", "held").await;
 
     assert_eq!((count(&pool, "deliveries").await, count(&pool, "copies").await), (4, 0));
-    // If a caller sends again all the same, dead work stays dead, and paused work waits.
+    // If a caller resends the command anyway, dead jobs stay dead and paused jobs stay paused.
     for key in ["order-1", "order-2", "order-3", "order-4"] {
         assert_eq!(Ask::of(to, ACME).post("/in/payments/charge", key, order(key)).await.status, 202);
     }

@@ -33,7 +33,7 @@ fn event(n: usize) -> Signed {
 type Got = Arc<Mutex<BTreeMap<String, u32>>>;
 
 /// A destination that never answers the first request about an event whose number ends with 0.
-async fn moody() -> (String, Got) {
+async fn flaky_destination() -> (String, Got) {
     let got = Got::default();
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let url = format!("http://{}/hooks", listener.local_addr().expect("an address"));
@@ -71,7 +71,7 @@ fn p99_and_longest(mut times: Vec<Duration>) -> (Duration, Duration) {
 async fn an_acknowledgement_waits_neither_for_handlers_nor_for_destinations() {
     let database = database().await;
     let pool = database.pool().await;
-    let (url, got) = moody().await;
+    let (url, got) = flaky_destination().await;
     let never = on("stripe", &["*"]).name("never").run(async |_: Raw, _: &mut Context| {
         pending::<()>().await;
         Ok::<_, HandlerError>(())
@@ -180,7 +180,7 @@ async fn each_of_a_burst_is_recorded_or_refused_whatever_workers_and_dashboards_
 async fn a_stop_amid_requests_and_forwards_loses_none_and_repeats_only_what_it_cut() {
     let database = database().await;
     let pool = database.pool().await;
-    let (url, got) = moody().await;
+    let (url, got) = flaky_destination().await;
     let mut impatient = config(&database, &forward(&url));
     impatient.server.shutdown_grace = Duration::from_secs(1);
     let first = start_with(impatient, Vec::new()).await;
@@ -212,7 +212,7 @@ async fn a_stop_amid_requests_and_forwards_loses_none_and_repeats_only_what_it_c
 async fn a_log_that_can_not_be_written_does_not_have_a_delivery_sent_again() {
     let database = database().await;
     let pool = database.pool().await;
-    let (url, got) = moody().await;
+    let (url, got) = flaky_destination().await;
     let gateway = start(&database, &forward(&url), Vec::new()).await;
     execute(
         &pool,

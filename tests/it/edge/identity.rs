@@ -1,4 +1,5 @@
-//! Which requests count as the same event, whatever ids a sender uses. `promises` tests what happens to copies.
+//! Tests which requests count as the same event, whatever ids a sender uses. `promises` tests how duplicates are
+//! handled.
 
 use futures_util::future::join_all;
 use hookgate::on;
@@ -61,7 +62,7 @@ async fn an_id_that_every_event_has_raises_an_alarm_and_floods_no_log() {
     assert!((1..=6).contains(&told("delivery.id_reused")) && told("delivery.conflict") < 10, "{log}");
 }
 
-/// CASES D06: a sender without ids may send an empty one, spaces or null. Events with such an id are no copies of each
+/// CASES D06: a sender without ids may send an empty string, spaces or null. Such events are not duplicates of each
 /// other.
 #[tokio::test]
 async fn a_blank_id_is_none() {

@@ -1,4 +1,4 @@
-//! The intake log. Events that arrive while the database is away are acknowledged, and recorded when it is back.
+//! Tests the intake log. Events that arrive during a database outage are acknowledged, and recorded after the outage.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -46,7 +46,7 @@ impl Site {
         start(&self.through, &self.settings(more), handlers).await
     }
 
-    /// An event that a gateway took and left in its log when it ended.
+    /// Leaves an accepted event in the intake log of a stopped gateway, and returns its id.
     pub(super) async fn left_in_log(&self) -> Uuid {
         let gateway = self.start("", Vec::new()).await;
         self.proxy.cut();
@@ -62,7 +62,8 @@ impl Site {
         let gateway = self.start("", Vec::new()).await;
         let here = format!("deliveries where id = '{id}'");
         eventually("it is recorded", 1, async || count(&self.pool, &here).await).await;
-        // Until then, erasures may not know of it. The next start would tell them.
+        // Until the log is empty, erasures may not have been notified of this delivery. That would then happen at the
+        // next start.
         eventually("the log is empty", json!(0), async || get(&gateway, "intake").await["deliveries"].clone()).await;
         gateway.shutdown().await;
     }
@@ -268,7 +269,7 @@ async fn a_full_log_is_503_and_keeps_what_it_has() {
     gateway.shutdown().await;
 }
 
-/// A small disk, until dropped.
+/// A small file system that is unmounted when dropped.
 struct SmallDisk<'f>(&'f Path);
 
 impl<'f> SmallDisk<'f> {

@@ -1,4 +1,4 @@
-//! Erasures, and what is in an intake log when they look for it.
+//! Tests erasing deliveries that are still in an intake log.
 
 use serde_json::json;
 
@@ -39,7 +39,7 @@ async fn what_was_set_aside_goes_at_the_next_start_if_an_erasure_covers_it() {
     erase(&gateway, json!({"filter": {"source": "stripe"}})).await;
     gateway.shutdown().await;
 
-    // Each start tries it again.
+    // The gateway retries the entry each time it starts.
     let gateway = site.start("", Vec::new()).await;
     eventually("the log is empty", json!(0), async || get(&gateway, "intake").await["deliveries"].clone()).await;
     assert_eq!(get(&gateway, "intake").await["set_aside"], 0);

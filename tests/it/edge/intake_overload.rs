@@ -63,7 +63,7 @@ async fn a_database_that_is_too_slow_for_many_at_once_gets_a_few() {
     let site = Site::new().await;
     let gateway = site.start("", Vec::new()).await;
     let to = gateway.ingest_addr().expect("an address");
-    // Together, they take longer than the time limit for a statement of ingest.
+    // Slow down each insert, so that the whole batch exceeds the statement timeout for ingest.
     execute(
         &site.pool,
         "create function hookgate.slow() returns trigger language plpgsql as $$ begin perform pg_sleep(0.1); return new; end $$;
@@ -117,7 +117,7 @@ async fn large_events_that_wait_in_vain_keep_no_small_one_out() {
                 }
             }
         };
-        // Giving up a large event does not mean that the database is away, so small ones are still recorded.
+        // A failure to store a large event does not count as a database outage, so small events are still recorded.
         for n in small..small + 10 {
             small_one_is_recorded(n).await;
         }

@@ -15,7 +15,7 @@ pub(super) struct Passage {
 }
 
 impl Passage {
-    /// With more configuration, which may begin with settings of the forward.
+    /// Starts the gateway with extra configuration, which may begin with settings of the forward.
     pub(super) async fn open(more: &str) -> Self {
         let database = database().await;
         let destination = Destination::answering(&[]).await;

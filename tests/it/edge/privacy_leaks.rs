@@ -44,7 +44,7 @@ const BROUGHT: [&str; 5] =
 /// Parts of the payload. The API shows them only to a caller that asks for this delivery.
 const PAYLOAD: [&str; 3] = ["h01p-in-the-body", "h01p-in-a-header", "h01p-in-the-query"];
 
-/// The markers that a text contains, in clear, in hex or in base64.
+/// Returns the markers that occur in `text` as plaintext, hex or base64.
 fn found<'m>(markers: impl IntoIterator<Item = &'m str>, text: &str) -> Vec<&'m str> {
     let is_in = |marker: &&str| {
         let marker = marker.trim_start_matches("verify:");

@@ -15,7 +15,7 @@ use crate::support::rows::{count, tables_with};
 use crate::support::witness::witness;
 use crate::support::work::{attempts, execute, job, number, tried, unfinished};
 
-/// 32 bytes each.
+/// Each key is 32 bytes long.
 const KEY: &str = "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=";
 const NEXT_KEY: &str = "ZmVkY2JhOTg3NjU0MzIxMGZlZGNiYTk4NzY1NDMyMTA=";
 

@@ -1,4 +1,4 @@
-//! F05: every browser that an operator may use treats the words of strangers as text.
+//! F05: an operator's browser must treat untrusted input as plain text.
 
 use serde_json::Value;
 

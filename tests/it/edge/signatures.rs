@@ -1,4 +1,4 @@
-//! Signatures as strangers may send them: over any bytes, in any form, with any secret and time.
+//! Tests signature verification with arbitrary bodies, formats, secrets and timestamps.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

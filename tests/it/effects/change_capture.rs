@@ -1,4 +1,4 @@
-//! The outbox as programs see it that read Postgres's log of changes, such as Debezium.
+//! Tests the outbox as seen by change data capture tools, such as Debezium.
 
 use std::collections::BTreeMap;
 

@@ -72,7 +72,7 @@ async fn the_finished_steps_of_a_dead_job_are_undone_in_reverse_order_and_stay_u
     eventually("both are done", 0, async || count(&pool, "jobs").await).await;
     assert!(!calls.has_more());
 
-    // Its effects are gone, so the job can't go on from them.
+    // The job's steps were undone, so a replay can't reuse their results.
     let url = format!("http://{}/api/v1/deliveries/{delivery}/replay", gateway.operator_addr().unwrap());
     assert!(client().post(url).json(&json!({})).send().await.unwrap().status().is_success());
     eventually("it ran again", 2, async || count(&pool, "attempts where outcome = 'permanent'").await).await;
@@ -81,7 +81,7 @@ async fn the_finished_steps_of_a_dead_job_are_undone_in_reverse_order_and_stay_u
     gateway.shutdown().await;
 }
 
-/// Charges once for an order, however many events tell of it, and fails for some of them.
+/// Charges once per order, however many events refer to it. Fails for some of the events.
 async fn pay(event: serde_json::Value, cx: &mut Context) -> Result<(), HandlerError> {
     let _: i64 = cx
         .step("charge", async |key| cx.state::<Bank>()?.charge(key).await)
@@ -144,7 +144,7 @@ async fn steps_of_a_job_that_ended_without_its_compensations_are_undone_later() 
     deliver(&gateway, "evt_1", "in_1").await;
     calls.next().await.succeed(7);
     eventually("it waits", 1, async || count(&pool, "jobs where state = 'waiting'").await).await;
-    // A gateway of an earlier release ends it.
+    // Simulate a gateway of an earlier release that marks the job dead.
     execute(
         &pool,
         "with gone as (delete from hookgate.jobs returning *)
@@ -152,7 +152,7 @@ async fn steps_of_a_job_that_ended_without_its_compensations_are_undone_later() 
          select delivery, event, subscription, run, retention, attempt, 'exhausted' from gone",
     )
     .await;
-    // Each process looks when it starts, and once a minute.
+    // Each process runs this check at startup and then once a minute.
     let other = start(&database, bank, handlers()).await;
     let undone = calls.next().await;
     assert_eq!(after_key(&undone.key), "undoes charge 7 of order 17");

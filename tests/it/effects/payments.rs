@@ -55,7 +55,7 @@ impl Payments {
         Self::operated(database, bank, port, 0)
     }
 
-    /// With its operators' API on this port.
+    /// Starts the example with its operator API on this port.
     fn operated(database: &TestDatabase, bank: SocketAddr, port: u16, operator: u16) -> Self {
         let folder = fresh_folder();
         let file = folder.join("hookgate.toml");
@@ -168,7 +168,7 @@ async fn a_compensation_runs_once_though_its_first_attempt_crashed() {
     place("17", port).await;
     let (charge, answer) = next(&mut charges).await;
     answer.send(json!({ "id": "ch_1" })).expect("the example waits");
-    // It is sold out. Nothing is refunded before a person has agreed.
+    // The item is sold out. The refund waits for a person's approval.
     eventually("the refund is held", 1, async || count(&pool, "jobs where state = 'held'").await).await;
     assert!(charges.is_empty());
     let id = number(&pool, "select id from hookgate.holds").await;

@@ -128,7 +128,7 @@ async fn a_person_decides_if_the_other_side_has_forgotten_the_key_of_an_unfinish
     let key = first.key.clone();
     first.end(Err(HandlerError::because("the connection broke")));
     let held = async || number(&pool, "select count(*) from hookgate.jobs where state = 'held'").await;
-    // An approval is good for one call.
+    // Each approval permits only one call.
     for _ in 0..2 {
         eventually("it is held", 1, held).await;
         let error = last_error(&pool).await;

@@ -88,7 +88,7 @@ async fn a_broken_handler_is_caught_and_told_why() {
 
 #[tokio::test]
 async fn verify_must_find_a_call_whose_key_is_forgotten() {
-    /// The event is what `verify` finds.
+    /// Uses the event's payload as the result of `verify`.
     async fn verifies(found: Option<String>, cx: &mut Context) -> Result<(), HandlerError> {
         let charge = cx.step("charge", async |_| Ok("ch_1".to_owned())).verify(async move |_| Ok(found)).await?;
         if cx.once("payment", "order 17").await? { book(&charge, cx).await } else { Ok(()) }

@@ -1,4 +1,4 @@
-//! Which events a handler gets, from the request's bytes to its run.
+//! Tests end to end which events a handler receives.
 
 use hookgate::{Condition, Running, on};
 

@@ -1,4 +1,4 @@
-//! How a destination recognises hookgate.
+//! Tests how hookgate authenticates to a destination.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;

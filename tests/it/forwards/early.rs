@@ -11,7 +11,7 @@ use crate::support::gateway::{Signed, start};
 use crate::support::work::{database_with_effects, number};
 
 /// Sends `answer` after a request's head, and closes the connection without reading the rest.
-async fn saying(answer: Vec<u8>) -> String {
+async fn early_reply_server(answer: Vec<u8>) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let addr = listener.local_addr().expect("an address");
     tokio::spawn(async move {
@@ -30,7 +30,8 @@ async fn saying(answer: Vec<u8>) -> String {
 /// Sends this many events of this size, without retries. Returns the database with their attempts.
 async fn attempts(answer: Vec<u8>, events: usize, size: usize) -> PgPool {
     let (database, pool) = database_with_effects().await;
-    let gateway = start(&database, &forward(&saying(answer).await, "attempts = 1\nbreaker = false"), vec![]).await;
+    let gateway =
+        start(&database, &forward(&early_reply_server(answer).await, "attempts = 1\nbreaker = false"), vec![]).await;
     for n in 0..events {
         let body = serde_json::json!({"id": format!("evt_{n}"), "type": "a.b", "padding": "x".repeat(size)});
         Signed::stripe(body.to_string()).send(gateway.ingest_addr().unwrap()).await;

@@ -1,4 +1,4 @@
-//! A slow destination gets the configured time and no more. Then its place is free again.
+//! A request to a slow destination ends at the configured timeout, which frees its concurrency slot.
 
 use std::time::Duration;
 
@@ -40,7 +40,7 @@ async fn a_destination_that_never_accepts_is_given_up_after_the_connect_timeout_
 }
 
 /// Begins an answer, and then sends headers byte by byte, without end.
-async fn dribbling() -> String {
+async fn slow_header_server() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let addr = listener.local_addr().expect("an address");
     tokio::spawn(async move {
@@ -66,7 +66,8 @@ async fn dribbling() -> String {
 async fn headers_that_come_byte_by_byte_end_with_the_timeout_and_free_the_place_for_others() {
     let (database, pool) = database_with_effects().await;
     let options = "timeout = '500ms'\nconcurrency = 1\nbackoff_base = '1h'\nbackoff_cap = '1h'";
-    let forward = forward(&dribbling().await, "").replace("backoff_base = '1ms'\nbackoff_cap = '1ms'", options);
+    let forward =
+        forward(&slow_header_server().await, "").replace("backoff_base = '1ms'\nbackoff_cap = '1ms'", options);
     let gateway = start(&database, &forward, vec![]).await;
     for event in ["evt_1", "evt_2"] {
         Signed::stripe_event(event, "a.b", event).send(gateway.ingest_addr().unwrap()).await;

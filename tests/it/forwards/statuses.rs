@@ -1,4 +1,4 @@
-//! Which answers end a job at once, and which are tried again whatever the configuration says.
+//! Tests which response statuses end a job at once, and which are always retried.
 
 use super::forward;
 use crate::support::destination::Destination;

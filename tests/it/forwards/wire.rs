@@ -23,7 +23,7 @@ pub(super) const NO_CONTENT: Does = Does::Answer("HTTP/1.1 204 No Content\r\n\r\
 /// A request whose head arrived.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Seen {
-    /// Which connection it came on, from 0.
+    /// The zero-based index of the request's connection.
     pub(super) connection: usize,
     pub(super) head: String,
 }

@@ -20,7 +20,7 @@ async fn latest() -> Scene {
     Scene::new(|handler| handler.order(Order::Latest).timeout(2 * FIVE_MINUTES)).await
 }
 
-async fn told(scene: &Scene, delivery: Uuid, expected: &[&str]) {
+async fn expect_outcomes(scene: &Scene, delivery: Uuid, expected: &[&str]) {
     let expected: Vec<String> = expected.iter().map(|outcome| (*outcome).to_owned()).collect();
     eventually("what became of it", expected, async || outcomes(&scene.pool, delivery).await).await;
 }
@@ -51,8 +51,8 @@ async fn of_a_thousand_updates_that_come_while_the_handler_runs_only_the_newest_
     .await;
     scene.lane_is("claimed", 1).await;
     next.succeed();
-    told(&scene, first, &["ok"]).await;
-    told(&scene, newest, &["ok"]).await;
+    expect_outcomes(&scene, first, &["ok"]).await;
+    expect_outcomes(&scene, newest, &["ok"]).await;
     let shown = scene.read(&format!("deliveries/{}/jobs", sent[0].1)).await;
     assert!(["superseded", "done"].contains(&shown["items"][0]["state"].as_str().unwrap()), "{shown}");
     scene.all_done().await;
@@ -65,7 +65,7 @@ async fn an_older_version_that_comes_later_is_stale_and_never_applied() {
     scene.calls.next().await.succeed();
     scene.lane_is("idle", 0).await;
     let late = scene.send("evt_3", "hot", 3).await;
-    told(&scene, late, &["stale"]).await;
+    expect_outcomes(&scene, late, &["stale"]).await;
     let newer = scene.send("evt_10", "hot", 10).await;
     let next = scene.calls.next().await;
     assert_eq!(next.delivery, newer);
@@ -98,7 +98,7 @@ async fn what_was_not_handled_well_leaves_no_mark() {
     assert_eq!((again.delivery, again.attempt), (nine, 2));
     again.succeed();
     scene.lane_is("idle", 0).await;
-    told(&scene, nine, &["permanent", "ok"]).await;
+    expect_outcomes(&scene, nine, &["permanent", "ok"]).await;
     assert_eq!(scene.read("lanes?state=unapplied").await["items"], json!([]));
     scene.all_done().await;
 }
@@ -114,7 +114,7 @@ async fn a_dead_one_that_is_older_than_what_was_handled_since_ends_stale_when_re
     scene.lane_is("idle", 0).await;
     assert_eq!(scene.read("lanes?state=unapplied").await["items"], json!([]), "nine covers it");
     scene.post(&format!("deliveries/{three}/replay"), json!({})).await;
-    told(&scene, three, &["permanent", "stale"]).await;
+    expect_outcomes(&scene, three, &["permanent", "stale"]).await;
     assert!(!scene.calls.has_more());
     scene.all_done().await;
 }
@@ -130,12 +130,12 @@ async fn of_equal_versions_the_later_wins_and_both_are_marked() {
     let next = scene.calls.next().await;
     assert_eq!(next.delivery, later);
     next.succeed();
-    told(&scene, earlier, &["superseded?"]).await;
-    told(&scene, later, &["ok?"]).await;
+    expect_outcomes(&scene, earlier, &["superseded?"]).await;
+    expect_outcomes(&scene, later, &["ok?"]).await;
     // This event has the version that was handled last. It came later, so it is applied and marked as ambiguous.
     let third = scene.send("evt_c", "hot", 5).await;
     scene.calls.next().await.succeed();
-    told(&scene, third, &["ok?"]).await;
+    expect_outcomes(&scene, third, &["ok?"]).await;
     scene.all_done().await;
 }
 
@@ -156,8 +156,8 @@ async fn a_newer_one_does_not_wait_for_the_retry_of_what_it_replaces_and_an_olde
     let next = scene.calls.next().await;
     assert_eq!(next.delivery, six);
     next.succeed();
-    told(&scene, five, &["failed", "superseded"]).await;
-    told(&scene, four, &["superseded"]).await;
+    expect_outcomes(&scene, five, &["failed", "superseded"]).await;
+    expect_outcomes(&scene, four, &["superseded"]).await;
     scene.all_done().await;
 }
 
@@ -171,7 +171,7 @@ async fn a_newer_one_that_came_while_it_ran_takes_the_place_of_a_failed_one_at_o
     let next = scene.calls.next().await;
     assert_eq!(next.delivery, six);
     next.succeed();
-    told(&scene, five, &["failed", "superseded"]).await;
+    expect_outcomes(&scene, five, &["failed", "superseded"]).await;
     scene.all_done().await;
 }
 
@@ -203,8 +203,8 @@ async fn one_that_steps_aside_comes_back_with_whatever_comes_next_unless_that_is
     let next = scene.calls.next().await;
     assert_eq!(next.delivery, six);
     next.succeed();
-    told(&scene, five, &["snoozed", "superseded"]).await;
-    told(&scene, four, &["superseded"]).await;
+    expect_outcomes(&scene, five, &["snoozed", "superseded"]).await;
+    expect_outcomes(&scene, four, &["superseded"]).await;
     scene.all_done().await;
 }
 
@@ -222,10 +222,10 @@ async fn an_older_event_replayed_by_force_runs_and_does_not_lower_the_mark() {
     assert_eq!((replayed.delivery, replayed.replay), (three, true));
     replayed.succeed();
     scene.lane_is("idle", 0).await;
-    told(&scene, three, &["ok", "ok!"]).await;
+    expect_outcomes(&scene, three, &["ok", "ok!"]).await;
     assert_eq!(number(&scene.pool, "select version from hookgate.lanes").await, 9);
     let late = scene.send("evt_4", "hot", 4).await;
-    told(&scene, late, &["stale"]).await;
+    expect_outcomes(&scene, late, &["stale"]).await;
     assert!(!scene.calls.has_more());
     scene.all_done().await;
 }
@@ -286,7 +286,7 @@ async fn events_without_a_version_are_as_new_as_they_come() {
     let next = scene.calls.next().await;
     assert_eq!(next.delivery, third);
     next.succeed();
-    told(&scene, second, &["superseded"]).await;
+    expect_outcomes(&scene, second, &["superseded"]).await;
     scene.all_done().await;
 }
 
@@ -323,7 +323,7 @@ async fn a_mark_outlives_an_idle_lane_by_as_long_as_receipts_are_kept() {
     gateway.shutdown().await;
 }
 
-/// "Changed patterns, conditions and order hold for what is recorded afterwards."
+/// Changes to patterns, conditions and order apply only to events that are recorded afterwards.
 #[tokio::test]
 async fn what_was_queued_while_every_event_counted_is_handled_after_the_order_changed() {
     let (database, pool) = database_with_effects().await;

@@ -1,4 +1,4 @@
-//! From the handshake to the first delivery.
+//! Tests pairing, from the handshake to the first delivery.
 
 use crate::support::eventually::eventually;
 use crate::support::postgres::database;

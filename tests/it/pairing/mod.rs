@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use crate::support::gateway::{Answer, client, start};
 use crate::support::postgres::TestDatabase;
 
-/// 32 bytes each.
+/// Each key is 32 bytes long.
 const KEY: &str = "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=";
 const OTHER_KEY: &str = "ZmVkY2JhOTg3NjU0MzIxMGZlZGNiYTk4NzY1NDMyMTA=";
 

@@ -1,4 +1,4 @@
-//! The operator's side: who opens a window, how it is shown, and when it is over.
+//! Tests who may open a pairing window, how it is shown, and when it closes.
 
 use std::process::Command;
 

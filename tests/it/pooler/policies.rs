@@ -1,4 +1,4 @@
-//! The promises to handlers besides their effects. A pooler may run each of these statements in another session.
+//! Tests handler guarantees other than transactional effects. A pooler may run each statement in a different session.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -110,7 +110,7 @@ async fn forwards_breakers_rates_versions_answers_and_pauses_are_as_they_are_wit
     };
     steer("pause").await;
     change(4).await;
-    // An event of another handler was handled, so the worker has looked since.
+    // Another handler's event is handled first, which proves that the worker has polled for jobs.
     Signed::github("3", "push", "{}").send(to).await;
     rated_calls.next().await.succeed();
     assert!(!newest_calls.has_more(), "it is paused");

@@ -193,7 +193,7 @@ async fn stopped_in_the_middle_of_settling_it_holds_up_neither_ingest_nor_rescue
 #[tokio::test]
 async fn the_result_of_a_worker_that_was_taken_for_dead_is_refused() {
     for kind in KINDS {
-        // Without and with an open transaction.
+        // Test both without and with an open transaction.
         for (step, drill) in [
             ("called", json!({"waits_at": ["called"], "writes_nothing": true})),
             ("called", json!({"waits_at": ["called"]})),

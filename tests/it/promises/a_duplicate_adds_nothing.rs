@@ -1,4 +1,5 @@
-//! Promise 2: same source and same dedup key = one set of jobs, whatever the concurrency or the number of gateways.
+//! Promise 2: requests with the same source and dedup key create one set of jobs, whatever the concurrency or the
+//! number of gateways.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -148,7 +149,7 @@ async fn a_copy_of_finished_work_is_visible_and_does_not_run_again() {
     assert_eq!(ran.another(), None, "ran again");
 }
 
-/// The same id at another source, and the same trace id on another delivery, are no duplicates.
+/// Neither the same id at another source nor the same trace id on another delivery makes a duplicate.
 #[tokio::test]
 async fn only_source_and_delivery_id_make_a_duplicate() {
     let database = database().await;

@@ -1,4 +1,4 @@
-//! Promise 10: bytes in = bytes kept = bytes forwarded.
+//! Promise 10: the received bytes are stored and forwarded unchanged.
 
 use hookgate_providers::{Request, Secret, Verdict, find, verify};
 

@@ -14,7 +14,7 @@ pub(super) fn source(name: &str, provider: &str, more: &str) -> String {
     source_with(name, provider, &format!("[{{ literal = {SECRET:?} }}]"), more)
 }
 
-/// The same with these secrets.
+/// Like `source`, but with these secrets.
 pub(super) fn source_with(name: &str, provider: &str, secrets: &str, more: &str) -> String {
     format!("[source.{name}]\nprovider = {provider:?}\nsecrets = {secrets}\n{more}\n")
 }

@@ -1,4 +1,4 @@
-//! Which URL was signed, and who sent the request, if there are proxies in between.
+//! Tests how the signed URL and the sender's address are determined behind proxies.
 
 use super::call::{Call, source};
 use crate::support::gateway::{client, config, start_with};

@@ -1,6 +1,6 @@
 //! A repeated request gets the same answer, whenever it arrives.
 
-use super::{FALLBACK, LONG, request, responder, source, told};
+use super::{FALLBACK, LONG, request, responder, source, status_and_body};
 use crate::support::eventually::eventually;
 use crate::support::gateway::start;
 use crate::support::puppet::puppet;
@@ -20,7 +20,7 @@ async fn a_copy_that_comes_while_the_first_runs_waits_for_the_same_answer() {
     call.respond(200, "text/plain", "one for all");
     call.succeed();
     for sent in copies.into_iter().chain([first]) {
-        assert_eq!(told(&sent.await.unwrap()), (200, "one for all"));
+        assert_eq!(status_and_body(&sent.await.unwrap()), (200, "one for all"));
     }
     assert_eq!((attempts(&pool).await, calls.has_more()), (tried(&["ok"]), false));
     gateway.shutdown().await;
@@ -32,7 +32,7 @@ async fn a_copy_that_comes_later_gets_the_stored_answer_from_any_gateway() {
     let (handler, mut calls) = puppet(responder("one"));
     let gateway = start(&database, &source("300ms"), vec![handler]).await;
     let to = gateway.ingest_addr().unwrap();
-    assert_eq!(told(&request("evt_1").send(to).await), FALLBACK);
+    assert_eq!(status_and_body(&request("evt_1").send(to).await), FALLBACK);
     let call = calls.next().await;
     call.respond(203, "text/plain", "stored");
     call.succeed();
@@ -47,7 +47,10 @@ async fn a_copy_that_comes_later_gets_the_stored_answer_from_any_gateway() {
     let (handler, mut calls) = puppet(responder("one"));
     let another = start(&database, &source(LONG), vec![handler]).await;
     let answer = request("evt_1").send(another.ingest_addr().unwrap()).await;
-    assert_eq!((told(&answer), &answer.headers["content-type"]), ((203, "stored"), &"text/plain".parse().unwrap()));
+    assert_eq!(
+        (status_and_body(&answer), &answer.headers["content-type"]),
+        ((203, "stored"), &"text/plain".parse().unwrap())
+    );
     assert!(!calls.has_more());
     another.shutdown().await;
 }
@@ -61,12 +64,12 @@ async fn a_redelivery_of_dead_work_waits_for_its_new_run() {
     let to = gateway.ingest_addr().unwrap();
     let sent = tokio::spawn(async move { request("evt_1").send(to).await });
     calls.next().await.end(hookgate::HandlerError::because("hopeless").permanent());
-    assert_eq!(told(&sent.await.unwrap()), FALLBACK);
+    assert_eq!(status_and_body(&sent.await.unwrap()), FALLBACK);
     let again = tokio::spawn(async move { request("evt_1").send(to).await });
     let call = calls.next().await;
     call.respond(200, "text/plain", "after all");
     call.succeed();
-    assert_eq!(told(&again.await.unwrap()), (200, "after all"));
+    assert_eq!(status_and_body(&again.await.unwrap()), (200, "after all"));
     assert_eq!(count(&pool, "answers").await, 1);
     gateway.shutdown().await;
 }

@@ -2,7 +2,7 @@
 
 use hookgate::config::ProcessRole;
 
-use super::{FALLBACK, LONG, request, responder, source, told};
+use super::{FALLBACK, LONG, request, responder, source, status_and_body};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{config, start_receiving, start_with};
 use crate::support::puppet::puppet;
@@ -23,11 +23,14 @@ async fn an_answer_of_a_worker_elsewhere_is_found_and_relayed() {
     call.respond(200, "text/xml", "<Response/>");
     call.succeed();
     let answer = sent.await.unwrap();
-    assert_eq!((told(&answer), &answer.headers["content-type"]), ((200, "<Response/>"), &"text/xml".parse().unwrap()));
+    assert_eq!(
+        (status_and_body(&answer), &answer.headers["content-type"]),
+        ((200, "<Response/>"), &"text/xml".parse().unwrap())
+    );
     assert_eq!(count(&pool, "answers").await, 1);
     let failing = tokio::spawn(async move { request("evt_2").send(to).await });
     calls.next().await.end(hookgate::HandlerError::because("hopeless").permanent());
-    assert_eq!(told(&failing.await.unwrap()), FALLBACK);
+    assert_eq!(status_and_body(&failing.await.unwrap()), FALLBACK);
     receiving.shutdown().await;
     working.shutdown().await;
 }
@@ -46,7 +49,7 @@ async fn a_database_that_does_not_answer_costs_the_answer_and_not_the_deadline()
     let to = receiving.ingest_addr().unwrap();
     let sent = tokio::spawn(async move { request("evt_1").send(to).await });
     let call = calls.next().await;
-    assert_eq!(told(&sent.await.unwrap()), FALLBACK);
+    assert_eq!(status_and_body(&sent.await.unwrap()), FALLBACK);
     locked.rollback().await.unwrap();
     call.respond(200, "text/plain", "now");
     call.succeed();

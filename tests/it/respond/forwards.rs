@@ -5,7 +5,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::IntoResponse;
 use tokio::net::TcpListener;
 
-use super::{FALLBACK, LONG, request, source, told};
+use super::{FALLBACK, LONG, request, source, status_and_body};
 use crate::support::eventually::eventually;
 use crate::support::gateway::start;
 use crate::support::postgres::database;
@@ -79,7 +79,7 @@ async fn a_huge_answer_is_not_relayed_and_the_job_is_done_all_the_same() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start(&database, &forward(&destination(200, vec![b'x'; 256 * 1024 + 1]).await), vec![]).await;
-    assert_eq!(told(&request("evt_1").send(gateway.ingest_addr().unwrap()).await), FALLBACK);
+    assert_eq!(status_and_body(&request("evt_1").send(gateway.ingest_addr().unwrap()).await), FALLBACK);
     eventually("it is done", 0, async || unfinished(&pool).await).await;
     assert_eq!((attempts(&pool).await, count(&pool, "answers").await), (tried(&["ok"]), 0));
     gateway.shutdown().await;
@@ -90,7 +90,7 @@ async fn a_failure_of_the_destination_is_none_of_the_senders_business() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start(&database, &forward(&destination(500, b"stack trace".to_vec()).await), vec![]).await;
-    assert_eq!(told(&request("evt_1").send(gateway.ingest_addr().unwrap()).await), FALLBACK);
+    assert_eq!(status_and_body(&request("evt_1").send(gateway.ingest_addr().unwrap()).await), FALLBACK);
     eventually("it is dead", 0, async || unfinished(&pool).await).await;
     assert_eq!(count(&pool, "answers").await, 0);
     gateway.shutdown().await;

@@ -3,7 +3,7 @@
 
 use hookgate::{Gateway, HandlerError, Order, on};
 
-use super::{FALLBACK, LONG, request, responder, source, told};
+use super::{FALLBACK, LONG, request, responder, source, status_and_body};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, config, start};
 use crate::support::puppet::puppet;
@@ -28,7 +28,7 @@ async fn an_answer_in_time_is_relayed_and_was_recorded_with_the_jobs_effects() {
     let answer = sent.await.unwrap();
     // The answer is stored before the sender gets it.
     assert_eq!((effects(&pool, "in_1").await, count(&pool, "answers").await), (1, 1));
-    assert_eq!(told(&answer), (200, r#"{"type":4}"#));
+    assert_eq!(status_and_body(&answer), (200, r#"{"type":4}"#));
     assert_eq!(answer.headers["content-type"], "application/json; charset=utf-8");
     let id = answer.headers["hookgate-delivery-id"].to_str().unwrap();
     let ask = async |path: String| {
@@ -48,7 +48,7 @@ async fn a_handler_that_misses_the_deadline_goes_on_and_the_sender_is_told_the_f
     let (handler, mut calls) = puppet(responder("late"));
     let gateway = start(&database, &source("300ms"), vec![handler]).await;
     let answer = request("evt_1").send(gateway.ingest_addr().unwrap()).await;
-    assert_eq!(told(&answer), FALLBACK);
+    assert_eq!(status_and_body(&answer), FALLBACK);
     let call = calls.next().await;
     call.respond(200, "text/plain", "too late");
     call.book().await;
@@ -69,7 +69,7 @@ async fn a_handler_that_fails_ends_the_wait_and_is_retried_as_usual() {
     let call = calls.next().await;
     call.respond(200, "text/plain", "of a failed attempt");
     call.end(HandlerError::because("not now").retry_after(std::time::Duration::from_secs(600)));
-    assert_eq!(told(&sent.await.unwrap()), FALLBACK);
+    assert_eq!(status_and_body(&sent.await.unwrap()), FALLBACK);
     assert_eq!(count(&pool, "answers").await, 0, "what a failed attempt said is not recorded");
     let_time_pass(&pool).await;
     let retry = calls.next().await;
@@ -77,7 +77,7 @@ async fn a_handler_that_fails_ends_the_wait_and_is_retried_as_usual() {
     retry.succeed();
     eventually("it is done", 0, async || unfinished(&pool).await).await;
     assert_eq!(attempts(&pool).await, tried(&["failed", "ok"]));
-    assert_eq!(told(&request("evt_1").send(to).await), (200, "at last"));
+    assert_eq!(status_and_body(&request("evt_1").send(to).await), (200, "at last"));
     gateway.shutdown().await;
 }
 
@@ -89,13 +89,13 @@ async fn a_handler_that_ends_well_without_an_answer_or_dies_ends_the_wait_too() 
     let to = gateway.ingest_addr().unwrap();
     let sent = tokio::spawn(async move { request("evt_1").send(to).await });
     calls.next().await.succeed();
-    assert_eq!(told(&sent.await.unwrap()), FALLBACK);
+    assert_eq!(status_and_body(&sent.await.unwrap()), FALLBACK);
     let sent = tokio::spawn(async move { request("evt_2").send(to).await });
     let call = calls.next().await;
     // The handler gives an answer that is not allowed.
     call.respond(302, "text/plain", "elsewhere");
     call.succeed();
-    assert_eq!(told(&sent.await.unwrap()), FALLBACK);
+    assert_eq!(status_and_body(&sent.await.unwrap()), FALLBACK);
     gateway.shutdown().await;
 }
 
@@ -132,7 +132,7 @@ async fn those_who_wait_hold_nobody_up() {
         call.succeed();
     }
     for sent in waiting {
-        assert_eq!(told(&sent.await.unwrap()), (200, "done"));
+        assert_eq!(status_and_body(&sent.await.unwrap()), (200, "done"));
     }
     eventually("all is done", 0, async || unfinished(&pool).await).await;
     gateway.shutdown().await;
@@ -157,7 +157,7 @@ async fn a_stop_answers_those_who_wait_with_the_fallback() {
     let sent = tokio::spawn(async move { request("evt_1").send(to).await });
     let call = calls.next().await;
     let stopping = tokio::spawn(gateway.shutdown());
-    assert_eq!(told(&sent.await.unwrap()), FALLBACK);
+    assert_eq!(status_and_body(&sent.await.unwrap()), FALLBACK);
     call.respond(200, "text/plain", "while it stops");
     call.succeed();
     stopping.await.unwrap();
@@ -182,6 +182,6 @@ async fn at_most_one_handler_answers_and_only_one_that_gets_the_event() {
 
     let never = hookgate::Condition::header("x-never").exists();
     let gateway = start(&database, &source(LONG), vec![witness(responder("shut").when(never)).0]).await;
-    assert_eq!(told(&request("evt_1").send(gateway.ingest_addr().unwrap()).await), FALLBACK);
+    assert_eq!(status_and_body(&request("evt_1").send(gateway.ingest_addr().unwrap()).await), FALLBACK);
     gateway.shutdown().await;
 }

@@ -34,6 +34,6 @@ fn request(id: &str) -> Signed {
     Signed::stripe_event(id, "a.b", "in_1").to("asks")
 }
 
-fn told(answer: &Answer) -> (u16, &str) {
+fn status_and_body(answer: &Answer) -> (u16, &str) {
     (answer.status, &answer.text)
 }

@@ -116,7 +116,7 @@ async fn a_held_job_expires() {
     let late = ask(&gateway, "POST", &format!("held/{}/approve", expired["id"]), json!({ "reason": "late" })).await;
     assert_eq!(late.0, 409, "{}", late.1);
 
-    // A replay brings it back, and does not stand in for the approval.
+    // A replay requeues the job, but does not count as an approval.
     post(&gateway, &format!("deliveries/{delivery}/replay"), json!({})).await;
     eventually("it is held again", 1, async || held(&pool).await).await;
     post(&gateway, &format!("deliveries/{delivery}/replay"), json!({})).await;

@@ -14,7 +14,8 @@ use crate::support::work::{attempts, database_with_effects, jobs, lanes, let_tim
 
 const ORDERS: [Order; 2] = [Order::None, Order::Lane];
 
-/// Sends an event to a handler that is not paused, and waits until it has run. So the worker has looked since.
+/// Sends an event to a handler that is not paused, and waits until it has run. This proves that the worker has polled
+/// for jobs.
 async fn looked(gateway: &Running, calls: &mut Calls, n: u32) {
     Signed::standard(&format!("msg_{n}"), r#"{"type": "look"}"#).send(gateway.ingest_addr().unwrap()).await;
     calls.next().await.succeed();
@@ -79,8 +80,8 @@ async fn a_pause_holds_on_every_gateway_and_what_a_lane_claim_has_not_started_go
     post(&gateway, "resume", json!({"handler": "mail"})).await;
     let running = calls.next().await;
     post(&gateway, "pause", json!({"handler": "mail"})).await;
-    // A look that began before the pause has ended when the first of these runs. The look for the second one began
-    // after the pause.
+    // Any poll that began before the pause has ended when the first of these events runs. The poll that finds the
+    // second event began after the pause.
     looked(&gateway, &mut look_calls, 1).await;
     looked(&gateway, &mut look_calls, 2).await;
     running.succeed();

@@ -31,7 +31,7 @@ async fn queued_and_dead_jobs_become_one_job_each_of_the_new_name_in_received_or
             let gateway = start(&database, "", vec![new]).await;
             let dry = post(&gateway, "handlers/old/redrive", json!({"to": "new", "dry_run": true})).await;
             assert_eq!((&dry["moved"], &dry["made"]), (&json!(5), &json!(0)), "{dry}");
-            // Three clicks at once.
+            // Send three concurrent redrive requests.
             let click = || post(&gateway, "handlers/old/redrive", json!({"to": "new"}));
             let (a, b, c) = tokio::join!(click(), click(), click());
             let sum = |key: &str| [&a, &b, &c].iter().map(|answer| answer[key].as_i64().unwrap()).sum::<i64>();
@@ -142,7 +142,7 @@ async fn jobs_that_nobody_approved_or_whose_calls_are_not_undone_stay_with_their
     for (id, decision) in [(ids[0], "reject"), (ids[1], "approve"), (ids[2], "approve")] {
         post(&before, &format!("held/{id}/{decision}"), json!({"reason": "so it is"})).await;
     }
-    // The third one has made a call.
+    // Simulate that the third job has made an external call.
     let sql = format!(
         "insert into hookgate.compensations
                 (delivery, event, subscription, run, step, message, topic, ordering_key, payload, operation)

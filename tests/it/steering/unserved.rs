@@ -1,4 +1,4 @@
-//! Jobs of a handler that no live worker has wait. Operators can see this, and it is reported once.
+//! If no live worker runs a handler, its jobs wait. Operators can see this, and it is reported once.
 
 use hookgate::{Order, on};
 use serde_json::json;
@@ -72,7 +72,7 @@ async fn one_gateway_of_several_says_it_once() {
     a_minute_passes(&pool).await;
     Signed::standard("msg_1", "{}").send(gateway.ingest_addr().unwrap()).await;
     assert_eq!(number(&pool, marked).await, 0);
-    // This process looks too, but has no log to count in.
+    // This process also checks for unserved handlers, but the test can't count its log lines.
     post(&gateway, "pause", json!({"all": true})).await;
     gateway.shutdown().await;
     let receiving = crate::support::gateway::start_receiving(&database, "").await;

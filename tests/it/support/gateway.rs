@@ -56,7 +56,7 @@ pub(crate) fn pooled(through: &TestDatabase, more: &str) -> Config {
     config
 }
 
-/// The same as text, for a gateway in another process.
+/// Returns the configuration as TOML text, for a gateway in another process.
 pub(crate) fn toml(database: &TestDatabase, more: &str) -> String {
     format!("{more}\n{SOURCES}\n[database]\nurl = {:?}\n", database.url())
 }
@@ -219,7 +219,7 @@ pub(crate) struct Answer {
 }
 
 impl Answer {
-    /// `accepted`, `duplicate`, ….
+    /// The outcome in the response, such as `accepted` or `duplicate`.
     pub(crate) fn outcome(&self) -> &str {
         self.json["status"].as_str().unwrap_or(&self.text)
     }

@@ -109,7 +109,7 @@ impl Ledger {
         waitid(WaitId::Pid(Pid::from_child(&self.child)), WaitIdOptions::STOPPED).expect("see it stop");
     }
 
-    /// SIGCONT.
+    /// Resumes the process with SIGCONT.
     pub(crate) fn go_on(&self) {
         self.signal(Signal::CONT);
     }

@@ -40,7 +40,7 @@ pub(crate) async fn recorded(pool: &PgPool) -> (i64, i64, i64) {
     (count(pool, "receipts").await, count(pool, "deliveries").await, count(pool, "jobs").await)
 }
 
-/// The tables that contain a text, in clear, in hex or in base64.
+/// Returns the tables that contain `text` as plaintext, hex or base64.
 pub(crate) async fn tables_with(pool: &PgPool, text: &str) -> Vec<String> {
     let tables: Vec<String> = sqlx::query_scalar(
         "select relname::text from pg_class where relnamespace = 'hookgate'::regnamespace and relkind = 'r'",

@@ -1,4 +1,4 @@
-// An HMAC of the body, in one header.
+// Packages for providers that send an HMAC of the body in one header.
 import * as octokit from '@octokit/webhooks-methods';
 import '@shopify/shopify-api/adapters/node';
 import { shopifyApi } from '@shopify/shopify-api';

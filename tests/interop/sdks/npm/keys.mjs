@@ -1,4 +1,4 @@
-// Public keys: the packages verify, hookgate signs with a private key made for the run.
+// Packages that verify public-key signatures. hookgate signs with a private key generated for the test run.
 import { verifyKey } from 'discord-interactions';
 import eventwebhook from '@sendgrid/eventwebhook';
 import Telnyx from 'telnyx';

@@ -1,4 +1,4 @@
-// Standard Webhooks, under its own names and under those of Svix.
+// Packages that use Standard Webhooks, with either the standard header names or those of Svix.
 import Anthropic from '@anthropic-ai/sdk';
 import { verifyWebhook } from '@clerk/backend/webhooks';
 import OpenAI from 'openai';

@@ -1,4 +1,4 @@
-// An HMAC of a time and the body.
+// Packages for providers that send an HMAC of a timestamp and the body.
 import { ElevenLabsClient } from '@elevenlabs/elevenlabs-js';
 import Mux from '@mux/mux-node';
 import { Paddle } from '@paddle/paddle-node-sdk';

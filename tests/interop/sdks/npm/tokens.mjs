@@ -1,4 +1,4 @@
-// A signed token (JWT) with claims about the request.
+// Packages for providers that send a signed token (JWT) with claims about the request.
 import { createHash, createSecretKey } from 'node:crypto';
 
 import { AccessToken, WebhookReceiver } from 'livekit-server-sdk';

@@ -1,4 +1,4 @@
-//! G07: an event that a forward sends back to the gateway does not circle for ever.
+//! G07: an event that a forward sends back to the gateway does not loop forever.
 
 use hookgate::Running;
 use tokio::io::copy_bidirectional;
