@@ -21,7 +21,7 @@ pub(crate) struct Committed {
     pub(crate) p99: Duration,
 }
 
-/// Keeps one recorded row of every document as a template, with the columns that the gateway wrote.
+/// Saves one of the gateway's delivery rows for each sample payload, as a template for pgbench to copy.
 ///
 /// `storage plain` keeps the templates uncompressed, so that a copy is compressed when it is inserted, as in the
 /// gateway.
@@ -97,7 +97,7 @@ pub(crate) async fn prepare(pool: &PgPool) -> Result<(), Failed> {
     Ok(())
 }
 
-/// Finds a figure in pgbench's report by the text before it.
+/// Parses the number that follows the label `name` in pgbench's report.
 pub(crate) fn figure(report: &str, name: &str) -> Option<f64> {
     report.lines().find_map(|line| line.strip_prefix(name)?.split_ascii_whitespace().next()?.parse().ok())
 }
@@ -113,12 +113,12 @@ pub(crate) async fn commit(
     let _ = std::fs::remove_dir_all(&scratch);
     std::fs::create_dir_all(&scratch)?;
     let script = scratch.join("one.sql");
-    // pgbench ends a statement at a semicolon, so the two parts form one statement.
+    // `NEW` has no closing semicolon, so pgbench runs it and the appended SQL as one statement.
     std::fs::write(&script, format!("{NEW}{}", if ordered { IN_LANES } else { UNORDERED }))?;
 
     let mut command = postgres.client("pgbench")?;
     command.args(["-n", "-M", "prepared", "-c", &clients.to_string(), "-j", "2", "-T", &seconds.to_string()]);
-    // A tenth of the latencies is enough for a percentile, and logging them costs pgbench little.
+    // Log only 10% of the latencies. That is enough for a percentile and barely slows pgbench down.
     command.args(["-l", "--sampling-rate", "0.1", "--log-prefix"]).arg(scratch.join("log"));
     command.arg("-f").arg(&script).arg("hookgate");
     let output = command.output().await?;

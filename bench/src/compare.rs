@@ -1,4 +1,5 @@
-//! `compare`: runs each scenario for hookgate and its peers, in turn, on one Postgres. Method: docs/BENCHMARKS.md.
+//! The `compare` command: benchmarks hookgate and similar systems (peers), one at a time, on the same Postgres server.
+//! docs/BENCHMARKS.md describes the method.
 
 mod backup;
 mod drains;
@@ -82,7 +83,8 @@ enum Scenario {
     Replay,
 }
 
-/// Runs the scenarios. In any case, the server is stopped and its folder removed.
+/// Runs the scenarios on a temporary Postgres server. The server is stopped and its folder removed even if the run
+/// fails.
 pub(crate) async fn run(options: &Options) -> Result<(), Failed> {
     // Catch these signals, so that the server is stopped and its folder removed before the process exits.
     let mut interrupted = signal(SignalKind::interrupt())?;
@@ -134,7 +136,7 @@ async fn compare(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
                 "rounds": rounds, "jobs": stage.jobs, "places": stage.places, "smoke": stage.smoke,
                 "load_average_before": load,
             });
-            // Written after each scenario, so that an interrupted run leaves its results.
+            // Write the report after each scenario, so that an interrupted run keeps its results.
             let report = json!({"machine": machine, "settings": settings, "scenarios": outcomes});
             std::fs::write(file, format!("{report:#}\n"))?;
         }

@@ -4,7 +4,7 @@ use sqlx::{AssertSqlSafe, PgPool, Row};
 
 use crate::Failed;
 
-/// Counters at one moment. The difference between two of them is a run's cost.
+/// A snapshot of Postgres' statistics counters. A run's cost is the difference between two snapshots.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Counters {
     commits: i64,
@@ -22,7 +22,7 @@ pub(crate) struct Cost {
     /// Rows inserted or updated.
     pub(crate) tuples: f64,
     pub(crate) index_entries: f64,
-    /// The length of the bodies divided by their stored length.
+    /// The compression ratio of the bodies: original size divided by stored size.
     pub(crate) compression: f64,
 }
 
@@ -58,8 +58,8 @@ pub(crate) async fn stored(pool: &PgPool) -> Result<i64, Failed> {
     Ok(sqlx::query_scalar("select count(*) from hookgate.deliveries").fetch_one(pool).await?)
 }
 
-/// The cost of a run that started with empty tables at `before`. Every client must have disconnected since, because the
-/// statistics are complete only then.
+/// Returns the database work done since the snapshot `before`, which must have been taken with empty tables. Disconnect
+/// all clients first, because Postgres' statistics are incomplete until then.
 pub(crate) async fn since(pool: &PgPool, before: Counters) -> Result<Cost, Failed> {
     let after = counters(pool).await?;
     let deliveries = stored(pool).await?;

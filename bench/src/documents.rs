@@ -1,15 +1,14 @@
-//! The request bodies: 200 documents in the format of GitHub's, about 2 KB each, identical in every run.
+//! Generates the request bodies: 200 GitHub-style payloads of about 2 KB each, identical in every run.
 //!
-//! A row's cost depends on how well it compresses. So the documents repeat what real payloads repeat (URLs of one
-//! repository, key names) and vary what those vary (ids, hashes, prose). The report prints the compression that lz4
-//! reached.
+//! A row's cost depends on how well it compresses. So, like real payloads, these have both repetitive parts (repository
+//! URLs, key names) and random parts (ids, hashes, prose). The report prints the lz4 compression ratio.
 
 use serde_json::{Value, json};
 
 /// The number of different bodies.
 pub(crate) const COUNT: usize = 200;
 
-/// The secret of the measured source.
+/// The webhook signing secret that the benchmarks use.
 pub(crate) const SECRET: &str = "It's a Secret to Everybody";
 
 const WORDS: [&str; 64] = [
@@ -21,12 +20,12 @@ const WORDS: [&str; 64] = [
     "unless", "update", "version", "waits", "while", "worker",
 ];
 
-/// All documents, as they are sent.
+/// Generates all sample payloads as JSON strings.
 pub(crate) fn all() -> Vec<String> {
     (0..COUNT as u64).map(|n| issue(&mut Dice(0x9E37_79B9_7F4A_7C15 ^ (n + 1))).to_string()).collect()
 }
 
-/// An `issues` event with the parts of GitHub's that matter here. The user who opens an issue is also the sender.
+/// Generates a simplified GitHub `issues` event. The issue's author is also the event's `sender`.
 fn issue(dice: &mut Dice) -> Value {
     let owner = format!("{}-{}", dice.word(), dice.word());
     let name = format!("{}-{}", dice.word(), dice.word());
@@ -86,7 +85,7 @@ fn user(dice: &mut Dice) -> Value {
     })
 }
 
-/// splitmix64, which gives the same documents on every machine.
+/// A splitmix64 random number generator. It is deterministic, so every machine generates the same payloads.
 struct Dice(u64);
 
 impl Dice {

@@ -24,7 +24,7 @@ pub(crate) const REST: u64 = 100 << 20;
 /// The longest that a signed request may take.
 const ANSWERED: Duration = Duration::from_secs(1);
 
-/// The number of hostile clients, and the duration.
+/// The arguments of `edge`: the number of hostile clients and the duration.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
     /// The number of unauthenticated clients. Each sends large bodies continuously.
@@ -64,7 +64,7 @@ async fn measure(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
     for _ in 0..options.strangers {
         hostile.spawn(async move { while send_unauthenticated_body(to).await.is_ok() {} });
     }
-    // All clients are connected before the measurement starts.
+    // Give all clients time to connect before the measurement starts.
     sleep(Duration::from_secs(1)).await;
     let answers = load::one_by_one(to, Duration::from_secs(options.seconds)).await?;
     let left = hostile.len();
@@ -112,7 +112,7 @@ async fn hold_slow_connection(to: SocketAddr, n: u64) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Sends one large body with a wrong signature, until it is answered or cut off.
+/// Sends one large body with a wrong signature. Returns when the gateway responds or closes the connection.
 async fn send_unauthenticated_body(to: SocketAddr) -> std::io::Result<()> {
     static PART: [u8; 64 << 10] = [b'x'; 64 << 10];
     let mut stream = TcpStream::connect(to).await?;

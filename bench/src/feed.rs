@@ -64,7 +64,8 @@ impl Feed {
         self.send_to(to, "/in/github").await
     }
 
-    /// Sends the events from this process. Returns the microseconds until each was acknowledged, by its number.
+    /// Sends the events from this process. Returns each event's acknowledgement latency in microseconds, ordered by
+    /// event number.
     pub(crate) async fn timed(self, to: SocketAddr) -> Result<Vec<u32>, Failed> {
         run(&Options { to, path: "/in/github".to_owned(), feed: self }).await
     }
@@ -83,13 +84,14 @@ impl Feed {
         if status.success() { Ok(()) } else { Err("an event was not acknowledged".into()) }
     }
 
-    /// The connection that sends this event. It is the same for all events of a key.
+    /// Returns the index of the connection that sends `event`. Events with the same ordering key use the same
+    /// connection.
     fn connection(&self, event: usize) -> usize {
         if self.keys == 0 { event % self.connections } else { event % self.keys % self.connections }
     }
 }
 
-/// Sends the events. Returns the microseconds until each was acknowledged.
+/// Sends the events. Returns each event's acknowledgement latency in microseconds.
 pub(crate) async fn run(options: &Options) -> Result<Vec<u32>, Failed> {
     let signed = Arc::new(Signed::of(documents::all())?);
     let feed = options.feed;
@@ -123,7 +125,7 @@ async fn sender(
     for event in (0..feed.events).filter(|event| feed.connection(*event) == number) {
         let mut request = signed.request(event)?;
         *request.uri_mut() = path.clone();
-        // If an event is sent late, its delay counts as waiting time.
+        // If an event is sent behind schedule, add that delay to its measured latency.
         let late = if feed.rate > 0.0 {
             let due = started + Duration::from_secs_f64(event as f64 / feed.rate);
             let late = due.elapsed();

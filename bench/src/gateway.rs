@@ -1,5 +1,5 @@
-//! Runs the gateway under test, which is the production code built with the same flags. It runs in a separate process,
-//! so that its processor time is known.
+//! Runs the gateway under test, built from the production code with the production flags. It runs in a separate
+//! process, so that its CPU time can be measured.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -22,7 +22,7 @@ pub(crate) struct Options {
     database: String,
 }
 
-/// All settings are defaults, except for the addresses and the roles.
+/// Builds the gateway's configuration. Tuning settings keep their defaults, and `more` is appended as TOML.
 fn config(database: &str, roles: &str, more: &str) -> Result<Config, Failed> {
     let toml = format!(
         "[server]\ningest = \"127.0.0.1:0\"\noperator = \"127.0.0.1:0\"\nroles = {roles}\n\
@@ -43,7 +43,8 @@ pub(crate) async fn prepare(database: &str, order: &str) -> Result<(), Failed> {
     Ok(())
 }
 
-/// Runs in the `gateway` process: prints its address, serves until its input ends, then prints its metrics.
+/// The entry point of the `gateway` subprocess. Prints the listening address, serves until stdin closes, then prints
+/// the metrics.
 pub(crate) async fn run(options: &Options) -> Result<(), Failed> {
     let metrics = telemetry::metrics()?;
     let running = Gateway::builder().config(config(&options.database, r#"["ingest"]"#, "")?).start().await?;

@@ -1,5 +1,5 @@
-//! `ingest`: compares durable ingest with pgbench, which commits the same rows one request at a time. Both use the same
-//! server, in turn.
+//! The `ingest` benchmark: compares hookgate's ingest rate with that of pgbench, which inserts the same rows with one
+//! transaction per request. The two take turns on one Postgres server.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -58,8 +58,8 @@ impl Used {
         self.postgres + self.gateway + self.clients
     }
 
-    /// The number of processors that other programs kept busy. Contention affects the two sides differently: the kernel
-    /// distributes processor time by task, and pgbench's side has a hundred times as many tasks.
+    /// Returns the average number of CPUs that unrelated programs used during the run. Such load skews the comparison:
+    /// the kernel shares CPU time per task, and a pgbench run has a hundred times as many tasks as a hookgate run.
     pub(crate) fn others(&self, elapsed: Duration) -> f64 {
         self.machine.saturating_sub(self.total()).as_secs_f64() / elapsed.as_secs_f64()
     }
@@ -72,10 +72,10 @@ impl Leg {
     }
 }
 
-/// Runs the scenario. In any case, the server is stopped and its folder removed.
+/// Runs the scenario on a temporary Postgres server. The server is stopped and its folder removed even if the run
+/// fails.
 pub(crate) async fn run(options: &Options) -> Result<(), Failed> {
-    // From here on ctrl-C does not end the process at once: the server must be started completely before it can be
-    // removed.
+    // Catch Ctrl-C before starting Postgres, because the server must finish starting before it can be cleaned up.
     let mut interrupted = signal(SignalKind::interrupt())?;
     let postgres = Postgres::start(&options.folder).await?;
     let measured = tokio::select! {
@@ -92,7 +92,7 @@ async fn measure(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
     for &connections in &options.connections {
         let (mut ours, mut theirs) = (Vec::new(), Vec::new());
         for repeat in 0..options.repeats {
-            // The order is reversed after each round, so a machine that slows down or speeds up affects both sides.
+            // Alternate which system runs first, so that drift in the machine's speed favours neither.
             if repeat % 2 == 0 {
                 ours.push(ingest(postgres, connections, options.seconds).await?);
                 theirs.push(commit(postgres, connections, options.seconds, options.lanes).await?);
@@ -107,7 +107,8 @@ async fn measure(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
     Ok(())
 }
 
-/// Creates the schema, declares a handler, and records one row of every document for the baseline's templates.
+/// Creates the schema and registers a handler. Then sends the sample payloads to a gateway, so that the pgbench
+/// baseline has real rows to copy.
 pub(crate) async fn prepare(postgres: &Postgres, lanes: bool, seconds: u64) -> Result<(), Failed> {
     gateway::prepare(&postgres.url()?, if lanes { "lane" } else { "none" }).await?;
     let gateway = Measured::start(&postgres.url()?).await?;

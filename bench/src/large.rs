@@ -18,7 +18,7 @@ use crate::{Failed, documents, processor};
 /// The default of `server.max_body`.
 const BODY: usize = 25 << 20;
 
-/// The number of senders and the duration.
+/// The arguments of `large`: the number of senders and the duration.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
     #[arg(long, default_value_t = 20)]
@@ -62,8 +62,8 @@ async fn measure(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
     let peak = gateway.memory().peak;
     gateway.stop().await?;
 
-    // Only one large event is written at a time. Writing makes two more copies of the body: one in the statement and
-    // one in the network buffer.
+    // The memory limit allows for two extra copies of one body: in the SQL statement and in the network buffer. That is
+    // enough because only one large event is written at a time.
     let ceiling = IN_FLIGHT + (options.senders + 1) * CONNECTION + REST + 2 * BODY as u64;
     println!("large       {recorded} recorded, {refused} refused with 503");
     println!("memory      peak {} MB, ceiling {} MB", peak >> 20, ceiling >> 20);

@@ -22,7 +22,7 @@ use tokio::task::JoinSet;
 
 use crate::{Failed, documents, processor};
 
-/// The path on which hookgate receives the documents.
+/// The URL path of hookgate's webhook endpoint.
 const HOOKGATE: &str = "/in/github";
 
 /// The arguments of the `load` process.
@@ -43,7 +43,7 @@ pub(crate) struct Options {
 pub(crate) struct Sent {
     /// The number of requests that were answered with 202 `accepted`.
     pub(crate) acked: u64,
-    /// The number of requests with any other answer.
+    /// The number of responses other than 202 `accepted`.
     pub(crate) refused: u64,
     /// The time from the first request to the last response.
     pub(crate) elapsed: Duration,
@@ -53,7 +53,7 @@ pub(crate) struct Sent {
     pub(crate) used: Duration,
 }
 
-/// Sends from a separate process.
+/// Runs the load generator against the gateway at `to`, in a separate process.
 pub(crate) async fn send(to: SocketAddr, connections: usize, seconds: u64) -> Result<Sent, Failed> {
     send_to(to, HOOKGATE, connections, seconds).await
 }
@@ -76,7 +76,8 @@ pub(crate) async fn send_to(to: SocketAddr, path: &str, connections: usize, seco
     Ok(Sent { acked, refused, elapsed: micros(elapsed), p50: micros(p50), p99: micros(p99), used: micros(used) })
 }
 
-/// Runs in the `load` process: connects, sends for the given time, then prints six numbers. Times are in microseconds.
+/// The entry point of the `load` subprocess. Sends requests for the given time, then prints the six fields of `Sent`,
+/// with times in microseconds.
 pub(crate) async fn run(options: &Options) -> Result<(), Failed> {
     let signed = Arc::new(Signed::of(documents::all())?);
     let mut connections = Vec::with_capacity(options.connections);
@@ -121,7 +122,7 @@ async fn sender(
         *request.uri_mut() = path.clone();
         connection.ready().await?;
         let started = Instant::now();
-        // Sends every document at least once, however slow the machine is.
+        // Continue past the deadline until every sample payload has been sent, even on a slow machine.
         if started >= deadline && number >= documents::COUNT {
             return Ok((latencies, refused));
         }
@@ -187,7 +188,7 @@ pub(crate) async fn connect(to: SocketAddr) -> Result<SendRequest<Full<Bytes>>, 
     Ok(sender)
 }
 
-/// Signed bodies with their headers. Only the delivery id is missing.
+/// Request bodies that are signed in advance, with their headers. The delivery id is added for each request.
 pub(crate) struct Signed(Vec<(Bytes, HeaderMap)>);
 
 impl Signed {

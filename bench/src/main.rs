@@ -29,7 +29,7 @@ use clap::{Parser, Subcommand};
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// The reason why a benchmark has no result, as a sentence.
+/// An error that stops a benchmark, with a message for the user.
 type Failed = Box<dyn std::error::Error + Send + Sync>;
 
 #[derive(Debug, Parser)]

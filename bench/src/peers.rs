@@ -18,7 +18,7 @@ const SCRIPTS: [(&str, &str); 3] = [
     ("pgboss.mjs", include_str!("../peers/pgboss.mjs")),
 ];
 
-/// The folder that peers are installed in. It is kept, so that the next run finds them.
+/// The folder where the competing systems are installed. It is reused across runs.
 #[derive(Debug, Clone)]
 pub(crate) struct Peers(PathBuf);
 

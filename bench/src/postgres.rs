@@ -23,12 +23,12 @@ pub(crate) struct Postgres {
 }
 
 impl Postgres {
-    /// Starts a new cluster below `parent`, as durable as in production.
+    /// Starts a new Postgres cluster under `parent`, with production durability settings.
     pub(crate) async fn start(parent: &Path) -> Result<Self, Failed> {
         Self::start_with(parent, |options| options).await
     }
 
-    /// Starts a cluster that does not wait for the disk, for runs whose figures don't count.
+    /// Starts a Postgres cluster with fsync off. It is meant for smoke runs, where timings don't matter.
     pub(crate) async fn start_without_durability(parent: &Path) -> Result<Self, Failed> {
         Self::start_with(parent, Options::without_durability).await
     }
@@ -64,7 +64,7 @@ impl Postgres {
         Ok(format!("postgres://hookgate@{host}:{port}/{database}?sslmode=disable"))
     }
 
-    /// A client program of Postgres, with the arguments for connecting.
+    /// Builds a command that runs the Postgres client program `name` against this server.
     pub(crate) fn client(&self, name: &str) -> Result<Command, Failed> {
         let (socket, port) = self.socket()?;
         let mut command = self.program(name)?;
@@ -104,7 +104,8 @@ impl Postgres {
         let mut lines = BufReader::new(child.stdout.take().ok_or("pg_test_fsync has no output")?).lines();
         let mut figure = String::from("not measured");
         while let Some(line) = lines.next_line().await? {
-            // The first table measures one 8 kB write, as in a commit. The other tables are not needed.
+            // Use the first `fdatasync` result in the output. It measures a single 8 kB write, which resembles a
+            // commit.
             if let Some(rest) = line.trim().strip_prefix("fdatasync")
                 && rest.contains("ops/sec")
             {

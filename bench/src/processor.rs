@@ -1,4 +1,4 @@
-//! Processor time and memory, from Linux's accounting.
+//! Reads CPU time and memory use from Linux's `/proc`.
 
 use std::time::Duration;
 
@@ -15,7 +15,8 @@ pub(crate) fn of_ended_children(pid: u32) -> Duration {
     ticks(&Stat::of(pid).0, 13)
 }
 
-/// The processor time of a process with its living and ended children. For a postmaster, this is the whole server.
+/// Returns the CPU time of a process and its children, both running and exited. Given Postgres' main process, this
+/// covers the whole server.
 pub(crate) fn of_family(pid: u32) -> Duration {
     let parent = pid.to_string();
     let processes = std::fs::read_dir("/proc").into_iter().flatten().filter_map(Result::ok);
@@ -30,7 +31,7 @@ pub(crate) fn of_family(pid: u32) -> Duration {
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Memory {
     pub(crate) now: u64,
-    /// The highest value so far.
+    /// The peak resident memory so far, in bytes.
     pub(crate) peak: u64,
 }
 
@@ -48,7 +49,7 @@ pub(crate) fn of_machine() -> Duration {
     let stat = std::fs::read_to_string("/proc/stat").unwrap_or_default();
     let first = stat.lines().next().unwrap_or_default();
     let fields = first.split_ascii_whitespace().skip(1).take(7).enumerate();
-    // user, nice, system, idle, iowait, irq, softirq
+    // The fields are user, nice, system, idle, iowait, irq and softirq. Skip idle and iowait.
     let busy = fields.filter(|(at, _)| !matches!(at, 3 | 4)).filter_map(|(_, field)| field.parse::<u32>().ok());
     TICK * busy.sum::<u32>()
 }
@@ -82,7 +83,7 @@ pub(crate) fn machine() -> String {
     format!("{count} × {}", model.trim_start_matches([' ', '\t', ':']))
 }
 
-/// User and system time, which are adjacent fields.
+/// Returns the sum of user CPU time (field `at`) and system CPU time (the next field).
 fn ticks(fields: &[String], at: usize) -> Duration {
     TICK * fields.iter().skip(at).take(2).filter_map(|field| field.parse::<u32>().ok()).sum::<u32>()
 }

@@ -6,10 +6,10 @@ use crate::ingest::{Leg, Options};
 use crate::postgres::Postgres;
 use crate::{Failed, processor};
 
-/// If other programs keep more processors busy than this, the rates and their ratio are not valid.
+/// The maximum background load, in busy CPUs. If other programs use more than this, the measured rates are not valid.
 const QUIET: f64 = 0.1;
 
-/// Prints the machine, disk, server and method.
+/// Prints the report's header, which describes the machine, the disk, the Postgres server and the method.
 pub(crate) async fn head(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
     let version: String = sqlx::query_scalar("show server_version").fetch_one(&postgres.pool).await?;
     let load = processor::load_average();

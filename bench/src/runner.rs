@@ -1,7 +1,7 @@
-//! Starts and controls a process that runs jobs: a gateway, the destination of forwards, or a peer's worker.
+//! Starts and controls a benchmark subprocess: a gateway, the server that forwards post to, or another queue's worker.
 //!
-//! The process first prints its address. Then it may print `ran N FIRST` repeatedly and `all FIRST LAST` once
-//! (`tally.rs`). When it is asked to end, it may print its records.
+//! The subprocess reports on stdout. It first prints its address. It may then print progress lines (`ran N FIRST`) and
+//! one completion line (`all FIRST LAST`), as described in `tally.rs`. On SIGTERM, it may print its job statistics.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -29,18 +29,18 @@ pub(crate) struct Runner {
 /// The progress of a process.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Progress {
-    /// The start of its first job, in microseconds since 1970, or 0 if none started.
+    /// The time when the first job started, in microseconds since the Unix epoch, or 0 if no job has started.
     pub(crate) first: u64,
     /// Whether all jobs were started.
     pub(crate) all: bool,
 }
 
-/// When to give up on a process that does not run all its jobs.
+/// Timeouts for waiting until a process has run all its jobs.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Patience {
-    /// The longest time without another job.
+    /// The longest time to wait without any progress.
     pub(crate) stalled: Duration,
-    /// The longest time in total.
+    /// The overall timeout.
     pub(crate) longest: Duration,
 }
 
@@ -52,7 +52,8 @@ impl Patience {
 }
 
 impl Runner {
-    /// Starts a process. Its log goes to a file in `folder`, and errors quote the end of it.
+    /// Starts a process and redirects its stderr to a log file in `folder`. Errors about the process include the log's
+    /// last lines.
     pub(crate) fn start(mut command: Command, folder: &Path) -> Result<Self, Failed> {
         let log = folder.join(format!("{}.log", uuid::Uuid::new_v4()));
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(std::fs::File::create(&log)?);
@@ -81,7 +82,7 @@ impl Runner {
         }
     }
 
-    /// Waits until all jobs were started or no more are starting.
+    /// Waits until all jobs have started or progress has stalled.
     pub(crate) async fn progress(&mut self, patience: Patience) -> Result<Progress, Failed> {
         let began = Instant::now();
         let mut progress = Progress::default();
@@ -121,7 +122,7 @@ impl Runner {
         self.end().await.map(drop)
     }
 
-    /// Ends the process gracefully and returns its records.
+    /// Stops the process gracefully and returns the job statistics that it prints on exit.
     pub(crate) async fn books(self) -> Result<Books, Failed> {
         let log = self.log.clone();
         serde_json::from_str(&self.end().await?).map_err(|_| failed("printed no results", &log))

@@ -30,7 +30,7 @@ pub(crate) struct Options {
     expected: Expected,
 }
 
-/// The handler's work.
+/// Selects what the benchmark's Rust handler does for each event.
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
 pub(crate) enum Work {
     /// Does no work, but fails for events with the blocked key.
@@ -39,8 +39,8 @@ pub(crate) enum Work {
     Insert,
 }
 
-/// Runs in the `serve` process: prints its addresses as JSON, then the handler's progress, and its records when it is
-/// asked to end.
+/// The entry point of the `serve` subprocess. Prints the listening addresses as JSON, then the handler's progress. On
+/// SIGTERM, prints the job statistics.
 pub(crate) async fn run(options: &Options) -> Result<(), Failed> {
     let config = Config::load(&LoadOptions::of_process(Some(options.config.clone()), Mode::Serve))?;
     telemetry::init(telemetry::Format::Text, &config.log.level)?;
@@ -62,7 +62,7 @@ fn handler(work: Work, options: &Options) -> Handler {
     let hours = |hours: u64| Duration::from_secs(hours * 3600);
     let named = on("github", &["*"]).name("bench").concurrency(options.places);
     let named = if options.lanes {
-        // The blocked key's retry comes later than the end of any run.
+        // Use a retry delay longer than any benchmark, so that a failed job blocks its lane throughout.
         named.order(Order::Lane).ordering_key(&[format!("header:{KEY}")]).retry(&[hours(2)]).block_for(hours(8))
     } else {
         named

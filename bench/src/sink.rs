@@ -1,4 +1,5 @@
-//! `sink`: the destination of forwards. It answers 204 at once and records each request. `/N` is the path of handler N.
+//! `sink`: the HTTP server that forwards post to. It counts each request and responds with 204 at once. Handler number
+//! N posts to `/N`.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -15,7 +16,8 @@ use tokio::net::TcpListener;
 use crate::Failed;
 use crate::tally::{Expected, Tally};
 
-/// Runs in the `sink` process: prints its address, then its progress, and its records when it is asked to end.
+/// The entry point of the `sink` subprocess. Prints the listening address, then progress lines. On SIGTERM, prints the
+/// job statistics.
 pub(crate) async fn run(expected: &Expected) -> Result<(), Failed> {
     let tally = Arc::new(Tally::new(*expected));
     let listener = TcpListener::bind("127.0.0.1:0").await?;

@@ -23,7 +23,7 @@ pub(crate) const SENT: &str = "x-bench-sent";
 /// The key whose events always fail.
 pub(crate) const BLOCKED: &str = "blocked";
 
-/// The expected events.
+/// Describes the events that a benchmark run should deliver, so that missing or reordered events can be detected.
 #[derive(Debug, Clone, Copy, clap::Args)]
 pub(crate) struct Expected {
     /// Number of events.
@@ -43,9 +43,11 @@ pub(crate) struct Expected {
 #[derive(Debug)]
 pub(crate) struct Tally {
     expected: Expected,
-    /// For each handler and event: the microseconds from sending to the first run, plus one. 0 if it never ran.
+    /// The delay from sending to the first run, for each handler and event. Stored as microseconds plus one, so that 0
+    /// means "never ran".
     waited: Vec<AtomicU32>,
-    /// For each ordered handler and key: the number of the event that ran last, plus one.
+    /// The most recently run event for each ordered handler and key. Stored as the event's number plus one, so that 0
+    /// means "none yet".
     last: Vec<AtomicU32>,
     ran: AtomicU64,
     repeated: AtomicU64,
@@ -60,13 +62,13 @@ pub(crate) struct Tally {
 pub(crate) struct Books {
     /// The total number of runs, including repeats.
     pub(crate) ran: u64,
-    /// Pairs of handler and event that never ran.
+    /// The number of expected jobs (one per handler and event) that never ran.
     pub(crate) missing: u64,
     /// Repeated runs of the same event by the same handler.
     pub(crate) repeated: u64,
     /// The number of runs that started after a later event with the same key.
     pub(crate) disordered: u64,
-    /// For each handler, event by event: the microseconds from sending to the first run.
+    /// The delays from sending an event to its first run, in microseconds, ordered by handler and then by event.
     pub(crate) waited: Vec<u32>,
 }
 
@@ -86,7 +88,8 @@ impl Tally {
         }
     }
 
-    /// Counts the start of a job. Other gateways forward events without their number; these are only counted.
+    /// Records that a job started. Other gateways drop the header with the event number, so their jobs are counted but
+    /// not checked for order or duplicates.
     pub(crate) fn starts(&self, handler: usize, headers: &HeaderMap) {
         let now = micros();
         self.first.compare_exchange(0, now, Relaxed, Relaxed).ok();
@@ -111,8 +114,8 @@ impl Tally {
         }
     }
 
-    /// Reports progress on standard output until the process is asked to end: `ran N` while it goes on, and
-    /// `all FIRST LAST` with the times of the first and the last run when everything ran.
+    /// Prints progress to stdout until SIGTERM. Prints `ran N FIRST` while jobs are running, and `all FIRST LAST` once
+    /// all have run. `N` is the number of runs, and `FIRST` and `LAST` are the start times of the first and last run.
     pub(crate) async fn report(&self) -> Result<(), Failed> {
         let mut terminate = signal(SignalKind::terminate())?;
         let mut beat = tokio::time::interval(Duration::from_millis(200));

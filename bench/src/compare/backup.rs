@@ -17,7 +17,8 @@ use crate::{Failed, documents};
 const RATE: u32 = 20;
 const HANDLERS: usize = 2;
 
-/// Runs for a third of `length` without a snapshot, then holds one for `length`.
+/// Measures the gateway in two phases: for `length / 3` without a database snapshot, then for `length` with a snapshot
+/// open.
 pub(crate) async fn run(stage: &Stage<'_>, length: Duration) -> Result<Outcome, Failed> {
     let part = length / 3;
     let events = (f64::from(RATE) * (part * 4).as_secs_f64()) as usize;

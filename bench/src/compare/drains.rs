@@ -8,7 +8,7 @@ use super::race::{Entrant, Runs};
 use super::stage::Stage;
 use crate::tally::Expected;
 
-/// Hookgate with a handler that does nothing, for jobs outside lanes.
+/// Configures hookgate with a no-op handler and unordered jobs.
 fn unordered(name: &'static str, stage: &Stage<'_>) -> Entrant {
     Entrant { name, backlog: "unordered".to_owned(), runs: Runs::Hookgate(Hookgate::idle_handler(stage.jobs, 0)) }
 }
@@ -23,7 +23,7 @@ fn node(name: &'static str, queue: Queue) -> Entrant {
     Entrant { name, backlog: format!("{}_{}", name.replace('-', "_"), queue.queues), runs: Runs::Node(queue) }
 }
 
-/// Adds the peers, except in a smoke run, because they would have to be installed.
+/// Adds the competing systems (`peers`) to the list. Smoke runs skip them to avoid installing them.
 fn with_peers(stage: &Stage<'_>, mut entrants: Vec<Entrant>, peers: Vec<Entrant>) -> Vec<Entrant> {
     if !stage.smoke {
         entrants.extend(peers);
@@ -40,15 +40,15 @@ pub(crate) fn lanes(stage: &Stage<'_>, keys: usize) -> Vec<Entrant> {
     with_peers(stage, vec![in_lanes("hookgate", stage, keys), unordered("unordered", stage)], peers)
 }
 
-/// A backlog behind a blocked key: its first job waits for its retry, and `blocked` jobs of that key were received
-/// before all others.
+/// Compares a normal backlog with a backlog in which one ordering key is blocked by a job that awaits a retry. That key
+/// has `blocked` jobs, all at the front of the queue.
 pub(crate) fn blocked(stage: &Stage<'_>, blocked: usize) -> Vec<Entrant> {
     let free = in_lanes("unblocked", stage, 20_000);
     let behind = Hookgate { blocked, ..Hookgate::idle_handler(stage.jobs, 20_000.min(stage.jobs)) };
     vec![Entrant { name: "hookgate", backlog: "blocked".to_owned(), runs: Runs::Hookgate(behind) }, free]
 }
 
-/// Each job makes one small insert in its own transaction.
+/// Returns the systems for the scenario in which each job makes one small insert in its own transaction.
 pub(crate) fn transaction(stage: &Stage<'_>) -> Vec<Entrant> {
     let inserting =
         Hookgate { handlers: Handlers::Rust { work: "insert", lanes: false }, ..Hookgate::idle_handler(stage.jobs, 0) };

@@ -62,7 +62,7 @@ async fn flow(stage: &Stage<'_>, stream: Stream) -> Result<Flowed, Failed> {
     Ok(Flowed { drained, piled })
 }
 
-/// `both`: receives at half the highest rate, and handles the events meanwhile.
+/// The `both` scenario: the gateway receives events at half of its maximum ingest rate while it also runs their jobs.
 pub(crate) async fn both(stage: &Stage<'_>, rounds: usize) -> Result<Outcome, Failed> {
     let stream = half_load(stage).await?;
     let mut outcome = Outcome { name: "both", ..Outcome::default() };
@@ -70,7 +70,7 @@ pub(crate) async fn both(stage: &Stage<'_>, rounds: usize) -> Result<Outcome, Fa
     for _ in 0..rounds {
         let flowed = flow(stage, stream).await?;
         check(&mut outcome, false, &flowed.drained);
-        // Up to one second's events may still be in progress.
+        // Allow one second's worth of unfinished jobs, since the latest events may still be in progress.
         let found =
             format!("{} jobs were unfinished after the last of {:.0} events a second", flowed.piled, stream.rate);
         outcome.check("no backlog builds up", flowed.piled as f64 <= stream.rate, found);

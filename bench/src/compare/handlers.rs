@@ -1,5 +1,5 @@
-//! `handlers`: checks that many forwards with default settings get all events, and that several ordered ones drain a
-//! backlog.
+//! The `handlers` scenario: checks that a gateway with many forwards at default settings delivers every event to each
+//! of them. Also checks that several ordered forwards can drain a backlog.
 
 use super::hookgate::{Handlers, Hookgate, Program};
 use super::outcome::{Outcome, Side};
@@ -9,8 +9,8 @@ use crate::feed::Feed;
 use crate::tally::Expected;
 use crate::{Failed, documents};
 
-/// Describes a gateway with `count` forwards. The first `ordered` of them run in lanes by the provider's own keys, one
-/// key per document.
+/// Describes a gateway with `count` forwards. The first `ordered` of them order events by the provider's default key,
+/// which differs for each sample payload.
 fn forwards(count: usize, ordered: usize, events: usize) -> Hookgate {
     Hookgate {
         program: Program::Ours,

@@ -20,10 +20,10 @@ const SECRET: &str = "BENCH_SECRET";
 pub(crate) const UNFINISHED: &str = "select count(*) from hookgate.jobs";
 const DEAD: &str = "select count(*) from hookgate.dead";
 
-/// The binary that runs.
+/// The hookgate binary to benchmark.
 #[derive(Debug, Clone)]
 pub(crate) enum Program {
-    /// This build, as part of the bench program. Only this one can contain Rust handlers.
+    /// The hookgate that is compiled into this program. No other variant supports Rust handlers.
     Ours,
     /// Another `hookgate` binary.
     Other(PathBuf),
@@ -34,8 +34,8 @@ pub(crate) enum Program {
 pub(crate) enum Handlers {
     /// A single Rust handler. `work` is the value of `--handler`, and `lanes` says whether its jobs are ordered.
     Rust { work: &'static str, lanes: bool },
-    /// Forwards to the paths `/0`, `/1`, … of one destination. The first `ordered` run in lanes. All other settings
-    /// keep their defaults, except `places` if it is given.
+    /// `count` forward handlers that post to `/0`, `/1`, … on one server. The first `ordered` of them deliver in order.
+    /// `places` overrides their concurrency, and all other settings keep their defaults.
     Forwards { count: usize, ordered: usize, places: Option<usize> },
 }
 
@@ -115,7 +115,8 @@ impl Hookgate {
         self.declare(stage, database).await?;
         if self.blocked > 0 {
             self.receive(stage, database, Feed { blocked: true, ..Feed::of(self.blocked) }).await?;
-            // The first job fails once. Stopping waits until the failure is recorded.
+            // Block the lane by running a worker until the first job fails. `stop` waits until that failure is
+            // recorded.
             let only_it = Self { expected: Expected { events: 0, ..self.expected }, ..self.clone() };
             let mut running = only_it.start(stage, database, r#"["worker"]"#).await?;
             running.progress(stage).await?;
@@ -229,7 +230,8 @@ impl Hookgate {
         Ok(command)
     }
 
-    /// Writes the configuration. Forwards post to the address `to`. Without it they are only declared.
+    /// Writes the gateway's configuration file. Forwards post to the address `to`, which can be omitted if they will be
+    /// registered but not run.
     fn configure(&self, stage: &Stage<'_>, database: &str, roles: &str, to: Option<&str>) -> Result<PathBuf, Failed> {
         let mut toml = format!(
             "[server]\ningest = \"127.0.0.1:0\"\noperator = \"127.0.0.1:0\"\nroles = {roles}\n\
@@ -258,7 +260,7 @@ impl Hookgate {
 }
 
 impl Running {
-    /// Waits until all jobs were started or no more are starting.
+    /// Waits until all jobs have started or progress has stalled.
     pub(crate) async fn progress(&mut self, stage: &Stage<'_>) -> Result<Progress, Failed> {
         self.sink.as_mut().unwrap_or(&mut self.gateway).progress(stage.patience).await
     }
@@ -269,7 +271,8 @@ impl Running {
         if let Some(sink) = self.sink { sink.stop().await } else { Ok(()) }
     }
 
-    /// Stops both, and returns the records of the process that ran the jobs.
+    /// Stops the gateway and the sink (the server that forwards post to). Returns the job statistics of the sink, or of
+    /// the gateway if there is no sink.
     pub(crate) async fn books(self) -> Result<Books, Failed> {
         match self.sink {
             Some(sink) => {

@@ -14,7 +14,7 @@ pub(crate) async fn run(stage: &Stage<'_>, rounds: usize) -> Result<Outcome, Fai
     ingest::prepare(postgres, false, if stage.smoke { 1 } else { 3 }).await?;
     let (mut ours, mut theirs, mut qhooks) = (Vec::new(), Vec::new(), Ok(Vec::new()));
     for round in 0..rounds {
-        // The order is reversed after each round, so a machine that slows down or speeds up affects all sides.
+        // Reverse the order in every other round, so that drift in the machine's speed does not favour one system.
         let order = if round % 2 == 0 { [0, 1, 2] } else { [2, 1, 0] };
         for side in order {
             match (side, &mut qhooks) {
@@ -33,7 +33,7 @@ pub(crate) async fn run(stage: &Stage<'_>, rounds: usize) -> Result<Outcome, Fai
     if !stage.smoke {
         outcome.beside("qhook", qhooks.map_or_else(Side::skipped, |rates| Side::rates(UNIT, rates)));
     }
-    // `ingest::ingest` has already failed if this is not true.
+    // Always passes: `ingest::ingest` makes this check itself and returns an error on a mismatch.
     outcome.check("exactly the acknowledged requests are stored", true, "");
     Ok(outcome)
 }

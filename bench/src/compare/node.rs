@@ -8,7 +8,7 @@ use crate::Failed;
 use crate::peers::Peers;
 use crate::runner::Runner;
 
-/// A queue, and the query that counts its unfinished jobs.
+/// A Node.js job queue to benchmark, with the SQL query that counts its unfinished jobs.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Queue {
     script: &'static str,
@@ -49,7 +49,7 @@ impl Queue {
         let mut worker = Runner::start(self.command("work", stage, "leg").await?, stage.folder())?;
         worker.line().await?;
         let progress = worker.progress(stage.peers).await?;
-        // If the worker did not start all its jobs, don't wait any longer.
+        // If the worker did not start all its jobs, the queue won't empty, so don't wait for that.
         let patience = if progress.all { stage.peers } else { stage.peers.over() };
         let emptied = emptied(&pool, self.unfinished, 0, patience).await?;
         worker.stop().await?;

@@ -34,7 +34,7 @@ pub(crate) struct Side {
     pub(crate) spread: Option<Spread>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) rounds: Vec<f64>,
-    /// Further figures. Their names contain the unit.
+    /// Additional measurements by name. Each name includes the unit, as in `p99_ms`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) figures: BTreeMap<String, f64>,
     /// The reason why this system was skipped, if it was.
@@ -72,13 +72,13 @@ pub(crate) struct Outcome {
     pub(crate) name: &'static str,
     pub(crate) ours: Side,
     pub(crate) peers: BTreeMap<&'static str, Side>,
-    /// Our figure divided by each peer's, for each round.
+    /// The ratio of hookgate's result to each competing system's result, summarised over all rounds.
     pub(crate) ratios: BTreeMap<&'static str, Spread>,
     pub(crate) checks: Vec<Check>,
 }
 
 impl Outcome {
-    /// Adds a peer, and the ratio of our figures to its figures.
+    /// Adds the results of a competing system, and computes the ratio of hookgate's results to them.
     pub(crate) fn beside(&mut self, name: &'static str, peer: Side) {
         let ratios: Vec<f64> = self.ours.rounds.iter().zip(&peer.rounds).map(|(ours, theirs)| ours / theirs).collect();
         if !ratios.is_empty() {
@@ -87,7 +87,7 @@ impl Outcome {
         self.peers.insert(name, peer);
     }
 
-    /// Records a check. Over several rounds, it passes only if it passes in each.
+    /// Records the result of a validity check. A check that is repeated in several rounds fails if any round fails.
     pub(crate) fn check(&mut self, name: &'static str, ok: bool, found: impl Into<String>) {
         let found = if ok { String::new() } else { found.into() };
         match self.checks.iter_mut().find(|check| check.name == name) {

@@ -17,19 +17,20 @@ use crate::runner::Runner;
 use crate::tally::Expected;
 use crate::{Failed, documents, load};
 
-/// The path on which qhook receives.
+/// The URL path of qhook's webhook endpoint.
 const PATH: &str = "/webhooks/github";
 const LONGEST_FILL: Duration = Duration::from_secs(180);
 const UNFINISHED: &str = "select count(*) from jobs where status <> 'completed'";
 
-/// Resets jobs to their state after recording. This is needed because qhook can't run without handling jobs.
+/// SQL that resets qhook's jobs to never attempted. qhook has no receive-only mode, so it already runs jobs while the
+/// backlog is being created.
 const AFRESH: [&str; 2] = [
     "update jobs set status = 'available', attempt = 0, started_at = null, completed_at = null, last_error = null, \
      scheduled_at = created_at",
     "truncate job_attempts",
 ];
 
-/// The action of qhook for each event.
+/// Selects how qhook handles each event.
 #[derive(Debug, Clone, Copy)]
 enum Takes<'a> {
     /// Posts the event to this address.
@@ -93,8 +94,8 @@ pub(crate) async fn take_in(stage: &Stage<'_>, connections: usize, seconds: u64)
 pub(crate) async fn fill(stage: &Stage<'_>, database: &str) -> Result<(), Failed> {
     stage.create(database).await?;
     let (qhook, address) = start(stage, database, Takes::Posted("127.0.0.1:9")).await?;
-    // qhook waits for a second connection of its pool while it records an event. So too many concurrent senders exhaust
-    // the pool and deadlock qhook.
+    // Use few senders. qhook needs two pooled database connections to record an event, so many concurrent requests
+    // exhaust its pool and deadlock it.
     let feed = Feed { connections: 4, ..Feed::of(stage.jobs) };
     tokio::time::timeout(LONGEST_FILL, feed.send_to(address, PATH))
         .await
@@ -114,7 +115,7 @@ pub(crate) async fn drain(stage: &Stage<'_>, backlog: &str) -> Result<Drained, F
     let pool = stage.connect("leg").await?;
     let expected = Expected { events: stage.jobs, keys: 0, handlers: 1, ordered: 0 };
     let (mut sink, to) = sink(stage, &expected).await?;
-    // Each job has its own copy of the address.
+    // qhook stores the destination URL in each job, so point all jobs at the new destination.
     sqlx::query("update jobs set url = $1").bind(format!("http://{to}/0")).execute(&pool).await?;
     sqlx::query("vacuum (analyze) jobs").execute(&pool).await?;
     let (qhook, _) = start(stage, "leg", Takes::Posted(&to)).await?;

@@ -52,7 +52,8 @@ impl Entrant {
     }
 }
 
-/// Runs all sides; the first one is ours. A peer that can't run is skipped with the reason.
+/// Benchmarks all entrants, starting with hookgate. A competing system that can't run is skipped, and the reason is
+/// reported.
 pub(crate) async fn race(
     stage: &Stage<'_>,
     rounds: usize,
@@ -68,7 +69,7 @@ pub(crate) async fn race(
     }
     let mut outcome = Outcome { name, ..Outcome::default() };
     for round in 0..rounds {
-        // The order is reversed after each round, so a machine that slows down or speeds up affects all sides.
+        // Reverse the order in every other round, so that drift in the machine's speed does not favour one system.
         let order: Vec<usize> =
             if round % 2 == 0 { (0..lanes.len()).collect() } else { (0..lanes.len()).rev().collect() };
         for at in order {

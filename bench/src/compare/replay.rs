@@ -26,7 +26,7 @@ const LIVE: usize = 20;
 const PLACES: u64 = 10;
 const WORK: &str = r#"["worker", "operator"]"#;
 
-/// Replays the deliveries of a backlog.
+/// Runs the `replay` scenario, which replays stored deliveries while live events arrive.
 pub(crate) async fn run(stage: &Stage<'_>) -> Result<Outcome, Failed> {
     let (calm, rate) = if stage.smoke { (1, 100) } else { (30, 1000) };
     let (stored, live) = (stage.jobs, LIVE * (calm + stage.jobs / rate));

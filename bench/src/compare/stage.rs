@@ -15,7 +15,7 @@ use crate::postgres::Postgres;
 use crate::runner::Patience;
 use crate::tally::micros;
 
-/// The server, and the settings of all runs.
+/// The Postgres server and the settings that all benchmark runs share.
 #[derive(Debug)]
 pub(crate) struct Stage<'a> {
     pub(crate) postgres: &'a Postgres,
@@ -24,12 +24,13 @@ pub(crate) struct Stage<'a> {
     /// The number of jobs that each system may run concurrently.
     pub(crate) places: usize,
     pub(crate) patience: Patience,
-    /// The time limits for peers. For a slower peer, the rate is computed from the jobs it finished in this time.
+    /// The time limits for competing systems. If a system runs out of time, its rate is computed from the jobs that it
+    /// finished.
     pub(crate) peers: Patience,
     pub(crate) smoke: bool,
 }
 
-/// The state when a backlog stopped shrinking or was empty.
+/// The result of waiting for a backlog to drain. The wait also ends if the backlog stops shrinking.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Emptied {
     /// The time of the last count, in microseconds since the Unix epoch.
@@ -50,7 +51,7 @@ impl Stage<'_> {
         self.run(&format!("create database {database}")).await
     }
 
-    /// Creates a copy and writes a checkpoint, so that every run starts in the same state.
+    /// Copies a database and forces a checkpoint, so that every run starts in the same state.
     pub(crate) async fn copy(&self, original: &str, copy: &str) -> Result<(), Failed> {
         self.remove(copy).await?;
         self.run(&format!("create database {copy} template {original}")).await?;
@@ -72,7 +73,8 @@ impl Stage<'_> {
         Ok(PgPoolOptions::new().max_connections(1).connect(&self.postgres.url_of(database)?).await?)
     }
 
-    /// Vacuums a finished backlog, so that it has the statistics and the visibility map that autovacuum would create.
+    /// Vacuums and analyzes a newly filled database, so that it has the statistics and the visibility map that
+    /// autovacuum would create.
     pub(crate) async fn settle(&self, database: &str) -> Result<(), Failed> {
         let pool = self.connect(database).await?;
         sqlx::query("vacuum (analyze)").execute(&pool).await?;

@@ -1,4 +1,5 @@
-//! The baseline of `drain-tx`: pgbench makes the same insert and deletes the job's row, one job per transaction.
+//! The baseline for the `drain-tx` scenario. In each transaction, pgbench deletes one job row and makes the same insert
+//! as hookgate's benchmark handler.
 
 use super::hookgate::Drained;
 use super::stage::Stage;
@@ -10,7 +11,7 @@ pub(crate) const DONE: &str = "create table public.bench_done (id uuid primary k
 
 const TO_DO: &str = "create table public.bench_to_do (id bigint primary key, event uuid not null)";
 
-/// Runs a job in a single statement, so that it takes one round trip. Each client has its own job numbers.
+/// A pgbench script that runs a job in one statement, and so in one round trip. No two clients use the same job id.
 const ONE: &str = r"\set n :n + 1
 \set id :n * :clients + :client_id
 with gone as (delete from public.bench_to_do where id = :id returning event)
