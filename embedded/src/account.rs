@@ -10,7 +10,8 @@ use tokio::process::Command;
 
 use super::EmbeddedError;
 
-/// Environment variables that would mislead libpq and the server's programs.
+/// Environment variables that are removed before running a Postgres program, because they could point it at the wrong
+/// server or change its options.
 const STRAY: &[&str] =
     &["PGDATA", "PGHOST", "PGHOSTADDR", "PGPORT", "PGUSER", "PGDATABASE", "PGOPTIONS", "PGSERVICE", "PGCTLTIMEOUT"];
 
@@ -19,7 +20,7 @@ const STRAY: &[&str] =
 pub(super) struct Account {
     pub(super) uid: u32,
     pub(super) gid: u32,
-    /// The gateway runs as root and must switch to this user.
+    /// Whether the gateway runs as root, and so must start Postgres' programs as this other user.
     pub(super) switch: bool,
 }
 
@@ -84,7 +85,7 @@ impl Account {
     }
 }
 
-/// Runs a program to its end. A failed start or exit status is an error that carries the program's output.
+/// Runs a program to completion. If it can't start or exits with a failure, returns an error that includes its output.
 pub(super) async fn run(mut command: Command) -> Result<Output, EmbeddedError> {
     let program = command.as_std().get_program().to_string_lossy().into_owned();
     let output = match command.output().await {
@@ -100,8 +101,8 @@ pub(super) async fn run(mut command: Command) -> Result<Output, EmbeddedError> {
     Err(EmbeddedError::Program { program, output: if said.is_empty() { output.status.to_string() } else { said } })
 }
 
-/// Runs the program `id` instead of reading `/etc/passwd`, so that users from directory services and on macOS are found
-/// too.
+/// Looks up a user's uid or gid by running `id`. Reading `/etc/passwd` would miss users from directory services and on
+/// macOS.
 async fn id(what: &str, user: &str) -> Option<u32> {
     let output = Command::new("id").args([what, user]).stderr(Stdio::null()).output().await.ok()?;
     String::from_utf8(output.stdout).ok()?.trim().parse().ok()

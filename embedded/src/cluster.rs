@@ -33,8 +33,9 @@ fn is_empty_or_missing(path: &Path) -> bool {
     }
 }
 
-/// Runs initdb in a sibling folder, then renames it. After a crash the next start removes the unfinished sibling. The
-/// sibling gets a new name each time, because the initdb of a killed gateway may still write to the old one.
+/// Creates the cluster by running initdb in a temporary folder and renaming that folder into place. After a crash, the
+/// next start removes the temporary folder. Its name is unique, because a killed gateway's initdb may still be writing
+/// to an earlier folder.
 pub(super) async fn create(folder: &Folder, binaries: &Binaries, account: Account) -> Result<(), EmbeddedError> {
     remove_unfinished(folder);
     let fresh = folder.path().join(format!("{UNFINISHED}{}", uuid::Uuid::now_v7().simple()));
@@ -44,8 +45,8 @@ pub(super) async fn create(folder: &Folder, binaries: &Binaries, account: Accoun
     tracing::info!(folder = %folder.path().display(), postgres = binaries.major(), "creating the embedded Postgres cluster");
     let mut initdb = account.command(&binaries.program("initdb"));
     initdb.arg("-D").arg(&fresh).args(["-U", NAME, "-E", "UTF8", "--locale=C"]);
-    // The socket's private folder controls access. The server does not listen on TCP, and rejects clients if an
-    // operator turns TCP on.
+    // Trust local connections, because the Unix socket is in a private folder. Reject TCP connections, in case an
+    // operator enables TCP.
     initdb.args(["--auth-local=trust", "--auth-host=reject"]);
     run(initdb).await?;
     include_settings(&fresh.join("postgresql.conf"))?;
@@ -59,7 +60,8 @@ pub(super) async fn create(folder: &Folder, binaries: &Binaries, account: Accoun
 fn remove_unfinished(folder: &Folder) {
     for entry in fs::read_dir(folder.path()).into_iter().flatten().flatten() {
         if entry.file_name().to_string_lossy().starts_with(UNFINISHED) {
-            // Its initdb may still be adding files. Leftovers are removed the next time a cluster is created.
+            // Ignore errors: an orphaned initdb may still be writing to this folder. Removal is retried the next time a
+            // cluster is created.
             let _ = fs::remove_dir_all(entry.path());
         }
     }
@@ -84,7 +86,7 @@ async fn create_database(cluster: &Path, binaries: &Binaries, account: Account) 
     command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
     let mut child = command.spawn().map_err(|error| failed(error.to_string()))?;
     if let Some(mut stdin) = child.stdin.take() {
-        // A write fails if the server has ended already. Its exit status, checked below, says why.
+        // Ignore write errors. They mean that Postgres has already exited, which the status check below reports.
         let _ = stdin.write_all(format!("create database {NAME}\n").as_bytes()).await;
     }
     let output = child.wait_with_output().await.map_err(|error| failed(error.to_string()))?;

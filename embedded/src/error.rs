@@ -16,11 +16,11 @@ pub enum EmbeddedError {
          or set `database.url` to a Postgres that already runs"
     )]
     NoServer {
-        /// The accepted versions, in words.
+        /// A description of the acceptable Postgres versions.
         wanted: String,
         /// The places that were searched, and the unsuitable servers found there.
         looked: String,
-        /// Why the download did not help.
+        /// The reason why no server could be downloaded.
         fetch: String,
     },
 
@@ -33,13 +33,13 @@ pub enum EmbeddedError {
     WrongVersion {
         /// The data folder.
         folder: PathBuf,
-        /// The major version that made it.
+        /// The Postgres major version that created the data folder.
         needs: u32,
         /// The servers found, or why there are none.
         found: String,
     },
 
-    /// Neither the wanted folder nor the fallback can be reached by the server's user.
+    /// The OS user that runs Postgres cannot access the data folder that was chosen (configured or fallback).
     #[error(
         "Postgres refuses to run as root, and its user (uid {uid}) cannot enter {parent}, which is above \
          the data folder {folder}. Choose a data folder that user can reach, or run hookgate as another user"
@@ -47,7 +47,7 @@ pub enum EmbeddedError {
     Unreachable {
         /// The data folder that was tried last.
         folder: PathBuf,
-        /// A folder above it that the server's user cannot enter.
+        /// The ancestor of the data folder that the server's user cannot enter.
         parent: PathBuf,
         /// The user the server would run as.
         uid: u32,
@@ -68,20 +68,20 @@ pub enum EmbeddedError {
     ForeignOwner {
         /// The file or folder.
         path: PathBuf,
-        /// The uid that owns it.
+        /// The uid of the path's actual owner.
         owner: u32,
-        /// The uid that should own it.
+        /// The uid that Postgres runs as, which should own the path.
         uid: u32,
     },
 
-    /// The socket folder can be entered by others, or is not a folder.
+    /// The socket folder is accessible to other users, or is not a folder.
     #[error("the socket folder {path} is not a private folder (mode 0700); remove it and start again")]
     NotPrivate {
         /// The socket folder.
         path: PathBuf,
     },
 
-    /// The cluster's folder holds other files.
+    /// The cluster folder is not empty, but does not contain a Postgres cluster.
     #[error(
         "{path} holds files but no Postgres cluster (PG_VERSION is missing); move it away or choose another data folder"
     )]
@@ -90,7 +90,7 @@ pub enum EmbeddedError {
         path: PathBuf,
     },
 
-    /// A program of the server failed.
+    /// A Postgres program, such as `initdb`, failed.
     #[error("{program} failed: {output}")]
     Program {
         /// The program.
@@ -99,7 +99,7 @@ pub enum EmbeddedError {
         output: String,
     },
 
-    /// A server process runs on the folder but cannot be used.
+    /// A Postgres server is already running for this cluster, but connecting to it fails.
     #[error(
         "a Postgres server (pid {pid}) runs on {folder} but does not answer on its socket: {reason}. \
          Stop it (`kill -TERM {pid}`) and start again"

@@ -27,7 +27,7 @@ const DISTRIBUTIONS: &[(&str, &str, &str)] = &[
     ("/usr/local", "pgsql", "bin"), // built from source
 ];
 
-/// A folder with a server that the server's user can run.
+/// A Postgres installation: a folder of binaries that the server's OS user can execute.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Binaries {
     folder: PathBuf,
@@ -63,7 +63,7 @@ pub(super) async fn obtain(
     if let Some(chosen) = choose(&found, needed) {
         return Ok(chosen);
     }
-    // If the user configured a folder, never download a server instead.
+    // Never download a server if the user set `pg_bin`, even if that folder has no usable server.
     let fetch = match options.fetch && options.pg_bin.is_none() {
         true => match download(folder, account, needed).await {
             Ok(fetched) => return Ok(fetched),
@@ -74,7 +74,8 @@ pub(super) async fn obtain(
     Err(refusal(folder, options.pg_bin.as_deref(), &found, needed, fetch))
 }
 
-/// The newest supported server. An existing cluster can be run only by its own major version.
+/// Picks the newest supported Postgres installation. If a cluster already exists, only its major version (`needed`) is
+/// accepted.
 fn choose(found: &[Binaries], needed: Option<u32>) -> Option<Binaries> {
     let fits = |candidate: &&Binaries| match needed {
         Some(major) => candidate.major == major,
@@ -145,7 +146,7 @@ fn major_in(version: &str) -> Option<u32> {
 
 async fn places(folder: &Folder) -> Vec<PathBuf> {
     let mut places = Vec::new();
-    // The shell walks the PATH, so that this module reads no environment.
+    // Let the shell search `PATH`, so that this module does not have to read environment variables.
     for line in ["command -v postgres", "pg_config --bindir"] {
         let mut shell = tokio::process::Command::new("sh");
         shell.args(["-c", line]);
@@ -163,8 +164,8 @@ async fn places(folder: &Folder) -> Vec<PathBuf> {
     places
 }
 
-/// Returns `path` if it is a folder, or else the folder that contains the program. Links are followed, because the
-/// other programs may not be beside the link.
+/// Returns `path` if it is a folder, or else its parent. Symlinks are resolved first, because a symlink to `postgres`
+/// may not be in the same folder as `initdb` and `pg_ctl`.
 fn bin_folder(path: &str) -> Option<PathBuf> {
     let real = fs::canonicalize(path).ok()?;
     if real.is_dir() { Some(real) } else { real.parent().map(Path::to_owned) }

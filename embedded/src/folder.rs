@@ -1,4 +1,5 @@
-//! Chooses the data folder: the wanted one, or the fallback when the server's user cannot reach it.
+//! Chooses the data folder. If the OS user that runs Postgres cannot access the configured folder, a fallback folder is
+//! used.
 
 use std::fs::{self, Metadata};
 use std::io::ErrorKind;
@@ -85,7 +86,8 @@ fn has_cluster(folder: &Path) -> bool {
     cluster_in(folder).join("PG_VERSION").exists()
 }
 
-/// Leaves an existing folder as it is (it may be a mount). A new folder belongs to the server's user.
+/// Creates the folder and makes the server's user its owner. An existing folder is left unchanged, because it may be a
+/// mount point.
 fn make(folder: &Path, account: Account) -> Result<(), EmbeddedError> {
     if folder.is_dir() {
         return Ok(());
@@ -94,13 +96,14 @@ fn make(folder: &Path, account: Account) -> Result<(), EmbeddedError> {
     account.own(folder, 0o700)
 }
 
-/// Makes a path absolute and follows links as far as the path exists, so that every parent checked is a real one.
+/// Makes a path absolute and resolves symlinks in the part that exists, so that permission checks see the real parent
+/// folders.
 fn resolve(path: &Path) -> Result<PathBuf, EmbeddedError> {
     let absolute = std::path::absolute(path).map_err(EmbeddedError::io("resolve the path", path))?;
     let existing = absolute.ancestors().find(|ancestor| ancestor.exists()).unwrap_or(Path::new("/"));
     let real = existing.canonicalize().map_err(EmbeddedError::io("inspect", existing))?;
     let rest = absolute.strip_prefix(existing).unwrap_or(Path::new(""));
-    // Joining an empty rest would add a trailing slash.
+    // Don't join an empty `rest`, because that would add a trailing slash.
     Ok(if rest.as_os_str().is_empty() { real } else { real.join(rest) })
 }
 
@@ -125,8 +128,8 @@ impl Bits {
     }
 }
 
-/// Applies the kernel's rule: the first class that matches (owner, group, others) decides, even if a later one would
-/// allow more.
+/// Returns whether `account` has execute permission on a folder. As in the kernel, only the first matching class
+/// (owner, group, others) counts, even if a later class allows more.
 fn may_enter(bits: &Bits, account: Account) -> bool {
     let search = match () {
         () if bits.uid == account.uid => 0o100,

@@ -41,19 +41,19 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest time between two attempts to start the server.
 const MAX_RESTART_DELAY: Duration = Duration::from_secs(60);
 
-/// The only role and the only database of the embedded server.
+/// The name of both the database and the role that hookgate uses on the embedded server.
 const NAME: &str = "hookgate";
 
 /// How to run the embedded server.
 #[derive(Debug, Clone)]
 pub struct Options {
-    /// The wanted data folder. It is created if missing.
+    /// The preferred data folder. It is created if missing.
     pub data: PathBuf,
     /// The folder that holds `postgres`, `initdb` and `pg_ctl`. If set, no other place is searched.
     pub pg_bin: Option<PathBuf>,
     /// Whether a server may be downloaded when none is installed.
     pub fetch: bool,
-    /// The data folder to use when the gateway runs as root and the server's user cannot reach the wanted one.
+    /// The data folder to use when the gateway runs as root and the OS user that runs Postgres cannot access `data`.
     pub fallback: PathBuf,
     durable: bool,
 }
@@ -125,7 +125,8 @@ impl Embedded {
         Ok(Self { folder, binaries, account, socket: running.socket, port: running.port, durable, attached, in_use })
     }
 
-    /// Starts the server again whenever it has ended, until the future is dropped. No other process supervises it.
+    /// Returns a future that restarts Postgres whenever it exits, since no other process supervises it. Drop the future
+    /// to stop supervising.
     pub fn keep(&self) -> impl Future<Output = ()> + Send + 'static {
         let (durable, folder, binaries, account) =
             (self.durable, self.folder.clone(), self.binaries.clone(), self.account);
@@ -149,7 +150,7 @@ impl Embedded {
         connect_options(&self.socket, self.port)
     }
 
-    /// The absolute path of the data folder in use. It differs from the wanted one after a fallback.
+    /// Returns the absolute path of the data folder in use, which is either the configured folder or the fallback.
     pub fn data_folder(&self) -> &Path {
         self.folder.path()
     }
@@ -174,8 +175,8 @@ impl Embedded {
     }
 }
 
-/// `PgConnectOptions` reads `PGHOST`, `PGUSER` and similar variables. Each value is set here, so that a stray variable
-/// can't lead the gateway to another server.
+/// Builds the connection options. Each value is set explicitly, because `PgConnectOptions` would otherwise use
+/// environment variables such as `PGHOST` and might connect to another server.
 fn connect_options(socket: &Path, port: u16) -> PgConnectOptions {
     PgConnectOptions::new_without_pgpass()
         .socket(socket)

@@ -1,4 +1,4 @@
-//! The two lock files. The header of `lib.rs` says what each is for.
+//! File locks that coordinate gateways sharing a data folder. `lib.rs` explains the two lock files.
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::path::Path;
@@ -18,12 +18,12 @@ pub(super) async fn shared(path: &Path) -> Result<File, EmbeddedError> {
     acquire(path, File::try_lock_shared).await
 }
 
-/// Releases our share of the lock and returns whether no other process holds one.
+/// Releases this process's shared lock, and returns `true` if no other process holds the lock.
 pub(super) fn is_last(held: &File) -> bool {
     held.unlock().is_ok() && held.try_lock().is_ok()
 }
 
-/// Polls, because a blocking lock call would occupy a thread that can't be cancelled when the start is given up.
+/// Acquires a file lock by polling. A blocking call would tie up a thread even after startup is cancelled.
 async fn acquire(path: &Path, take: fn(&File) -> Result<(), TryLockError>) -> Result<File, EmbeddedError> {
     let file = OpenOptions::new()
         .create(true)

@@ -15,9 +15,10 @@ use super::find::Binaries;
 use super::folder::Folder;
 use super::{EmbeddedError, connect_options, lock, settings, socket};
 
-/// Crash recovery replays up to `max_wal_size` of WAL, which takes minutes on slow disks.
+/// The timeout for starting Postgres. Crash recovery replays up to `max_wal_size` of WAL, which takes minutes on slow
+/// disks.
 const START_LIMIT: Duration = Duration::from_secs(600);
-/// The server may first write a checkpoint of all dirty pages.
+/// The timeout for stopping Postgres, which may have to write all dirty pages in a checkpoint first.
 const STOP_LIMIT: Duration = Duration::from_secs(300);
 /// How long a running server may refuse connections before the start fails.
 const ANSWER_LIMIT: Duration = Duration::from_secs(60);
@@ -25,11 +26,11 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(60);
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
 /// SQLSTATE of a server that is starting, recovering or shutting down.
 const CANNOT_CONNECT_NOW: &str = "57P03";
-/// How long to wait for the remaining processes of a killed server to exit. Its backends notice its death at their next
-/// wait and keep its shared memory until then.
+/// How long to wait for the backend processes of a killed Postgres server to exit. They don't notice the kill at once,
+/// and they hold the server's shared memory until they do.
 const LEFTOVER_LIMIT: Duration = Duration::from_secs(15);
 const RETRY: Duration = Duration::from_millis(100);
-/// A log file larger than this is renamed when the server starts. While the server runs, the log only grows.
+/// The size above which the log file is rotated. Rotation happens only at server start.
 const LOG_BYTES: u64 = 16 * 1024 * 1024;
 
 /// A server process, as its `postmaster.pid` describes it.
@@ -40,8 +41,8 @@ pub(super) struct Running {
     pub(super) socket: PathBuf,
 }
 
-/// Returns when the server accepts connections. The flag is true if the server was already running. The caller holds
-/// the starting lock.
+/// Starts Postgres unless it is already running, and waits until it accepts connections. The returned flag is true if
+/// it was already running. The caller must hold `starting.lock`.
 pub(super) async fn start_or_attach(
     durable: bool,
     folder: &Folder,
@@ -61,7 +62,8 @@ pub(super) async fn start_or_attach(
             Ok(()) => return Ok((running, !started)),
             Err(refusal) => refusal,
         };
-        // The server may be shutting down. Then its pid disappears, and the next round starts it again.
+        // Keep trying until the timeout. If the server is shutting down, a later iteration finds it gone and restarts
+        // it.
         let limit = if refusal.recovering { START_LIMIT } else { ANSWER_LIMIT };
         if refused_since.get_or_insert_with(Instant::now).elapsed() > limit {
             return Err(EmbeddedError::NotAnswering { pid: running.pid, folder: cluster, reason: refusal.reason });
@@ -93,7 +95,7 @@ struct Refusal {
     recovering: bool,
 }
 
-/// Tries to connect. The limit is needed because a process stopped by a signal accepts connections but never answers.
+/// Tries to connect, with a timeout. A suspended server (SIGSTOP) accepts connections but never responds.
 async fn try_connect(running: &Running) -> Result<(), Refusal> {
     let connecting = async {
         let mut connection = PgConnection::connect_with(&connect_options(&running.socket, running.port)).await?;
@@ -110,7 +112,7 @@ async fn try_connect(running: &Running) -> Result<(), Refusal> {
     }
 }
 
-/// Returns whether this call started the server.
+/// Starts Postgres. Returns `false` if another process turns out to have started it already.
 async fn start(durable: bool, folder: &Folder, binaries: &Binaries, account: Account) -> Result<bool, EmbeddedError> {
     let socket = socket::prepare(folder, account)?;
     settings::write(durable, folder, &socket, binaries, account).await?;
@@ -125,7 +127,8 @@ async fn start(durable: bool, folder: &Folder, binaries: &Binaries, account: Acc
         let Err(failure) = run(pg_ctl).await else {
             return Ok(true);
         };
-        // The pid file was half written when it was read before: the server of a killed gateway was just starting.
+        // The start may have failed because a gateway launched a server just before being killed. The earlier check
+        // misses such a server if its pid file was only half written.
         if postmaster(&folder.cluster()).is_some() {
             return Ok(false);
         }
@@ -165,7 +168,7 @@ fn pid_file(cluster: &Path) -> PathBuf {
     cluster.join("postmaster.pid")
 }
 
-/// Reads these lines: pid, data folder, start time, port, socket folder, …
+/// Parses `postmaster.pid`. Its first five lines are the pid, data folder, start time, port and socket folder.
 fn parse(pid_file: &str) -> Option<Running> {
     let lines: Vec<_> = pid_file.lines().collect();
     Some(Running {
@@ -181,12 +184,13 @@ fn is_postgres(pid: i32) -> bool {
     }
     match fs::read(format!("/proc/{pid}/cmdline")) {
         Ok(words) => words.split(|byte| *byte == 0).next().is_some_and(is_server_program),
-        // Without /proc, or if it hides other users' processes, the pid is the only evidence.
+        // `/proc` is missing or hides other users' processes. The pid exists, so assume that it is Postgres.
         Err(_) => true,
     }
 }
 
-/// Accepts the program's path or a server process's title, `postgres: …`. A zombie has neither.
+/// Returns whether a process's `argv[0]` looks like Postgres: the binary's path, or a title such as `postgres: …`. A
+/// zombie's command line is empty and does not match.
 fn is_server_program(word: &[u8]) -> bool {
     let name = word.rsplit(|byte| *byte == b'/').next().unwrap_or(word);
     name.starts_with(b"postgres") || name == b"postmaster"

@@ -10,7 +10,8 @@ use super::find::Binaries;
 use super::folder::Folder;
 use super::socket;
 
-/// The file that `postgresql.conf` includes. `ALTER SYSTEM` settings are read after it, so an operator can override it.
+/// The name of the generated settings file, which `postgresql.conf` includes. Operators can override its values with
+/// `ALTER SYSTEM`.
 pub(super) const FILE: &str = "hookgate.conf";
 
 const FIXED: &str = "\
@@ -24,7 +25,7 @@ log_error_verbosity = terse
 log_min_error_statement = panic
 ";
 
-/// Settings that are used if this build of Postgres supports them, best value first.
+/// Settings that depend on how Postgres was built. For each setting, the first supported value is used.
 const WHERE_BUILT: &[(&str, &[&str])] = &[("wal_compression", &["lz4", "on"]), ("default_toast_compression", &["lz4"])];
 
 /// Writes the settings file of a cluster that is not running.
@@ -51,15 +52,16 @@ pub(super) async fn write(
     replace(&folder.cluster().join(FILE), &text, account)
 }
 
-/// Tests a setting by running the server program, because `pg_config --configure` is often not installed.
+/// Returns whether this Postgres build accepts `setting`. It runs `postgres` to find out, because `pg_config` is often
+/// not installed.
 async fn accepts(cluster: &Path, binaries: &Binaries, account: Account, setting: &str) -> bool {
     let mut command = account.command(&binaries.program("postgres"));
     command.arg("-D").arg(cluster).args(["-C", "max_connections", "-c", setting]);
     run(command).await.is_ok()
 }
 
-/// Quotes a path for the list of socket folders. In the list, a comma separates entries and double quotes group one. In
-/// the file, a single quote ends the value.
+/// Quotes a path for `unix_socket_directories`. The inner double quotes protect commas, which separate list entries.
+/// The outer single quotes make it a `postgresql.conf` string.
 fn quoted(path: &Path) -> String {
     let listed = path.to_string_lossy().replace('"', "\"\"");
     format!("'\"{}\"'", listed.replace('\\', "\\\\").replace('\'', "''"))

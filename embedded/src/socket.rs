@@ -27,7 +27,8 @@ pub(super) fn prepare(folder: &Folder, account: Account) -> Result<PathBuf, Embe
     Ok(socket)
 }
 
-/// Uses `/tmp` instead of the environment's temporary folder, because that path is itself long on macOS.
+/// Returns the socket folder's path: inside the data folder, or under `/tmp` if that would be too long for a socket.
+/// `$TMPDIR` is not used, because it is long on macOS.
 fn place(data: &Path) -> PathBuf {
     let inside = data.join("socket");
     let longest = inside.as_os_str().len() + format!("/.s.PGSQL.{PORT}").len();
@@ -41,7 +42,7 @@ fn take_over(socket: &Path, account: Account) -> Result<(), EmbeddedError> {
     if !found.is_dir() || found.mode() & 0o077 != 0 {
         return Err(EmbeddedError::NotPrivate { path: socket.to_owned() });
     }
-    // A gateway run by root died after it created the folder and before it changed the owner.
+    // Fix the owner if a gateway running as root created the folder but crashed before calling `chown`.
     if account.switch && found.uid() == 0 {
         account.own(socket, 0o700)?;
     }
