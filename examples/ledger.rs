@@ -50,7 +50,7 @@ async fn book(event: Event, cx: &mut Context) -> Result<(), HandlerError> {
     drill.reach("booked", &id, cx).await
 }
 
-/// The action that the program takes in the middle of a payment if a test asks for it.
+/// Fault injection for the crash tests: tells the handler where to pause or abort while it books a payment.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Drill {

@@ -83,7 +83,7 @@ async fn ship(paid: Paid, cx: &mut Context) -> Result<(), HandlerError> {
 }
 
 fn main() -> std::process::ExitCode {
-    // This build of reqwest needs a crypto provider.
+    // reqwest is built without a TLS crypto provider, so install one before creating a client.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let url = std::env::var("BANK_URL").unwrap_or_else(|_| "http://127.0.0.1:9000/charges".to_owned());
     Gateway::builder()

@@ -33,7 +33,7 @@ async fn receive(State(shipping): State<Arc<Shipping>>, headers: HeaderMap, body
     }
     match shipping.ship(&headers, &body).await {
         Ok(()) => StatusCode::NO_CONTENT,
-        // hookgate sends the message again.
+        // A 500 response makes hookgate retry the message.
         Err(_) => StatusCode::INTERNAL_SERVER_ERROR,
     }
 }
