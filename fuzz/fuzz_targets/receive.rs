@@ -1,5 +1,4 @@
-//! Sends arbitrary requests to every provider. From the received bytes to the handler's input, nothing may panic or
-//! take long.
+//! Fuzzes every provider with arbitrary requests. Turning a request into a handler's input must never panic or be slow.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
