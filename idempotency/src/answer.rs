@@ -4,11 +4,11 @@ use axum::body::{Body, HttpBody, to_bytes};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::Response;
 
-/// The header that marks a stored answer.
+/// The response header that tells the client that it received the stored response to an earlier request.
 pub const REPLAYED: HeaderName = HeaderName::from_static("idempotent-replayed");
 
-/// Headers that are not stored, because they belong to one connection or one moment. A stored `Set-Cookie` would also
-/// keep a secret in the table.
+/// Response headers that are not stored, because they are specific to a connection or go out of date. Storing
+/// `Set-Cookie` would also put a secret in the database.
 const UNSTORED: [HeaderName; 6] = [
     header::CONNECTION,
     header::CONTENT_LENGTH,
@@ -18,7 +18,7 @@ const UNSTORED: [HeaderName; 6] = [
     header::UPGRADE,
 ];
 
-/// The stored parts of an answer.
+/// The parts of a response that are stored, so that it can be sent again on a retry.
 #[derive(Debug)]
 pub(crate) struct Kept {
     pub(crate) status: i16,

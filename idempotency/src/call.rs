@@ -18,12 +18,13 @@ use crate::store::{self, Found, Lease};
 use crate::wait::{Patience, preferred};
 use crate::{Idempotency, Problem};
 
-/// The isolation level that the claim needs, whatever the database's default is.
+/// Starts a transaction with `READ COMMITTED`. Claiming a key needs this level, and the database's default may differ.
 const BEGIN: &str = "begin isolation level read committed";
 
 pub(crate) type Lent = OwnedMutexGuard<Transaction<'static, Postgres>>;
 
-/// A request between its claim and its answer. The layer puts it into the request's extensions.
+/// The idempotency state of a request in progress. The layer shares it with the extractor through the request's
+/// extensions.
 #[derive(Debug, Clone)]
 pub(crate) struct Call(Arc<Inner>);
 
@@ -33,9 +34,9 @@ struct Inner {
     /// A hash that distinguishes a retry from a different request. Its value is irrelevant if the request has no key.
     fingerprint: [u8; 16],
     held: Mutex<Option<Held>>,
-    /// Whether the key was claimed for an effect.
+    /// Whether the handler claimed the key with the `Effect` extractor, for work outside the database.
     effect: AtomicBool,
-    /// Whether the effect has begun.
+    /// Whether the handler has begun its external side effect.
     begun: Arc<AtomicBool>,
 }
 
@@ -46,8 +47,8 @@ enum Held {
     Effect(effect::Running),
 }
 
-/// A claim that is not committed. The order of the fields matters: the transaction is dropped before the mark, so the
-/// key stays marked until it is free.
+/// An open transaction that has claimed an idempotency key. Field order matters: `transaction` must be dropped before
+/// `_mark`, so that the key is listed as in use until the transaction ends.
 #[derive(Debug)]
 struct Open {
     transaction: Arc<AsyncMutex<Transaction<'static, Postgres>>>,
@@ -55,7 +56,8 @@ struct Open {
     _mark: Mark,
 }
 
-/// A key that was free, or that an earlier attempt left uncertain.
+/// A successful claim of an idempotency key. `uncertain` is set if an earlier attempt with this key may have taken
+/// effect.
 struct Claimed {
     transaction: Transaction<'static, Postgres>,
     id: Uuid,
@@ -68,17 +70,17 @@ impl Call {
         Self(Arc::new(Inner { settings, fingerprint, held: Mutex::new(None), effect, begun: Arc::default() }))
     }
 
-    /// Whether the key was claimed for an effect.
+    /// Returns whether the handler claimed the key with the `Effect` extractor, for work outside the database.
     pub(crate) fn is_effect(&self) -> bool {
         self.0.effect.load(Ordering::Acquire)
     }
 
-    /// The call that the layer put into the request.
+    /// Returns the `Call` from the request's extensions. Fails if the route has no `Idempotency` layer.
     pub(crate) fn of(parts: &Parts) -> Result<Self, Problem> {
         parts.extensions.get().cloned().ok_or(Problem::Misused("the route has no Idempotency layer"))
     }
 
-    /// Claims the key in a new transaction and lends it to the handler.
+    /// Claims the idempotency key in a new transaction, and returns the transaction for the handler to use.
     ///
     /// If the key can't be claimed, the error is the response to send: either the stored response or a `Problem`.
     pub(crate) async fn transaction(&self, parts: &Parts) -> Result<Lent, Box<Response>> {
@@ -90,7 +92,8 @@ impl Call {
         Ok(lent)
     }
 
-    /// Claims the key for the length of the lease and commits the claim. The errors are the same as for `transaction`.
+    /// Claims the idempotency key for an external side effect. The claim is committed at once and lasts until its lease
+    /// expires. Errors are the same as for `transaction`.
     pub(crate) async fn effect(&self, parts: &Parts) -> Result<Effect, Box<Response>> {
         let settings = &self.0.settings;
         let lease = Lease { owner: Uuid::new_v4(), length: settings.lease, memory: settings.downstream_memory };
@@ -146,8 +149,8 @@ impl Call {
         }
     }
 
-    /// Commits the handler's writes together with its answer. If the answer is 4xx or 5xx, nothing is committed and the
-    /// key is free.
+    /// Commits the handler's writes together with its response. On a 4xx or 5xx response, rolls back instead, which
+    /// releases the idempotency key.
     async fn end_transaction(&self, open: Open, response: Response) -> Response {
         let Open { transaction, id, _mark } = open;
         let Ok(transaction) = Arc::try_unwrap(transaction).map(AsyncMutex::into_inner) else {
@@ -156,8 +159,8 @@ impl Call {
         };
         let status = response.status();
         if status.is_client_error() || status.is_server_error() {
-            // The caller may try again at once, so the key must be free before the answer is sent. If this fails, the
-            // connection is broken, and Postgres rolls back by itself.
+            // Release the key before responding, because the client may retry at once. A failed rollback means a broken
+            // connection, in which case Postgres rolls back anyway.
             let _ = transaction.rollback().await;
             return response;
         }
@@ -191,7 +194,8 @@ impl Call {
 /// would fail too, so the request gets 500.
 fn not_committed(error: sqlx::Error) -> Problem {
     match &error {
-        // Class 40 is a deadlock or a serialization failure: another attempt can succeed.
+        // Treat database errors as permanent, except SQLSTATE class 40 (deadlock or serialization failure), where a
+        // retry can succeed.
         sqlx::Error::Database(refusal) if !refusal.code().is_some_and(|code| code.starts_with("40")) => {
             tracing::error!(%error, "idempotency.not_committed: the request gets 500");
             Problem::Misused("the handler answered with success, but its transaction can't commit")
@@ -200,8 +204,8 @@ fn not_committed(error: sqlx::Error) -> Problem {
     }
 }
 
-/// Returns, as the error, the response for a key that another request claimed. Returns `Ok(None)` if that request is
-/// still running.
+/// Handles an idempotency key that another request has already claimed. Returns `Ok(None)` if that request is still
+/// running, and otherwise `Err` with the response to send.
 fn not_claimed<T>(found: Found) -> Result<Option<T>, Box<Response>> {
     Err(match found {
         Found::Running => return Ok(None),

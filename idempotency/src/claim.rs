@@ -10,14 +10,16 @@ use sqlx::PgConnection;
 use crate::Problem;
 use crate::call::{Call, Lent};
 
-/// The request's key, claimed in a transaction that the handler writes in.
+/// An extractor that claims the request's idempotency key in a transaction, and lets the handler write in that
+/// transaction.
 ///
-/// If the handler answers with 2xx or 3xx, its writes and its answer commit together. If it answers with 4xx or 5xx,
-/// panics, or its caller disconnects, nothing is committed and the key is free again.
+/// If the handler responds with 2xx or 3xx, its writes and its response commit together. If it responds with 4xx or
+/// 5xx, panics, or its caller disconnects, nothing is committed and the key is released.
 ///
-/// If the key is not free, the handler does not run: the caller gets the stored answer or a [`Problem`].
+/// If the key is already taken, the handler does not run: the caller gets the stored response or a [`Problem`].
 ///
-/// The claim holds one connection of the pool. If the pool is empty, a handler that takes a second one can deadlock.
+/// The claim holds one pooled connection. A handler that acquires a second connection can deadlock when the pool is
+/// exhausted.
 #[derive(Debug)]
 pub struct Claim(Lent);
 

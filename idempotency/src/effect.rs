@@ -74,7 +74,7 @@ impl<S: Send + Sync> FromRequestParts<S> for Effect {
     }
 }
 
-/// The state of an effect while its handler runs.
+/// The layer's record of a claimed idempotency key, kept while a handler that uses `Effect` is running.
 #[derive(Debug)]
 pub(crate) struct Running {
     id: Uuid,
@@ -116,7 +116,8 @@ impl Running {
             Ok(true) => response,
             // The lease expired, and another attempt or an operator took over the key. Discard this response.
             Ok(false) => Problem::Running.into_response(),
-            // The effect happened, so the caller gets its answer. A retry will find the key uncertain.
+            // The response could not be stored. Send it anyway, because the external call was made. A retry will see
+            // the outcome as unknown.
             Err(error) => {
                 tracing::error!(%error, downstream_key = %id, "idempotency.not_stored: the key will be uncertain");
                 response

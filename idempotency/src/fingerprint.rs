@@ -13,10 +13,11 @@ use sha2::{Digest, Sha256};
 
 use crate::key::half;
 
-/// Documents nested more deeply are hashed as bytes, so that reading them can't exhaust the stack.
+/// The maximum JSON nesting depth. Deeper documents are hashed as raw bytes, so that parsing can't overflow the stack.
 const DEEPEST: usize = 128;
 
-/// The parts of the fingerprint besides method, path and query.
+/// Selects the headers and body fields that go into a request's fingerprint. The method, path and query are always
+/// included.
 #[derive(Debug, Clone, Default)]
 pub struct Covers {
     pub(crate) headers: Vec<HeaderName>,
@@ -57,7 +58,7 @@ impl Covers {
     }
 }
 
-/// Hashes a text with its length, so that two different lists of texts never produce the same input.
+/// Feeds `text` to the hasher with a length prefix, so that `ab`, `c` and `a`, `bc` hash differently.
 fn absorb(hasher: &mut Sha256, text: &[u8]) {
     hasher.update((text.len() as u64).to_be_bytes());
     hasher.update(text);
@@ -77,13 +78,13 @@ fn find<'a>(document: &'a RawValue, pointer: &str) -> Option<&'a RawValue> {
     Some(at)
 }
 
-/// Hashes a valid JSON text as a value.
+/// Hashes valid JSON, ignoring whitespace and the order of object keys.
 fn value(text: &str) -> Option<[u8; 32]> {
     Reader { text, at: 0 }.value(DEEPEST)
 }
 
-/// Reads a text that is known to be valid JSON. It would be simpler to use `serde_json::Value`, but that loses the text
-/// of numbers.
+/// A parser for JSON that is known to be valid. `serde_json::Value` is not used, because it does not preserve numbers
+/// exactly as written.
 struct Reader<'a> {
     text: &'a str,
     at: usize,

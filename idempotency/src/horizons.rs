@@ -1,11 +1,11 @@
-//! How long a key must be remembered.
+//! Determines how long idempotency keys must be retained.
 
 use std::time::Duration;
 
 /// The maximum delay after which a duplicate request can arrive, for each cause of duplicates.
 ///
-/// The record of a finished request is kept as long as the longest of them. Until then, a retry never runs the handler
-/// again.
+/// A finished request's key is retained for the longest of these delays. During that time, a retry never runs the
+/// handler again.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Horizons {
     /// How long the caller keeps retrying.

@@ -10,7 +10,7 @@ use crate::Problem;
 
 /// The header that holds the key.
 pub(crate) const IDEMPOTENCY_KEY: &str = "idempotency-key";
-/// The longest key, in characters.
+/// The maximum length of an idempotency key, in characters.
 const LONGEST: usize = 255;
 
 /// The authenticated caller. Each tenant has a separate namespace of keys.
@@ -21,13 +21,13 @@ const LONGEST: usize = 255;
 pub struct Tenant(String);
 
 impl Tenant {
-    /// The tenant with this name. It must be the same for all requests of one caller.
+    /// Creates a tenant. Use the same `name` for all requests from the same caller.
     pub fn new(name: impl Into<String>) -> Self {
         Self(name.into())
     }
 }
 
-/// A key within its tenant and operation.
+/// An idempotency key, together with the tenant and the operation in which it must be unique.
 #[derive(Debug, Clone)]
 pub(crate) struct Scope {
     pub(crate) tenant: String,
@@ -36,10 +36,10 @@ pub(crate) struct Scope {
 }
 
 impl Scope {
-    /// The operation is the route's template, so `/orders/1` and `/orders/2` share their keys. The fingerprint tells
-    /// them apart.
+    /// Reads the tenant, operation and idempotency key from a request. The operation uses the route template, so
+    /// `/orders/1` and `/orders/2` share a key namespace, although their fingerprints differ.
     ///
-    /// If the key is optional, a request without one gets a random key.
+    /// If the key is `optional` and missing, a random key is generated.
     pub(crate) fn of(parts: &Parts, optional: bool) -> Result<Self, Problem> {
         let key = match read(&parts.headers) {
             Err(Problem::KeyMissing) if optional => Uuid::new_v4().to_string(),
@@ -58,8 +58,8 @@ impl Scope {
         Ok(Self { tenant: tenant.clone(), operation: path.as_str().to_owned(), key })
     }
 
-    /// Identifies the key in the table, and in other systems as the downstream key. Each part is hashed with its
-    /// length, so that no two scopes produce the same input.
+    /// Hashes the tenant, operation and key into an id. The id is the row's primary key, and is also the idempotency
+    /// key for calls to other systems. Length prefixes keep the three parts unambiguous.
     pub(crate) fn id(&self) -> Uuid {
         let mut hasher = Sha256::new();
         for part in [&self.tenant, &self.operation, &self.key] {
@@ -70,14 +70,15 @@ impl Scope {
     }
 }
 
-/// The first 16 bytes of a SHA-256. They are enough to tell one tenant's requests apart.
+/// Truncates a SHA-256 hash to 16 bytes, which is enough to avoid collisions among a tenant's requests.
 pub(crate) fn half(hasher: Sha256) -> [u8; 16] {
     let mut half = [0; 16];
     half.copy_from_slice(&hasher.finalize()[..16]);
     half
 }
 
-/// Reads the key from the headers. `k` and `"k"`, the quoted form of the IETF draft, are the same key.
+/// Reads the `Idempotency-Key` header. The IETF draft's quoted form (`"abc"`) and the bare form (`abc`) give the same
+/// key.
 pub fn read(headers: &HeaderMap) -> Result<String, Problem> {
     let mut values = headers.get_all(IDEMPOTENCY_KEY).iter();
     let value = values.next().ok_or(Problem::KeyMissing)?;
@@ -97,7 +98,8 @@ pub fn read(headers: &HeaderMap) -> Result<String, Problem> {
     }
 }
 
-/// The text before the closing quote, which must be the last character. A backslash escapes a quote or a backslash.
+/// Unescapes a quoted string whose opening quote was already removed. The closing quote must be the last character. A
+/// backslash escapes a quote or a backslash.
 fn unquoted(text: &str) -> Option<String> {
     let mut key = String::with_capacity(text.len());
     let mut characters = text.chars();

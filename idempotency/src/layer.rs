@@ -23,14 +23,14 @@ impl<S> Layer<S> for Idempotency {
     }
 }
 
-/// A service whose handlers can claim keys. [`Idempotency`] makes it.
+/// The tower service that the [`Idempotency`] layer creates. Handlers inside it can claim idempotency keys.
 #[derive(Debug, Clone)]
 pub struct Keyed<S> {
     inner: S,
     settings: Arc<Idempotency>,
 }
 
-/// The response of [`Keyed`].
+/// The response future of [`Keyed`].
 pub type KeyedFuture = Pin<Box<dyn Future<Output = Result<Response, Infallible>> + Send>>;
 
 impl<S> Service<Request> for Keyed<S>
@@ -48,7 +48,8 @@ where
     }
 
     fn call(&mut self, request: Request) -> KeyedFuture {
-        // Calls the service that `poll_ready` found ready. Its clone is kept for the next request.
+        // Call the instance that `poll_ready` was called on, because a clone may not be ready. Keep the clone for the
+        // next request.
         let clone = self.inner.clone();
         let mut inner = std::mem::replace(&mut self.inner, clone);
         let settings = self.settings.clone();
@@ -67,8 +68,8 @@ where
     }
 }
 
-/// Reads the body of a request that has a key. Requests without a key are passed on unread, because only the extractors
-/// require a key.
+/// Creates the request's `Call` state. If the request has an idempotency key, buffers the body to compute its
+/// fingerprint. A missing key is not an error here, because the extractors check for it.
 async fn prepare_call(settings: Arc<Idempotency>, request: Request) -> Result<(Call, Request), Problem> {
     let (mut parts, mut body) = request.into_parts();
     let mut fingerprint = [0; 16];

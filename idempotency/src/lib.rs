@@ -31,8 +31,8 @@ pub use purge::purge;
 pub use resolve::Uncertain;
 pub use settings::Idempotency;
 
-/// The parts of the contract that hookgate's gateway and `hookgate mock` share. They are not a public API and can
-/// change in any release.
+/// Internals of the `Idempotency-Key` protocol that the hookgate gateway and `hookgate mock` reuse. They are not a
+/// public API and can change in any release.
 #[doc(hidden)]
 pub mod contract {
     pub use crate::answer::REPLAYED;
@@ -49,7 +49,8 @@ static MIGRATIONS: Migrator = sqlx::migrate!("./migrations");
 ///
 /// When a statement fails. Each migration commits as a whole or not at all.
 pub async fn migrate(pool: &PgPool) -> Result<(), MigrateError> {
-    // The service may have migrations of its own, which sqlx records under another name.
+    // Track these migrations in a separate table, so that they don't conflict with the application's own sqlx
+    // migrations.
     let mut migrator = Migrator::with_migrations(MIGRATIONS.iter().cloned().collect());
     migrator.create_schema("idempotency");
     migrator.dangerous_set_table_name("idempotency.migrations");

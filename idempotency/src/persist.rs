@@ -1,7 +1,7 @@
-//! The handler of an effect runs to its end, even if its caller disconnects.
+//! Keeps a handler that uses `Effect` running after its client disconnects.
 //!
-//! Without this, each caller that disconnects early would leave an uncertain key. Any other handler is dropped with its
-//! caller, as usual.
+//! Cancelling such a handler would leave the outcome of its external call unknown. All other handlers are cancelled on
+//! disconnect, as usual.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -12,7 +12,8 @@ use tokio::time::timeout;
 
 use crate::call::Call;
 
-/// Wraps a handler's future. If dropped early, it continues the handler of an effect in a background task.
+/// Wraps a handler's future. If the wrapper is dropped early and the handler uses `Effect`, the handler continues in a
+/// background task.
 pub(crate) struct Persistent<T: Send + 'static> {
     handler: Option<Pin<Box<dyn Future<Output = T> + Send>>>,
     call: Call,
@@ -30,7 +31,7 @@ impl<T: Send + 'static> Future for Persistent<T> {
     type Output = T;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<T> {
-        // The handler is taken out while it runs, because it must not run again after a panic.
+        // Take the future out of `self` while polling it, so that `drop` can't resume it after a panic.
         let Some(mut handler) = self.handler.take() else {
             return Poll::Pending;
         };

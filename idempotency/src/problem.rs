@@ -17,10 +17,10 @@ pub enum Problem {
     /// 400: the request has no key.
     #[error("the request needs an Idempotency-Key header")]
     KeyMissing,
-    /// 400: the key can't be used.
+    /// 400: the `Idempotency-Key` header is malformed.
     #[error("{0}")]
     KeyInvalid(&'static str),
-    /// 400: the path names no operation.
+    /// 400: the URL path does not contain a valid operation name.
     #[error("{0}")]
     OperationInvalid(&'static str),
     /// 404: no request with this key is known.
@@ -32,13 +32,13 @@ pub enum Problem {
     /// 409: another request with the key is running.
     #[error("a request with this key is running: send the same request again later")]
     Running,
-    /// 409: an earlier attempt may have had its effect.
+    /// 409: it is unknown whether an earlier attempt with this key took effect.
     #[error("an earlier attempt with this key may have taken effect: check whether it did, and don't use a new key")]
     Uncertain,
-    /// 410: the request was carried out, and its answer is no longer stored.
+    /// 410: the request was already processed, but its response is no longer stored.
     #[error("the request was carried out, and its answer is no longer stored")]
     AnswerGone {
-        /// The `Location` of the answer, where the result can be read.
+        /// The `Location` header of the original response. The client can fetch the result from there.
         location: Option<String>,
     },
     /// 413: the body is too large or incomplete, so it can't be compared with the first request's body.

@@ -1,4 +1,4 @@
-//! Deletes expired answers and records.
+//! Deletes expired responses and idempotency keys.
 
 use sqlx::PgPool;
 

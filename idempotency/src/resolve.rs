@@ -11,15 +11,16 @@ use crate::{Idempotency, store};
 /// A key whose handler began an external call with an unknown outcome.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Uncertain {
-    /// The key that the handler passed to the other system. Look for it there.
+    /// The idempotency key that the handler sent to the external system. Search that system for this key to see whether
+    /// the call took effect.
     pub downstream_key: Uuid,
-    /// The caller.
+    /// The tenant that sent the request.
     pub tenant: String,
     /// The route's template.
     pub operation: String,
-    /// The caller's key.
+    /// The `Idempotency-Key` that the client sent.
     pub key: String,
-    /// Time since the effect began.
+    /// The time since the handler first called `Effect::begin`.
     pub age: Duration,
 }
 

@@ -1,7 +1,7 @@
-//! The keys that this process is working on.
+//! Tracks the idempotency keys of the requests that this process is handling.
 //!
-//! This list only saves work: a second request with the same key in this process is refused without a database
-//! connection. The database table remains the authority on which request owns a key.
+//! This is only an optimisation: it lets the process refuse a concurrent duplicate without a database connection. The
+//! database still decides which request owns a key.
 
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -16,7 +16,7 @@ impl Running {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).contains(&id)
     }
 
-    /// Marks a claimed key until the mark is dropped.
+    /// Lists the key `id` as in use until the returned guard is dropped.
     pub(crate) fn mark(self: &Arc<Self>, id: Uuid) -> Mark {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(id);
         Mark { running: self.clone(), id }

@@ -1,4 +1,4 @@
-//! The settings of an operation.
+//! The `Idempotency` layer and its settings.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::fingerprint::Covers;
 use crate::running::Running;
 use crate::store::Lives;
 
-/// How many requests may wait for others at a time.
+/// The default limit on retries that are waiting for their original request to finish.
 const WAITERS: usize = 32;
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
@@ -36,7 +36,8 @@ pub struct Idempotency {
 }
 
 impl Idempotency {
-    /// Keeps the keys in this pool's database, which [`migrate`](crate::migrate) has prepared.
+    /// Creates a layer that stores idempotency keys in the database of `pool`. Run [`migrate`](crate::migrate) on that
+    /// database first.
     pub fn new(pool: PgPool) -> Self {
         Self {
             pool,
@@ -107,25 +108,27 @@ impl Idempotency {
         self
     }
 
-    /// Keeps each key for the longest of the horizons, and at least as long as its response. The default is 24 hours.
-    /// If the response has expired but the key has not, a retry gets 410 with the response's `Location`.
+    /// Sets how long idempotency keys are retained: for the longest duration in `horizons`, and at least as long as the
+    /// stored response. The default is 24 hours. If the response has expired but the key has not, a retry gets 410 with
+    /// the response's `Location`.
     #[must_use]
     pub fn keep_records(mut self, horizons: Horizons) -> Self {
         self.lives.record = horizons.longest();
         self
     }
 
-    /// How long an [`Effect`](crate::Effect) may run. The default is one minute. Set it longer than the handler's
-    /// timeout: when the lease is over, the key is free or uncertain, even if the handler still runs.
+    /// Sets how long an [`Effect`](crate::Effect) handler holds its idempotency key. The default is one minute. Choose
+    /// more than the handler's timeout, because the lease expires even while the handler runs. The key is then
+    /// released, or marked uncertain if the external call has begun.
     #[must_use]
     pub fn lease(mut self, time: Duration) -> Self {
         self.lease = time;
         self
     }
 
-    /// How long the systems that an [`Effect`](crate::Effect) calls remember the downstream key. Until then, a retry of
-    /// an uncertain key runs the handler again. The default is zero, which means that an operator must resolve
-    /// uncertain keys.
+    /// Sets how long the external systems that an [`Effect`](crate::Effect) calls retain idempotency keys. Within this
+    /// time they detect duplicates, so a request with an unknown outcome can safely run again. With the default of
+    /// zero, an operator must resolve such requests.
     #[must_use]
     pub fn downstream_memory(mut self, time: Duration) -> Self {
         self.downstream_memory = time;

@@ -17,7 +17,7 @@ use crate::key::Scope;
 pub(crate) enum Found {
     /// The key was free and now belongs to this attempt.
     Claimed,
-    /// The key now belongs to this attempt. An earlier one may have had its effect.
+    /// This attempt has claimed the key, but an earlier attempt may already have taken effect.
     ClaimedAgain,
     Running,
     Uncertain,
@@ -31,7 +31,7 @@ pub(crate) enum Found {
     },
 }
 
-/// The owner of a key that is claimed for longer than a transaction.
+/// A time-limited claim on an idempotency key, for work that runs outside a database transaction.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Lease {
     pub(crate) owner: Uuid,
@@ -40,7 +40,7 @@ pub(crate) struct Lease {
     pub(crate) memory: Duration,
 }
 
-/// How long a finished key is kept.
+/// Retention periods for a finished request: `answer` for its response, and `record` for its idempotency key.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Lives {
     pub(crate) answer: Duration,
@@ -83,7 +83,7 @@ pub(crate) async fn claim(
         ("reused", ..) => Found::Reused,
         ("finished", Some(status), Some(answer)) => Found::Finished { status, answer },
         ("gone", ..) => Found::Gone { location: row.location },
-        // An unknown state, written by a later release, must not start a second run.
+        // A newer release may add states. Treat them as uncertain, so that the handler never runs twice.
         _ => Found::Uncertain,
     })
 }

@@ -1,6 +1,7 @@
-//! `Prefer: wait=N` (RFC 7240): a request waits for the one that is running instead of getting 409.
+//! Implements `Prefer: wait=N` (RFC 7240), which lets a retry wait for the original request to finish instead of
+//! getting 409.
 //!
-//! A waiting request holds no connection. It polls the key's state at a fixed interval.
+//! A waiting request polls the key's state at a fixed interval, and holds no database connection in between.
 
 use std::time::Duration;
 
@@ -28,7 +29,7 @@ pub struct Patience<'a> {
 }
 
 impl<'a> Patience<'a> {
-    /// Allows a total wait of `wait`, provided that `places` has a free permit.
+    /// Sets the deadline to `wait` from now. The semaphore `places` limits how many requests can wait at once.
     pub fn new(wait: Duration, places: &'a Semaphore) -> Self {
         Self { until: Instant::now() + wait, places, place: None }
     }

@@ -1,9 +1,9 @@
-//! The SQL of effects. Each function is one statement that commits by itself.
+//! SQL statements for the `Effect` extractor. Each function runs one statement.
 
 use sqlx::PgPool;
 use uuid::Uuid;
 
-/// Records that the effect may happen from now on. Returns false if the lease has expired.
+/// Records that the handler is about to make its external call. Returns false if the lease has expired.
 pub(crate) async fn begin(pool: &PgPool, id: Uuid, owner: Uuid) -> sqlx::Result<bool> {
     let begun = sqlx::query(
         "update idempotency.keys set began_at = coalesce(began_at, clock_timestamp()), due_at = null
@@ -16,7 +16,8 @@ pub(crate) async fn begin(pool: &PgPool, id: Uuid, owner: Uuid) -> sqlx::Result<
     Ok(begun.rows_affected() == 1)
 }
 
-/// Ends the lease. The key becomes uncertain if its effect has begun, and free otherwise.
+/// Expires the lease now. This releases the key, unless the external call has begun, in which case the key is marked
+/// uncertain.
 pub(crate) async fn give_back(pool: &PgPool, id: Uuid, owner: Uuid) -> sqlx::Result<()> {
     sqlx::query(
         "update idempotency.keys set lease_until = clock_timestamp() where id = $1 and owner = $2 and status is null",
@@ -28,10 +29,11 @@ pub(crate) async fn give_back(pool: &PgPool, id: Uuid, owner: Uuid) -> sqlx::Res
     Ok(())
 }
 
-/// An uncertain key: downstream key, tenant, operation, key, seconds since the effect began.
+/// A request whose outcome is unknown. The fields are the downstream key, tenant, operation, client's key and seconds
+/// since the external call began.
 pub(crate) type Row = (Uuid, String, String, String, f64);
 
-/// The oldest uncertain keys.
+/// Returns up to `limit` keys whose external call has an unknown outcome, oldest first.
 pub(crate) async fn uncertain(pool: &PgPool, limit: i64) -> sqlx::Result<Vec<Row>> {
     sqlx::query_as(
         "select id, tenant, operation, key, extract(epoch from clock_timestamp() - began_at)::float8 from idempotency.keys
@@ -54,8 +56,8 @@ pub(crate) async fn free(pool: &PgPool, id: Uuid) -> sqlx::Result<bool> {
     Ok(freed.rows_affected() == 1)
 }
 
-/// Gives an uncertain key to `owner`, who finishes it in the same transaction. Returns false if the key is not
-/// uncertain.
+/// Assigns a key with an unknown outcome to `owner`, or returns false if the key is not in that state. The caller must
+/// store a response in the same transaction.
 pub(crate) async fn take(connection: &mut sqlx::PgConnection, id: Uuid, owner: Uuid) -> sqlx::Result<bool> {
     let taken = sqlx::query(
         "update idempotency.keys set owner = $2

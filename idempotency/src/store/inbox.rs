@@ -1,4 +1,4 @@
-//! The SQL of consumers' inboxes.
+//! SQL statements for the `inbox` table, which records the messages that each consumer has processed.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ pub(crate) async fn claim(connection: &mut PgConnection, subscriber: &str, messa
     Ok(claimed.rows_affected() == 1)
 }
 
-/// Deletes up to `limit` of the oldest claims that are older than `keep`.
+/// Deletes up to `limit` inbox entries that are older than `keep`, oldest first.
 pub(crate) async fn purge(pool: &PgPool, keep: Duration, limit: i64) -> sqlx::Result<u64> {
     let gone = sqlx::query(
         "delete from idempotency.inbox

@@ -1,4 +1,5 @@
-//! Handlers that call another system. The other system is a list of the downstream keys that it received.
+//! Tests handlers that call an external system through `Effect`. The external system is simulated by a list of the
+//! idempotency keys that were sent to it.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -15,7 +16,8 @@ use uuid::Uuid;
 use crate::support::postgres::{database, pool_on};
 use crate::support::{Answer, post as request, send};
 
-/// Shorter than the default, but too long to end by itself during a test. See [`Service::let_the_lease_pass`].
+/// The lease duration in these tests. It is too long to expire during a test, so tests simulate expiry with
+/// [`Service::let_the_lease_pass`].
 const LEASE: Duration = Duration::from_secs(30);
 
 type Calls = Arc<Mutex<Vec<Uuid>>>;
@@ -36,7 +38,7 @@ enum Plan {
     DeclineAfter,
     HangBefore,
     HangAfter,
-    /// Waits after the effect until the test sets another plan.
+    /// The handler makes the external call, then blocks until the test selects another `Plan`.
     WaitAfter,
 }
 
@@ -53,8 +55,8 @@ impl Service {
         send(&self.router, request("/charges", "k", "{}")).await
     }
 
-    /// Starts the request in another process of the service, which dies in the middle of it. The process is a runtime
-    /// of its own.
+    /// Simulates a process crash in the middle of a request, by running the request on a separate runtime and shutting
+    /// that runtime down.
     async fn crash(&self, plan: Plan) {
         let (pool, calls) = (self.pool.clone(), self.calls.clone());
         let process = tokio::runtime::Runtime::new().expect("a runtime");
@@ -69,7 +71,7 @@ impl Service {
         assert_eq!(self.send().await.problem(), ("running", true), "the lease blocks the key");
     }
 
-    /// Moves the times of all keys back by the length of the lease.
+    /// Simulates lease expiry by moving the timestamps of all keys back by one lease duration.
     async fn let_the_lease_pass(&self) {
         let earlier = "update idempotency.keys
                           set lease_until = lease_until - make_interval(secs => $1),
@@ -177,7 +179,7 @@ async fn the_owner_dies_after_its_effect() {
     assert_eq!((retry.status, retry.problem()), (StatusCode::CONFLICT, ("uncertain", false)));
     assert_eq!(service.calls().len(), 1);
 
-    // A person looks for the downstream key in the other system, finds the effect, and says so.
+    // Act as an operator who confirms that the external call took effect, and records that outcome.
     let uncertain = service.idempotency.uncertain(10).await.expect("list");
     assert_eq!(uncertain.len(), 1);
     assert_eq!(
@@ -199,7 +201,7 @@ async fn an_uncertain_key_runs_again_only_under_the_same_downstream_key() {
     let (service, plan) = service(Duration::from_secs(3600)).await;
     *plan.lock().unwrap() = Plan::FailAfter;
     assert_eq!(service.send().await.status, StatusCode::BAD_GATEWAY);
-    // A failure before the next call does not make the outcome certain.
+    // This retry fails before its external call, so the first attempt's outcome stays unknown.
     *plan.lock().unwrap() = Plan::FailBefore;
     assert_eq!(service.send().await.status, StatusCode::BAD_GATEWAY);
     *plan.lock().unwrap() = Plan::Succeed;
@@ -221,9 +223,9 @@ async fn a_failure_frees_the_key_before_the_effect_and_not_after_it() {
     *plan.lock().unwrap() = Plan::FailAfter;
     assert_eq!(service.send().await.status, StatusCode::BAD_GATEWAY);
     assert_eq!(service.send().await.problem(), ("uncertain", false));
-    // A person finds no effect in the other system.
+    // Act as an operator who finds that the external call had no effect, and releases the key.
     assert!(service.idempotency.free(service.calls()[0]).await.expect("free"));
-    // A refusal by the other system is an outcome.
+    // A declined payment is a final result, so the 402 is stored and returned to retries.
     *plan.lock().unwrap() = Plan::DeclineAfter;
     assert_eq!(service.send().await.status, StatusCode::PAYMENT_REQUIRED);
     let retry = service.send().await;
@@ -236,7 +238,7 @@ async fn a_failure_frees_the_key_before_the_effect_and_not_after_it() {
 async fn an_owner_whose_lease_is_over_stores_no_answer() {
     let pool = database(6).await;
     let (calls, plan) = (Calls::default(), Arc::new(Mutex::new(Plan::WaitAfter)));
-    // Two processes of the service.
+    // Simulate two processes that share a database.
     let [one, other] = [plan.clone(), Arc::new(Mutex::new(Plan::Succeed))]
         .map(|plan| Service::new(&pool, &calls, &plan, Duration::from_secs(3600)));
     let slow = tokio::spawn(async move { one.send().await });

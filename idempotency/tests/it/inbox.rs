@@ -1,4 +1,4 @@
-//! A consumer processes each message once, however often it comes.
+//! Tests that a consumer processes each message once, even if it is delivered several times.
 
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ async fn consumer() -> PgPool {
 async fn a_message_that_comes_again_has_no_second_effect() {
     let pool = consumer().await;
     assert!(process(&pool, "shipping", "msg_1").await);
-    // The consumer committed and died before it acknowledged, so the message comes again.
+    // Simulate a redelivery, as happens when the consumer crashes between committing and acknowledging.
     assert!(!process(&pool, "shipping", "msg_1").await);
     assert!(process(&pool, "billing", "msg_1").await, "each subscriber for itself");
     assert!(process(&pool, "shipping", "msg_2").await);

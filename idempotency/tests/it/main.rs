@@ -1,4 +1,4 @@
-//! The contract of `docs/IDEMPOTENCY.md` against a real Postgres.
+//! Tests the behaviour that `docs/IDEMPOTENCY.md` specifies, against a real Postgres server.
 
 mod effect;
 mod inbox;

@@ -1,4 +1,4 @@
-//! The example of the README, as it is printed there.
+//! Tests the example code in the README.
 
 use axum::body::Body;
 use axum::http::Request;

@@ -1,4 +1,4 @@
-//! Handlers that write in the claim's transaction.
+//! Tests handlers that use `Claim` to write in the same transaction that claims the idempotency key.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ pub(crate) async fn pay(mut claim: Claim, Json(order): Json<Value>) -> Response 
         .await
         .expect("insert");
     if order["breaks"] == true {
-        // The handler overlooks that a statement failed.
+        // Simulate a handler that ignores a failed SQL statement.
         let _ = sqlx::query("select 1 / 0").execute(claim.tx()).await;
     }
     if order["leaks"] == true {
@@ -71,7 +71,7 @@ pub(crate) fn service(pool: &PgPool, idempotency: Idempotency) -> Router {
         .with_state(pool.clone())
 }
 
-/// Waits until a handler has claimed its key and has paid.
+/// Waits until a handler has inserted a payment but not yet committed it.
 async fn paying(pool: &PgPool) {
     let waiting = "select count(*) from pg_stat_activity
                    where datname = current_database() and state = 'idle in transaction' and query like 'insert into payments%'";
@@ -80,7 +80,8 @@ async fn paying(pool: &PgPool) {
     }
 }
 
-/// Blocks each handler after its claim, until this transaction ends.
+/// Locks the `payments` table until the returned transaction ends. Handlers can still claim their keys, but block on
+/// the insert.
 pub(crate) async fn hold_payments(pool: &PgPool) -> Transaction<'static, Postgres> {
     let mut held = pool.begin().await.expect("begin");
     sqlx::query("lock table payments").execute(&mut *held).await.expect("lock");
@@ -211,13 +212,13 @@ async fn a_failed_request_leaves_nothing_and_frees_its_key() {
         assert_eq!(refused.status, status);
         assert_eq!(payments(&pool).await, 0);
     }
-    // The body is read after the key was claimed.
+    // Invalid JSON is rejected only after the key is claimed, so this 400 must release the key.
     assert_eq!(send(&router, request("/payments", "k", "no json")).await.status, StatusCode::BAD_REQUEST);
     let clone = router.clone();
     let panicked = tokio::spawn(async move { send(&clone, request("/payments", "k", r#"{"panics":true}"#)).await });
     assert!(panicked.await.is_err());
     let mut answer = send(&router, request("/payments", "k", "{}")).await;
-    // After a panic, the pool rolls back in the background.
+    // After a panic, the transaction is rolled back in the background, so retry until the key is released.
     while answer.status == StatusCode::CONFLICT {
         answer = send(&router, request("/payments", "k", "{}")).await;
     }

@@ -1,4 +1,4 @@
-//! `Prefer: wait=N`, and many requests with one key.
+//! Tests `Prefer: wait=N` and concurrent requests with the same idempotency key.
 
 use std::time::{Duration, Instant};
 
@@ -83,7 +83,8 @@ async fn a_hundred_agents_hammer_one_key_through_two_processes() {
         });
     }
     blocked(&own).await;
-    // Meanwhile both pools serve others. If waiting requests held connections, none would be free for 9 seconds.
+    // Check that both pools still have a free connection. If waiting requests held connections, the pools would be
+    // exhausted for 9 seconds.
     tokio::time::sleep(Duration::from_millis(300)).await;
     for pool in &pools {
         let served = tokio::time::timeout(Duration::from_secs(5), sqlx::query("select 1").execute(pool)).await;

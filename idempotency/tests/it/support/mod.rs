@@ -9,7 +9,7 @@ use hookgate_idempotency::Tenant;
 use serde_json::Value;
 use tower::ServiceExt;
 
-/// An answer whose body was read.
+/// An HTTP response with a fully buffered body.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Answer {
     pub(crate) status: StatusCode,
@@ -26,7 +26,7 @@ impl Answer {
         self.header("idempotent-replayed") == Some("true")
     }
 
-    /// The last part of the problem's type, and whether it says to retry.
+    /// Parses a `problem+json` response. Returns its `type` without the URN prefix, and its `retry` flag.
     pub(crate) fn problem(&self) -> (&str, bool) {
         assert_eq!(self.header("content-type"), Some("application/problem+json"), "{self:?}");
         assert_eq!(self.body["status"], self.status.as_u16());
@@ -35,7 +35,7 @@ impl Answer {
     }
 }
 
-/// A POST of the tenant "acme".
+/// Builds a POST request from the tenant "acme".
 pub(crate) fn post(path: &str, key: &str, body: &str) -> Request<Body> {
     post_as("acme", path, key, body)
 }

@@ -1,6 +1,6 @@
-//! Postgres for the tests: one cluster for the process, one migrated database for each test.
+//! Provides Postgres for the tests: one cluster per process, and one migrated database per test.
 //!
-//! A shell ends the server and removes its folder when this process is gone.
+//! A watchdog shell script stops the server and removes its folder after the test process exits.
 
 use std::fs::Permissions;
 use std::io::PipeWriter;
@@ -14,7 +14,8 @@ use hookgate_embedded::{Embedded, Options};
 use sqlx::postgres::{PgConnectOptions, PgPoolOptions};
 use sqlx::{AssertSqlSafe, ConnectOptions, Executor, PgPool};
 
-/// Waits for the end of a pipe that only the test process holds.
+/// A shell script that cleans up Postgres after the test process exits. It detects the exit by waiting for EOF on a
+/// pipe from that process.
 const WATCHDOG: &str = r#"
     cat >/dev/null
     for file in $(find "$0" -name postmaster.pid); do
@@ -64,8 +65,8 @@ async fn start() -> Cluster {
     Cluster { options: server.connect_options(), _server: server, _watchdog: watchdog }
 }
 
-/// Starts the watchdog. It starts before the server, so that the server is never left without one. It has its own
-/// process group, so that ctrl-C does not kill it.
+/// Starts the watchdog that cleans up Postgres after the tests. Call this before starting Postgres, so that a crash
+/// can't leak the server. The watchdog has its own process group, so Ctrl-C does not kill it.
 fn watch(folder: &Path) -> (Child, PipeWriter) {
     let (reader, writer) = std::io::pipe().expect("a pipe");
     let mut shell = Command::new("sh");
