@@ -1,4 +1,5 @@
-//! The checks of a service. Each one sends requests and then compares what the service has recorded.
+//! The idempotency checks that the probe runs against a service. Each check sends requests and compares the service's
+//! records before and after.
 
 use std::time::Duration;
 
@@ -21,7 +22,7 @@ struct First {
     intent: Intent,
     request: Outgoing,
     answer: Answer,
-    /// The time that the service took.
+    /// The service's response time for the first request.
     usual: Duration,
 }
 
@@ -50,8 +51,8 @@ impl Plan {
         Ok(Report { subject, findings })
     }
 
-    /// Sends the first request and checks that it creates one record. The inner error means that this check failed. The
-    /// outer error means that no check can run.
+    /// Sends the first request and checks that it creates exactly one record. The inner `Result` is this check's
+    /// verdict. An outer `Err` means that the probe can't run any checks.
     async fn once(&self) -> Result<(First, Result<String, Trouble>), Trouble> {
         let intent = Intent::new();
         let before = self.read(&intent).await?;
@@ -115,7 +116,7 @@ impl Plan {
             let intent = Intent::new();
             let before = self.read(&intent).await?;
             let request = self.request(&intent, false)?;
-            // Both connections are open before the first request leaves.
+            // Open both connections first, so that the two requests arrive at nearly the same time.
             let (one, other) = (self.open().await?, self.open().await?);
             let (one, other) = tokio::join!(self.send(one, request.clone()), self.send(other, request.clone()));
             let mut answers = [one?, other?];
@@ -141,7 +142,7 @@ impl Plan {
             let request = self.request(&intent, false)?;
             self.send_and_cut(request.clone(), cut).await?;
             let answer = self.deliver(&request).await?;
-            // The service may still work on the first try, although its connection is closed.
+            // Wait before counting records, because the service may still be processing the disconnected request.
             sleep(usual * 2).await;
             let changes = self.changes(&intent, before).await?;
             expect_one_record("a request that was sent again after its answer was lost", &changes)?;

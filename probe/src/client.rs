@@ -24,7 +24,7 @@ pub(crate) struct ClientSettings {
     mock: PathBuf,
 }
 
-/// A client's scenario.
+/// A scenario that tests a client: the command to run, and the mock routes that the client calls.
 #[derive(Debug)]
 pub(crate) struct Client {
     command: Vec<Template>,
@@ -85,8 +85,8 @@ impl Client {
     }
 }
 
-/// Checks that each request whose response was lost was retried with the same key. The outer error means that nothing
-/// can be checked.
+/// Checks that each request whose response was lost was retried with the same key. The inner `Result` is the verdict.
+/// An outer `Err` means that the check could not be made.
 fn check_retries(calls: &[Call]) -> Result<Result<String, String>, Trouble> {
     let same_route = |one: &Call, other: &Call| (&one.method, &one.path) == (&other.method, &other.path);
     if let Some(call) = calls.iter().find(|call| call.key.is_none() && call.status == 400) {

@@ -22,10 +22,10 @@ use crate::target::Target;
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
-/// The longest answer that is read, in bytes.
+/// The maximum size of a response body, in bytes.
 const LONGEST: usize = 16 << 20;
 
-/// An answer whose body was read.
+/// An HTTP response with a fully buffered body.
 #[derive(Debug, Clone)]
 pub(crate) struct Answer {
     pub(crate) status: StatusCode,
@@ -33,7 +33,7 @@ pub(crate) struct Answer {
     pub(crate) body: Bytes,
 }
 
-/// The moment at which a connection is cut.
+/// Selects when the probe disconnects to simulate a lost response.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Cut {
     /// Disconnects this long after sending the request. The service may still be working.
@@ -68,7 +68,7 @@ impl Connection {
 
     async fn over<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(stream: S) -> Result<Self, BoxError> {
         let (sender, connection) = handshake(TokioIo::new(stream)).await?;
-        // An error of the connection also ends its request, which reports it.
+        // Connection errors can be ignored here, because the request in flight fails with an error too.
         let driver = tokio::spawn(async { drop(connection.await) });
         Ok(Self { sender, driver })
     }
@@ -87,7 +87,7 @@ impl Connection {
             Cut::AtAnswer => drop(answer.await),
         }
         self.driver.abort();
-        // The socket is closed once the task has ended.
+        // Wait for the connection task to end, so that the socket is closed before returning.
         let _ = (&mut self.driver).await;
     }
 }

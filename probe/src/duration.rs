@@ -1,4 +1,4 @@
-//! Durations in quotes, written as in the gateway's configuration: `"200ms"`, `"10s"`, `"5m"`, `"1h"`.
+//! Parses duration strings in the same format as the gateway's configuration: `"200ms"`, `"10s"`, `"5m"`, `"1h"`.
 
 use std::time::Duration;
 

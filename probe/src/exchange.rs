@@ -1,4 +1,4 @@
-//! The steps of a probe: send a request, try it again, read the state.
+//! Helpers that the checks use to send requests, retry them and read the service's state.
 
 use std::process::Stdio;
 use std::time::Duration;
@@ -25,7 +25,8 @@ const PAUSE: Duration = Duration::from_millis(100);
 pub(crate) type Outgoing = Request<Full<Bytes>>;
 
 impl Plan {
-    /// Builds the request for an intent. If `other` is true, the request has the same key but a different body.
+    /// Builds the scenario's request, with placeholder values from `intent`. If `other` is true, the request has the
+    /// same idempotency key but a different body.
     pub(crate) fn request(&self, intent: &Intent, other: bool) -> Result<Outgoing, Trouble> {
         let body = match &self.other_body {
             Some(template) if other => intent.fill(template),
@@ -96,12 +97,12 @@ impl Plan {
     /// Sends a request and closes the connection without reading the answer.
     pub(crate) async fn send_and_cut(&self, request: Outgoing, cut: Cut) -> Result<(), Trouble> {
         let connection = self.open().await?;
-        // If the answer does not come in time, the connection is cut all the same.
+        // A timeout is not an error here, because it also closes the connection.
         let _ = timeout(self.timeout, connection.send_and_cut(request, cut)).await;
         Ok(())
     }
 
-    /// Whether the answer says that another try of the request is still running.
+    /// Returns whether the response status means that another request with the same key is still in progress.
     pub(crate) fn is_running(&self, answer: &Answer) -> bool {
         let status = answer.status.as_u16();
         status == self.expect.running && self.expect.repeat != Some(status)
@@ -116,7 +117,7 @@ impl Plan {
         format!("{}{place}{body}", answer.status.as_u16())
     }
 
-    /// Reads all values that the request changes.
+    /// Reads the service's current value for each `[[state]]` entry of the scenario.
     pub(crate) async fn read(&self, intent: &Intent) -> Result<Vec<(String, Reading)>, Trouble> {
         sleep(self.wait).await;
         let mut readings = Vec::with_capacity(self.states.len());
@@ -161,7 +162,7 @@ impl Plan {
     }
 
     async fn run_command(&self, state: &State, words: &[String]) -> Result<(String, Reading), Trouble> {
-        // Arguments can hold a password, so only the program is named.
+        // Show only the program's name in errors, because its arguments may contain a password.
         let program = format!("`{}`", words[0]);
         let mut command = Command::new(&words[0]);
         command.args(&words[1..]).stdin(Stdio::null()).stderr(Stdio::inherit()).kill_on_drop(true);
@@ -179,7 +180,7 @@ impl Plan {
         Ok((state.label(&program), self.mask_secrets(reading)))
     }
 
-    /// Masks secrets in the reading, because a service may show one in an id.
+    /// Masks secrets in a value that was read from the service, in case an id contains a secret.
     fn mask_secrets(&self, reading: Reading) -> Reading {
         match reading {
             Reading::Id(id) => Reading::Id(self.secrets.hide(&id)),

@@ -12,7 +12,7 @@ pub(crate) fn is_place(name: &str) -> bool {
     [KEY, RANDOM].contains(&name)
 }
 
-/// An effect that a caller wants to happen once. All its tries have the same key and the same random text.
+/// The placeholder values for one logical request. Its retries reuse the same `{key}` and `{random}`.
 #[derive(Debug, Clone)]
 pub(crate) struct Intent {
     key: String,

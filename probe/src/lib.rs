@@ -1,8 +1,9 @@
-//! Checks that an HTTP service carries out a repeated request once.
+//! Tests whether an HTTP service is idempotent: a repeated request must take effect only once.
 //!
-//! A [`Scenario`] describes a request and where the service's records can be counted. Its checks send the request
-//! again, twice at once, with another body, and after a lost answer. Each check then compares the records. A [`Mock`]
-//! implements the contract of [`hookgate_idempotency`] in memory, for clients whose service does not exist yet.
+//! A [`Scenario`] describes a request and how to count the service's records. The checks repeat the request
+//! sequentially, concurrently, with a different body, and after a lost response. Each check then compares the records.
+//! A [`Mock`] is an in-memory server that behaves like [`hookgate_idempotency`], for clients whose service does not
+//! exist yet.
 //!
 //! The commands `hookgate probe` and `hookgate mock` are built on this crate.
 

@@ -1,4 +1,4 @@
-//! A service's scenario, checked and ready to run.
+//! Validates a scenario for testing a service, and turns it into a runnable `Plan`.
 
 use std::time::Duration;
 
@@ -65,7 +65,7 @@ pub(crate) struct Plan {
     pub(crate) method: Method,
     pub(crate) path: Template,
     pub(crate) headers: Headers,
-    /// The headers of requests that read the state.
+    /// The headers for the GET requests that read the service's state.
     pub(crate) reading_headers: Headers,
     pub(crate) body: Template,
     pub(crate) other_body: Option<Template>,
@@ -115,7 +115,8 @@ impl Plan {
         }
         let checks = settings.checks.unwrap_or_else(|| {
             let all = [Check::Repeat, Check::OtherBody, Check::Race, Check::LostAnswer];
-            // Without a key, a different body is a valid new request. For example, a PUT replaces the record.
+            // Skip the `other_body` check if requests have no idempotency key. A different body is then a valid new
+            // request, such as a PUT that replaces the record.
             all.into_iter().filter(|check| keyed || *check != Check::OtherBody).collect()
         });
         if checks.contains(&Check::OtherBody) {

@@ -1,8 +1,8 @@
-//! Why a scenario or a mock's file can't be used.
+//! Errors from loading a scenario file or a mock's configuration file.
 
 use serde::de::DeserializeOwned;
 
-/// A file was refused, and nothing was sent.
+/// The error for an invalid scenario or mock file. It occurs before any request is sent.
 #[derive(Debug, thiserror::Error)]
 pub enum Refused {
     /// The file is not valid TOML, or has an invalid key or value.
@@ -13,12 +13,12 @@ pub enum Refused {
         /// The parser's message, without the text of the line.
         message: String,
     },
-    /// Settings that can't work, or that don't fit together. Each sentence says what to change.
+    /// The settings are invalid or conflict with each other. Each message says what to change.
     #[error("{}", .0.join("\n"))]
     Settings(Vec<String>),
 }
 
-/// Reads TOML. The parser's own error would quote the line, which may hold a secret.
+/// Parses TOML. Errors give the line number but don't quote the line, because it may contain a secret.
 pub(crate) fn parse<T: DeserializeOwned>(text: &str) -> Result<T, Refused> {
     toml::from_str(text).map_err(|error| {
         let before = error.span().map_or(0, |span| span.start.min(text.len()));

@@ -1,25 +1,26 @@
-//! The result of a scenario, for people, programs and CI.
+//! The report of a scenario run, with the result of each check.
 
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-/// A check of a scenario.
+/// The kinds of idempotency check that a scenario can run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Check {
-    /// A request makes one record. This check runs first, because the others depend on its result.
+    /// Checks that a single request creates exactly one record. It runs first, because the other checks depend on its
+    /// result.
     #[serde(skip_deserializing)]
     Once,
     /// Repeating the request creates no second record.
     Repeat,
     /// Reusing the key with a different body is refused.
     OtherBody,
-    /// Two identical requests at once make one record.
+    /// Checks that two identical concurrent requests create only one record.
     Race,
-    /// A request that is sent again after its answer was lost makes one record.
+    /// Checks that retrying a request after a lost response creates only one record in total.
     LostAnswer,
 }
 
@@ -52,7 +53,7 @@ pub enum Outcome {
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Finding {
-    /// The check.
+    /// The check that this result belongs to.
     pub check: Check,
     /// The check's outcome.
     pub outcome: Outcome,
@@ -73,7 +74,7 @@ pub struct Report {
 }
 
 impl Report {
-    /// Whether no check failed.
+    /// Returns whether every check passed.
     pub fn passed(&self) -> bool {
         self.findings.iter().all(|finding| finding.outcome == Outcome::Passed)
     }

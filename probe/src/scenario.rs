@@ -13,20 +13,20 @@ use crate::report::{Check, Report};
 use crate::state::StateSettings;
 use crate::{Trouble, duration};
 
-/// The inputs of a scenario besides its text.
+/// The context in which a scenario is loaded: environment variables, base folder and the caller's overrides.
 #[derive(Debug, Clone, Default)]
 pub struct Surroundings {
-    /// The environment. `${NAME}` in a header refers to it.
+    /// The environment variables that `${NAME}` in a header can refer to.
     pub env: BTreeMap<String, String>,
     /// The folder to which paths in the scenario are relative.
     pub folder: PathBuf,
-    /// The service's base URL, instead of the scenario's.
+    /// Overrides the service's base URL from the scenario file.
     pub url: Option<String>,
-    /// Hosts besides this machine that may get requests.
+    /// Remote hosts that the probe may send requests to. The local machine is always allowed.
     pub allowed_hosts: Vec<String>,
 }
 
-/// The scenario's file.
+/// The contents of a scenario file, before validation.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Settings {
@@ -50,7 +50,7 @@ fn ten_seconds() -> Duration {
     Duration::from_secs(10)
 }
 
-/// A scenario whose settings are all checked.
+/// A validated scenario that is ready to run.
 #[derive(Debug)]
 pub struct Scenario(Subject);
 

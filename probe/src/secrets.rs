@@ -4,10 +4,11 @@ use std::fmt;
 
 /// Marks the end of a truncated excerpt.
 const CUT: &str = "…";
-/// The longest excerpt of an answer, in characters.
+/// The maximum number of characters of a response that are quoted in a message.
 const LONGEST: usize = 300;
 
-/// The values that were put in place of `${NAME}`.
+/// The names and values of the environment variables that a scenario uses through `${NAME}`. The values are masked in
+/// all output.
 #[derive(Clone, Default)]
 pub(crate) struct Secrets(Vec<(String, String)>);
 
@@ -20,7 +21,7 @@ impl fmt::Debug for Secrets {
 impl Secrets {
     pub(crate) fn add(&mut self, name: &str, value: &str) {
         let mut forms = vec![value.to_owned()];
-        // A service that echoes the value in JSON escapes it.
+        // Also mask the JSON-escaped form, in case the service echoes the secret in a JSON response.
         let quoted = serde_json::Value::from(value).to_string();
         forms.push(quoted[1..quoted.len() - 1].to_owned());
         forms.dedup();

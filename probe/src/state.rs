@@ -20,18 +20,19 @@ pub(crate) struct StateSettings {
     kind: Kind,
 }
 
-/// How a value of the state is compared.
+/// Selects how a `[[state]]` value shows that a record was created.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Kind {
-    /// A number, or a list whose entries are counted. A request adds one.
+    /// The value is a number or the length of a list. Each new request should increase it by one.
     #[default]
     Count,
-    /// The id of the newest record. A request changes it.
+    /// The value is the id of the newest record. Each new request should change it.
     Id,
 }
 
-/// A value that requests change.
+/// A `[[state]]` entry of a scenario: a value, such as a record count, that the probe reads to see whether a request
+/// took effect.
 #[derive(Debug)]
 pub(crate) struct State {
     pub(crate) place: Place,
@@ -39,12 +40,12 @@ pub(crate) struct State {
     kind: Kind,
 }
 
-/// Where a value is read.
+/// Selects how the probe reads a value of the service's state.
 #[derive(Debug)]
 pub(crate) enum Place {
-    /// A path of the service.
+    /// Sends a GET request to this path on the service.
     Get(Template),
-    /// A program and its arguments.
+    /// Runs this command (a program and its arguments) and reads its output.
     Command(Vec<Template>),
 }
 
@@ -70,7 +71,7 @@ impl State {
             .unwrap_or_else(|_| Value::from(String::from_utf8_lossy(text).trim().to_owned()));
         let value = match (self.kind, document.pointer(&self.pointer)) {
             (_, Some(value)) => value,
-            // An empty list has no newest record.
+            // A missing id is not an error, because the list of records may still be empty.
             (Kind::Id, None) => return Ok(Reading::Missing),
             (Kind::Count, None) => {
                 return Err(Trouble::new(format!("has nothing at the JSON pointer `{}`", self.pointer)));
@@ -90,7 +91,7 @@ impl State {
         }
     }
 
-    /// The value's name in messages: its path, with the pointer as a fragment.
+    /// Returns the label for this value in messages: `place`, followed by `#` and the JSON pointer if there is one.
     pub(crate) fn label(&self, place: &str) -> String {
         if self.pointer.is_empty() { place.to_owned() } else { format!("{place}#{}", self.pointer) }
     }
@@ -121,7 +122,7 @@ impl fmt::Display for Reading {
     }
 }
 
-/// A value before and after a check.
+/// Two readings of the same state value, taken before and after a check.
 #[derive(Debug)]
 pub(crate) struct Change {
     pub(crate) label: String,
@@ -130,7 +131,8 @@ pub(crate) struct Change {
 }
 
 impl Change {
-    /// The number of records that were made. For an id, this is at most one: several new records change it only once.
+    /// Returns the number of records created between the two readings. If the readings are ids, the result is at most
+    /// 1, because a changed id does not show how many records are new.
     pub(crate) fn made(&self) -> i64 {
         match (&self.before, &self.after) {
             (Reading::Id(_), _) | (_, Reading::Id(_)) => i64::from(self.before != self.after),

@@ -9,14 +9,14 @@ use http::uri::Scheme;
 #[derive(Debug, Clone)]
 pub(crate) struct Target {
     pub(crate) tls: bool,
-    /// A name or an address, without the brackets of IPv6.
+    /// The host name or IP address. An IPv6 address has no brackets.
     pub(crate) host: String,
     pub(crate) port: u16,
     /// The value of the header `Host`.
     pub(crate) authority: String,
     /// The prefix of every request path, without a trailing slash.
     pub(crate) prefix: String,
-    /// Whether only this machine may get requests.
+    /// Whether connections are restricted to loopback addresses.
     pub(crate) only_here: bool,
 }
 
@@ -62,7 +62,7 @@ impl Target {
         })
     }
 
-    /// The base URL, as it is shown.
+    /// Returns the base URL for use in reports and messages.
     pub(crate) fn url(&self) -> String {
         format!("{}://{}{}", if self.tls { "https" } else { "http" }, self.authority, self.prefix)
     }

@@ -4,13 +4,13 @@ use std::fmt;
 
 use serde::de::{Deserializer, Error, Unexpected, Visitor};
 
-/// A serde visitor that parses a setting with the given functions. The errors of its functions say what to write
-/// instead.
+/// A serde visitor that parses a setting with `text` if it is a string, or with `number` if it is a number. Their error
+/// messages tell the user how to fix the value.
 pub(crate) struct Written<T> {
     /// The text after "expected" in the error for a value of the wrong type.
     pub(crate) expected: &'static str,
     pub(crate) text: fn(&str) -> Result<T, String>,
-    /// `None` if the setting is never a number.
+    /// Parses a numeric value. It is `None` if the setting does not accept numbers.
     pub(crate) number: Option<fn(f64) -> Result<T, String>>,
 }
 

@@ -27,13 +27,13 @@ async fn order(
     let Some(key) = headers.get("idempotency-key").and_then(|key| key.to_str().ok()) else {
         return (StatusCode::BAD_REQUEST, Json(json!("Idempotency-Key is missing")));
     };
-    // The check …
+    // Step 1: check whether an order with this key exists.
     if let Some(order) = orders.lock().await.iter().find(|order| order["key"] == key) {
         let status = if order["wanted"] == wanted { StatusCode::CREATED } else { StatusCode::UNPROCESSABLE_ENTITY };
         return (status, Json(order.clone()));
     }
     charge_card().await;
-    // … and the act. Another request may have come in between.
+    // Step 2: create the order. This is the bug: another request with the same key may have created it since the check.
     let mut orders = orders.lock().await;
     let order = json!({ "id": orders.len() + 1, "key": key, "wanted": wanted });
     orders.push(order.clone());

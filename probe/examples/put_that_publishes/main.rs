@@ -25,7 +25,7 @@ type Shared = Arc<Mutex<Journal>>;
 async fn store(State(journal): State<Shared>, Path(name): Path<String>, text: String) {
     let mut journal = journal.lock().await;
     journal.articles.insert(name.clone(), text);
-    // This should happen only if the article is new or has changed.
+    // This is the bug: the article should be published only if it is new or has changed.
     journal.published.push(name);
 }
 

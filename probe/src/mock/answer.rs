@@ -1,4 +1,4 @@
-//! Handles a request to the mock, from its key to its answer.
+//! Handles a request to the mock: checks its idempotency key and builds the response.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -94,7 +94,8 @@ async fn routed(shared: &Arc<Shared>, parts: &Parts, body: &[u8]) -> (Call, Resp
     }
 }
 
-/// A refused request does nothing, and leaves its key free.
+/// Returns whether a request with this response status took effect. A 4xx or 5xx request has no effect and does not use
+/// up its key.
 fn has_effect(status: StatusCode) -> bool {
     status.as_u16() < 400
 }

@@ -5,7 +5,7 @@ use sha2::{Digest, Sha256};
 
 use crate::written::Written;
 
-/// The setting `lose` of a route.
+/// A route's `lose` setting, which selects the responses that the mock drops.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub(crate) enum Lose {
     #[default]

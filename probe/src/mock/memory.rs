@@ -34,7 +34,7 @@ pub struct Call {
     pub lost: bool,
 }
 
-/// An answer that can be sent again.
+/// A stored response, which is sent again when the request is retried.
 #[derive(Debug, Clone)]
 pub(super) struct Stored {
     pub(super) status: StatusCode,
@@ -52,7 +52,7 @@ enum Entry {
     Finished(Fingerprint, Stored),
 }
 
-/// The state of a request's key.
+/// The result of trying to claim an idempotency key.
 pub(super) enum Claim {
     /// The request may run. Its key is taken until [`Memory::finish`].
     Mine,
@@ -62,7 +62,7 @@ pub(super) enum Claim {
 
 pub(super) struct Memory {
     inner: Mutex<Inner>,
-    /// Wakes the requests that wait for another one.
+    /// Notified when a request finishes, to wake retries that are waiting for it.
     finished: Notify,
 }
 
@@ -70,7 +70,7 @@ pub(super) struct Memory {
 struct Inner {
     keys: HashMap<Scope, Entry>,
     tries: HashMap<Scope, u64>,
-    /// The number of effects for each route.
+    /// The number of requests that took effect, for each route.
     effects: Vec<u64>,
     calls: Vec<Call>,
 }
@@ -133,7 +133,7 @@ impl Memory {
         *tries
     }
 
-    /// Counts an effect. Returns its number among all effects, from 1.
+    /// Records that a request to `route` took effect. Returns the new total across all routes.
     pub(super) fn count_effect(&self, route: usize) -> u64 {
         let mut inner = self.inner();
         if let Some(effects) = inner.effects.get_mut(route) {
@@ -150,7 +150,7 @@ impl Memory {
         self.inner().calls.clone()
     }
 
-    /// The answer of the state route.
+    /// Builds the JSON response for `/mock/state`.
     pub(super) fn state(&self, routes: &Routes) -> Value {
         let inner = self.inner();
         let by_route = routes.routes.iter().zip(&inner.effects);

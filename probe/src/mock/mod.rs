@@ -20,7 +20,7 @@ pub use memory::Call;
 use memory::Memory;
 pub use routes::Routes;
 
-/// A running mock. It ends when it is dropped.
+/// A running mock server. Dropping it stops the server.
 #[derive(Debug)]
 pub struct Mock {
     address: SocketAddr,

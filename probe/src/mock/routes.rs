@@ -1,4 +1,4 @@
-//! The mock's file: its routes and their answers.
+//! Parses the mock's configuration file, which defines its routes and their responses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -51,7 +51,7 @@ fn ok() -> u16 {
 pub(super) enum Key {
     /// Requests without a key are refused.
     Required,
-    /// Each request without a key has an effect.
+    /// Requests without a key are accepted, but not deduplicated.
     Optional,
 }
 

@@ -1,4 +1,4 @@
-//! Clients whose answers are lost.
+//! Tests the probe's client check, which drops responses and watches how the client retries.
 
 use std::fs::read_to_string;
 
@@ -11,7 +11,7 @@ async fn probed(arguments: &str, timeout: &str) -> Result<Report, Trouble> {
     let example = folder("new_key_each_try");
     let scenario = read_to_string(example.join("probe.toml")).expect("the scenario");
     let built = program("new_key_each_try");
-    // The tests may have another target folder than the scenario says.
+    // The scenario hard-codes `target/debug`, so substitute the path where the example was actually built.
     let scenario = scenario.replace("target/debug/examples/new_key_each_try", built.to_str().expect("a path"));
     let scenario = format!("{timeout}\n{}", scenario.replace("\"{url}\"", arguments));
     let surroundings = Surroundings { folder: example, ..Surroundings::default() };
@@ -38,7 +38,8 @@ async fn a_client_with_one_key_for_all_tries_passes() {
 
 #[tokio::test]
 async fn a_client_that_shows_nothing_is_no_success() {
-    // It sends its requests to another path.
+    // Point the client at a path that the mock does not serve, so that no response is dropped and nothing can be
+    // checked.
     let trouble = probed(r#""{url}/other""#, "").await.expect_err("nothing was checked").to_string();
     assert!(trouble.contains("no answer was lost") && trouble.contains("POST /other/payments"), "{trouble}");
 

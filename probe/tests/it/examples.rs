@@ -1,4 +1,5 @@
-//! The broken examples are caught, each by the check that it is made for. The correct one passes.
+//! Runs the probe against the example services. Each buggy example must fail the check that it demonstrates, and the
+//! correct example must pass.
 
 use std::fs::read_to_string;
 
@@ -34,7 +35,7 @@ async fn a_put_that_publishes_at_each_try_is_caught() {
         found(&report, "repeat"),
         (Outcome::Failed, "the second identical request made a second record: /published went from 1 to 2")
     );
-    // A PUT has no key, so another body is another request.
+    // The `other_body` check must not run, because this PUT has no idempotency key to reuse.
     assert!(report.findings.iter().all(|finding| finding.check.name() != "other_body"));
 }
 

@@ -1,4 +1,4 @@
-//! Scenarios against services of this machine, most of them broken on purpose.
+//! Integration tests that run the probe against local services, most of which have deliberate bugs.
 
 mod client;
 mod examples;

@@ -1,4 +1,4 @@
-//! The mock keeps the contract of docs/IDEMPOTENCY.md.
+//! Tests that the mock behaves as docs/IDEMPOTENCY.md specifies.
 
 use std::time::Duration;
 

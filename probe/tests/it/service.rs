@@ -23,8 +23,8 @@ body    = '{"article": "{random}"}'
 get = "/orders"
 "#;
 
-/// A service with `GET /orders`, whose POST is this function of the number of earlier requests. It returns a status and
-/// how many records to make.
+/// Starts a test service for `/orders` and returns its URL. For each POST, `post` receives the number of earlier POSTs,
+/// and returns the response status and the number of records to create.
 async fn orders(post: impl Fn(usize) -> (u16, usize) + Clone + Send + Sync + 'static) -> String {
     let (requests, records) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
     let counted = records.clone();
@@ -59,7 +59,7 @@ async fn a_service_that_ignores_keys_fails_every_check() {
 
 #[tokio::test]
 async fn the_answers_count_too() {
-    // There is at most one record, but the second request gets an error and another id.
+    // This service creates no duplicate, but responds to a repeated request with 500 and a different id.
     let url = orders(|request| if request == 0 { (201, 1) } else { (500, 0) }).await;
     let report = probe(&url, &format!("checks = ['repeat', 'other_body']\n{SCENARIO}")).await.expect("it runs");
     assert_eq!(
@@ -70,7 +70,7 @@ async fn the_answers_count_too() {
         found(&report, "other_body").1,
         r#"another body under the same key must be answered 422, but was answered 500: {"id":1}"#
     );
-    // The scenario can say that this is the contract.
+    // A service that rejects repeats with 409 passes if the scenario declares that status under `[expect]`.
     let url = orders(|request| if request == 0 { (201, 1) } else { (409, 0) }).await;
     let contract = format!("checks = ['repeat', 'other_body']\n{SCENARIO}\n[expect]\nrepeat = 409\nother_body = 409\n");
     assert!(probe(&url, &contract).await.expect("it runs").passed());
@@ -97,7 +97,8 @@ async fn if_one_request_has_a_wrong_effect_nothing_is_compared_with_it() {
 
 #[tokio::test]
 async fn a_running_request_is_waited_for() {
-    // The mock takes 100 ms, answers 409 meanwhile, and knows other bodies.
+    // The mock takes 100 ms per request, responds with 409 to concurrent duplicates, and detects a key reused with a
+    // different body.
     let routes = "[[route]]\npath = '/orders'\ndelay = '100ms'\nbody = '{\"id\": {id}}'\n";
     let here = "127.0.0.1:0".parse().expect("an address");
     let mock = Mock::start(Routes::read(routes).expect("routes"), here, |_| {}).await.expect("a port");
@@ -109,7 +110,7 @@ async fn a_running_request_is_waited_for() {
         "the second identical request changed nothing: /mock/state#/effects stayed at 1"
     );
     assert!(mock.calls().iter().any(|call| call.status == 409), "no two requests ran at once");
-    // docs/PROBE.md states this number.
+    // A full run creates seven records. Keep this number in sync with docs/PROBE.md.
     assert_eq!(mock.calls().iter().filter(|call| call.effect).count(), 7);
 }
 

@@ -1,4 +1,4 @@
-//! Shared by the tests: services, examples as programs, and scenarios.
+//! Test helpers that start services, locate the example programs and run scenarios.
 
 #[allow(dead_code, reason = "the tests of hookgate-idempotency need more of it")]
 #[path = "../../../../idempotency/tests/it/support/postgres.rs"]
@@ -32,15 +32,15 @@ pub(crate) fn found<'r>(report: &'r Report, check: &str) -> (Outcome, &'r str) {
     finding.map(|finding| (finding.outcome, finding.detail.as_str())).unwrap_or_else(|| panic!("{check}: {report:?}"))
 }
 
-/// The folder of an example, which has its scenario.
+/// Returns an example's source folder, which contains its `probe.toml`.
 pub(crate) fn folder(example: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("examples").join(example)
 }
 
-/// The program of an example. `cargo test -p hookgate-probe` builds it.
+/// Returns the path of an example's binary, which `cargo test -p hookgate-probe` builds.
 pub(crate) fn program(example: &str) -> PathBuf {
     let this = std::env::current_exe().expect("this program");
-    // target/debug/deps/it-… → target/debug/examples/…
+    // The test binary is in `target/debug/deps`, and the examples are in `target/debug/examples`.
     let program = this.parent().and_then(Path::parent).expect("a target folder").join("examples").join(example);
     assert!(program.exists(), "run `cargo test -p hookgate-probe`, which builds {}", program.display());
     program
