@@ -1,10 +1,10 @@
-//! How much more than the hash itself does it cost to verify? `cargo bench -p hookgate-providers`
+//! Measures the overhead of signature verification over a bare HMAC. Run it with `cargo bench -p hookgate-providers`.
 //!
-//! The bare HMAC has its key prepared and takes exactly the bytes that are signed, at Stripe the time and the body.
+//! The bare HMAC uses a precomputed key and hashes exactly the signed bytes (for Stripe, the timestamp and the body).
 //!
-//! Each round measures the bare HMAC, authentication, and the whole verdict one right after the other for a moment, so that
-//! all three see the same machine; what counts is the fastest tenth of the rounds, which nothing else disturbed. That is
-//! why this is no criterion benchmark: it would measure them minutes apart, and by their means.
+//! Each round briefly times the bare HMAC, authentication and full verification back to back, so that all three run
+//! under the same load. Only the fastest 10% of rounds count, as they have the least noise. Criterion is not used,
+//! because it would run the cases minutes apart and compare their means.
 
 #![allow(clippy::unwrap_used, missing_docs, reason = "a benchmark may fail here")]
 
@@ -18,15 +18,15 @@ use sha2::Sha256;
 const NOW: i64 = 1_764_500_000;
 const SECRET: &str = "whsec_bench_7f3a9c0d2e";
 const ROUNDS: usize = 2_000;
-/// The number of rounds for the largest bodies. Each takes far longer than a slice.
+/// The number of rounds for the largest bodies, whose rounds take far longer than the usual time slice.
 const LONG_ROUNDS: usize = 20;
-/// Long enough to measure, and shorter than the scheduler's time slice.
+/// The target duration of one measurement: long enough to time accurately, but shorter than the scheduler's time slice.
 const SLICE: Duration = Duration::from_micros(100);
 /// The highest allowed cost of authentication, as a multiple of the bare HMAC.
 const MOST: f64 = 1.25;
 
 fn main() {
-    // `cargo test --all-targets` starts this too.
+    // `cargo test --all-targets` also runs this binary, without `--bench`. Skip the benchmark in that case.
     if !std::env::args().any(|argument| argument == "--bench") {
         return;
     }
@@ -90,7 +90,7 @@ fn row(provider: &Provider, size: usize) -> bool {
     ratio <= MOST
 }
 
-/// An event of about this size. The values to locate are at its end.
+/// Builds a JSON event of about `size` bytes. The fields that verification extracts are at the end.
 fn body(provider: &str, size: usize) -> Vec<u8> {
     let (start, end) = match provider {
         "github" => (r#"{"action":"opened","commits":["#, r#"],"ref":"refs/heads/main","repository":{"id":7}}"#),
@@ -116,7 +116,7 @@ fn repetitions(action: impl Fn()) -> u32 {
     ((SLICE.as_secs_f64() * 1e6 / once) as u32).max(1)
 }
 
-/// Microseconds per call.
+/// Calls `action` repeatedly and returns the mean time per call, in microseconds.
 fn time(times: u32, action: impl Fn()) -> f64 {
     let started = Instant::now();
     (0..times).for_each(|_| action());

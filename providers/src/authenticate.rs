@@ -3,11 +3,11 @@
 use crate::scheme::{Clock, Stop};
 use crate::{Keys, MAX_SECRETS, Provider, Reject, Request, Secret};
 
-/// Checks whether a request is authentic under one of the secrets and fresh at `now` (Unix seconds). Returns the index of that
-/// secret.
+/// Checks the request's signature against `secrets` and its timestamp against `now` (Unix seconds). Returns the index
+/// of the matching secret.
 ///
-/// Handshakes are not answered, and no values are located. If a needed key is not among `keys`, the result is
-/// [`Reject::KeyNotFetched`]. Used for measurements, and to explain refusals.
+/// Unlike `verify`, this does not respond to handshakes or extract events. It is used in benchmarks and to explain
+/// refusals. If a required public key is not in `keys`, the result is [`Reject::KeyNotFetched`].
 pub fn authenticate(
     provider: &Provider,
     request: &Request<'_>,

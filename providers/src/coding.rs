@@ -12,7 +12,7 @@ use crate::{Headers, Provider, Reject, Request};
 /// The largest decoded body in bytes. Larger ones are not decoded, since ten kilobytes can expand to ten gigabytes.
 pub const MAX_DECODED: usize = 64 << 20;
 
-/// The largest window that a sender may use. RFC 9659 sets this limit for HTTP.
+/// The maximum zstd window size, in bytes. RFC 9659 sets this limit for HTTP.
 const ZSTD_WINDOW: u64 = 8 << 20;
 
 /// How a body is compressed.
@@ -45,8 +45,8 @@ impl Coding {
     /// The supported codings, as a value for `Accept-Encoding`.
     pub const ACCEPTED: &str = "gzip, deflate, br, zstd";
 
-    /// Reads the coding from the headers. `None` for an unknown coding, or for several. No provider sends several, and each one
-    /// would multiply the size to which a few bytes can expand.
+    /// Parses `Content-Encoding`. Returns `None` for an unknown encoding or for stacked encodings. No provider stacks
+    /// them, and stacking would allow far larger decompression bombs.
     pub fn of(headers: &Headers) -> Option<Self> {
         let lines = headers.iter().filter(|(name, _)| *name == "content-encoding");
         let listed = lines.flat_map(|(_, value)| value.split(|byte| *byte == b',')).map(<[u8]>::trim_ascii);
@@ -78,12 +78,12 @@ impl Coding {
         }
     }
 
-    /// The decoded bytes, and whether they are the whole body.
+    /// Decompresses up to `most` bytes. Returns the output and whether it is complete.
     fn read(self, body: &[u8], most: usize) -> (Vec<u8>, bool) {
         match self {
             Self::Identity => (body.to_vec(), true),
             Self::Gzip => read(GzDecoder::new(body), most, GzDecoder::into_inner),
-            // A zlib header has two bytes. The first one means "deflate, window up to 32 kB".
+            // Tell zlib from raw deflate by the first byte. In a zlib header, it means "deflate, window up to 32 kB".
             Self::Deflate if body.first().is_some_and(|first| first & 0x8f == 8) => {
                 read(ZlibDecoder::new(body), most, ZlibDecoder::into_inner)
             }
@@ -97,7 +97,7 @@ impl Coding {
     }
 }
 
-/// Replaces the crate's own reader, which does not report where in its input it stopped.
+/// A Brotli reader that tracks how much input it has consumed, which the Brotli library's reader does not report.
 struct Brotli<'b> {
     body: &'b [u8],
     at: usize,
@@ -108,7 +108,8 @@ struct Brotli<'b> {
 impl<'b> Brotli<'b> {
     fn new(body: &'b [u8]) -> Self {
         let memory = StandardAlloc::default;
-        // Strict: refuses an extension with windows of a gigabyte, which is not part of `br`.
+        // Strict mode rejects the large-window extension, which allows 1 GB windows and is not part of the `br`
+        // encoding.
         Self { body, at: 0, is_done: false, state: BrotliState::new_strict(memory(), memory(), memory()) }
     }
 }
@@ -130,13 +131,14 @@ impl Read for Brotli<'_> {
     }
 }
 
-/// Some senders write a character set there by mistake: <https://github.com/Strider-CD/strider/issues/1021>.
+/// Returns whether a `Content-Encoding` value means "not compressed". This includes `utf-8`, which some senders put in
+/// the header by mistake: <https://github.com/Strider-CD/strider/issues/1021>.
 fn is_none(name: &[u8]) -> bool {
     matches!(name, b"" | b"identity" | b"utf-8" | b"utf8")
 }
 
-/// The decoder's output, and whether it is complete: at most `most` bytes, with no input left after the end. Some readers would
-/// accept such trailing data and others not.
+/// Reads up to `most` bytes from `decoder`. The returned flag is true if the stream ended within the limit and has no
+/// trailing data. Trailing data is rejected because decoders disagree on how to handle it.
 fn read<'b, D: Read>(mut decoder: D, most: usize, rest: impl FnOnce(D) -> &'b [u8]) -> (Vec<u8>, bool) {
     let mut plain = Vec::new();
     let ended = decoder.by_ref().take(most as u64 + 1).read_to_end(&mut plain).is_ok();
@@ -145,14 +147,14 @@ fn read<'b, D: Read>(mut decoder: D, most: usize, rest: impl FnOnce(D) -> &'b [u
     (plain, is_whole)
 }
 
-/// The body for readers: decoded or, if that fails, as received.
+/// Returns the decompressed body, or the body as received if it can't be decompressed.
 pub fn decoded<'r>(request: &Request<'r>) -> Cow<'r, [u8]> {
     let plain = Coding::of(request.headers).and_then(|coding| coding.decode(request.body, MAX_DECODED));
     plain.unwrap_or(Cow::Borrowed(request.body))
 }
 
 impl Provider {
-    /// The form of the body that the signature covers.
+    /// Returns the body that the provider signed: either as received or decompressed.
     pub(crate) fn signed_body<'r>(&self, request: &Request<'r>) -> Result<Cow<'r, [u8]>, Reject> {
         match self.signed {
             SignedForm::Received => Ok(Cow::Borrowed(request.body)),

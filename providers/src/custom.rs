@@ -7,50 +7,51 @@ use crate::overrides::{Field, OneOrMore, OverrideError};
 use crate::scheme::{Encoding, Hash, Part, Scheme, Signed, Timestamp, Unit};
 use crate::{Coverage, IdNames, Locate, Provider, intern, locate};
 
-/// The longest tolerance. A longer one would hardly limit replays.
+/// The maximum timestamp tolerance that can be configured, in seconds. A higher value would give little protection
+/// against replay attacks.
 const MAX_TOLERANCE_S: u32 = 86_400;
 
-/// A sender that signs with an HMAC, as written in configuration.
+/// The settings of a custom HMAC signature scheme.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CustomHmac {
     /// The hash function.
     #[serde(default = "sha256")]
     pub algorithm: Hash,
-    /// How the signature is written.
+    /// The text encoding of the signature, such as hex or base64.
     #[serde(default = "hex")]
     pub encoding: Encoding,
     /// The header with the signature.
     pub header: String,
-    /// The key of the signature, where the header holds `t=…,v1=…` pairs.
+    /// If the header is a list of pairs such as `t=…,v1=…`, the name of the pair that holds the signature (here `v1`).
     #[serde(default)]
     pub pair: Option<String>,
     /// The text before the signature, such as `sha256=`.
     #[serde(default)]
     pub prefix: String,
-    /// The signed parts, in order: `body`, `timestamp`, `id`, `method`, `url`, `header:NAME`, `literal:TEXT`, or punctuation as
-    /// it is.
+    /// The parts that are concatenated to form the signed message: `body`, `timestamp`, `id`, `method`, `url`,
+    /// `header:NAME` or `literal:TEXT`. Punctuation such as `.` needs no `literal:` prefix.
     #[serde(default = "body")]
     pub signs: Vec<String>,
-    /// Where the time of sending is: `header:NAME` or `pair:KEY` (in the signature header).
+    /// The location of the request's timestamp: `header:NAME`, or `pair:KEY` for a field of the signature header.
     #[serde(default)]
     pub timestamp: Option<String>,
-    /// The format of that time.
+    /// The format of the request's timestamp.
     #[serde(default = "seconds")]
     pub timestamp_unit: Unit,
-    /// How far that time may be from the gateway's clock, in seconds.
+    /// The maximum difference between the request's timestamp and the gateway's clock, in seconds.
     #[serde(default = "five_minutes")]
     pub tolerance_seconds: u32,
-    /// Where the delivery id is.
+    /// The location in the request of the sender's event id, which is used to detect duplicates.
     #[serde(default)]
     pub delivery_id: Option<OneOrMore>,
-    /// Where the event type is.
+    /// The location of the event type in the request.
     #[serde(default)]
     pub event_type: Option<OneOrMore>,
-    /// Where the ordering key is.
+    /// The location in the request of the ordering key, which identifies the object that the event is about.
     #[serde(default)]
     pub ordering_key: Option<OneOrMore>,
-    /// Where the version is.
+    /// The location in the request of the object's version, which increases with each change to the object.
     #[serde(default)]
     pub version: Option<OneOrMore>,
 }
@@ -71,7 +72,7 @@ fn five_minutes() -> u32 {
     300
 }
 
-/// An invalid description. The message says what to change.
+/// An error in the settings of a custom HMAC scheme. The message says what to change.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CustomError {
@@ -81,20 +82,20 @@ pub enum CustomError {
     /// The body is not signed.
     #[error("`signs` does not name \"body\": the signature would fit any body")]
     BodyNotSigned,
-    /// The timestamp is signed but not located.
+    /// `signs` includes the timestamp, but the `timestamp` setting is missing.
     #[error(
         "`signs` names \"timestamp\", but `timestamp` does not say where it is: add timestamp = \"header:NAME\" or \"pair:KEY\""
     )]
     TimestampNotLocated,
-    /// The timestamp is located but not signed.
+    /// `timestamp` is set, but `signs` does not include the timestamp.
     #[error(
         "`timestamp` is set, but `signs` does not name \"timestamp\": anybody could put a fresh time on an old request"
     )]
     TimestampNotSigned,
-    /// The timestamp's place cannot be read.
+    /// The `timestamp` setting is neither `header:NAME` nor `pair:KEY`.
     #[error("`timestamp` is {0:?}: write \"header:NAME\" or, for a key in the signature header, \"pair:KEY\"")]
     TimestampPlace(String),
-    /// The timestamp is a key in the signature header, but the header is not described as having keys.
+    /// `timestamp` has the form `pair:KEY`, but the `pair` setting is missing.
     #[error(
         "`timestamp` is a key in the signature header, but `pair` does not say under which key the signature is: add pair = \"v1\" or the like"
     )]
@@ -102,7 +103,7 @@ pub enum CustomError {
     /// A tolerance of zero, or of more than a day.
     #[error("`tolerance_seconds` is {0}: it must be between 1 and 86400")]
     Tolerance(u32),
-    /// The id is signed but not in a header.
+    /// `signs` includes `id`, but `delivery_id` does not name a header.
     #[error("`signs` names \"id\", so `delivery_id` must say which header it is in: delivery_id = \"header:NAME\"")]
     IdNotInHeader,
     /// An unknown word in `signs`.
@@ -113,14 +114,14 @@ pub enum CustomError {
     /// The name of a signed header is not valid.
     #[error("`signs`: {0}")]
     SignedHeader(LocateError),
-    /// A location that cannot be used.
+    /// A location setting, such as `delivery_id` or `event_type`, is invalid.
     #[error(transparent)]
     Field(#[from] OverrideError),
 }
 
-/// Makes the provider for a description. Its name is `hmac`.
+/// Builds a provider named `hmac` from the settings of a custom scheme.
 ///
-/// Its texts are kept for the life of the process, each distinct one once.
+/// The provider's strings are interned: each distinct string is allocated once and never freed.
 pub fn custom(description: &CustomHmac) -> Result<Provider, CustomError> {
     let delivery_id = Field::DeliveryId.read(description.delivery_id.as_ref())?.unwrap_or_default();
     let signs = parts(description, delivery_id)?;

@@ -1,4 +1,4 @@
-//! Events: the whole request for most providers, or one element of a batch.
+//! Extracts events from a request. Most requests contain one event, but a batch contains several.
 
 use std::borrow::Cow;
 
@@ -12,10 +12,10 @@ use crate::{Events, Locate, Provider, Reject, Repeated, Request, fingerprint, js
 /// request is answered.
 pub const MAX_EVENTS: usize = 25_000;
 
-/// An event of a verified request, with the values that its provider sends for it.
+/// The metadata of an event in a verified request.
 ///
-/// Texts are exactly as the sender wrote them and may hold any character, including NUL. A value that could not be found is
-/// `None`; that is never a reason to refuse an authentic request.
+/// Strings are exactly as the sender wrote them and may contain any character, including NUL. A missing value is
+/// `None`, and never causes an authentic request to be refused.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Event {
@@ -23,33 +23,34 @@ pub struct Event {
     pub index: usize,
     /// The location of the event in the JSON document, as a JSON pointer such as `/events/3`. `None` if the request is one event.
     pub pointer: Option<String>,
-    /// The provider's id, the same when it sends the event again.
+    /// The id that the provider assigned to the event. It stays the same across retries.
     pub delivery_id: Option<String>,
-    /// Events of one source with the same key are copies of each other. The key is the delivery id, with its scope if the
-    /// provider uses one id for several events. `None` if copies can't be recognised. If the id names an object
-    /// ([`crate::IdNames`]), copies must also have the same fingerprint.
+    /// The key for detecting duplicates within a source, or `None` if they can't be detected. It is the delivery id,
+    /// prefixed with the `dedup_scope` values if the provider uses one id for several events. If the id identifies an
+    /// object ([`crate::IdNames`]), duplicates must also have the same fingerprint.
     pub dedup_key: Option<String>,
     /// The event type.
     pub event_type: Option<String>,
     /// Whether the event type comes from an unsigned header and does not fit the signed body. Somebody may have changed the
     /// header.
     pub type_contradicted: bool,
-    /// The object the event is about.
+    /// The id of the object that the event is about, such as a customer.
     pub ordering_key: Option<String>,
-    /// A number that grows with each change of that object: the provider's own integer, or a date in microseconds.
+    /// The version of the object that the event is about, which increases with each change. It is an integer from the
+    /// provider, or a timestamp in microseconds.
     pub version: Option<i64>,
-    /// SHA-256 of the body or element, without values that change between the provider's retries.
+    /// The SHA-256 hash of the event's content, excluding fields that change between the provider's retries.
     pub fingerprint: [u8; 32],
 }
 
-/// The text of the element at a pointer, exactly as the sender wrote it. `document` is the request's JSON. `None` if it is not
-/// JSON, or if there is nothing at the pointer.
+/// Returns the raw JSON at `pointer` in `document`. Returns `None` if the document is not valid JSON or has no such
+/// value.
 pub fn element<'d>(document: &'d [u8], pointer: &str) -> Option<&'d str> {
     json::scan(document, &[pointer]).pop().flatten()
 }
 
-/// The texts of the events at these pointers. For a pointer of `None` the result is `None`, which means the whole document. If an
-/// element is missing, its text is empty.
+/// Returns the raw JSON of the batch element at each pointer, or an empty string if the element is missing. A `None`
+/// pointer stands for the whole document and yields `None`.
 pub(crate) fn elements_of<'v>(view: &'v View<'_>, pointers: &[Option<&str>]) -> Vec<Option<&'v str>> {
     let first = pointers.iter().flatten().find_map(|pointer| pointer.rsplit_once('/'));
     let array = first.and_then(|(array, _)| json::scan(&view.document, &[array]).pop().flatten());
@@ -61,19 +62,20 @@ pub(crate) fn elements_of<'v>(view: &'v View<'_>, pointers: &[Option<&str>]) -> 
     pointers.iter().map(|pointer| pointer.map(text)).collect()
 }
 
-/// The texts of the elements of the array at a pointer, read in one pass. `None` if there is no array.
+/// Returns the raw JSON of each element of the array at the JSON pointer `array`, in one pass. Returns `None` if there
+/// is no such array.
 pub fn elements<'d>(document: &'d [u8], array: &str) -> Option<Vec<&'d str>> {
     element(document, array).and_then(json::elements)
 }
 
-/// The JSON texts at several pointers, in the order of the pointers and exactly as the sender wrote them. Reads the document in
-/// one pass, without building it. If a key is repeated, its last occurrence counts. If the document is not valid JSON to its end,
-/// nothing is found.
+/// Returns the raw JSON at each of `pointers`, in the same order. Scans the document once, without building a tree. For
+/// duplicate keys, the last value wins. If any part of the document is invalid JSON, all results are `None`.
 pub fn values<'d>(document: &'d [u8], pointers: &[&str]) -> Vec<Option<&'d str>> {
     json::scan(document, pointers)
 }
 
-/// The JSON document of a request: the body, decompressed if necessary, or the form field in which its provider sends it.
+/// Returns a request's JSON payload, decompressed if necessary. The payload is the body or, for some providers, a form
+/// field.
 pub fn document<'r>(provider: &Provider, request: &Request<'r>) -> Cow<'r, [u8]> {
     match decoded(request) {
         Cow::Borrowed(body) => view::document(provider, &Request { body, ..*request }),
@@ -118,11 +120,11 @@ struct Element<'v> {
     text: &'v str,
 }
 
-/// The array's pointer and its elements, if the provider sends batches and this is one.
+/// If the request is a batch, returns the JSON pointer of its event array and the raw JSON of each event.
 fn batch<'v>(provider: &Provider, view: &'v View<'_>) -> Result<Option<(&'static str, Vec<&'v str>)>, Reject> {
     let Some(pointer) = array_of(provider, view) else { return Ok(None) };
     match json::scan(&view.document, &[pointer]).pop().flatten() {
-        // It is an array, since the document is JSON to its end.
+        // `scan` has validated the whole document, so a value that starts with `[` is a well-formed array.
         Some(array) if array.starts_with('[') => {
             let elements = json::elements_up_to(array, MAX_EVENTS).ok_or(Reject::TooManyEvents)?;
             Ok(Some((pointer, elements)))
@@ -131,7 +133,7 @@ fn batch<'v>(provider: &Provider, view: &'v View<'_>) -> Result<Option<(&'static
     }
 }
 
-/// Where the provider puts the events of this request, if it sends batches.
+/// Returns the JSON pointer of the request's event array, if the provider sends batches.
 fn array_of(provider: &Provider, view: &View<'_>) -> Option<&'static str> {
     match provider.events {
         Events::Whole => None,
@@ -179,7 +181,7 @@ fn event<'v>(
     })
 }
 
-/// Whether the body belongs to an event of another type.
+/// Returns whether fields in the body indicate an event type other than `event_type`.
 fn contradicts(provider: &Provider, values: &Values<'_>, event_type: &str) -> Result<bool, Repeated> {
     for sign in provider.type_signs {
         let holds = values.text(&sign.at)?.is_some_and(|text| text.starts_with(sign.begins));
@@ -190,7 +192,8 @@ fn contradicts(provider: &Provider, values: &Values<'_>, event_type: &str) -> Re
     Ok(false)
 }
 
-/// Puts the scope's values before the id. They have their length in front, so that no value can be mistaken for part of an id.
+/// Builds the deduplication key from the values at `scope`, followed by `id`. Each value has a length prefix, so that
+/// different inputs can't produce the same key.
 fn scoped(id: &str, values: &Values<'_>, scope: &[Locate]) -> Result<String, Repeated> {
     let mut key = String::new();
     for locate in scope {

@@ -1,4 +1,4 @@
-//! The catalogue as a page of Markdown.
+//! Renders the provider catalogue as Markdown.
 
 use std::fmt::Write;
 use std::time::Duration;
@@ -48,7 +48,7 @@ or on a machine that forwarded it.
 | --- | --- |
 ";
 
-/// The whole page.
+/// Renders the contents of docs/PROVIDERS.md.
 pub(crate) fn page(providers: &[&Provider]) -> String {
     let mut page = HEAD.to_owned();
     for warning in Warning::ALL {
@@ -114,7 +114,7 @@ fn section(page: &mut String, provider: &Provider) {
     line(page, &format!("### {}\n\n{}. <{}>\n\n{}\n", provider.name, provider.title, provider.docs, provider.quirks));
     let mut fact = |label: &str, text: String| {
         if !text.is_empty() {
-            // Spells out header names that start with the prefix of a family.
+            // Some providers accept several header prefixes, abbreviated as `…`. Show the first prefix instead.
             let text = text.replace("header:…", &format!("header:{}", provider.families.first().unwrap_or(&"")));
             line(page, &format!("- {label}: {text}"));
         }

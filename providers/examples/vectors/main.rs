@@ -1,7 +1,7 @@
-//! Runs signature vectors: `cargo run -p hookgate-providers --example vectors -- DIR...`
+//! Checks this crate against signature test vectors: `cargo run -p hookgate-providers --example vectors -- DIR...`
 //!
-//! Prints a line for each verdict that differs and a total. Exit status 0 if none differs and every provider is
-//! known, 1 if not, 2 if a folder cannot be read.
+//! Prints each mismatch and a summary. Exits with 0 on success, 1 on a mismatch or an unknown provider, and 2 if a
+//! folder cannot be read.
 
 mod runner;
 mod secrets;

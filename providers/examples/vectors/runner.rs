@@ -1,4 +1,5 @@
-//! Reads vector files and compares what they state with what the crate says, under the strict policy.
+//! Reads test vector files, verifies each vector under the strict policy, and compares the result with the expected
+//! result.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -49,7 +50,7 @@ const DEVIATIONS: &[(&str, &str)] = &[
 pub(crate) struct Outcome {
     /// The number of vectors, including skipped ones.
     pub(crate) vectors: usize,
-    /// How many differ as [`DEVIATIONS`] says.
+    /// The number of vectors with a known, intentional mismatch that is listed in [`DEVIATIONS`].
     pub(crate) deviating: usize,
     /// A message for each vector with an unexpected result.
     pub(crate) differing: Vec<String>,
@@ -57,7 +58,7 @@ pub(crate) struct Outcome {
     pub(crate) unknown: BTreeMap<String, usize>,
 }
 
-/// A file is an array of vectors or has one on each line.
+/// Parses a test vector file, which is either a JSON array or has one JSON value per line.
 fn values(text: &str) -> serde_json::Result<Vec<Value>> {
     if text.trim_start().starts_with('[') {
         return serde_json::from_str(text);
@@ -130,7 +131,8 @@ impl Vector {
             && let Some(text) = secret_for(provider, "vector")
             && let Ok(secret) = Secret::new(text.as_str())
         {
-            // Signed handshakes are listed without a secret, because they only test the response. They are signed here.
+            // Handshake vectors test only the response and have no secret. Sign the request here, so that it passes
+            // authentication.
             let with_token = format!("{url}{}token={text}", if url.contains('?') { '&' } else { '?' });
             for candidate in [url.clone(), with_token] {
                 let unsigned = Unsigned { method, url: &candidate, headers: &headers, body: &body, id: "vector", now };
@@ -161,11 +163,12 @@ impl Vector {
         match (expected, verdict) {
             (false, Err(_) | Ok(Verdict::NeedKey(_))) => Ok(()),
             (true, Err(reject)) => Err(format!("expected accepted, got refused ({reject})")),
-            // A handshake that must not be answered as one may still be an event.
+            // The vector says that this request is not a valid handshake. Accepting it as an ordinary event is fine.
             (false, Ok(Verdict::Delivery(_))) if self.kind == "handshake" => Ok(()),
             (false, Ok(_)) => Err("expected refused, got accepted".into()),
             (true, Ok(Verdict::Handshake(reply))) => self.compare_reply(&reply),
-            // Vectors list the required acknowledgement of events as a handshake.
+            // Some `handshake` vectors really describe the response that a provider requires for ordinary events, so
+            // compare with that response.
             (true, Ok(Verdict::Delivery(_))) if self.kind == "handshake" => match provider.reply.body {
                 None => Err("expected a handshake's answer, got a delivery".into()),
                 Some((content_type, body)) => self.compare_answer(
@@ -179,7 +182,7 @@ impl Vector {
         }
     }
 
-    /// The verdict, with every key fetched that it asks for.
+    /// Verifies the request, simulating any public key fetches that verification needs.
     fn fetching(
         &self,
         provider: &Provider,
@@ -230,7 +233,7 @@ impl Vector {
         differs("body", text.as_bytes() == answer || as_json() == Some(true))
     }
 
-    /// For a batch, a vector states only the ids of the elements.
+    /// Compares the extracted events with the vector's expectations. For a batch, vectors list only the event ids.
     fn compare_events(&self, events: &[Event]) -> Result<(), String> {
         let items = self.meta.as_ref().and_then(|meta| meta.get("items")).and_then(Value::as_array);
         match (items, events) {
@@ -261,7 +264,7 @@ fn differs(what: &str, same: bool) -> Result<(), String> {
     if same { Ok(()) } else { Err(format!("accepted as stated, but the {what} differs")) }
 }
 
-/// A version as the crate should have read it.
+/// Converts a vector's expected version to a number. Timestamps become microseconds since the Unix epoch.
 fn number(text: &str) -> Option<i64> {
     let date = || chrono::DateTime::parse_from_rfc3339(text).ok().map(|time| time.timestamp_micros());
     // A time without a zone, or followed by the zone's name, is read as UTC.

@@ -11,11 +11,12 @@ const KEYS: [(&str, &str); 4] = [
     (include_str!("../../tests/keys/p256_3.pem"), include_str!("../../tests/keys/rsa_3.pem")),
     (include_str!("../../tests/keys/p256_4.pem"), include_str!("../../tests/keys/rsa_4.pem")),
 ];
-/// DER before the seed of an Ed25519 key.
+/// The DER prefix of an Ed25519 private key. Appending a 32-byte seed completes the key.
 const ED25519: &[u8] =
     &[0x30, 0x2e, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20];
 
-/// A secret with which this provider's first sample can be signed; the same for the same seed.
+/// Derives a secret from `seed`, in a format that can sign this provider's first sample request. The result is
+/// deterministic.
 pub(crate) fn secret_for(provider: &Provider, seed: &str) -> Option<String> {
     let sample = provider.samples.first()?;
     let (headers, body) = sample.render("id", 1_764_500_000);
@@ -49,7 +50,8 @@ fn texts(seed: &str) -> Vec<String> {
         hex::encode(&padded),
         base64,
         ed25519,
-        // The account whose requests are accepted, with the key that would be fetched.
+        // Secrets for providers whose public keys are normally fetched: an account id, followed by a private key for
+        // signing.
         format!("hookgate@demo.iam.gserviceaccount.com https://example.com/push\n{rsa}").trim().to_owned(),
         format!("4JH86294D6297924G\n{rsa}").trim().to_owned(),
         format!("hookgate\n{p256}").trim().to_owned(),

@@ -1,4 +1,4 @@
-//! Parses a test vector and derives its source's secrets, keys and responses to key fetches.
+//! Parses a test vector, and builds the secrets, keys and key server responses that are needed to verify it.
 
 use std::collections::BTreeMap;
 
@@ -40,7 +40,7 @@ pub(crate) struct Vector {
 }
 
 impl Vector {
-    /// The body as it is sent: some vectors state the field of a form that holds it.
+    /// Returns the request body. If the vector contains only the value of a form field, wraps it in a multipart form.
     pub(crate) fn body(&self) -> Result<Vec<u8>, base64::DecodeError> {
         let body = match &self.body_base64 {
             Some(body) => BASE64_STANDARD.decode(body)?,
@@ -77,7 +77,8 @@ impl Vector {
         list.into_iter().flatten().filter_map(Value::as_str)
     }
 
-    /// The secrets as a source would have them: with the names, users and tokens the vector configures beside them.
+    /// Converts the vector's credentials (secrets, key names, user names and tokens) to the format of a source's
+    /// `secrets` setting.
     pub(crate) fn secrets(&self) -> Vec<Secret> {
         let setting = |name: &str| self.setting(name);
         let name = ["key_name", "api_key", "app_key", "public_key"].into_iter().find_map(setting);
@@ -106,7 +107,8 @@ impl Vector {
         texts.into_iter().filter_map(|text| Secret::new(text).ok()).collect()
     }
 
-    /// The account whose requests are accepted, if the provider's key is fetched.
+    /// For a provider whose public keys are fetched, returns the secrets that identify the account, such as SNS topic
+    /// ARNs. Returns `None` for other providers.
     fn meant(&self) -> Option<Vec<String>> {
         let setting = |name: &str| self.setting(name);
         match provider_name(&self.provider).as_str() {
@@ -181,7 +183,8 @@ impl Vector {
     }
 }
 
-/// Vectors have separate names for some variants of one provider.
+/// Maps a vector's provider name to the name in the catalogue. For example, `hubspot-v1` and `hubspot-v2` both become
+/// `hubspot`.
 pub(crate) fn provider_name(provider: &str) -> String {
     let name = provider.replace(['_', '.'], "-");
     match name.as_str() {

@@ -1,4 +1,5 @@
-//! Every refused request gets an explanation, which reveals nothing confidential.
+//! Fuzzes `explain`. Every refused request must get an explanation, and the explanation must not leak confidential
+//! data.
 #![no_main]
 
 #[path = "input.rs"]

@@ -2,7 +2,7 @@
 
 use hookgate_providers::{ALL, Headers, Provider, Request};
 
-/// Names that some provider reads.
+/// Header names for the fuzzer to choose from. Each is used by at least one provider.
 const NAMES: [&str; 28] = [
     "content-type", "authorization", "x-hub-signature-256", "x-github-event", "x-github-delivery", "stripe-signature", "webhook-id",
     "webhook-timestamp", "webhook-signature", "svix-id", "svix-timestamp", "svix-signature", "x-shopify-hmac-sha256", "x-slack-signature",

@@ -29,7 +29,8 @@ const PROVIDER: Provider = Provider {
 fuzz_target!(|bytes: &[u8]| {
     let mut input = Input(bytes);
     let text = input.text();
-    // Parsed locations are never freed. Only a sample is parsed, so that long runs do not fill the memory.
+    // `Locate::parse` leaks its allocations, so call it for only about one input in 256. Otherwise long runs would run
+    // out of memory.
     if text.bytes().map(u32::from).sum::<u32>() % 256 == 0
         && let Ok(locate) = Locate::parse(&text)
     {

@@ -1,4 +1,4 @@
-//! Airtable signs with an HMAC-SHA256 of the body in hex; the key is base64.
+//! Airtable signs the body with HMAC-SHA256. The signature is hex-encoded, and the secret is base64-encoded.
 //! <https://airtable.com/developers/web/api/webhooks-overview>
 
 use std::time::Duration;

@@ -33,8 +33,8 @@ pub(super) const PROVIDER: Provider = Provider {
 };
 
 impl Provider {
-    /// Whether requests are commands of the user's own services. Such a sender chooses its idempotency keys and gets
-    /// detailed error responses.
+    /// Returns whether this is the `api` provider, which receives requests from the user's own services. Those senders
+    /// choose their own idempotency keys and get detailed error responses.
     pub fn takes_commands(&self) -> bool {
         self.name == PROVIDER.name
     }

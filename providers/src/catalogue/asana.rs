@@ -20,7 +20,8 @@ pub(super) const PROVIDER: Provider = Provider {
             "/",
             &[Json("/user/gid"), Json("/action"), Json("/resource/gid"), Json("/change/field"), Json("/created_at")],
         ),
-        // A task that is added to a project and to a section of it makes two events at the same moment.
+        // Include the parent in the id. Adding a task to a project and to one of its sections creates two events with
+        // the same timestamp.
         Join(
             "/",
             &[Json("/user/gid"), Json("/action"), Json("/resource/gid"), Json("/parent/gid"), Json("/created_at")],

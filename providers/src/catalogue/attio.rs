@@ -1,4 +1,4 @@
-//! Attio signs with an HMAC-SHA256 of the body in hex, under a current and an older header name.
+//! Attio signs the body with HMAC-SHA256. It sends the hex-encoded signature in both a current and a legacy header.
 //! <https://docs.attio.com/rest-api/guides/webhooks>
 
 use crate::locate::Locate::{Header, Join, Json};

@@ -1,5 +1,4 @@
-//! Auth0. Requests are not signed. The whole `Authorization` value is the secret (`Bearer …` where that is what was
-//! set).
+//! Auth0 sends no signature. The secret is the whole `Authorization` header value, including any `Bearer` prefix.
 //! <https://auth0.com/docs/customize/log-streams/custom-log-streams>
 
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Crisp signs with an HMAC-SHA256 of `[time;body]`, time in milliseconds.
+//! Crisp signs the string `[timestamp;body]` with HMAC-SHA256. The timestamp is in milliseconds.
 //! <https://docs.crisp.chat/guides/web-hooks/signing/>
 
 use crate::locate::Locate::{Header, Join, Json};

@@ -1,4 +1,4 @@
-//! Daily signs with an HMAC-SHA256 of the timestamp and the body in base64; the key is base64.
+//! Daily signs the timestamp and the body with HMAC-SHA256. The signature and the secret are both base64-encoded.
 //! <https://docs.daily.co/reference/rest-api/webhooks>
 
 use crate::locate::Locate::{Header, Json};

@@ -1,4 +1,5 @@
-//! Datadog. No signature: add the custom header `X-Webhook-Token`, or Basic credentials to the URL.
+//! Datadog sends no signature. To authenticate requests, configure the custom header `X-Webhook-Token` or put HTTP
+//! Basic credentials in the URL.
 //! <https://docs.datadoghq.com/integrations/webhooks/>
 
 use std::time::Duration;

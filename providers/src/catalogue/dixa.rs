@@ -1,4 +1,4 @@
-//! Dixa signs with an HMAC-SHA256 of the timestamp (in milliseconds) and the body; the key is hex.
+//! Dixa signs the timestamp (in milliseconds) and the body with HMAC-SHA256. The secret is hex-encoded.
 //! <https://docs.dixa.io/docs/webhooks/webhooks-security>
 
 use crate::locate::Locate::{Json, Pair};

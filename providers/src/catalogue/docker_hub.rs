@@ -1,4 +1,4 @@
-//! Docker Hub. No authentication of any kind: put `?token=…` in the URL.
+//! Docker Hub offers no authentication, so add a secret to the webhook URL as `?token=…`.
 //! <https://docs.docker.com/docker-hub/repos/manage/webhooks/>
 
 use crate::locate::Locate::{Json, Query};

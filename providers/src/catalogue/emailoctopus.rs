@@ -1,4 +1,4 @@
-//! EmailOctopus signs with an HMAC-SHA256 of the body in hex after the prefix `sha256=`.
+//! EmailOctopus signs the body with HMAC-SHA256. The signature is hex-encoded and has the prefix `sha256=`.
 //! <https://emailoctopus.com/api-documentation/v2#tag/Webhooks>
 
 use crate::locate::Locate::{Header, Json};

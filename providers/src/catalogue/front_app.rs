@@ -1,4 +1,5 @@
-//! Front (application webhooks) signs with an HMAC-SHA256 of the timestamp (in milliseconds) and the body in base64.
+//! Front (application webhooks) signs the timestamp (in milliseconds) and the body with HMAC-SHA256. The signature is
+//! base64-encoded.
 //! <https://dev.frontapp.com/docs/application-webhooks>
 
 use std::time::Duration;

@@ -54,7 +54,7 @@ pub(super) const PROVIDER: Provider = Provider {
         Json("/workflow_run/updated_at"),
         Json("/check_suite/updated_at"),
     ],
-    // GitHub sends this once, when the webhook is created, to check that it is answered.
+    // GitHub sends a `ping` event when a webhook is created, to check that the endpoint responds.
     handshake: &[Handshake {
         when: &[When::Is(Header("x-github-event"), "ping")],
         proof: Proof::Signature,

@@ -1,4 +1,4 @@
-//! Knock signs with an HMAC-SHA256 of the timestamp (in milliseconds) and the body in base64.
+//! Knock signs the timestamp (in milliseconds) and the body with HMAC-SHA256. The signature is base64-encoded.
 //! <https://docs.knock.app/developer-tools/outbound-webhooks/overview>
 
 use std::time::Duration;

@@ -15,7 +15,7 @@ use crate::locate::Locate::{Form, Json};
 use crate::scheme::{Part, Scheme, Signed, Timestamp};
 use crate::{Acknowledgement, Coverage, IdNames, Provider, Sample};
 
-/// The last retry comes after eight hours.
+/// The timestamp tolerance in seconds: eight hours, to cover Mailgun's last retry, plus five minutes.
 const LAST_TRY_S: u32 = 8 * 3_600 + 300;
 const JSON: Signed = Signed::hex(Json("/signature/signature"))
     .signs(&[Part::Timestamp, Part::At(Json("/signature/token"))])

@@ -1,4 +1,4 @@
-//! Miro. No signature is documented: put `?token=…` in the callback URL.
+//! Miro documents no signature scheme, so add a secret to the callback URL as `?token=…`.
 //! <https://developers.miro.com/docs/getting-started-with-webhooks>
 
 use crate::handshake::{Answer, Handshake, Proof, When};

@@ -1,4 +1,4 @@
-//! Plivo (messaging) signs with an HMAC-SHA256 of the URL without its query and a nonce; the body is not signed.
+//! Plivo (messaging) signs the URL (without its query) and a nonce with HMAC-SHA256. The body is not signed.
 //! <https://www.plivo.com/docs/messaging/concepts/signature-validation/>
 
 use crate::locate::Locate::{Form, Header, Join};

@@ -61,7 +61,7 @@ pub(super) const PROVIDER: Provider = Provider {
     // Slack shows the response to the person who typed the command, so it must be empty.
     reply: Acknowledgement { status: 200, body: Some(("text/plain", "")) },
     ack_deadline: Duration::from_secs(3),
-    // With Delayed Events: hourly for 24 hours, after three quick retries.
+    // With its Delayed Events option, Slack makes three quick retries and then retries hourly for 24 hours.
     retry_horizon: Duration::from_secs(25 * 3_600),
     covers: Coverage { body: true, id: true, event_type: true, time: true },
     quirks: "Slack expects a response within 3 seconds. It retries three times in six minutes. With Delayed Events \

@@ -1,4 +1,4 @@
-//! Squarespace signs with an HMAC-SHA256 of the body in hex; the key is hex.
+//! Squarespace signs the body with HMAC-SHA256. The signature and the secret are both hex-encoded.
 //! <https://developers.squarespace.com/commerce-apis/webhook-subscriptions-overview>
 
 use crate::locate::Locate::{Header, Json};

@@ -26,7 +26,7 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/data/id")],
     version: &[Json("/timestamp")],
     ack_deadline: Duration::from_secs(15),
-    // The suggested schedule ends about three days after the event.
+    // The retry schedule that the specification suggests ends about three days after the event.
     retry_horizon: Duration::from_secs(4 * 86_400),
     covers: Coverage { body: true, id: true, event_type: true, time: true },
     quirks: "hookgate decodes a shared secret from base64. Stripe's secrets have the same `whsec_` prefix but are not \

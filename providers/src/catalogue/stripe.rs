@@ -44,7 +44,8 @@ pub(super) const PROVIDER: Provider = Provider {
     ],
     version: &[Json("/created")],
     ack_deadline: Duration::from_secs(10),
-    // Automatic retries end after three days. The Dashboard resends an event for 15 days, the command line for 30.
+    // Stripe retries automatically for three days. Users can resend an event for 15 days from the Dashboard, and for 30
+    // days with the Stripe CLI.
     retry_horizon: Duration::from_secs(30 * 86_400),
     covers: Coverage { body: true, id: true, event_type: true, time: true },
     quirks: "Events may arrive out of order, so fetch the object's current state from the API. The field `created` is \

@@ -1,5 +1,5 @@
-//! Microsoft Teams (outgoing webhook) signs with an HMAC-SHA256 of the body in base64 after the prefix `HMAC `; the key
-//! is base64.
+//! Microsoft Teams (outgoing webhook) signs the body with HMAC-SHA256. The signature has the prefix `HMAC `. The
+//! signature and the secret are both base64-encoded.
 //! <https://learn.microsoft.com/en-us/microsoftteams/platform/webhooks-and-connectors/how-to/add-outgoing-webhook>
 
 use std::time::Duration;

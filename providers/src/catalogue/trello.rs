@@ -1,4 +1,5 @@
-//! Trello signs with an HMAC-SHA1 of the body and the callback URL as registered, in base64, keyed with the API secret.
+//! Trello signs the body and the registered callback URL with HMAC-SHA1, using the API secret. The signature is
+//! base64-encoded.
 //! <https://developer.atlassian.com/cloud/trello/guides/rest-api/webhooks/>
 
 use std::time::Duration;

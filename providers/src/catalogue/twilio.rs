@@ -22,8 +22,8 @@ pub(super) const PROVIDER: Provider = Provider {
     scheme: Scheme::Twilio,
     methods: &["POST", "GET"],
     delivery_id: &[
-        // Must come before the token. The token belongs to the whole request, so all its elements would count as copies of each
-        // other.
+        // Prefer the event's own id to the idempotency token header. All events in a batch share that header, so they
+        // would be treated as duplicates.
         Json("/id"),
         Header("i-twilio-idempotency-token"),
         Join("/", &[Form("CallStatus"), Form("CallSid")]),

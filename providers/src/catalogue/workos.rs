@@ -1,5 +1,5 @@
-//! WorkOS signs with an HMAC-SHA256 of the timestamp (in milliseconds) and the body; a comma and a space between the
-//! pairs.
+//! WorkOS signs the timestamp (in milliseconds) and the body with HMAC-SHA256. The fields of the signature header are
+//! separated by a comma and a space.
 //! <https://workos.com/docs/events/data-syncing/webhooks>
 
 use std::time::Duration;

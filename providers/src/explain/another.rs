@@ -7,20 +7,20 @@ use crate::Provider;
 
 /// The maximum number of providers named in a finding.
 const MOST: usize = 5;
-/// Headers that many providers use, so they do not identify one.
+/// Header names that are too common to identify a provider.
 const COMMON: [&str; 6] =
     ["authorization", "signature", "x-signature", "x-webhook-signature", "webhook-signature", "x-timestamp"];
 
-/// The providers for which the request is authentic under the source's secrets.
+/// Finds other providers whose signature scheme accepts the request with this source's secrets.
 pub(super) fn signed(trial: &Trial<'_>) -> Option<Finding> {
     let request = &trial.refused.request;
-    // A matching shared token does not prove which provider sent the request.
+    // Consider only providers that sign the body, because a matching plain token does not identify a provider.
     let is_proof = |provider: &Provider| provider.covers.body && trial.proves_of(provider, request);
     let names = named(trial.refused, is_proof);
     (!names.is_empty()).then_some(Finding::AnotherProvider { names })
 }
 
-/// The providers whose headers are all present in the request.
+/// Finds other providers whose signature headers are all present in the request.
 pub(super) fn carried(refused: &Refused<'_>) -> Option<Finding> {
     let request = &refused.request;
     let own = place::of(refused.provider, request);

@@ -1,4 +1,4 @@
-//! Finds changes that were made to the body on its way.
+//! Detects changes to the body in transit that broke its signature.
 
 use std::fmt;
 
@@ -19,23 +19,23 @@ pub enum BodyChange {
     NewlineAdded,
     /// A line break was removed from the end.
     NewlineRemoved,
-    /// White space was added around it.
+    /// Whitespace was added before or after the body.
     WhiteSpaceAdded,
     /// Line breaks were changed.
     LineBreaks,
     /// A byte order mark was removed or added.
     ByteOrderMark,
-    /// The JSON was parsed and written again. The signed body had this style.
+    /// The JSON was parsed and reserialized in transit. `Style` is the formatting of the original, signed body.
     Rewritten(Style),
     /// A form was decoded. The signature covers its encoded text.
     FormDecoded,
-    /// A form was written again with another encoding of the same fields.
+    /// The form was re-encoded in transit: it has the same fields, but different escaping.
     FormRewritten,
     /// The JSON document was extracted from its form field.
     TakenOutOfForm,
     /// The body was percent-encoded on the way.
     PercentEncoded,
-    /// The body was compressed on the way, or still is. The signature covers the uncompressed body.
+    /// The body arrived compressed, but the signature covers the uncompressed body.
     Compressed,
     /// The body was converted from one character encoding to another.
     Charset,
@@ -45,7 +45,7 @@ pub enum BodyChange {
     JsonString,
 }
 
-/// The first change that makes the signature valid when it is undone.
+/// Tries undoing common changes to the body, and reports the first change that explains the signature mismatch.
 pub(super) fn changed(trial: &Trial<'_>) -> Option<Finding> {
     let body = trial.refused.request.body;
     let plain = plain(body).into_iter().chain(encoded(trial)).find(|(_, body)| trial.proves_body(body));
@@ -59,7 +59,8 @@ pub(super) fn changed(trial: &Trial<'_>) -> Option<Finding> {
     change.map(Finding::Body)
 }
 
-/// Undoes changes of white space, byte order marks and character encodings.
+/// Returns candidates for the original body, each undoing one change to whitespace, the byte order mark or the
+/// encoding.
 fn plain(body: &[u8]) -> Vec<(BodyChange, Vec<u8>)> {
     const MARK: &[u8] = b"\xef\xbb\xbf";
     let joined = |end: &[u8]| [body, end].concat();
@@ -76,7 +77,7 @@ fn plain(body: &[u8]) -> Vec<(BodyChange, Vec<u8>)> {
         let unix = text.replace("\r\n", "\n");
         signed.push((BodyChange::LineBreaks, unix.replace('\n', "\r\n").into_bytes()));
         signed.push((BodyChange::LineBreaks, unix.into_bytes()));
-        // The text was read as Latin-1 and written as UTF-8.
+        // Undo a conversion from Latin-1 to UTF-8.
         if let Some(bytes) = text.chars().map(|letter| u8::try_from(letter).ok()).collect() {
             signed.push((BodyChange::Charset, bytes));
         }
@@ -92,7 +93,7 @@ fn plain(body: &[u8]) -> Vec<(BodyChange, Vec<u8>)> {
     signed
 }
 
-/// Undoes changes of forms and percent-encoding.
+/// Returns candidates for the original body, each undoing one change to its form encoding or percent-encoding.
 fn encoded(trial: &Trial<'_>) -> Vec<(BodyChange, Vec<u8>)> {
     let body = trial.refused.request.body;
     let encode = |text: &[u8]| form_urlencoded::byte_serialize(text).collect::<String>();
@@ -112,7 +113,7 @@ fn encoded(trial: &Trial<'_>) -> Vec<(BodyChange, Vec<u8>)> {
         for text in [again.replace('+', "%20"), again] {
             signed.push((change, text.into_bytes()));
         }
-        // A single field may contain text that looks like more fields once it is decoded.
+        // Also try the body as a single field, because a decoded value may contain `&` and look like several fields.
         if let Some(equals) = body.iter().position(|byte| *byte == b'=') {
             let (name, value) = (String::from_utf8_lossy(&body[..equals]).into_owned(), encode(&body[equals + 1..]));
             signed.push((BodyChange::FormDecoded, format!("{name}={}", value.replace('+', "%20")).into_bytes()));

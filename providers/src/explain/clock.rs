@@ -1,13 +1,14 @@
-//! Finds by how much the time of a correctly signed request is off.
+//! Measures how far a correctly signed request's timestamp is from the gateway's clock.
 
 use super::{Finding, Refused};
 use crate::{Provider, Reject, authenticate};
 
-/// A limit beyond all valid times, including milliseconds that were written as seconds by mistake.
+/// The upper bound of the search for a request's timestamp, in Unix seconds. It is high enough to cover a timestamp
+/// that was sent in milliseconds by mistake.
 const LAST: i64 = 1 << 44;
 
-/// Finds the time of signing by binary search. With a tolerance of zero, the verdict changes from "in the future" to "too old" at
-/// that time. So this works without knowing where a scheme keeps its time.
+/// Reports the age of the request's timestamp. To work with any signature scheme, it does not parse the timestamp.
+/// Instead, it verifies with zero tolerance and binary-searches for the time at which the request becomes "too old".
 pub(super) fn finding(refused: &Refused<'_>) -> Finding {
     let provider = Provider { tolerance_s: Some(0), ..*refused.provider };
     let is_old = |now: i64| {

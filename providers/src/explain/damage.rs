@@ -1,4 +1,4 @@
-//! Finds damage to a request that can be recognised but not undone.
+//! Detects irreversible damage to a request's body, such as truncation.
 
 use super::Refused;
 use super::finding::Finding;

@@ -1,4 +1,4 @@
-//! The findings, and their explanations for operators.
+//! Defines the possible causes of a refused request, and the message that operators see for each.
 
 use std::fmt;
 
@@ -13,21 +13,22 @@ use crate::{Reject, SecretError};
 pub enum Finding {
     /// The request is accepted now: the secrets, provider or clock have changed since it was refused.
     Accepted,
-    /// The signature is valid, but the time is not.
+    /// The signature is valid, but its timestamp is too old or too far in the future.
     Clock {
         /// How many seconds before the gateway's time the request was signed; negative if after.
         age_s: i64,
     },
-    /// The request is signed with a secret that is no longer live.
+    /// The request is signed with a retired secret, which the source no longer accepts.
     RetiredSecret {
-        /// The index of the secret among the retired ones.
+        /// The secret's index in `Refused::retired`.
         index: usize,
     },
-    /// The signature is valid if a live secret is read in another way.
+    /// The signature matches a configured secret, but only after the secret is transformed, for example trimmed or
+    /// decoded from base64.
     Secret {
-        /// The index of the secret among the live ones.
+        /// The secret's index in `Refused::secrets`.
         index: usize,
-        /// The other way of reading it.
+        /// The transformation that makes the secret match.
         reading: SecretReading,
     },
     /// The body was changed on its way.
@@ -36,18 +37,18 @@ pub enum Finding {
     Url(UrlPart),
     /// The method differs from the signed one.
     Method,
-    /// The headers belong to another family.
+    /// The signature headers have the wrong prefix, such as `svix-` instead of `webhook-`.
     Family {
-        /// The prefix of the received names.
+        /// The header name prefix that the request uses.
         carried: &'static str,
-        /// The prefix that they should have.
+        /// The header name prefix that the configured provider uses.
         wanted: &'static str,
     },
-    /// A header has another name.
+    /// A required header arrived under a different name.
     Renamed {
-        /// The name it has.
+        /// The header name that was received.
         from: String,
-        /// The name it should have.
+        /// The header name that was expected.
         to: String,
     },
     /// A header was cut short.
@@ -62,33 +63,34 @@ pub enum Finding {
     },
     /// A header is repeated.
     Repeated {
-        /// The header's name, if it is one that authenticates.
+        /// The name of the repeated header, if that header is used for authentication.
         name: Option<String>,
         /// Whether the request would be accepted with only one of the values.
         one_is_right: bool,
     },
-    /// The request is another provider's, signed with this source's secret.
+    /// The request is signed with this source's secret, but with a different provider's signature scheme.
     AnotherProvider {
-        /// The possible providers.
+        /// The providers whose signature scheme accepts the request.
         names: Vec<&'static str>,
     },
     /// The request has the headers of another provider.
     HeadersOfAnother {
-        /// The possible providers.
+        /// The providers that use the request's signature headers.
         names: Vec<&'static str>,
     },
     /// The signature, token or another required part is missing.
     Missing {
-        /// The expected headers and parts: one list for each way to sign.
+        /// The missing headers and any required URL or body fields. Each inner list is for one of the provider's
+        /// signature schemes.
         wanted: Vec<Vec<String>>,
-        /// Received headers with similar names.
+        /// The received headers whose names suggest authentication, such as names that contain `signature` or `token`.
         carried: Vec<String>,
     },
-    /// The signature, or a part that belongs to it, does not have this provider's format.
+    /// The signature or a related value, such as the timestamp, is not in this provider's format.
     Malformed {
         /// The reason for the refusal.
         reject: Reject,
-        /// The headers to look at.
+        /// The headers that may contain the malformed value.
         headers: Vec<String>,
     },
     /// The body is empty.
@@ -106,25 +108,26 @@ pub enum Finding {
     TooManyEvents,
     /// The body can't be decompressed, and the signature covers the uncompressed body.
     Undecodable,
-    /// Some characters of the body were replaced.
+    /// The body contains U+FFFD replacement characters, which suggests a lossy text conversion in transit.
     LostCharacters,
-    /// None of the secrets made this signature.
+    /// The signature does not match any of the source's secrets.
     WrongSecret {
         /// The number of secrets that were tried.
         tried: usize,
-        /// Whether the event is from live mode, if it says so.
+        /// Whether the payload is marked as live mode (`true`) or test mode (`false`). It is `None` if the payload has
+        /// no such field.
         live: Option<bool>,
     },
-    /// The signature covers the URL, which may differ from the signed one.
+    /// This provider signs the URL, so the cause may be that the sender used a different URL than the gateway expects.
     UrlMayDiffer,
-    /// A secret is not of this provider's kind.
+    /// A configured secret is not in the format that this provider requires.
     UnusableSecret {
         /// The index of the secret.
         index: usize,
         /// The reason for the error.
         error: SecretError,
     },
-    /// The token is authentic, but belongs to another request.
+    /// The token's signature is valid, but its claims name a different body, URL or issuer.
     Claims,
     /// The source has no secret.
     NoSecret,
@@ -134,9 +137,9 @@ pub enum Finding {
     KeyNotFetched,
     /// The handshake has a wrong token.
     HandshakeRefused,
-    /// The handshake lacks the value that the answer needs.
+    /// The handshake request has no challenge value to respond to.
     HandshakeIncomplete,
-    /// Only the reason for the refusal is known.
+    /// No specific cause was found. Contains the original verification error.
     Other(Reject),
 }
 

@@ -1,4 +1,4 @@
-//! Headers that are missing, repeated, or under another name.
+//! Diagnoses refusals that are caused by missing, repeated or renamed headers.
 
 use super::finding::Finding;
 use super::place::Places;
@@ -11,12 +11,12 @@ const LONGEST_NAME: usize = 64;
 /// The maximum number of header names in one finding.
 const MOST_NAMES: usize = 12;
 
-/// The first change to the headers that makes the signature valid when it is undone.
+/// Tries undoing common changes to the headers, and reports the first change that explains the refusal.
 pub(super) fn changed(trial: &Trial<'_>) -> Option<Finding> {
     family(trial).or_else(|| renamed(trial)).or_else(|| repeated(trial))
 }
 
-/// The headers have the prefix of another family, such as `svix-` instead of `webhook-`.
+/// Detects signature headers that have the wrong prefix, such as `svix-` instead of `webhook-`.
 fn family(trial: &Trial<'_>) -> Option<Finding> {
     let wanted = trial.refused.provider.families.last()?;
     let mut families: Vec<&'static str> = ALL.iter().flat_map(|provider| provider.families).copied().collect();
@@ -35,7 +35,7 @@ fn family(trial: &Trial<'_>) -> Option<Finding> {
     })
 }
 
-/// A header whose name was changed by a proxy or a framework.
+/// Detects a header that a proxy or a framework has renamed.
 fn renamed(trial: &Trial<'_>) -> Option<Finding> {
     let request = trial.refused.request;
     place::of(trial.refused.provider, &request).into_iter().find_map(|places| {
@@ -63,7 +63,7 @@ fn is_likely(name: &str, wanted: &str) -> bool {
     name == wanted || name.strip_suffix(wanted.as_str()).is_some_and(|before| before.ends_with('-'))
 }
 
-/// Tries each value of a repeated header alone.
+/// Checks whether the request verifies when only one value of a repeated header is kept.
 fn repeated(trial: &Trial<'_>) -> Option<Finding> {
     let request = trial.refused.request;
     let name = several(trial.refused)?;
@@ -88,7 +88,7 @@ fn several(refused: &Refused<'_>) -> Option<String> {
     names.find(|name| request.headers.iter().filter(|(header, _)| header == name).count() > 1).cloned()
 }
 
-/// Findings that are visible without any trial.
+/// Reports missing, repeated or malformed headers, based on the error `reject`. The request is not verified again.
 pub(super) fn facts(refused: &Refused<'_>, reject: Reject) -> Option<Finding> {
     let request = &refused.request;
     match reject {

@@ -1,10 +1,11 @@
 //! Explains why a request was refused.
 //!
-//! Each hypothesis is tested: a possible change to the request is undone, and the request is verified again. A finding is certain
-//! if this made the signature valid. If no hypothesis succeeds, the findings say what else is known.
+//! The module guesses how the request may have been changed, undoes that change, and verifies the request again. If the
+//! signature is then valid, the finding is certain. If no guess succeeds, the findings list likely causes. The cost is
+//! bounded at a few hundred guesses, each of which hashes the body.
 //!
-//! For operators, never for senders. Findings contain only names of headers and numbers, and no part of a secret, a signature or
-//! a body. The work is bounded: some hundreds of hypotheses, each of which hashes the body.
+//! Show findings only to operators, never to senders. They contain only header names and numbers, and no part of a
+//! secret, a signature or a body.
 
 mod another;
 mod body;
@@ -30,22 +31,22 @@ use trial::Trial;
 
 use crate::{Keys, Provider, Reject, Request, Secret, SignedForm, Verdict, decoded, verify_with_keys};
 
-/// A refused request, and the facts that its receiver knows.
+/// A refused request, with the configuration that is needed to verify it again.
 #[derive(Clone, Copy)]
 pub struct Refused<'a> {
     /// The provider that the source is configured for.
     pub provider: &'a Provider,
     /// The request, as received.
     pub request: Request<'a>,
-    /// The live secrets.
+    /// The secrets that the source currently accepts.
     pub secrets: &'a [Secret],
-    /// Secrets that are no longer live.
+    /// Former secrets that the source no longer accepts.
     pub retired: &'a [Secret],
     /// Fetched keys, for providers that need them.
     pub keys: &'a Keys,
     /// Other providers that may have sent the request: [`crate::ALL`], or none.
     pub others: &'a [&'a Provider],
-    /// When it was received, Unix seconds.
+    /// The time when the request was received, in Unix seconds.
     pub now: i64,
 }
 
@@ -62,7 +63,7 @@ impl std::fmt::Debug for Refused<'_> {
     }
 }
 
-/// The likely reasons, most likely first. Never empty.
+/// Returns the possible reasons why the request was refused, most likely first. The list is never empty.
 pub fn explain(refused: &Refused<'_>) -> Vec<Finding> {
     let reject = match verify_with_keys(refused.provider, &refused.request, refused.secrets, refused.keys, refused.now)
     {
@@ -72,7 +73,8 @@ pub fn explain(refused: &Refused<'_>) -> Vec<Finding> {
     };
     match refused.provider.signed {
         SignedForm::Received => findings(refused, reject),
-        // The signature covers the uncompressed body, so the request is decompressed once for all hypotheses.
+        // The signature covers the uncompressed body. Decompress it once here, instead of in every verification
+        // attempt.
         SignedForm::Decoded => {
             let provider = Provider { signed: SignedForm::Received, ..*refused.provider };
             let headers = refused.request.headers.iter().filter(|(name, _)| *name != "content-encoding").collect();
@@ -117,7 +119,7 @@ fn findings(refused: &Refused<'_>, reject: Reject) -> Vec<Finding> {
     findings
 }
 
-/// The remaining findings if nothing could be proven.
+/// Returns likely causes of the refusal, as a fallback when no cause could be proven.
 fn rest(refused: &Refused<'_>, reject: Reject) -> Vec<Finding> {
     match reject {
         Reject::SecretUnusable => {

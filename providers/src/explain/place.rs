@@ -1,15 +1,15 @@
-//! Finds where a provider puts the signature, and everything that belongs to it, in a request.
+//! Lists the headers and fields that a provider uses for its signature and related values, such as the timestamp.
 
 use crate::scheme::jwt::TokenPlace;
 use crate::scheme::{Algorithm, Jwt, Listing, Part, Scheme, Signed};
 use crate::{Locate, Provider, Request};
 
-/// The headers for one way to sign, and the parts outside the headers.
+/// The headers and other request fields that one signature scheme requires.
 #[derive(Default)]
 pub(super) struct Places {
     /// Header names in lower case.
     pub(super) headers: Vec<String>,
-    /// Parts in the URL or the body.
+    /// The locations of required values that are in the URL or the body.
     pub(super) elsewhere: Vec<String>,
 }
 
@@ -23,7 +23,8 @@ pub(super) fn carries(request: &Request<'_>, name: &str) -> bool {
     request.headers.iter().any(|(header, value)| header == name && !value.is_empty())
 }
 
-/// The ways in which this provider may sign a request. Those with the fewest missing headers come first.
+/// Returns the required headers and fields for each of the provider's signature schemes. Schemes with the fewest
+/// headers missing from `request` come first.
 pub(super) fn of(provider: &Provider, request: &Request<'_>) -> Vec<Places> {
     let families = if provider.families.is_empty() { &[""][..] } else { provider.families };
     let mut places: Vec<_> = families.iter().flat_map(|family| of_scheme(&provider.scheme, family)).collect();
