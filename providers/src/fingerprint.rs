@@ -1,19 +1,19 @@
-//! Fingerprints distinguish duplicates from conflicts. Two events with the same id are duplicates if their fingerprints
-//! are equal.
+//! A fingerprint is a hash of an event's content. Two events with the same id are duplicates if their fingerprints are
+//! equal, and a conflict otherwise.
 //!
-//! Some providers change a counter in each retry. Their documents are hashed without it, and independently of white space and the
-//! order of keys. Numbers are compared as written: `1.0` differs from `1`, and no digit is lost. If a key is repeated, its last
-//! occurrence counts.
+//! Some providers change a counter in each retry. For their JSON, the hash ignores that counter, white space and key
+//! order. Numbers are compared as written: `1.0` differs from `1`, and no digit is lost. If a key is repeated, its last
+//! value is used.
 
 use sha2::{Digest, Sha256};
 
 use crate::json;
 use crate::json::document::{Document, Keys, Token, unescaped};
 
-/// SHA-256 of the bytes or, if there are volatile members, of the JSON document without them. Text that is not JSON, or longer
-/// than four gigabytes, is hashed as bytes.
+/// Returns the SHA-256 of `text`, leaving out the `volatile` JSON members, which change between retries. The raw bytes
+/// are hashed if `volatile` is empty, or if the text is not JSON or exceeds four gigabytes.
 ///
-/// Memory is bounded by a few times the size of the text, even if it is deeply nested.
+/// Memory use is at most a few times the size of the text, even if it is deeply nested.
 pub(crate) fn of(text: &[u8], volatile: &[&str]) -> [u8; 32] {
     if volatile.is_empty() {
         return Sha256::digest(text).into();

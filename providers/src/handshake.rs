@@ -1,4 +1,5 @@
-//! Handshakes: requests that expect a certain answer instead of carrying an event. They never become deliveries.
+//! Handshakes are requests with which a provider checks an endpoint. They expect a specific response, carry no event
+//! and are never stored as deliveries.
 
 use serde_json::{Map, Value};
 use subtle::ConstantTimeEq;
@@ -13,7 +14,7 @@ use crate::{Headers, Locate, Provider, Reject, Secret};
 pub struct Handshake {
     /// The conditions, which must all hold.
     pub when: &'static [When],
-    /// Whether the request must be authentic first.
+    /// The authentication that the request must pass before it is answered.
     pub proof: Proof,
     /// The answer.
     pub answer: Answer,
@@ -39,13 +40,14 @@ pub enum When {
 pub enum Proof {
     /// A valid signature.
     Signature,
-    /// The token the operator chose when subscribing, at this place: one of the source's secrets, written
-    /// `verify:TOKEN`. It travels in URLs, so it is never used as a key.
+    /// The request must contain, at this location, the token that the operator chose when subscribing. The token is
+    /// configured as the secret `verify:TOKEN`. It is sent in URLs, so it is never used as a key.
     Token(Locate),
-    /// None: the provider sends it unsigned, and the answer reveals nothing.
+    /// No proof is needed. The provider does not sign this handshake, and the response reveals nothing.
     Nothing,
-    /// None yet. The handshake offers the secret at this place, with which the provider will sign later requests. Anybody can
-    /// send such a request. So the caller must store [`Reply::offers`] and answer only while the operator has opened pairing.
+    /// The handshake is unauthenticated and contains, at this location, the secret that will sign later requests.
+    /// Anybody can send such a request, so the caller may store [`Reply::offers`] and respond only while the operator
+    /// has opened pairing.
     Offered(Locate),
 }
 
@@ -65,7 +67,7 @@ pub enum Answer {
     Status(u16),
     /// 204 with this content type, which Discord expects although there is no body.
     NoContent(&'static str),
-    /// `{"key": value}` as JSON, the value from the request.
+    /// The JSON object `{"key": value}`, where the value is copied from the request.
     Json(&'static str, Locate),
     /// A JSON object of several members.
     Object(&'static [(&'static str, Member)]),
@@ -83,7 +85,8 @@ pub enum Answer {
     /// The answer that eBay expects: `{"key": hash}`, with the SHA-256, in hex, of the value, the source's `verify:TOKEN` and the
     /// URL without its query. Only short plain values are accepted.
     Hashed(&'static str, Locate),
-    /// No body. The caller must also fetch this URL, which must be on one of these hosts.
+    /// An empty response. The caller must also fetch the URL found in the request, whose host must be in the given
+    /// list.
     Visit(Locate, Hosts),
     /// The permission defined by the CloudEvents webhook specification. It is given if the requesting origin is among the
     /// source's secrets, written as `verify:ORIGIN` or `verify:ORIGIN RATE` (requests a minute), with `*` for any origin.
@@ -97,8 +100,8 @@ pub enum Answer {
 pub enum Member {
     /// The value from the request.
     Echo(Locate),
-    /// The HMAC-SHA256 of a value from the request, in this encoding and after this prefix, under the newest secret. Only short
-    /// plain tokens are accepted, so that nobody can obtain a signature that fits an event.
+    /// The given prefix, followed by the encoded HMAC-SHA256 of a value from the request. The key is the newest secret.
+    /// Only short plain tokens are signed, so that an attacker can't obtain a signature for a forged event.
     Mac(&'static str, Encoding, Locate),
 }
 
@@ -107,7 +110,7 @@ pub enum Member {
 pub struct Reply {
     /// The status code.
     pub status: u16,
-    /// Headers, lower-case names.
+    /// The response headers, with lower-case names.
     pub headers: Vec<(&'static str, String)>,
     /// The body.
     pub body: Vec<u8>,
@@ -137,7 +140,7 @@ pub(crate) fn may_be_unsigned(provider: &Provider) -> bool {
     provider.handshake.iter().any(|handshake| handshake.proof != Proof::Signature)
 }
 
-/// The answer, if the request is a handshake that is due at this stage.
+/// Returns the response if the request is a handshake that is handled at this stage of verification.
 pub(crate) fn answer(
     provider: &Provider,
     view: &View<'_>,
@@ -278,7 +281,8 @@ fn hashed(challenge: &str, url: &str, secrets: &[Secret]) -> Result<String, Reje
     Ok(Encoding::Hex.encode(&Hash::Sha256.digest(&parts)))
 }
 
-/// If the origin is not allowed, the header is missing, which is how the specification expresses a refusal.
+/// Builds the response headers that allow a CloudEvents origin to send webhooks. A disallowed origin gets no such
+/// headers, which the specification treats as a refusal.
 fn grant(headers: &Headers, secrets: &[Secret]) -> Result<Vec<(&'static str, String)>, Reject> {
     let header = |name: &str| Ok::<_, Reject>(headers.single(name)?.and_then(|value| std::str::from_utf8(value).ok()));
     let origin = header("webhook-request-origin")?.ok_or(Reject::HandshakeIncomplete)?;

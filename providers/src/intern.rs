@@ -1,5 +1,6 @@
-//! Leaks the texts of providers that are made from configuration at run time, since providers are `Copy` values with `'static`
-//! parts. Each distinct text is leaked only once, so reloading the same configuration uses no more memory.
+//! Interns the strings of providers that are configured at run time. The strings are leaked, because providers are
+//! `Copy` values with `'static` fields. Each distinct string is leaked only once, so reloading the same configuration
+//! uses no more memory.
 
 use std::collections::HashSet;
 use std::hash::Hash;

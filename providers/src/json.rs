@@ -20,7 +20,7 @@ pub(crate) fn scan<'de>(document: &'de [u8], pointers: &[&str]) -> Vec<Option<&'
     Wanted::new(pointers).scan(document)
 }
 
-/// Pointers prepared for use with many documents.
+/// A set of JSON pointers, parsed once so that they can be looked up in many documents.
 pub(crate) struct Wanted<'p> {
     root: Node<'p>,
     pointers: usize,
@@ -33,7 +33,7 @@ impl<'p> Wanted<'p> {
         Self { root, pointers: pointers.len() }
     }
 
-    /// Like [`scan`].
+    /// Returns the JSON text at each pointer, like [`scan`].
     pub(crate) fn scan<'de>(&self, document: &'de [u8]) -> Vec<Option<&'de str>> {
         let mut found = vec![None; self.pointers];
         if found.is_empty() {
@@ -48,8 +48,8 @@ impl<'p> Wanted<'p> {
             }
             is_whole
         };
-        // The quick walk fails if it expects an object and finds a string that is not valid Unicode. The document can
-        // still be valid JSON, so a careful walk follows.
+        // The fast pass fails if it expects an object but finds a string that is not valid Unicode. Such a document can
+        // still be valid JSON, so retry in the slower `careful` mode.
         if !walk(false) && serde_json::from_slice::<IgnoredAny>(without_bom(document)).is_ok() {
             walk(true);
         }
@@ -57,8 +57,8 @@ impl<'p> Wanted<'p> {
     }
 }
 
-/// Whether a key of the pointer occurs more than once in its object. Used only for values that authenticate, since parsers
-/// disagree on which occurrence counts.
+/// Whether any key on the JSON pointer's path is duplicated in its object. Parsers disagree on which duplicate wins, so
+/// values that are used for authentication get this check.
 pub(crate) fn repeats(document: &[u8], pointer: &str) -> bool {
     struct Count<'n>(&'n str, usize);
     impl<'de> Visitor<'de> for &mut Count<'_> {
@@ -83,8 +83,8 @@ pub(crate) fn repeats(document: &[u8], pointer: &str) -> bool {
     pointer.match_indices('/').any(is_repeated)
 }
 
-/// The key of a member as bytes. A key with a lone surrogate (`"\ud83d"`) is not valid text, but the other members
-/// still count.
+/// An object key, read as bytes. This way, a key with invalid Unicode, such as the lone surrogate `"\ud83d"`, does not
+/// prevent reading the other members.
 struct Key<'de>(Cow<'de, [u8]>);
 
 impl<'de> Deserialize<'de> for Key<'de> {
@@ -111,7 +111,7 @@ pub(crate) fn elements(array: &str) -> Option<Vec<&str>> {
     elements_up_to(array, usize::MAX)
 }
 
-/// The texts of the elements, if there are at most `most`.
+/// Returns the JSON text of each array element, or `None` if there are more than `most` elements.
 pub(crate) fn elements_up_to(array: &str, most: usize) -> Option<Vec<&str>> {
     struct Elements(usize);
     impl<'de> Visitor<'de> for Elements {
@@ -186,7 +186,8 @@ impl<'p> Node<'p> {
 struct Walk<'w, 'de> {
     node: &'w Node<'w>,
     found: &'w mut [Option<&'de str>],
-    /// Reads each value on the way as raw text first, and then looks inside. So these values are read twice.
+    /// If true, each value on a pointer's path is first read as raw text, and then parsed a second time to find its
+    /// members.
     careful: bool,
 }
 
@@ -203,8 +204,8 @@ impl<'de> DeserializeSeed<'de> for Walk<'_, 'de> {
         if node.children.is_empty() || text.starts_with('"') {
             return Ok(());
         }
-        // Both this value and a value inside it are wanted, so its text is read again. The depth of the pointers bounds the
-        // repetition.
+        // A nested value is also needed, so parse this value's text again. This happens at most once per level of a
+        // pointer.
         let mut inside = serde_json::Deserializer::from_str(text);
         inside.deserialize_any(Walk { node, found, careful }).map_err(D::Error::custom)
     }
@@ -341,7 +342,7 @@ mod tests {
             let found = scan(document, &["/id", "/a/id", "/b/c", "/a/b/c/d"]);
             assert_eq!(found, [Some("7"), Some("8"), None, None], "{}", String::from_utf8_lossy(document));
         }
-        // A repeated key beside such a key is still detected.
+        // A duplicate key is detected even if another key contains a lone surrogate.
         assert!(repeats(br#"{"\ud83d":0,"id":1,"id":2}"#, "/id"));
     }
 

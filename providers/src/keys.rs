@@ -28,12 +28,12 @@ pub(crate) const HOUR: Duration = Duration::from_secs(3_600);
 pub struct Keys(BTreeMap<String, Arc<[u8]>>);
 
 impl KeyRequest {
-    /// Fetches the key at this address, which the provider may change from time to time.
+    /// Creates a GET request for a key. The key is cached for only 24 hours, because the provider may rotate it.
     pub(crate) fn get(url: impl Into<String>) -> Self {
         Self { method: "GET", url: url.into(), headers: Vec::new(), body: Zeroizing::default(), keep: HOUR * 24 }
     }
 
-    /// Fetches the response to this body.
+    /// Creates a POST request for a key, with the given body.
     pub(crate) fn post(url: impl Into<String>, content_type: &str, body: String) -> Self {
         let headers = vec![("content-type", Zeroizing::new(content_type.to_owned()))];
         Self { method: "POST", headers, body: Zeroizing::new(body.into_bytes()), ..Self::get(url) }
@@ -68,13 +68,13 @@ impl KeyRequest {
         &self.body
     }
 
-    /// How long an answer may be used. It may have to be discarded earlier: see [`crate::Reject::KeyUnknown`].
+    /// How long the fetched key may be cached. It may have to be discarded earlier: see [`crate::Reject::KeyUnknown`].
     pub fn keep_for(&self) -> Duration {
         self.keep
     }
 
-    /// The name under which to cache the answer. It has credentials only in hashed form, so requests with different credentials
-    /// have different ids.
+    /// The id under which to cache the response. It includes a hash of the credentials, so requests with different
+    /// credentials have different ids.
     pub fn id(&self) -> String {
         use sha2::{Digest, Sha256};
         let mut hash = Sha256::new();
@@ -89,12 +89,12 @@ impl KeyRequest {
 }
 
 impl Keys {
-    /// No keys.
+    /// Creates an empty set of keys.
     pub const fn new() -> Self {
         Self(BTreeMap::new())
     }
 
-    /// Adds the answer to a request.
+    /// Stores the response body that was fetched for `request`.
     pub fn insert(&mut self, request: &KeyRequest, answer: impl Into<Arc<[u8]>>) {
         self.0.insert(request.id(), answer.into());
     }

@@ -16,8 +16,8 @@ pub(crate) use text::header as header_name;
 pub enum Locate {
     /// The value of a header (lower-case name).
     Header(&'static str),
-    /// The value of a header whose name is the family's prefix and this text. The signature's header determines the family (see
-    /// [`crate::Provider::families`]).
+    /// The value of a header whose name is a variable prefix followed by this text. The prefix is the same as that of
+    /// the request's signature header (see [`crate::Provider::families`]).
     Family(&'static str),
     /// The value of a key in a header of comma-separated `key=value` pairs.
     Pair(&'static str, &'static str),
@@ -25,25 +25,26 @@ pub enum Locate {
     Json(&'static str),
     /// A scalar at a JSON pointer in the whole document.
     Root(&'static str),
-    /// This text, if the event has a value other than null at this JSON pointer.
+    /// A constant (the second field), produced only if the event has a non-null value at the JSON pointer (the first
+    /// field).
     IfPresent(&'static str, &'static str),
     /// A field of a form body.
     Form(&'static str),
     /// A parameter of the URL's query.
     Query(&'static str),
-    /// This text. Only useful inside [`Locate::Join`].
+    /// A literal string. Only useful inside [`Locate::Join`].
     Lit(&'static str),
-    /// The values of these locations, joined by this text. Absent if one of them is absent.
+    /// The values at several locations, joined with the given separator. If any value is missing, there is no result.
     Join(&'static str, &'static [Locate]),
-    /// The SHA-256, in hex, of the value at this location. For values that are too long, or too private, for a list.
+    /// The hex SHA-256 of the value at this location. Use it for values that are too long or too private to display.
     Digest(&'static Locate),
 }
 
 impl Locate {
-    /// Reads a location as written in configuration: `header:x-event-id`, `json:/data/id`, `form:id`, `query:id`,
-    /// or several of these joined, `json:/account + json:/id`.
+    /// Parses a location as written in configuration: `header:x-event-id`, `json:/data/id`, `form:id` or `query:id`.
+    /// Several can be joined, as in `json:/account + json:/id`.
     ///
-    /// Texts are kept for the life of the process, each distinct one once.
+    /// Each distinct string is allocated once and never freed.
     pub fn parse(text: &str) -> Result<Self, LocateError> {
         text::parse(text)
     }

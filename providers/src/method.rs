@@ -19,8 +19,8 @@ impl Provider {
         methods.into_iter()
     }
 
-    /// Whether the provider sends events with this method. A request with another method that is not a handshake must be refused,
-    /// even if it is authentic. Otherwise a token alone would turn any request that carries it into an event.
+    /// Whether the provider sends events with this HTTP method. Except for handshakes, requests with other methods must
+    /// be refused even if they are authentic. Otherwise, any request with a valid token would become an event.
     pub fn sends_events_by(&self, method: &str) -> bool {
         self.methods.contains(&method)
     }

@@ -1,11 +1,11 @@
-//! Locations of ids and other values that a source configures itself.
+//! Per-source settings that override where the delivery id and other values are found in a request.
 
 use serde::Deserialize;
 
 use crate::locate::{LocateError, Reason, refuse_as_dedup_key};
 use crate::{Coverage, IdNames, Locate, Provider, intern};
 
-/// A location, or a list in which the first location with a value counts.
+/// A location in a request, or a list of locations that are tried in order until one has a value.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(untagged)]
 pub enum OneOrMore {
@@ -15,17 +15,17 @@ pub enum OneOrMore {
     More(Vec<String>),
 }
 
-/// The locations that a source configures instead of its provider's, each written as [`Locate::parse`] reads it.
+/// A source's overrides for where values are found in a request. Each uses the syntax of [`Locate::parse`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Overrides {
-    /// The delivery id.
+    /// Where to find the delivery id.
     pub delivery_id: Option<OneOrMore>,
-    /// The event type.
+    /// Where to find the event type.
     pub event_type: Option<OneOrMore>,
-    /// The ordering key.
+    /// Where to find the ordering key.
     pub ordering_key: Option<OneOrMore>,
-    /// The version.
+    /// Where to find the object's version.
     pub version: Option<OneOrMore>,
 }
 
@@ -36,12 +36,12 @@ pub enum OverrideError {
     /// The location can't be parsed.
     #[error("`{field}`: {source}")]
     Unreadable {
-        /// The setting.
+        /// The name of the invalid setting.
         field: &'static str,
         /// The reason for the error.
         source: LocateError,
     },
-    /// The value would not recognise duplicates.
+    /// The configured `delivery_id` is unsuitable for detecting duplicates.
     #[error("`delivery_id` cannot be {locate}: {reason}")]
     NotADedupKey {
         /// The location.
@@ -49,7 +49,7 @@ pub enum OverrideError {
         /// The reason for the error.
         reason: Reason,
     },
-    /// An empty list.
+    /// The named setting is an empty list.
     #[error("`{0}` is an empty list: name a location or leave it out")]
     Empty(&'static str),
 }
@@ -95,7 +95,7 @@ impl Field {
 }
 
 impl Provider {
-    /// This provider with the source's own locations.
+    /// Returns this provider with the source's overrides applied.
     pub fn with(self, overrides: &Overrides) -> Result<Self, OverrideError> {
         let delivery_id = Field::DeliveryId.read(overrides.delivery_id.as_ref())?;
         let event_type = Field::EventType.read(overrides.event_type.as_ref())?;
@@ -110,7 +110,8 @@ impl Provider {
                 event_type: covers(event_type, self.covers.event_type),
                 ..self.covers
             },
-            // The provider's scope belongs to its own id, and does not apply to another one.
+            // The provider's `dedup_scope` applies only to its default delivery id, so clear the scope if the id is
+            // overridden.
             dedup_scope: if delivery_id.is_some() { &[] } else { self.dedup_scope },
             id_names: if delivery_id.is_some() { IdNames::Event("") } else { self.id_names },
             delivery_id: delivery_id.unwrap_or(self.delivery_id),

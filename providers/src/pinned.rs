@@ -12,7 +12,7 @@ const LONGEST: usize = 2_048;
 pub enum Hosts {
     /// Exactly these hosts.
     Named(&'static [&'static str]),
-    /// `sns.REGION.DOMAIN`, with a domain of one of AWS's partitions: `AWS_DOMAINS`.
+    /// Amazon SNS hosts of the form `sns.REGION.DOMAIN`, where `DOMAIN` is in `AWS_DOMAINS`.
     Sns,
 }
 

@@ -1,4 +1,4 @@
-//! Finds ordering keys and versions at other locations than the provider's own.
+//! Reads ordering keys and versions from custom locations in a request, instead of the provider's defaults.
 
 use crate::coding::decoded;
 use crate::event::{elements_of, first_version};
@@ -8,13 +8,13 @@ use crate::{Locate, Provider, Request};
 /// The locations to read. An empty list reads nothing.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Places<'a> {
-    /// For the ordering key. The first location with a value counts.
+    /// Where to find the ordering key. The first location that has a value is used.
     pub ordering_key: &'a [Locate],
-    /// For the version. The first location with a valid version counts.
+    /// Where to find the version. The first location that has a valid version is used.
     pub version: &'a [Locate],
 }
 
-/// The values that were found.
+/// The ordering key and version that were found for an event.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Placed {
     /// The ordering key.
@@ -23,11 +23,12 @@ pub struct Placed {
     pub version: Option<i64>,
 }
 
-/// Reads each event of a request at each of the `places`. The result has a list for each event, with one entry for each place.
-/// `pointers` are those of the events, as in [`crate::Event::pointer`]; pointers in `places` are relative to the event.
+/// Extracts ordering keys and versions from a request. Returns one list per event, with one entry per element of
+/// `places`. `pointers` locates the events, as in [`crate::Event::pointer`]. JSON pointers in `places` are relative to
+/// the event.
 ///
-/// The document is read once, and each element of a batch once more, whatever the number of places. A value is `None` if it can't
-/// be found, or if it is repeated where that is suspicious.
+/// The document is parsed once, and each batch element once more, regardless of the number of places. A value is `None`
+/// if it is missing or ambiguous, as with a repeated header.
 pub fn place(
     provider: &Provider,
     request: &Request<'_>,

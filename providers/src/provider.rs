@@ -1,20 +1,20 @@
-//! The description of one kind of sender.
+//! Defines `Provider`, which describes how a service signs and formats its webhooks.
 
 use std::time::Duration;
 
 use crate::scheme::Scheme;
 use crate::{Handshake, Locate, Sample, Secret, SecretError, SignedForm};
 
-/// A kind of sender, as a value. Everything that hookgate does differently for it is a field here.
+/// Describes a service that sends webhooks. All provider-specific behaviour is controlled by these fields.
 ///
-/// In a list of [`Locate`], the first location with a value counts.
+/// In a list of [`Locate`], the first location that has a value is used.
 #[derive(Debug, Clone, Copy)]
 pub struct Provider {
     /// The name used in configuration: `[a-z0-9-]`.
     pub name: &'static str,
-    /// The name people use.
+    /// The human-readable name.
     pub title: &'static str,
-    /// The provider's own page on its signatures.
+    /// The URL of the provider's documentation on webhook signatures.
     pub docs: &'static str,
     /// How requests are authenticated.
     pub scheme: Scheme,
@@ -22,7 +22,8 @@ pub struct Provider {
     pub signed: SignedForm,
     /// The methods with which events are sent. Handshakes name their own methods: see [`Provider::accepts`].
     pub methods: &'static [&'static str],
-    /// How far a signed time may be off, in seconds, instead of the scheme's default.
+    /// The maximum difference between a signed timestamp and the current time, in seconds. Overrides the scheme's
+    /// default.
     pub tolerance_s: Option<u32>,
     /// Prefixes of the provider's header names, preferred first, if it uses several (`x-shopify-…` or `shopify-…`). Only headers
     /// with the same prefix as the signature's are read.
@@ -31,33 +32,36 @@ pub struct Provider {
     pub form_payload: Option<&'static str>,
     /// The id that stays the same when the provider sends the event again.
     pub delivery_id: &'static [Locate],
-    /// Other values that must be equal for two requests with the same delivery id to be copies.
+    /// Additional parts of the dedup key. Requests with the same delivery id are duplicates only if these values also
+    /// match.
     pub dedup_scope: &'static [Locate],
     /// Whether the delivery id identifies one event. If so, a request with a known id and a different body is a
     /// conflict.
     pub id_names: IdNames,
-    /// Beginnings of the ids that the provider's test button sends every time. They can't be used to recognise copies. See
-    /// [`Provider::is_test_id`].
+    /// Prefixes of the fixed ids that the provider uses for test events. Such ids can't be used to detect duplicates.
+    /// See [`Provider::is_test_id`].
     pub test_ids: &'static [&'static str],
     /// The event type: a dotted or slashed string that handlers match on.
     pub event_type: &'static [Locate],
-    /// Values in the signed body that rule out certain event types. Used where the type is in an unsigned header.
+    /// Values in the signed body that occur only in certain event types. They are used to cross-check an event type
+    /// that comes from an unsigned header.
     pub type_signs: &'static [TypeSign],
     /// The object that the event is about. Events with the same key are processed in order.
     pub ordering_key: &'static [Locate],
-    /// A number that grows with each change of that object.
+    /// Where to find the version of the event's object, a number that increases with each change.
     pub version: &'static [Locate],
     /// Whether a request carries one event or many.
     pub events: Events,
     /// JSON pointers to values that change between the provider's retries, such as attempt counters. The fingerprint leaves them
     /// out.
     pub volatile: &'static [&'static str],
-    /// Requests that expect a certain answer instead of carrying an event.
+    /// The provider's handshakes: requests that check the endpoint and expect a specific response, but carry no event.
     pub handshake: &'static [Handshake],
     /// The response that the provider expects to an accepted event.
     pub reply: Acknowledgement,
-    /// The response that the provider expects to a refused request. Fitbit and WebSub's hubs send a wrong token on purpose and
-    /// expect 404. Xero accepts no response with a body. If this has no body, the receiver chooses one.
+    /// The response that the provider expects to a refused request. For example, Fitbit and WebSub hubs send a wrong
+    /// token on purpose and expect 404, and Xero requires an empty body. If `body` is `None`, the receiver chooses the
+    /// body.
     pub refusal: Acknowledgement,
     /// How long the provider waits for a response.
     pub ack_deadline: Duration,
@@ -65,9 +69,9 @@ pub struct Provider {
     pub retry_horizon: Duration,
     /// Whether the provider retries a failed delivery by itself.
     pub resends_automatically: bool,
-    /// Whether a repeated delivery has the delivery id of the first.
+    /// Whether a resent webhook keeps its original delivery id.
     pub redelivery_keeps_id: bool,
-    /// The largest body the provider sends, in bytes, where it says so.
+    /// The provider's documented maximum body size, in bytes.
     pub max_body: Option<usize>,
     /// The parts of a request that the signature covers.
     pub covers: Coverage,
@@ -82,19 +86,19 @@ pub struct Provider {
 pub struct TypeSign {
     /// The location of the value.
     pub at: Locate,
-    /// The beginning of the value; `""` if any value counts.
+    /// The prefix that the value must have; `""` matches any value.
     pub begins: &'static str,
-    /// The beginnings of these events' types.
+    /// Prefixes of the event types in which the value can occur.
     pub types: &'static [&'static str],
 }
 
 impl TypeSign {
-    /// Only events of these types have a value other than null at this JSON pointer.
+    /// Declares that a non-null value at `pointer` occurs only in events of the given types.
     pub const fn member(pointer: &'static str, types: &'static [&'static str]) -> Self {
         Self { at: Locate::IfPresent(pointer, "there"), begins: "", types }
     }
 
-    /// Only events of these types have a text with this beginning at this JSON pointer.
+    /// Declares that a string at `pointer` with the prefix `begins` occurs only in events of the given types.
     pub const fn text(pointer: &'static str, begins: &'static str, types: &'static [&'static str]) -> Self {
         Self { at: Locate::Json(pointer), begins, types }
     }
@@ -103,11 +107,11 @@ impl TypeSign {
 /// The kind of thing that a delivery id identifies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum IdNames {
-    /// A single event, according to this page of the provider (`""`: according to the source's own settings). A request
-    /// with a known id and a different body is a conflict.
+    /// The id identifies a single event, so a known id with a different body is a conflict. The string is the URL where
+    /// the provider documents this, or `""` if the id comes from the source's settings.
     Event(&'static str),
-    /// Something other than one event, such as a message, a ticket or a batch, or the provider promises nothing. A
-    /// request with a known id and a different body is a new event.
+    /// Several events may share the id: it identifies a message, ticket or batch, or the provider does not guarantee
+    /// uniqueness. A known id with a different body is therefore a new event.
     Object,
 }
 
@@ -135,13 +139,13 @@ pub struct Acknowledgement {
 /// The parts of a request that the signature covers. A forger who has seen one request can change everything else.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Coverage {
-    /// The body.
+    /// Whether the body is signed.
     pub body: bool,
-    /// The delivery id.
+    /// Whether the delivery id is signed.
     pub id: bool,
-    /// The event type.
+    /// Whether the event type is signed.
     pub event_type: bool,
-    /// The time of sending, which makes replays of old requests detectable.
+    /// Whether the time of sending is signed, which makes replays of old requests detectable.
     pub time: bool,
 }
 
@@ -180,9 +184,10 @@ impl Provider {
         samples: &[],
     };
 
-    /// Whether a secret has the form that this provider's secrets have. The error says what to change.
+    /// Checks that a secret has this provider's format. The error says what to change.
     ///
-    /// Meant for reading configuration: [`crate::verify`] accepts any secret, and refuses requests that do not match it.
+    /// Call this when loading configuration, because [`crate::verify`] does not check the format; it only refuses
+    /// requests that do not match the secret.
     pub fn check_secret(&self, secret: &Secret) -> Result<(), SecretError> {
         secret.check_ends()?;
         if secret.verify_token().is_some() && self.handshake.iter().any(|handshake| handshake.proof.is_token()) {
@@ -199,8 +204,8 @@ impl Provider {
         self.handshake.iter().any(|handshake| matches!(handshake.proof, crate::handshake::Proof::Offered(_)))
     }
 
-    /// Whether an id is the one that the provider's test button always sends, or a placeholder of zeros (`evt_00000000000000`).
-    /// Events with such an id are never copies of each other.
+    /// Whether `id` is the provider's fixed id for test events, or a placeholder of zeros (`evt_00000000000000`).
+    /// Events with such an id are never treated as duplicates.
     pub fn is_test_id(&self, id: &str) -> bool {
         let is_zeros = |part: &str| {
             let digits = part.rsplit('_').next().unwrap_or(part);

@@ -14,7 +14,7 @@ pub enum Reject {
     SignatureMissing,
     /// The signature does not have this provider's format.
     SignatureMalformed,
-    /// A header carries more signatures than any honest sender does.
+    /// A header contains more signatures than a legitimate sender would send.
     TooManySignatures,
     /// No signature matches the request under any secret.
     SignatureMismatch,
@@ -26,37 +26,40 @@ pub enum Reject {
     TimestampMissing,
     /// The timestamp is not plain decimal digits (or the date form this provider uses), or appears twice.
     TimestampMalformed,
-    /// Authentic, but signed longer ago than the tolerance: a replay, or this machine's clock is ahead.
+    /// The signature is valid, but its timestamp is older than the tolerance allows. Either the request is a replay, or
+    /// this machine's clock is ahead.
     TimestampTooOld,
-    /// Authentic, but signed further in the future than the tolerance: this machine's clock is behind.
+    /// The signature is valid, but its timestamp is too far in the future, which suggests that this machine's clock is
+    /// behind.
     TimestampInFuture,
     /// The signed delivery id is missing.
     IdMissing,
-    /// The delivery id has a form in which two different requests could have the same signed text.
+    /// The delivery id makes the signed text ambiguous, so two different requests could share a signature.
     IdMalformed,
     /// The signature covers the uncompressed body, but the body can't be decoded. It is damaged, larger than
     /// [`crate::coding::MAX_DECODED`], or has an unknown compression.
     BodyUndecodable,
-    /// Authentic, but a batch of more than [`crate::MAX_EVENTS`] events.
+    /// The request is authentic, but contains more than [`crate::MAX_EVENTS`] events.
     TooManyEvents,
-    /// No body, from a provider that always sends one.
+    /// The body is empty, although this provider always sends a body.
     EmptyBody,
-    /// A claim of the signed token does not fit this request: another body, URL or issuer.
+    /// The signed token's claims specify a different body, URL or issuer than expected.
     ClaimMismatch,
-    /// The request is meant for another receiver: the source has another topic, account or address.
+    /// The request's topic, account or address differs from the one configured for this source.
     NotForThisSource,
-    /// The request names a URL for its key that is not one of the provider's.
+    /// The request says to fetch the verification key from a URL that does not belong to the provider.
     KeyUrlRefused,
-    /// The request uses a key that is not among the provider's fetched keys. The key may be newer: discard the keys used for this
-    /// verdict and fetch them again. Do that at most once a minute, since anybody can name a key.
+    /// The request's signing key is not among the keys fetched from the provider. It may be new, so discard the cached
+    /// keys and fetch them again. Refetch at most once a minute, because anybody can send an unknown key id.
     KeyUnknown,
     /// The fetched or configured key is not of the required kind, or not the provider's.
     KeyUnusable,
-    /// Verification needs a key that was not fetched, because the request's time is off or the caller does not fetch keys.
+    /// The verification key was not fetched, either because the request's timestamp is outside the tolerance or because
+    /// the caller does not fetch keys.
     KeyNotFetched,
     /// The key was revoked, or its certificate was not valid at the time.
     KeyExpired,
-    /// The handshake has a wrong token, or asks for a signature that would also fit an event.
+    /// The handshake has a wrong token, or asks hookgate to sign a value that could be used to forge an event.
     HandshakeRefused,
     /// The handshake lacks the value that the answer needs.
     HandshakeIncomplete,

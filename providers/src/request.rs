@@ -11,7 +11,7 @@ pub struct Headers(Vec<(String, Vec<u8>)>);
 pub struct Repeated;
 
 impl Headers {
-    /// No headers.
+    /// Creates an empty list of headers.
     pub const fn new() -> Self {
         Self(Vec::new())
     }
@@ -26,9 +26,9 @@ impl Headers {
         self.0.iter().map(|(name, value)| (name.as_str(), value.as_slice()))
     }
 
-    /// The value of a header (lower-case name) that must not be repeated.
+    /// Returns the value of the header `name`, which must be given in lower case.
     ///
-    /// A repeated header is an error. If the first one counted, a proxy and hookgate could read different values of a security
+    /// A repeated header is an error, because a proxy and hookgate might otherwise use different values of a security
     /// header.
     pub fn single(&self, name: &str) -> Result<Option<&[u8]>, Repeated> {
         self.single_where(|candidate| candidate == name)

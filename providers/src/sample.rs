@@ -26,7 +26,7 @@ impl Sample {
         self.render_for(self.object, id, now)
     }
 
-    /// Like `render`, but about another object.
+    /// Like `render`, but replaces `{{object}}` with `object` instead of the default.
     pub fn render_for(&self, object: &str, id: &str, now: i64) -> (Headers, Vec<u8>) {
         let fill = |template: &str| {
             template
@@ -44,7 +44,8 @@ impl Sample {
     }
 }
 
-/// The id itself if it is a number. Otherwise a number that other ids are unlikely to give, and that JavaScript can hold.
+/// Converts a delivery id to a number that JavaScript can represent exactly. A short numeric id is kept; other ids are
+/// mapped to numbers that are unlikely to collide.
 fn number(id: &str) -> String {
     let is_number =
         (1..=15).contains(&id.len()) && id.bytes().all(|byte| byte.is_ascii_digit()) && !id.starts_with('0');

@@ -24,7 +24,7 @@ pub enum SecretError {
     /// The text is empty.
     #[error("the secret is empty: anybody could sign with it. Set it to the value the provider shows")]
     Empty,
-    /// Only white space.
+    /// The secret contains only white space.
     #[error("the secret is blank: anybody could guess it. Set it to the value the provider shows")]
     Blank,
     /// Ends in a line break, as a file written by an editor or `echo` does.
@@ -35,7 +35,8 @@ pub enum SecretError {
     /// Starts or ends with white space.
     #[error("the secret has white space around it, which would be part of the key: remove it")]
     SurroundingWhitespace,
-    /// The text begins with `v1,`, like a signature or like the lists of secrets that Supabase shows.
+    /// The secret starts with `v1,`. This prefix appears in signatures and in Supabase's lists of secrets, but is not
+    /// part of a secret.
     #[error("the secret begins with `v1,`, which is a signature prefix and not part of a secret: remove it")]
     Versioned,
     /// A base64 key that does not decode.
@@ -47,16 +48,16 @@ pub enum SecretError {
     /// A hex key that does not decode.
     #[error("the secret is not valid hex: copy the whole value")]
     NotHex,
-    /// A secret that lacks its name.
+    /// The secret must have the form `NAME:SECRET`, but the name is missing.
     #[error("the secret has no name: write it as NAME:SECRET, with the name or id the provider shows beside it")]
     NotNamed,
     /// Not a public key of the kind this provider signs with.
     #[error("this is not the provider's public key: paste it as shown, as PEM, base64 or hex")]
     NotPublicKey,
-    /// A handshake's verify token where a key is expected.
+    /// A handshake token (`verify:TOKEN`) was given where a signing key is expected.
     #[error("`verify:` marks a handshake token, which cannot be used as a signing key")]
     VerifyToken,
-    /// Not an SNS topic.
+    /// The secret is not the ARN of an SNS topic.
     #[error(
         "write the topic's ARN, arn:aws:sns:REGION:ACCOUNT:TOPIC: AWS signs messages from all accounts, so hookgate must know which topic is yours"
     )]
@@ -64,12 +65,12 @@ pub enum SecretError {
     /// Not a PayPal webhook id.
     #[error("write the webhook's id, as PayPal shows it beside the webhook's URL: letters and digits")]
     NotWebhookId,
-    /// Not a service account that Google sends pushes as.
+    /// The secret is not the email address of a service account, which Google Pub/Sub push requires.
     #[error(
         "write the service account that the subscription pushes as, and its audience if it is not this URL: EMAIL AUDIENCE"
     )]
     NotPushAccount,
-    /// Neither API credentials nor a key.
+    /// The secret is neither API credentials (`CLIENT_ID:SECRET`) nor a public key.
     #[error("write the API credentials that the key is fetched with, CLIENT_ID:SECRET, or the provider's key itself")]
     NotCredentials,
     /// The key is not an Ed25519 key: its length is wrong, or it is not on the curve.
@@ -90,7 +91,8 @@ impl Secret {
         Ok(Self { text: secret, kept: OnceLock::new() })
     }
 
-    /// The secret's bytes, for storing them sealed. Each use of this is a place where the secret could leak.
+    /// Returns the secret's raw bytes, so that they can be encrypted and stored. Callers must take care not to leak
+    /// them.
     pub fn expose(&self) -> &[u8] {
         &self.text
     }
@@ -108,14 +110,14 @@ impl Secret {
         self.kept.get_or_init(|| Arc::new((form, key)))
     }
 
-    /// The text after `verify:`, a token that is only compared in handshakes. It occurs in URLs, so it must never be used as a
-    /// key.
+    /// Returns `TOKEN` if the secret is a handshake token, written `verify:TOKEN`. Such tokens appear in URLs, so they
+    /// must never be used as keys.
     pub(crate) fn verify_token(&self) -> Option<&[u8]> {
         self.text.strip_prefix(b"verify:").filter(|token| !token.is_empty())
     }
 
-    /// White space at the ends is allowed in a key, but in practice always a mistake. So it is an error when configuration is
-    /// read.
+    /// Refuses leading or trailing white space when configuration is loaded. A key could contain such white space, but
+    /// in practice it is always a mistake.
     pub(crate) fn check_ends(&self) -> Result<(), SecretError> {
         match (self.text.first(), self.text.last()) {
             (_, Some(b'\n' | b'\r')) => Err(SecretError::TrailingNewline),

@@ -9,13 +9,13 @@ use crate::{Headers, Locate, Provider, Request, Secret, SecretError};
 pub struct Unsigned<'a> {
     /// The method, upper case.
     pub method: &'a str,
-    /// The URL the request will be sent to, where it is signed.
+    /// The destination URL, for providers that sign it.
     pub url: &'a str,
     /// The headers that the request already has.
     pub headers: &'a Headers,
     /// The body.
     pub body: &'a [u8],
-    /// The delivery id, where the provider writes it in a header.
+    /// The delivery id, for providers that send it in a header.
     pub id: &'a str,
     /// The time of sending, Unix seconds.
     pub now: i64,
@@ -37,7 +37,7 @@ pub enum SignError {
     /// The secret is a public key, which can't sign.
     #[error("whpk_ is a public key, which only verifies: sign with the whsk_ key that belongs to it")]
     PublicKey,
-    /// The secret is not of this provider's kind.
+    /// The secret does not have the format that this provider requires.
     #[error(transparent)]
     Secret(#[from] SecretError),
     /// The id is empty or has a dot.
@@ -46,7 +46,7 @@ pub enum SignError {
     /// A signed header is missing.
     #[error("a header that the signature covers is missing")]
     SignedHeaderMissing,
-    /// The signature or its time belongs in the body, which is forwarded unchanged.
+    /// The provider puts the signature or its timestamp in the body, and hookgate does not modify forwarded bodies.
     #[error("this provider writes its signature into the body, which is sent on as it was received")]
     InBody,
     /// The signature or the token belongs in the URL, but the destination has its own URL.
@@ -77,7 +77,8 @@ pub fn sign(provider: &Provider, unsigned: &Unsigned<'_>, secret: &Secret) -> Re
     Ok(added)
 }
 
-/// The form of the body that the provider would sign. If it can't be decoded, the bytes as they are.
+/// Returns the body as the provider would sign it, decompressing it if necessary. Falls back to the raw bytes if
+/// decompression fails.
 fn as_signed<'a>(provider: &Provider, unsigned: &Unsigned<'a>) -> Cow<'a, [u8]> {
     provider.signed_body(&unsigned.request()).unwrap_or(Cow::Borrowed(unsigned.body))
 }
@@ -94,7 +95,8 @@ pub fn signature_headers<'h>(provider: &Provider, headers: &'h Headers) -> Vec<&
 ///
 /// `request.headers` are the received headers. An id in them is kept; `request.id` is used only if a signed id is missing.
 pub fn resign(provider: &Provider, request: &Unsigned<'_>, secret: &Secret) -> Result<Headers, SignError> {
-    // The body can't be changed. Some schemes could sign something else instead, but the destination would refuse that.
+    // Fail if re-signing would require changing the body. Falling back to another of the provider's schemes would not
+    // help, because the destination would refuse the request.
     provider.scheme.check_resigning(secret)?;
     let body = as_signed(provider, request);
     let request = &Unsigned { body: &body, ..*request };
@@ -113,7 +115,7 @@ impl Provider {
     /// Whether a header of this name (in lower case) holds a signature or a token of this provider, and must not be shown.
     pub fn vouches_in_header(&self, name: &str) -> bool {
         self.scheme.vouchers().iter().any(|place| match place {
-            // Some providers number these headers: x-docusign-signature-1, -2.
+            // Match by prefix, because some providers number their signature headers, as in `x-docusign-signature-1`.
             Locate::Header(known) | Locate::Pair(known, _) => name.starts_with(known),
             Locate::Family(rest) => self.families.iter().any(|family| name.strip_prefix(family) == Some(rest)),
             _ => false,
@@ -125,15 +127,17 @@ impl Provider {
         self.scheme.vouchers().iter().any(|place| matches!(place, Locate::Query(known) if *known == name))
     }
 
-    /// Whether [`resign`] can sign with this secret. The error says why not.
+    /// Checks that [`resign`] can sign with this secret.
     ///
-    /// Meant for reading configuration. Parts that a particular request lacks are only noticed when it is signed.
+    /// Call this when loading configuration. Signing can still fail later if a request lacks a part that must be
+    /// signed.
     pub fn check_resigning(&self, secret: &Secret) -> Result<(), SignError> {
         self.scheme.check_resigning(secret)
     }
 }
 
-/// The header family that the request already uses. If it uses none, the last one, which most receivers support.
+/// Returns the header name prefix that the request already uses. Defaults to the last entry of `provider.families`,
+/// which most receivers support.
 fn family(provider: &Provider, headers: &Headers) -> &'static str {
     let used = |family: &&&str| headers.iter().any(|(name, _)| name.starts_with(**family));
     provider.families.iter().find(used).or(provider.families.last()).copied().unwrap_or_default()

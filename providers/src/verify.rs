@@ -1,4 +1,4 @@
-//! Verifies requests: one request in, one verdict out.
+//! The entry points for verifying a webhook request.
 
 use crate::coding::{self, SignedForm};
 use crate::handshake::{self, Stage};
@@ -6,19 +6,20 @@ use crate::scheme::{Clock, Stop};
 use crate::view::View;
 use crate::{Event, KeyRequest, Keys, Provider, Reject, Reply, Request, Secret, event};
 
-/// The maximum number of live secrets of one source. Each one costs a hash of the body.
+/// The maximum number of active secrets per source. Verification hashes the body once for each secret that it tries.
 pub const MAX_SECRETS: usize = 16;
 
-/// The kind of an accepted request.
+/// The result of verifying a request that was not refused.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[must_use]
 pub enum Verdict {
     /// An authentic request with events, which is to be stored.
     Delivery(Verified),
-    /// A request that carries no event and expects this answer.
+    /// The request is a handshake. It carries no event, and the caller should send this response.
     Handshake(Reply),
-    /// The request can't be verified without this key. Fetch it, add it to the [`Keys`], and call [`verify_with_keys`] again, a
-    /// few times at most. Only for providers that change their keys themselves.
+    /// Verification needs a key that has not been fetched. Fetch it, add it to the [`Keys`] and call
+    /// [`verify_with_keys`] again; this repeats at most a few times. Only providers that rotate their own keys need
+    /// this.
     NeedKey(KeyRequest),
 }
 
@@ -41,7 +42,7 @@ impl Verified {
         &self.events
     }
 
-    /// The events, owned.
+    /// Consumes `self` and returns the request's events.
     pub fn into_events(self) -> Vec<Event> {
         self.events
     }
@@ -55,11 +56,11 @@ pub fn verify(provider: &Provider, request: &Request<'_>, secrets: &[Secret], no
     verify_with_keys(provider, request, secrets, &Keys::new(), now)
 }
 
-/// Like [`verify`], with the keys that were fetched so far.
+/// Like [`verify`], but also uses the keys that have been fetched so far.
 ///
-/// A key is requested ([`Verdict::NeedKey`]) only after every check that works without it: the form of the headers, the key's
-/// URL, the time, the claims, and that one of the secrets is for this request. After [`Reject::KeyUnknown`], fetching the same
-/// keys again may help. Do so at most once a minute.
+/// A key is requested ([`Verdict::NeedKey`]) only after all other checks have passed: header format, key URL,
+/// timestamp, claims and the account in the secret. After [`Reject::KeyUnknown`], fetching the keys again may help. Do
+/// so at most once a minute.
 pub fn verify_with_keys(
     provider: &Provider,
     request: &Request<'_>,

@@ -6,14 +6,15 @@ use sha2::{Digest, Sha256};
 
 use crate::{Headers, Locate, Provider, Repeated, Request, form, json};
 
-/// A request, with its provider's rules for headers and body applied.
+/// A request together with its header name prefix and JSON document, both determined by the provider's rules.
 pub(crate) struct View<'a> {
     pub(crate) request: &'a Request<'a>,
     pub(crate) family: &'static str,
     /// The JSON document: the body, or the form field that carries it.
     pub(crate) document: Cow<'a, [u8]>,
     pub(crate) is_form: bool,
-    /// Whether the document is a field of a multipart form. Its boundaries differ in each retry.
+    /// Whether the JSON document came from a multipart form. If so, the raw body differs between retries, because the
+    /// boundary changes.
     pub(crate) is_multipart_field: bool,
 }
 
@@ -37,7 +38,8 @@ fn is_form(request: &Request<'_>) -> bool {
     request.headers.iter().any(|(name, value)| name == "content-type" && form::is_form(value))
 }
 
-/// The form field with the document; empty if it is missing.
+/// Extracts the JSON document from a form body, for providers that send it in a form field. The result is empty if the
+/// field is missing.
 fn in_form<'r>(provider: &Provider, request: &Request<'r>, is_form: bool) -> Option<Cow<'r, [u8]>> {
     let field = provider.form_payload.filter(|_| is_form)?;
     Some(match form::field(request.body, field).unwrap_or_default() {
@@ -46,8 +48,8 @@ fn in_form<'r>(provider: &Provider, request: &Request<'r>, is_form: bool) -> Opt
     })
 }
 
-/// The JSON pointers of some locations, prepared for all events of a request. Values outside the events are read only once, so
-/// the cost of a batch depends only on its size.
+/// JSON pointers that are prepared once and then looked up in each event of a request. Values outside the events are
+/// read only once, so the cost is linear in the size of a batch.
 pub(crate) struct Plan<'v> {
     view: &'v View<'v>,
     outer: Vec<(Locate, Option<&'v str>)>,
@@ -75,7 +77,8 @@ impl<'v> Plan<'v> {
         Self { view, outer, inner, wanted: json::Wanted::new(&pointers) }
     }
 
-    /// The values found in the request and in the text of one event of a batch.
+    /// Reads the planned values from one batch element, and combines them with those already read from the enclosing
+    /// document.
     pub(crate) fn values(&self, element: Option<&'v str>) -> Values<'v> {
         let found = self.wanted.scan(element.unwrap_or_default().as_bytes());
         let json = self.outer.iter().copied().chain(self.inner.iter().copied().zip(found)).collect();
@@ -90,12 +93,12 @@ pub(crate) struct Values<'v> {
 }
 
 impl<'v> Values<'v> {
-    /// Reads the pointers of these locators; `element` is the text of one event of a batch.
+    /// Looks up the JSON pointers in `locators`. For a batch, `element` is the JSON text of the event to read.
     pub(crate) fn read(view: &'v View<'v>, element: Option<&'v str>, locators: &[&[Locate]]) -> Self {
         Plan::new(view, element.is_some(), locators).values(element)
     }
 
-    /// The text at the first location that has one.
+    /// Tries the locations in order and returns the first value found.
     pub(crate) fn first(&self, locators: &[Locate]) -> Result<Option<String>, Repeated> {
         for locate in locators {
             if let Some(text) = self.text(locate)? {
@@ -160,8 +163,8 @@ pub(crate) fn family_header<'h>(headers: &'h Headers, family: &str, name: &str) 
     headers.single_where(|header| header.strip_prefix(family) == Some(name))
 }
 
-/// Every value of a key in `key=value` pairs separated by commas. No trimming: senders write no spaces, and the
-/// official libraries do not recognise a key with one before it.
+/// Returns every value of `key` in comma-separated `key=value` pairs. White space is not trimmed: senders write none,
+/// and their official libraries do not recognise a key with a leading space.
 pub(crate) fn pairs<'p>(pairs: &'p str, key: &'p str) -> impl Iterator<Item = &'p str> {
     pairs
         .split(',')
@@ -170,7 +173,7 @@ pub(crate) fn pairs<'p>(pairs: &'p str, key: &'p str) -> impl Iterator<Item = &'
         .map(|(_, value)| value)
 }
 
-/// The value of a key that must not be repeated, since libraries disagree on which one counts.
+/// Returns the value of `key`. A duplicate key is an error, because libraries disagree on which value to use.
 pub(crate) fn one_pair<'p>(text: &'p str, key: &'p str) -> Result<Option<&'p str>, Repeated> {
     let mut values = pairs(text, key);
     match (values.next(), values.next()) {

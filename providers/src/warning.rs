@@ -5,10 +5,10 @@ use std::fmt;
 use crate::scheme::{Scheme, Token};
 use crate::{Locate, Provider};
 
-/// Something that a valid request does not prove.
+/// A weakness in the way that a provider authenticates its requests.
 ///
-/// Ordered from the worst to the mildest. A forger here is somebody who has seen one request, in a proxy's log or on a machine it
-/// passed, but does not have the provider's key.
+/// The variants are ordered from most to least severe. They assume an attacker who has seen one request, for example in
+/// a proxy's log, but does not have the provider's key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum Warning {
@@ -110,7 +110,7 @@ impl Provider {
     }
 }
 
-/// Whether requests of this scheme may contain the secret itself at such a location.
+/// Whether this scheme may send the secret itself at a location that satisfies the predicate `is`.
 fn carries(scheme: &Scheme, is: &dyn Fn(&Locate) -> bool) -> bool {
     match scheme {
         Scheme::Token(Token { at, .. }) => is(at),

@@ -48,7 +48,7 @@ const LAYOUTS: [Layout; 5] =
 const STRINGS: [Strings; 6] =
     [Strings::AsWritten, Strings::Plain, Strings::Ascii, Strings::Slashes, Strings::SlashesAndAscii, Strings::Html];
 
-/// The first style for which `is_it` accepts the written document.
+/// Reformats the JSON body in each style, and returns the first style whose output `is_it` accepts.
 pub(super) fn styles(body: &[u8], is_it: impl Fn(&[u8]) -> bool) -> Option<Style> {
     let text = std::str::from_utf8(without_bom(body)).ok()?;
     for keys in [Order::AsWritten, Order::Sorted] {
@@ -57,8 +57,8 @@ pub(super) fn styles(body: &[u8], is_it: impl Fn(&[u8]) -> bool) -> Option<Style
         for strings in STRINGS {
             for layout in LAYOUTS {
                 let style = Style { layout, keys, strings };
-                // Indentation makes deeply nested documents grow with the square of their depth. Honest documents stay below this
-                // limit.
+                // Limit the output size, because indentation grows with the square of the nesting depth. Ordinary
+                // documents stay below the limit.
                 let Some(mut written) = style.write(&document, body.len() * 4 + 4096) else { continue };
                 if written != body && is_it(&written) {
                     return Some(style);
@@ -88,7 +88,8 @@ impl Style {
         };
         let mut written = Vec::new();
         let mut depth = 0;
-        // `after_value`: a comma is due before the next value. `after_key`: the value follows directly.
+        // `after_value` means that the next value needs a comma before it. `after_key` means that it needs no
+        // separator.
         let (mut after_value, mut after_key) = (false, false);
         document.walk(&mut |token| {
             let closes = matches!(token, Token::Close(_));

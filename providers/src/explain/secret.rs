@@ -24,7 +24,7 @@ pub enum SecretReading {
     Unquoted,
     /// The secret with a line break at its end.
     WithNewline,
-    /// The secret's text, although this provider decodes secrets.
+    /// The sender uses the secret's text as the key, although this provider normally decodes it first.
     AsText,
     /// The bytes that the secret encodes in hex.
     Hex,
@@ -32,7 +32,7 @@ pub enum SecretReading {
     Base64,
     /// The part after `whsec_`.
     WithoutPrefix,
-    /// The secret with `whsec_`, which was left out, before it.
+    /// The secret with the missing prefix `whsec_` added.
     WithPrefix,
     /// The part after the colon.
     WithoutName,
@@ -52,7 +52,8 @@ pub(super) fn retired(trial: &Trial<'_>) -> Option<Finding> {
     Some(Finding::RetiredSecret { index })
 }
 
-/// The first reading of a live secret that makes the signature valid.
+/// Tries other interpretations of each active secret, such as trimmed or hex-decoded. Returns the first that makes the
+/// signature valid.
 pub(super) fn readings(trial: &Trial<'_>) -> Option<Finding> {
     for (index, secret) in trial.refused.secrets.iter().enumerate() {
         let text = secret.bytes();
@@ -109,7 +110,8 @@ fn real_line_breaks(text: &[u8]) -> Option<Vec<u8>> {
     text.contains("\\n").then(|| text.replace("\\n", "\n").into_bytes())
 }
 
-/// Secrets that stand for this key, both for providers that decode their secrets and for those that do not.
+/// Builds candidate secrets from `key` as raw bytes, base64 and hex, because some providers decode their secrets and
+/// others do not.
 fn written<'k>(name: &'k [u8], key: &'k [u8]) -> impl Iterator<Item = Secret> + use<'k> {
     let secret = |text: &[u8]| Secret::new([name, text].concat()).ok();
     let base64 = Zeroizing::new(BASE64_STANDARD.encode(key));

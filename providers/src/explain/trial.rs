@@ -1,4 +1,4 @@
-//! Tests hypotheses about a refused request, within limits.
+//! Verifies modified copies of a refused request to find out why it failed. The total work is limited.
 
 use std::cell::Cell;
 
@@ -22,7 +22,7 @@ impl<'a> Trial<'a> {
         Self { refused, left: Cell::new(MOST), left_bytes: Cell::new(MOST_BYTES) }
     }
 
-    /// Whether a live secret has signed the changed request.
+    /// Whether the modified request has a valid signature under any active secret.
     pub(super) fn proves(&self, request: &Request<'_>) -> bool {
         self.proves_of(self.refused.provider, request)
     }
@@ -36,7 +36,7 @@ impl<'a> Trial<'a> {
         self.proves(&Request { method, url, headers, body })
     }
 
-    /// Whether the request is authentic as another provider's.
+    /// Whether the request has a valid signature under the scheme of `provider`.
     pub(super) fn proves_of(&self, provider: &Provider, request: &Request<'_>) -> bool {
         self.refused.secrets.iter().any(|secret| self.is_signed_with(provider, request, secret))
     }
@@ -45,7 +45,8 @@ impl<'a> Trial<'a> {
         self.is_signed_with(self.refused.provider, &self.refused.request, secret)
     }
 
-    /// Ignores the time: a request is refused as too old or too new only if it is authentic.
+    /// Whether `secret` signed the request. A refusal as too old or too new counts as a match, because the time is
+    /// checked after the signature.
     fn is_signed_with(&self, provider: &Provider, request: &Request<'_>, secret: &Secret) -> bool {
         let (Some(left), Some(bytes)) =
             (self.left.get().checked_sub(1), self.left_bytes.get().checked_sub(request.body.len()))

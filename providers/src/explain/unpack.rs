@@ -5,8 +5,8 @@ use crate::{Coding, Request};
 /// The largest decompressed body. Providers send less, and a few bytes can expand to gigabytes.
 const LARGEST: usize = 16 << 20;
 
-/// The decompressed body. gzip and zlib are recognised by their first bytes. Other formats have no such mark, so the headers must
-/// name them.
+/// Decompresses the body. gzip and zlib are detected by their magic bytes. Other formats have none, so they are
+/// detected by the headers.
 pub(super) fn unpacked(request: &Request<'_>) -> Option<Vec<u8>> {
     let coding = match request.body {
         [0x1f, 0x8b, ..] => Coding::Gzip,

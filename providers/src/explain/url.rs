@@ -28,14 +28,15 @@ pub enum UrlPart {
     QueryOrder,
 }
 
-/// Headers in which proxies keep the original target.
+/// Headers in which proxies pass on the request's original path and query.
 const ORIGINAL_TARGETS: [&str; 5] =
     ["x-original-uri", "x-original-url", "x-forwarded-uri", "x-rewrite-url", "x-envoy-original-path"];
 const ORIGINAL_HOSTS: [&str; 3] = ["x-forwarded-host", "x-original-host", "host"];
 /// Path prefixes that proxies often remove.
 const PREFIXES: [&str; 4] = ["/api", "/hooks", "/webhooks", "/webhook"];
 
-/// The first change that makes the signature valid when it is undone.
+/// Undoes typical proxy changes to the method and URL, and reports the first change that explains the invalid
+/// signature.
 pub(super) fn changed(trial: &Trial<'_>) -> Option<Finding> {
     let request = trial.refused.request;
     let signs_method = |method: &&&str| **method != request.method && trial.proves(&Request { method, ..request });

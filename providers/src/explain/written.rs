@@ -12,7 +12,8 @@ use crate::{Headers, Secret, Unsigned, sign};
 /// The shortest piece of a signature, in bytes, that counts as a match.
 const SHORTEST: usize = 12;
 
-/// Computes the right signature for comparison, and discards it.
+/// Detects a truncated or differently encoded signature by comparing it with the correct signature, which is never
+/// returned.
 pub(super) fn otherwise(trial: &Trial<'_>) -> Option<Finding> {
     let request = trial.refused.request;
     let names: Vec<String> =
@@ -44,7 +45,7 @@ pub(super) fn otherwise(trial: &Trial<'_>) -> Option<Finding> {
     )
 }
 
-/// The headers that this request should have, signed again without one of the received ones.
+/// Removes the header `without` from the request, signs the request again and returns the expected signature headers.
 fn right(trial: &Trial<'_>, without: (&str, &[u8]), id: &str, secret: &Secret, now: i64) -> Option<Headers> {
     let request = trial.refused.request;
     let headers: Headers = request.headers.iter().filter(|line| *line != without).collect();

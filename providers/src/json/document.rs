@@ -55,7 +55,7 @@ struct Member {
 /// A part that is still to be visited.
 enum Todo {
     Value(usize),
-    /// The rest of an array after an object in it.
+    /// The remaining elements of an array, to be visited after a nested object.
     Rest {
         at: usize,
         depth: usize,
@@ -73,8 +73,8 @@ impl<'t> Document<'t> {
         let found = scan(text.as_bytes(), without);
         let left_out: Vec<_> = found.into_iter().flatten().map(|value| value.as_ptr() as usize - start).collect();
         let mut document = Self { text, objects: Vec::new(), members: Vec::new() };
-        // `pending` has the members of all open objects, and `open` where each object's members begin. When an object closes, its
-        // members are complete and at the end of `pending`.
+        // `pending` is a stack of the members of all unclosed objects. `open` records where each object's members begin
+        // on that stack. When an object closes, its members are at the top.
         let (mut pending, mut open) = (Vec::<Member>::new(), Vec::<(usize, usize)>::new());
         let mut at = 0;
         while let Some(byte) = text.as_bytes().get(at) {
@@ -242,7 +242,8 @@ pub(crate) fn unescaped(quoted: &str) -> Cow<'_, [u8]> {
     }
 }
 
-/// The cast loses nothing, since [`Document::read`] refuses longer texts.
+/// Converts a byte offset to `u32`. This can't truncate, because [`Document::read`] refuses texts longer than
+/// `u32::MAX`.
 fn short(place: usize) -> u32 {
     place as u32
 }

@@ -11,12 +11,12 @@ pub enum Reason {
         "it is a request or trace id, new on every attempt: duplicates would not be recognised. Use the provider's event id"
     )]
     RequestId,
-    /// A value that counts or names attempts.
+    /// The value is an attempt number or attempt id, so it changes with each retry.
     #[error(
         "it counts or names attempts, so a retry differs from the first: duplicates would not be recognised. Use the provider's event id"
     )]
     Attempt,
-    /// A time.
+    /// The value is a timestamp, which different events may share and a retry may change.
     #[error(
         "it is a time: events with the same timestamp would be treated as duplicates, and retries may carry a new one. Use the provider's event id"
     )]
@@ -28,7 +28,7 @@ pub enum Reason {
     Constant,
 }
 
-/// Headers that name one HTTP request or trace. Prefixes end in a dash.
+/// Headers that contain a request id or trace id. An entry that ends in a dash matches as a prefix.
 const REQUEST_IDS: &[&str] = &[
     "x-request-id",
     "request-id",
@@ -66,9 +66,9 @@ const ATTEMPTS: &[&str] =
     &["attempt", "attempts", "retry", "retries", "retried", "redelivery", "redelivered", "tries", "try"];
 const TIMES: &[&str] = &["timestamp", "time", "ts", "date", "datetime", "created", "updated", "at"];
 
-/// Why the value at `locate` must not be a dedup key; `None` if the value is suitable.
+/// Returns the reason why the value at `locate` can't be a dedup key, or `None` if it is suitable.
 ///
-/// A time may be part of a composite key if another part names the object.
+/// A timestamp is allowed in a composite key if another part identifies the object.
 pub fn refuse_as_dedup_key(locate: &Locate) -> Option<Reason> {
     match *locate {
         Locate::Header(name) | Locate::Family(name) => header(name),

@@ -11,10 +11,10 @@ const PLUS: &str = " + ";
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum LocateError {
-    /// No known kind before the colon.
+    /// The location does not start with a known prefix, such as `header:` or `json:`.
     #[error("{0:?} does not say where the value is: write header:NAME, json:/pointer, form:FIELD or query:NAME")]
     UnknownKind(String),
-    /// Nothing after the colon.
+    /// The location has no name after its prefix, as in `header:`.
     #[error("{0:?} names nothing: write what to read after the colon")]
     NoName(String),
     /// A JSON pointer without its leading slash.

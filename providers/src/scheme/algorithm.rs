@@ -20,15 +20,15 @@ pub enum Algorithm {
     HmacLabelled(&'static [(&'static str, Hash)]),
     /// An HMAC whose hash function is named in a header. Only these functions are accepted.
     HmacNamedIn(&'static str, &'static [(&'static str, Hash)]),
-    /// A plain hash with one of these functions, over parts that include the key.
+    /// A plain hash (not an HMAC) of a message that includes the key, computed with one of these functions.
     Plain(&'static [Hash]),
     /// A plain hash with Ethereum's Keccak-256.
     PlainKeccak256,
-    /// A public-key signature; the secret is the public key.
+    /// A public-key signature. The public key is configured as the source's secret.
     PublicKey(PublicKey),
 }
 
-/// A decoded signature, with the key and the hash function it names.
+/// A decoded signature from a request, with the key name and hash function that the sender specified, if any.
 pub(super) struct Candidate {
     pub(super) key_name: Option<String>,
     pub(super) hash: Option<Hash>,
@@ -36,7 +36,7 @@ pub(super) struct Candidate {
 }
 
 impl Algorithm {
-    /// The hash function that a header names.
+    /// For `HmacNamedIn`, reads the hash function from the request's header. Returns `None` for other algorithms.
     pub(super) fn named(self, headers: &Headers) -> Result<Option<Hash>, Reject> {
         let Self::HmacNamedIn(header, hashes) = self else { return Ok(None) };
         let name = text(headers.single(header)?)?.ok_or(Reject::SignatureMissing)?;
@@ -66,7 +66,7 @@ impl Algorithm {
         }
     }
 
-    /// The signature, and the text before it that names its hash function.
+    /// Signs a message. Also returns the prefix, if any, that identifies the hash function, such as `sha256=`.
     pub(super) fn sign(
         self,
         secret: &Secret,

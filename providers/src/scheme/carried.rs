@@ -29,7 +29,7 @@ impl Scheme {
         }
     }
 
-    /// The locations of the signature or token, without those of its parameters and time.
+    /// Returns where a request carries its signature or token. Signature parameters and timestamps are not included.
     pub(crate) fn vouchers(&self) -> Vec<Locate> {
         match self {
             Self::Undeclared | Self::AdyenItems | Self::Sns | Self::DropboxSign => Vec::new(),
@@ -66,7 +66,8 @@ impl Scheme {
             }
             Self::Token(Token { at: Locate::Query(_), .. }) => Err(SignError::InUrl),
             Self::Token(_) => Err(SignError::InBody),
-            // These schemes sign only text that hookgate can write, so a trial signature shows whether the secret can sign.
+            // For these schemes, hookgate can generate all signed content. So test the secret by signing a dummy
+            // request.
             Self::Jwt(_) | Self::StandardWebhooks(_) | Self::PayPal | Self::Ebay => {
                 let headers = Headers::new();
                 let probe = Unsigned { method: "POST", url: "", headers: &headers, body: b"", id: "id", now: 0 };
@@ -74,8 +75,8 @@ impl Scheme {
             }
             Self::FirstCarried(schemes) | Self::OnlyCarried(schemes) => {
                 let checked: Vec<_> = schemes.iter().map(|scheme| scheme.check_resigning(secret)).collect();
-                // A single scheme in the body or URL is enough to refuse. Its old signature would remain in the request, and the
-                // destination might check that one.
+                // Refuse to re-sign if any scheme puts its signature in the body or URL. The old signature would remain
+                // in the request, and the destination might verify it.
                 let stuck =
                     |result: &&Result<(), SignError>| matches!(result, Err(SignError::InBody | SignError::InUrl));
                 let verdict = checked.iter().find(stuck).or_else(|| checked.iter().find(|result| result.is_ok()));
@@ -84,8 +85,8 @@ impl Scheme {
         }
     }
 
-    /// Signs like [`Scheme::sign`]. If there are several schemes, uses the one with which the request was received, if
-    /// the secret fits it.
+    /// Signs like [`Scheme::sign`]. If the provider has several schemes, prefers the scheme of the received request,
+    /// provided that `secret` works with it.
     pub(crate) fn sign_as_received(
         &self,
         received: &Request<'_>,

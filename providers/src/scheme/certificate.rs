@@ -31,7 +31,7 @@ impl Certificate {
         })
     }
 
-    /// Checks that the certificate is for one of these domains, or one below it, and valid at this time (Unix seconds).
+    /// Checks that the certificate is for one of `domains` or a subdomain, and is valid at `now` (Unix seconds).
     pub(super) fn check(&self, domains: &[&str], now: i64) -> Result<(), Reject> {
         let is_of = |domain: &&str| {
             self.names
@@ -45,7 +45,8 @@ impl Certificate {
     }
 }
 
-/// The certificate's host names. Those of its subject count only if it lists no others, as in browsers.
+/// Returns the certificate's host names. As in browsers, the subject's names are used only if there are no subject
+/// alternative names.
 fn names(leaf: &x509_cert::TbsCertificate) -> Vec<String> {
     let listed = leaf.get_extension::<SubjectAltName>().ok().flatten();
     let listed = listed.into_iter().flat_map(|(_, names)| names.0).filter_map(|name| match name {

@@ -1,4 +1,4 @@
-//! Describes schemes in words, for lists that people read.
+//! Human-readable descriptions of signature schemes.
 
 use std::fmt;
 

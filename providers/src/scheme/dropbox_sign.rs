@@ -1,7 +1,7 @@
-//! Dropbox Sign: an HMAC over time and type of the event, inside the JSON that is a field of a multipart form.
+//! Dropbox Sign sends JSON in a field of a multipart form. The JSON contains an HMAC of the event's time and type.
 //! <https://developers.hellosign.com/docs/events/walkthrough/>
 //!
-//! Nothing else of the event is protected.
+//! The rest of the event is not signed.
 
 use std::borrow::Cow;
 
@@ -20,8 +20,8 @@ pub(super) fn check(request: &Request<'_>, secrets: &[Secret]) -> Result<usize, 
     let found: Vec<_> = json::scan(document, &FIELDS).into_iter().map(|value| value.and_then(json::scalar)).collect();
     let [Some(time), Some(kind), Some(hash)] = &found[..] else { return Err(Reject::SignatureMissing) };
     let hash = Encoding::Hex.decode(hash).ok_or(Reject::SignatureMalformed)?;
-    // The two fields are joined without a separator. They can be told apart only if the time is digits and the type does not
-    // begin with one.
+    // The time and type are signed without a separator. This is unambiguous only if the time is all digits and the type
+    // does not start with a digit.
     if !time.bytes().all(|byte| byte.is_ascii_digit()) || kind.starts_with(|first: char| first.is_ascii_digit()) {
         return Err(Reject::SignatureMalformed);
     }

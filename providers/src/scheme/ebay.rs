@@ -1,7 +1,8 @@
-//! eBay: an ECDSA signature with SHA-1 over the body. The header is a JSON object in base64, which names the key.
-//! <https://developer.ebay.com/api-docs/commerce/notification/overview.html>
+//! eBay signs the body with ECDSA and SHA-1. The signature header is a base64-encoded JSON object that includes the key
+//! id. <https://developer.ebay.com/api-docs/commerce/notification/overview.html>
 //!
-//! The key is fetched with a token, which has to be fetched before it. The client id determines the host for both.
+//! Getting the public key takes two requests: first for an access token, then for the key. The client id determines the
+//! host for both.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -35,7 +36,8 @@ struct Token {
     access_token: String,
 }
 
-/// The index of the secret that verifies the body, with the key in the secret or with the one fetched with its credentials.
+/// Verifies the body and returns the index of the matching secret. A secret contains either the public key or the
+/// credentials to fetch it.
 pub(super) fn check(request: &Request<'_>, secrets: &[Secret], clock: Clock, keys: &Keys) -> Result<usize, Stop> {
     let header = text(request.headers.single(HEADER)?)?.ok_or(Reject::SignatureMissing)?;
     let header = BASE64_STANDARD.decode(header).map_err(|_| Reject::SignatureMalformed)?;
@@ -58,14 +60,15 @@ pub(super) fn check(request: &Request<'_>, secrets: &[Secret], clock: Clock, key
     )
 }
 
-/// The key with this id, or the request that has to be made before it is known.
+/// Returns the key with id `kid` if it has been fetched. Otherwise returns `Stop::NeedKey` with the next request to
+/// make.
 fn fetched(client: &str, kid: &str, keys: &Keys) -> Result<KeySet, Stop> {
     let (id, secret) = credentials(client).ok_or(Reject::SecretUnusable)?;
     let host = if id.contains("-SBX-") { "api.sandbox.ebay.com" } else { "api.ebay.com" };
     let basic = Zeroizing::new(BASE64_STANDARD.encode(format!("{id}:{secret}")));
     let form = "grant_type=client_credentials&scope=https%3A%2F%2Fapi.ebay.com%2Foauth%2Fapi_scope";
     let url = format!("https://{host}/identity/v1/oauth2/token");
-    // A token is valid for two hours.
+    // An eBay access token is valid for two hours, so it is safe to cache for one hour.
     let token = KeyRequest::post(url, "application/x-www-form-urlencoded", form.to_owned())
         .with("authorization", Zeroizing::new(format!("Basic {}", basic.as_str())))
         .keep(HOUR);

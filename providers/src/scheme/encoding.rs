@@ -16,7 +16,7 @@ pub enum Encoding {
     /// Upper-case hex.
     #[serde(skip)]
     HexUpper,
-    /// Hex in either case, if the provider's own library accepts both. Written in lower case.
+    /// Hex that is accepted in either case, for providers whose own library does the same. Signing produces lower case.
     #[serde(skip)]
     HexAnyCase,
     /// Base64, standard alphabet, padded.

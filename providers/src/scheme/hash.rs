@@ -18,7 +18,7 @@ pub(crate) type Bytes = SmallVec<[u8; 64]>;
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it all")]
 pub enum Hash {
-    /// Only for providers that still use it.
+    /// MD5 is supported only because some providers still use it.
     #[serde(skip)]
     Md5,
     Sha1,

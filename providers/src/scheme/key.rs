@@ -1,4 +1,4 @@
-//! Converts secrets, as providers show them, to keys.
+//! Derives signing keys from the secrets that providers give to their users.
 
 use base64::Engine;
 use base64::alphabet::STANDARD;
@@ -13,7 +13,7 @@ use super::Hash;
 use super::hash::{Bytes, Keyed};
 use crate::{Secret, SecretError};
 
-/// Padding is optional, since people copy keys with and without it.
+/// The base64 decoder for keys. Padding is optional, because people copy keys with and without it.
 pub(crate) const KEYS: GeneralPurpose = GeneralPurpose::new(
     &STANDARD,
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
@@ -26,11 +26,12 @@ const LENIENT: GeneralPurpose = GeneralPurpose::new(
         .with_decode_allow_trailing_bits(true),
 );
 
-/// How a secret becomes a key. Many secrets look encoded but are not, so each provider's definition says.
+/// How a key is derived from a secret. Each provider must specify this, because many secrets look encoded but are used
+/// as plain text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum KeyForm {
-    /// The secret's bytes, as shown.
+    /// The secret is used as the key without decoding.
     Text,
     /// Hex, in either case.
     Hex,
@@ -38,13 +39,13 @@ pub enum KeyForm {
     Base64,
     /// The secret's bytes, followed by this text.
     Suffixed(&'static str),
-    /// The time of sending as written, followed by the secret's bytes. So each request has its own key.
+    /// The key is the request's timestamp text followed by the secret, so it varies between requests.
     AfterTimestamp,
     /// `NAME:KEY`: the key is the part after the colon. Requests refer to the key by its name.
     Named,
-    /// `NAME:KEY`, with the key in base64. Accepts either alphabet, and is as lenient as Node.
+    /// The secret is `NAME:KEY`, with `KEY` in standard or URL-safe base64. Decoding is as lenient as in Node.js.
     NamedBase64,
-    /// `NAME:KEY`, where name and key joined by this text are the key.
+    /// The secret is `NAME:KEY`. The signing key is `NAME` and `KEY` joined with the given separator.
     Joined(&'static str),
     /// `NAME:KEY`, where the SHA-1 of the part after the colon is the key.
     NamedSha1,
@@ -61,15 +62,15 @@ pub(crate) struct Key {
 
 /// A key for one request.
 pub(crate) enum Held<'s> {
-    /// Cached with its secret.
+    /// The key is borrowed from the cache inside its `Secret`.
     Kept(&'s Key),
     /// Made for this request only.
     Made(Box<Key>),
 }
 
 impl KeyForm {
-    /// The key for a request sent at this time. A secret caches its key in the form that is first asked for, since most secrets
-    /// serve one provider. For other forms, the key is made each time.
+    /// Derives the key for a request sent at `time`. A secret caches only the first `KeyForm` that is requested, since
+    /// most secrets serve one provider. Other forms are derived on each call.
     pub(crate) fn held<'s>(self, secret: &'s Secret, time: &str) -> Result<Held<'s>, SecretError> {
         if self == Self::AfterTimestamp {
             let key = self.of(secret)?;
@@ -127,7 +128,8 @@ impl Key {
         Self { bytes: Zeroizing::new(bytes), name, prepared: OnceLock::new() }
     }
 
-    /// The HMAC of a message. The hash function that is asked for first is prepared and cached, since senders rarely use another.
+    /// Computes the HMAC of a message. The keyed state is cached only for the first hash function used, since senders
+    /// rarely switch functions.
     pub(crate) fn mac(&self, hash: Hash, message: &[Cow<'_, [u8]>]) -> Bytes {
         if self.prepared.get().is_none()
             && let Some(keyed) = Keyed::new(hash, &self.bytes)
@@ -200,7 +202,7 @@ mod tests {
 
     #[test]
     fn what_a_key_was_prepared_into_is_wiped_when_dropped() {
-        // An `Hmac` consists of two states of its hash function, and has no other secrets.
+        // The only secret data in an `Hmac` is two hash states, so it is enough to check that these are zeroed on drop.
         const fn wiped<T: zeroize::ZeroizeOnDrop>() {}
         wiped::<sha2::Sha256>();
         wiped::<sha1::Sha1>();

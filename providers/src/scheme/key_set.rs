@@ -12,7 +12,7 @@ use super::public_key::{Key, PublicKey};
 use super::{JwtAlgorithm, pem};
 use crate::{Reject, SignError};
 
-/// The largest document in bytes. Providers publish much smaller ones.
+/// The maximum size of a key set, in bytes. Real key sets are much smaller.
 const LARGEST: usize = 256 * 1024;
 const MOST_KEYS: usize = 64;
 
@@ -32,7 +32,7 @@ pub(super) struct Use<'u> {
     pub(super) algorithm: Option<JwtAlgorithm>,
     /// The domains that a certificate must be for.
     pub(super) domains: &'u [&'u str],
-    /// Unix seconds.
+    /// The current time, in Unix seconds.
     pub(super) now: i64,
 }
 
@@ -51,7 +51,7 @@ struct Jwk {
     x: String,
     #[serde(default)]
     y: String,
-    /// Plaid's time at which the key was revoked.
+    /// The time at which the key was revoked. This field is specific to Plaid.
     expired_at: Option<serde_json::Value>,
 }
 
@@ -61,11 +61,11 @@ enum Document {
     Set {
         keys: Vec<serde_json::Value>,
     },
-    /// Plaid's response.
+    /// A JWK wrapped in an object, as returned by Plaid.
     Wrapped {
         key: Jwk,
     },
-    /// eBay's response.
+    /// A PEM key wrapped in an object, as returned by eBay.
     WrappedPem {
         key: String,
     },
@@ -106,13 +106,13 @@ impl KeySet {
         (1..=MOST_KEYS).contains(&keys.len()).then_some(Self(keys))
     }
 
-    /// The same keys, restricted to this id.
+    /// Assigns the id `kid` to every key in the set.
     pub(super) fn called(self, kid: &str) -> Self {
         Self(self.0.into_iter().map(|(_, key)| (Some(kid.to_owned()), key)).collect())
     }
 
-    /// Whether the key with this id verifies the message. If the request names no id, a key with an id counts only if it is the
-    /// only key. A key without an id, such as one from a certificate chain, fits every request.
+    /// Whether the key with id `kid` verifies the message. If `kid` is `None`, a key that has an id is tried only if it
+    /// is the only key. Keys without an id, such as those from a certificate chain, are always tried.
     pub(super) fn verifies(
         &self,
         kid: Option<&str>,
@@ -154,8 +154,8 @@ fn named(key: Jwk) -> (Option<String>, Material) {
 }
 
 impl Material {
-    /// The keys in a PEM text. All readable certificates of a chain are included; only those for the provider's domains count
-    /// later.
+    /// Parses the keys in a PEM text, including all readable certificates of a chain. The certificates' domains are
+    /// checked later, during verification.
     fn of_pem(text: &str) -> Option<Vec<Self>> {
         let read = |block: pem::Block<'_>| match block.label {
             "CERTIFICATE" => Certificate::read(&block.bytes).map(Self::Certificate),
@@ -177,7 +177,7 @@ impl Material {
 }
 
 impl Jwk {
-    /// The key, if the restrictions that it declares allow this use.
+    /// Converts this JWK to a key. Fails if the JWK is revoked or its restrictions forbid `usage`.
     fn key(&self, usage: &Use<'_>) -> Result<Key, Reject> {
         if self.expired_at.as_ref().is_some_and(|time| !time.is_null()) {
             return Err(Reject::KeyExpired);
@@ -219,9 +219,9 @@ mod tests {
 
     const RSA: &str = include_str!("../../tests/keys/rsa_1.pem");
     const MESSAGE: &[u8] = b"signed by another implementation";
-    /// With RSA-PSS, SHA-256 and a salt of 32 bytes, by Python's `cryptography`.
+    /// An RSA-PSS signature with SHA-256 and a 32-byte salt, generated with Python's `cryptography`.
     const PSS: &str = "f/MTxxpmBlSAStWqacp56WMoh8i3a2ivm6rX/NutVF8p9K5N5IyHMskqndMP4mSsE8XCklSeRZySNgKvM2PpX8d2ZlJtUxEDwsxJA/ra9yhy8Nx+PnrOIvSYWzGT6V2ohV8Z+mC8Zge77bgtAqriPObPoXdqGJfhwwB4qLs0wFCM912a84xQjS7X07lJGFuTQfmFR/VuWLlU8guI/gQ89CkX0hg9BJQVwiczEd8BzdQA5civIzSulw/fAFoiBlc1fLFqlkv1UvSsqoAQl3v1RP6IZATxRcDVdEZPShUp+KPkU+pWo19rTo/vAXdQcdcHokeLpcIKX1QPYJLoCQHbJQ==";
-    /// The same with a salt of 20 bytes.
+    /// An RSA-PSS signature like `PSS`, but with a 20-byte salt.
     const PSS_SHORT_SALT: &str = "uTlXi5KQ1F6oMkvVfMeeK/xMbTv+tTT3t3aa4l5fZ+TMZqbYcAmxVGvUBJ7HU2XrJxYZnhsJ0GwaNuov7yqH6c3uVB8ZJ67wONaEOyZNGjR2ED/y0L9Hvn+z5GUwRfml6ITBuaRTbij9s6McLgU30eadDzEVmQlbIgXk9zCbnAnzPZsOAj0DLi0Gcvb5JXnk7sv3WsQJmd0T4diIsljIMYfPdppjK78XiNZanWcWoa2ud3tGd5kZ8Rgiutelk608PrXESQWoHn5nthLTPBG2a4OhgWBtgZmPLCpTm6X3icZxN/oXnyHBLC+PjgNZmeekR5D7U33WJhAom/5+e3smBA==";
 
     fn usage(kind: PublicKey, algorithm: JwtAlgorithm) -> Use<'static> {
@@ -242,7 +242,7 @@ mod tests {
         assert_eq!(verifies(PublicKey::RsaPss(Hash::Sha256), &BASE64_STANDARD.encode(older)), Ok(false));
     }
 
-    /// RFC 8037, appendix A.4.
+    /// Uses the test vector from RFC 8037, appendix A.4.
     #[test]
     fn an_eddsa_signature_is_verified_with_its_jwk() {
         let jwk = br#"{"kty":"OKP","crv":"Ed25519","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}"#;

@@ -17,13 +17,15 @@ pub enum Listing {
     Plain,
     /// Signatures separated by this text.
     Separated(&'static str),
-    /// Signatures separated by the first text. Each follows the name of its key and the second text.
+    /// A list of entries, each with a key name and a signature. The first field separates the entries, and the second
+    /// separates the name from the signature.
     Named(&'static str, &'static str),
-    /// A single signature, after the first text, the name of its key and the second text.
+    /// A single signature in the form `{prefix}{key name}{separator}{signature}`. The two fields are the prefix and the
+    /// separator.
     NamedBehind(&'static str, &'static str),
     /// `key=value` pairs separated by this text. A key may be repeated.
     Pairs(&'static str),
-    /// Like `Pairs`, with this text between the pairs. When read, white space around each pair is ignored.
+    /// Like `Pairs`, but white space around each pair is ignored when parsing.
     TrimmedPairs(&'static str),
     /// Groups of comma-separated pairs, separated by spaces, each with its own timestamp.
     Groups,
@@ -33,11 +35,11 @@ pub enum Listing {
     Repeated,
     /// Each header holds one signature. The headers are numbered: the name is followed by 1, 2, …
     Numbered,
-    /// The signature's header and this one, each with its own signature.
+    /// A second signature may be in the header with this name, in addition to the main signature header.
     AlsoIn(&'static str),
 }
 
-/// Signatures as written, and their timestamp.
+/// Signatures that share a timestamp, not yet decoded.
 pub(super) struct Group<'r> {
     pub(super) timestamp: Option<Cow<'r, str>>,
     pub(super) signatures: Few<&'r str>,
@@ -78,7 +80,7 @@ impl Signed {
         }
     }
 
-    /// The values that contain signatures.
+    /// Returns the request's raw values, usually header lines, that contain signatures.
     fn lines<'r>(
         &self,
         request: &Request<'r>,
@@ -151,8 +153,8 @@ impl Signed {
         self.all_pairs(line).filter(move |(name, _)| *name == key).map(|(_, value)| value)
     }
 
-    /// All keys and values. White space is trimmed only if the provider's own library does that: other libraries do not recognise
-    /// a key with a space before it.
+    /// Splits a line into `key=value` pairs. White space is trimmed only for providers whose own library trims it. The
+    /// other providers' libraries do not recognise a key with a leading space.
     fn all_pairs<'p>(&self, line: &'p str) -> impl Iterator<Item = (&'p str, &'p str)> {
         let (separator, trims) = match self.listing {
             Listing::Pairs(separator) => (separator, false),
@@ -164,7 +166,7 @@ impl Signed {
             .filter_map(|pair| pair.split_once('='))
     }
 
-    /// The value of a key that must not be repeated, since libraries disagree on which one counts.
+    /// Returns the value of `key`. A duplicate key is an error, because libraries disagree on which value to use.
     fn only<'p>(&self, line: &'p str, key: &'static str) -> Result<Option<&'p str>, Repeated> {
         let mut values = self.pairs(line, key);
         match (values.next(), values.next()) {
@@ -182,7 +184,7 @@ impl Signed {
             (Some(Locate::Header(name)), Some(time)) => headers.push(name, time),
             (Some(Locate::Pair(_, key)), Some(time)) => shared = format!("{key}={time}"),
             (Some(Locate::Form(_) | Locate::Query(_)), Some(_)) => return None,
-            // The time is in the body, which already has it.
+            // A timestamp that is part of the body needs no header.
             _ => {}
         }
         let separator = match self.listing {
@@ -205,7 +207,7 @@ fn split<'t>(text: &'t str, separator: &'static str) -> Few<&'t str> {
     pieces(text, separator).take(MAX_SIGNATURES + 1).collect()
 }
 
-/// Like `text.split(separator)`, but faster for separators of one byte. `split` prepares a search for longer ones, which costs as
+/// Like `text.split(separator)`, but faster for one-byte separators. `split` sets up a substring search, which costs as
 /// much as hashing half a kilobyte.
 fn pieces<'t>(text: &'t str, separator: &'static str) -> impl Iterator<Item = &'t str> {
     let mut rest = Some(text);

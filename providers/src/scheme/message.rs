@@ -28,11 +28,13 @@ pub enum Part {
     /// If the body is a form, the form field of this name, decoded. For a GET request, the query parameter of this name.
     /// Otherwise the body.
     Document(&'static str),
-    /// Names and values of all form fields except this one, decoded, sorted by name and value, without duplicates.
+    /// The decoded names and values of all form fields except the named field. They are sorted by name and value, and
+    /// duplicates are removed.
     FormPairs(&'static str),
-    /// All form fields except this one, decoded and sorted by name, in the format of PHP's `serialize` for an array of strings.
+    /// All form fields except the named field, decoded and sorted by name. They are formatted as PHP's `serialize`
+    /// formats an array of strings.
     FormAsPhp(&'static str),
-    /// This text.
+    /// A literal string.
     Lit(&'static str),
     /// The value at a location, which must occur exactly once.
     At(Locate),
@@ -40,16 +42,17 @@ pub enum Part {
     RawJson(&'static str),
     /// The value of a header, which must occur exactly once.
     Header(&'static str),
-    /// The values of several headers, joined by dots. Their names are in a header of pairs, under this key, separated by spaces.
+    /// The values of several headers, joined by dots. The request lists their names, separated by spaces, in a
+    /// `key=value` pair of another header. The two fields are that header's name and the key.
     ValuesNamedIn(&'static str, &'static str),
-    /// `name:value;name:value` for the headers that the first header lists, sorted. The second name is that of the header with
-    /// the timestamp.
+    /// Several headers, sorted and formatted as `name:value;name:value`. The first field names the header that lists
+    /// them, and the second names the timestamp header.
     HeadersListedIn(&'static str, &'static str),
-    /// The method.
+    /// The request's HTTP method.
     Method,
     /// The public URL.
     Url,
-    /// The public URL with only these characters unescaped.
+    /// The public URL, with the percent-encoding of the given characters decoded. Other escapes are kept.
     UrlUnescaped(&'static str),
     /// Path and query of the public URL. The query is escaped, and then the whole text again, as Contentful does.
     TargetEscapedTwice,
@@ -61,7 +64,7 @@ pub enum Part {
     QuerySorted,
     /// The public URL with its query parameters decoded and sorted, followed by the form fields in the same way, as Plivo does.
     UrlAndFormSorted,
-    /// The key itself, for plain hashes.
+    /// The secret key, for schemes that use a plain hash instead of an HMAC.
     Key,
     /// The name of the key, see [`super::KeyForm::Named`].
     KeyName,
@@ -114,7 +117,8 @@ pub(crate) fn message<'m>(
     parts.iter().map(part).collect()
 }
 
-/// The text at a location of a request that is not verified yet. It must not be repeated. Empty counts as absent.
+/// Reads the value at `locate` from an unverified request. A repeated value is an error, and an empty value gives
+/// `None`.
 pub(crate) fn at<'r>(locate: &Locate, request: &Request<'r>) -> Result<Option<Cow<'r, str>>, Reject> {
     let found = match *locate {
         Locate::Header(name) => text(request.headers.single(name)?)?.map(Cow::Borrowed),
@@ -156,7 +160,8 @@ fn first_element(body: &[u8]) -> Result<&[u8], Reject> {
     }
 }
 
-/// A repeated key is refused, since the signed value and the one read later could differ.
+/// Returns the raw JSON text at `pointer`. A duplicate key is an error, because a later parser could read a different
+/// value from the one that was signed.
 fn raw_json<'r>(body: &'r [u8], pointer: &str) -> Result<&'r [u8], Reject> {
     let found = json::scan(body, &[pointer]).first().copied().flatten().ok_or(Reject::SignedHeaderMissing)?;
     if json::repeats(body, pointer) { Err(Reject::SignatureMalformed) } else { Ok(found.as_bytes()) }
@@ -201,7 +206,8 @@ fn form_as_php(request: &Request<'_>, except: &str) -> Vec<u8> {
     format!("a:{}:{{{items}}}", fields.len()).into_bytes()
 }
 
-/// A listed header that is missing is refused. Otherwise a sender could leave it out.
+/// Joins the values of the headers that the request lists as signed. A missing header is an error, so that a sender
+/// can't omit a signed header.
 fn values_named_in(request: &Request<'_>, header: &'static str, key: &'static str) -> Result<Vec<u8>, Reject> {
     let names = at(&Locate::Pair(header, key), request)?.ok_or(Reject::SignedHeaderMissing)?;
     let value = |name: &str| {
@@ -229,7 +235,7 @@ fn listed_in(request: &Request<'_>, header: &str, time: &str, timestamp: &str) -
 /// The maximum number of headers that a signature may list.
 const MAX_NAMES: usize = 64;
 
-/// Path and query.
+/// Returns the path and query of a URL.
 fn target(url: &str) -> &str {
     let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
     rest.find('/').map_or("/", |index| &rest[index..])

@@ -77,17 +77,19 @@ pub enum Scheme {
     StandardWebhooks(StandardWebhooks),
     /// A JSON Web Token.
     Jwt(Jwt),
-    /// A shared token. It protects no other part of the request.
+    /// A shared token. It authenticates the sender, but does not protect the request against changes.
     Token(Token),
-    /// HTTP Basic with `user:password` as the secret. It protects no other part of the request.
+    /// HTTP Basic authentication with `user:password` as the secret. It does not protect the request against changes.
     Basic,
     /// Twilio's signature, which covers the URL in one of several spellings.
     Twilio,
     /// Adyen's signatures, one in each item of the body.
     AdyenItems,
-    /// Amazon SNS's signature in the message. A secret is the ARN of a topic; the key is fetched.
+    /// Amazon SNS's signature, which is inside the message. The source's secret is the topic's ARN, and the public key
+    /// is fetched from AWS.
     Sns,
-    /// PayPal's signature, which covers only a checksum of the body. A secret is the id of a webhook; the key is fetched.
+    /// PayPal's signature, which protects the body only through a checksum. The source's secret is the webhook id, and
+    /// the public key is fetched from PayPal.
     PayPal,
     /// eBay's signature. A secret is `CLIENT_ID:SECRET`, with which the key is fetched.
     Ebay,
@@ -104,9 +106,9 @@ pub enum Scheme {
 /// The current time, and the tolerance that the source configures.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Clock {
-    /// Unix seconds.
+    /// The current time, in Unix seconds.
     pub(crate) now: i64,
-    /// Replaces the scheme's own tolerance.
+    /// The maximum difference between a signed timestamp and `now`, in seconds. Overrides the scheme's default.
     pub(crate) tolerance_s: Option<u32>,
 }
 
@@ -117,7 +119,7 @@ impl Clock {
 }
 
 impl Scheme {
-    /// The header family that the request's signature uses.
+    /// Returns the header name prefix, out of `families`, that the request's signature header uses.
     pub(crate) fn family(&self, families: &'static [&'static str], headers: &Headers) -> &'static str {
         let signed_in = |family: &&&str| match self.family_signature() {
             Some(name) => !matches!(family_header(headers, family, name), Ok(None)),
@@ -178,7 +180,7 @@ impl Scheme {
         }
     }
 
-    /// The index of the secret that verifies the request, if the request is also fresh.
+    /// Verifies the request's signature and timestamp, and returns the index of the matching secret.
     pub(crate) fn check(
         &self,
         request: &Request<'_>,
@@ -212,7 +214,7 @@ impl Scheme {
         }?)
     }
 
-    /// The headers that make the request authentic.
+    /// Signs a request and returns the headers to add to it.
     pub(crate) fn sign(&self, unsigned: &Unsigned<'_>, family: &str, secret: &Secret) -> Result<Headers, SignError> {
         match self {
             Self::Undeclared | Self::AdyenItems | Self::Sns | Self::DropboxSign | Self::VonageSms => {
@@ -226,7 +228,7 @@ impl Scheme {
             Self::Jwt(jwt) => jwt.sign(unsigned, secret),
             Self::Token(token) => token.sign(unsigned, secret),
             Self::Basic => token::sign_basic(secret),
-            // Uses the first scheme that accepts this secret, since each kind of source has its own kind of secret.
+            // The schemes take different kinds of secrets, so use the first scheme that can sign with this secret.
             Self::FirstCarried(schemes) | Self::OnlyCarried(schemes) => {
                 let mut signed = schemes.iter().map(|scheme| scheme.sign(unsigned, family, secret));
                 let first = signed.next().unwrap_or(Err(SignError::NotSignable));

@@ -1,11 +1,12 @@
 //! Finds one field of a `multipart/form-data` body without copying it.
 //!
-//! Hand-written, because the well-maintained parsers are asynchronous, and strict, since Dropbox Sign's requests are simple. The
-//! size of part headers is bounded. An incomplete body has no fields, and a repeated field is refused.
+//! This is a custom parser because the well-maintained ones are asynchronous. It can be strict, since Dropbox Sign's
+//! requests are simple. Part headers have a size limit, an incomplete body yields no fields, and a repeated field is an
+//! error.
 
 use crate::{Reject, Request};
 
-/// RFC 2046, section 5.1.1.
+/// The maximum length of a multipart boundary, from RFC 2046, section 5.1.1.
 const LONGEST_BOUNDARY: usize = 70;
 const LONGEST_HEADERS: usize = 8 * 1024;
 
@@ -13,7 +14,7 @@ const LONGEST_HEADERS: usize = 8 * 1024;
 pub(super) fn field<'r>(request: &Request<'r>, name: &str) -> Result<Option<&'r [u8]>, Reject> {
     let Some(boundary) = request.headers.single("content-type")?.and_then(boundary) else { return Ok(None) };
     let delimiter = [b"\r\n--", boundary].concat();
-    // The first delimiter has no line break before it. It would have one after a preamble, which no sender writes.
+    // No sender writes a multipart preamble, so the body starts with the first delimiter, without its leading CRLF.
     let Some(mut rest) = request.body.strip_prefix(&delimiter[2..]) else { return Ok(None) };
     let mut found = None;
     while let Some(part) = rest.strip_prefix(b"\r\n") {
@@ -41,7 +42,7 @@ fn boundary(content_type: &[u8]) -> Option<&[u8]> {
     (1..=LONGEST_BOUNDARY).contains(&value.len()).then_some(value.as_bytes())
 }
 
-/// Headers and value.
+/// Splits a part into its headers and its value.
 fn split(part: &[u8]) -> Option<(&str, &[u8])> {
     let end = find(&part[..part.len().min(LONGEST_HEADERS)], b"\r\n\r\n")?;
     Some((std::str::from_utf8(&part[..end]).ok()?, &part[end + 4..]))

@@ -14,12 +14,13 @@ const HOSTS: Hosts =
     Hosts::Named(&["api.paypal.com", "api.sandbox.paypal.com", "api-m.paypal.com", "api-m.sandbox.paypal.com"]);
 const DOMAINS: &[&str] = &["paypal.com"];
 const KIND: PublicKey = PublicKey::Rsa(Hash::Sha256);
-/// PayPal retries for three days, and does not document whether a retry has a new timestamp.
+/// The signed timestamp may be three days old, because PayPal retries for that long and does not document whether
+/// retries get a new timestamp.
 pub(super) const TIME: Timestamp = Timestamp::rfc3339(Locate::Header("paypal-transmission-time")).within(3 * 86_400);
 /// The certificate URL that `sign` writes.
 const CERTIFICATE: &str = "https://api.sandbox.paypal.com/v1/notifications/certs/CERT-hookgate";
 
-/// The index of the secret with the webhook's id, if the request is authentic and fresh.
+/// Verifies the signature and timestamp, and returns the index of the secret that contains the matching webhook id.
 pub(super) fn check(request: &Request<'_>, secrets: &[Secret], clock: Clock, keys: &Keys) -> Result<usize, Stop> {
     let header = |name: &str, missing: Reject| text(request.headers.single(name)?)?.ok_or(missing);
     let signature = header("paypal-transmission-sig", Reject::SignatureMissing)?;
@@ -44,7 +45,7 @@ pub(super) fn check(request: &Request<'_>, secrets: &[Secret], clock: Clock, key
         return Err(Reject::TimestampMalformed.into());
     }
     let usage = Use { kind: KIND, algorithm: None, domains: DOMAINS, now: clock.now };
-    // The request does not name the webhook's id, but the signature covers it. So each id of the source is tried.
+    // The webhook id is signed but not included in the request, so try each id that the source has configured.
     matching(
         secrets,
         |webhook| !webhook.is_empty(),
@@ -54,7 +55,8 @@ pub(super) fn check(request: &Request<'_>, secrets: &[Secret], clock: Clock, key
     )
 }
 
-/// The headers of a signature, except the id, which stays the same when a request is signed again.
+/// The headers that are replaced when a request is signed again. The transmission id is not listed, because it stays
+/// the same.
 pub(super) const WRITTEN: [&str; 4] =
     ["paypal-transmission-time", "paypal-transmission-sig", "paypal-cert-url", "paypal-auth-algo"];
 

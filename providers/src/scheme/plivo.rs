@@ -4,7 +4,8 @@
 use super::message::is_form;
 use crate::Request;
 
-/// Writes a `?` before the fields even if there is no query, and a dot between query and fields.
+/// Builds the text that Plivo signs. The form fields follow a `?` even if the URL has no query. If it has a query, a
+/// dot separates the query from the fields.
 pub(super) fn url_and_form(request: &Request<'_>) -> String {
     let (base, query) = request.url.split_once('?').unwrap_or((request.url, ""));
     let query = sorted(query.split('#').next().unwrap_or_default().as_bytes());

@@ -1,11 +1,11 @@
-//! Verification for providers that sign with their own key, which is fetched unless the operator configures it.
+//! Verification for providers that sign with their own private key. The public key is fetched unless the operator
+//! configures it.
 //!
-//! Everybody with an account can make such a provider sign requests. So each secret also says whose requests are accepted: a
-//! topic, a webhook or an account. The key may follow in the same secret, and then nothing is fetched.
+//! Any customer of such a provider can get requests signed. So each secret also specifies the topic, webhook or account
+//! to accept. The secret may include the public key, in which case nothing is fetched.
 //!
-//! Every check that works without the key comes before a fetch, so that nobody can cause fetches with requests that would be
-//! refused anyway. If the key is available, the signature is checked first, so that only authentic requests are refused as "too
-//! old".
+//! All checks that need no key run before the fetch, so that requests which fail them can't trigger fetches. If the key
+//! is already available, the signature is checked first, so that only authentic requests are refused as "too old".
 
 use super::key_set::KeySet;
 use super::pem;
@@ -25,9 +25,10 @@ impl<R: Into<Reject>> From<R> for Stop {
     }
 }
 
-/// The contents of a secret: whose requests are accepted, and the key if the operator configures it.
+/// A parsed secret: the topic, webhook or account to accept requests from, and optionally the provider's public keys.
 pub(super) struct Held<'s> {
-    /// Empty if the secret is only a key, which then applies to all other secrets.
+    /// The topic, webhook or account to accept. Empty if the secret contains only a key, which is then used with all
+    /// other secrets.
     pub(super) meant: &'s str,
     pub(super) keys: Option<KeySet>,
 }
@@ -48,7 +49,8 @@ impl<'s> Held<'s> {
     }
 }
 
-/// The index of the secret that accepts this request and whose key, configured or fetched, verifies it.
+/// Returns the index of the secret that matches the request's account (`means`) and whose key verifies the signature.
+/// The key is either configured or fetched.
 pub(super) fn matching(
     secrets: &[Secret],
     means: impl Fn(&str) -> bool,
@@ -99,7 +101,7 @@ fn any<'k>(
     verdict
 }
 
-/// The keys in the response to a request. If there is no response yet, an error with the request to make.
+/// Parses the keys that were fetched for `request`. Returns `Stop::NeedKey` if they have not been fetched yet.
 pub(super) fn keys_at(request: KeyRequest, keys: &Keys) -> Result<KeySet, Stop> {
     match keys.get(&request) {
         Some(answer) => Ok(KeySet::parse(answer).ok_or(Reject::KeyUnusable)?),

@@ -29,7 +29,8 @@ const ED25519_PRIVATE: &[u8] =
 pub enum PublicKey {
     /// Ed25519 with strict checks: refuses keys of small order and altered signatures.
     Ed25519,
-    /// ECDSA on P-256 with SHA-256, with the signature in DER. Anybody can turn one valid signature into a second one.
+    /// ECDSA on P-256 with SHA-256 and a DER signature. Signatures are malleable: anybody can derive a second valid
+    /// signature from the first.
     EcdsaP256,
     /// ECDSA on P-256 with SHA-256, with the signature as two numbers (JOSE).
     EcdsaP256Jose,
@@ -53,7 +54,7 @@ impl PublicKey {
         self.key(&der(secret)?).map(|_| ())
     }
 
-    /// Whether one of the signatures fits this message. An error if the secret is not a key.
+    /// Whether any of the signatures is valid for `message`. Returns an error if the secret can't be parsed as a key.
     pub(crate) fn verifies<'s>(
         self,
         secret: &Secret,
@@ -64,7 +65,7 @@ impl PublicKey {
         Ok(signatures.any(|signature| self.holds(&key, message, signature)))
     }
 
-    /// Whether the signature fits this message. Always false for a key of another kind.
+    /// Whether `signature` is valid for `message`. Always false if the key is for a different algorithm.
     pub(crate) fn holds(self, key: &Key, message: &[u8], signature: &[u8]) -> bool {
         use p256::ecdsa::Signature;
         match (key, self) {
@@ -148,9 +149,11 @@ fn der(secret: &Secret) -> Result<Zeroizing<Vec<u8>>, SecretError> {
     }
     let text = std::str::from_utf8(secret.bytes()).map_err(|_| SecretError::NotPublicKey)?;
     let lines = text.lines().map(str::trim).filter(|line| !line.starts_with("-----"));
-    // Key sets use base64url, and dashboards the standard alphabet.
+    // Accept both base64 alphabets: JWK sets use the URL-safe alphabet, while providers' dashboards use the standard
+    // one.
     let text = Zeroizing::new(lines.collect::<String>().replace('-', "+").replace('_', "/"));
-    // 64 hex digits are also valid base64, but no key has the length that they would decode to.
+    // Treat 64 hex digits as hex. They are also valid base64, but would then decode to 48 bytes, which is not a valid
+    // public key length.
     if text.len() == 64
         && let Ok(bytes) = hex::decode(text.as_str())
     {

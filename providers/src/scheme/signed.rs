@@ -19,11 +19,11 @@ pub struct Signed {
     pub algorithm: Algorithm,
     /// How the secret becomes a key.
     pub key: KeyForm,
-    /// Where the request names its key. This must be the secret's name.
+    /// Where the request gives the name of its signing key. The value must equal the `NAME` in a `NAME:KEY` secret.
     pub key_name: Option<Locate>,
     /// The text encoding of the signature.
     pub encoding: Encoding,
-    /// Where the signature is: in a header, under a key in one, or rarely in the query or the body.
+    /// Where the signature is: usually a header or a `key=value` pair within a header, rarely the query or the body.
     pub signature: Locate,
     /// The layout if there are several signatures.
     pub listing: Listing,
@@ -33,13 +33,14 @@ pub struct Signed {
     pub prefix_optional: bool,
     /// The signed parts, in order.
     pub signs: &'static [Part],
-    /// Other parts that may be signed instead, since senders of this provider differ. Empty if there are none.
+    /// An alternative to `signs`, for providers that do not always sign the same parts. Empty if there is no
+    /// alternative.
     pub or_signs: &'static [Part],
     /// The time of sending, if it is signed.
     pub timestamp: Option<Timestamp>,
     /// Headers that must have this value if they are present: the version or algorithm of the signature.
     pub only_if: &'static [(&'static str, &'static str)],
-    /// Headers that must be present with this value. They tell this scheme from others.
+    /// Required headers and their values. They distinguish this scheme from the provider's other schemes.
     pub only_with: &'static [(&'static str, &'static str)],
     /// Whether the provider sends requests without a body.
     pub empty_body: EmptyBody,
@@ -105,12 +106,12 @@ impl Signed {
         Self { key, ..self }
     }
 
-    /// Requires the request to name its key at this location.
+    /// Requires the request to contain the name of its signing key at this location.
     pub const fn named_in(self, name: Locate) -> Self {
         Self { key_name: Some(name), ..self }
     }
 
-    /// Uses this layout.
+    /// Sets how multiple signatures, or a signature and its timestamp, are laid out in the headers.
     pub const fn listing(self, listing: Listing) -> Self {
         Self { listing, ..self }
     }
@@ -120,27 +121,27 @@ impl Signed {
         Self { prefix, ..self }
     }
 
-    /// Accepts this text before the signature, which may be missing.
+    /// Allows an optional prefix before the signature.
     pub const fn optional_prefix(self, prefix: &'static str) -> Self {
         Self { prefix, prefix_optional: true, ..self }
     }
 
-    /// Signs these parts.
+    /// Sets the parts of the request that the signature covers.
     pub const fn signs(self, signs: &'static [Part]) -> Self {
         Self { signs, ..self }
     }
 
-    /// Also accepts signatures over these parts, since senders of this provider differ.
+    /// Also accepts a signature over `parts`, for providers that do not always sign the same parts.
     pub const fn or_signs(self, parts: &'static [Part]) -> Self {
         Self { or_signs: parts, ..self }
     }
 
-    /// Requires this signed time.
+    /// Requires a signed timestamp with the given location and format.
     pub const fn timestamp(self, timestamp: Timestamp) -> Self {
         Self { timestamp: Some(timestamp), ..self }
     }
 
-    /// Requires these values for headers that are present.
+    /// Requires each of these headers to have the given value if the request includes it.
     pub const fn only_if(self, headers: &'static [(&'static str, &'static str)]) -> Self {
         Self { only_if: headers, ..self }
     }
@@ -198,7 +199,8 @@ impl Signed {
         Err(refused)
     }
 
-    /// The time as written and as a number. An error if a required time is missing or not valid.
+    /// Parses the timestamp, and returns its original text and its value. Fails if a required timestamp is missing or
+    /// malformed.
     fn time<'t>(&self, text: Option<&'t str>) -> Result<(&'t str, Micros), Reject> {
         match (self.timestamp, text) {
             (None, _) => Ok(("", 0)),
@@ -264,7 +266,7 @@ impl Signed {
         Err(refused)
     }
 
-    /// Whether a signature covers these parts. `None` if the secret is not a valid key.
+    /// Whether any of the request's signatures is valid for `parts`. Returns `None` if the secret is not a valid key.
     fn matches(
         &self,
         parts: &'static [Part],

@@ -8,7 +8,8 @@ impl Scheme {
     pub fn signs_url(&self) -> bool {
         match self {
             Self::Signed(signed) => signed.signs.iter().any(Part::is_of_the_url),
-            // Google's tokens have an audience, which is the URL unless the secret names another.
+            // Google's tokens contain the URL as their audience claim, unless the secret configures a different
+            // audience.
             Self::Jwt(jwt) => jwt.url.is_some() || jwt.signer == Signer::Google,
             Self::Twilio => true,
             Self::FirstCarried(schemes) | Self::OnlyCarried(schemes) => schemes.iter().any(Self::signs_url),

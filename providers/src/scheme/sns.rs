@@ -12,7 +12,7 @@ use super::{Clock, Encoding, Hash, PublicKey};
 use crate::pinned::{AWS_DOMAINS, Hosts};
 use crate::{KeyRequest, Keys, Reject, Request, Secret, SecretError};
 
-/// The signed fields and those that describe the signature. The parser refuses repeated ones.
+/// The signed fields of an SNS message, plus the signature and its metadata. A duplicate field is a parse error.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Message {
@@ -31,7 +31,7 @@ struct Message {
     subscribe_url: Option<String>,
 }
 
-/// The index of the secret that names the message's topic, if the message is authentic.
+/// Verifies an SNS message, and returns the index of the secret that contains the message's topic ARN.
 pub(super) fn check(request: &Request<'_>, secrets: &[Secret], clock: Clock, keys: &Keys) -> Result<usize, Stop> {
     let message: Message =
         serde_json::from_slice(crate::json::without_bom(request.body)).map_err(|_| Reject::SignatureMissing)?;

@@ -33,11 +33,12 @@ pub struct StandardWebhooks {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SharedSecret {
-    /// Base64 after `whsec_`, which may be missing.
+    /// The secret is base64, with an optional `whsec_` prefix.
     Base64,
-    /// The text itself, including `whsec_` if present.
+    /// The secret is used without decoding, including any `whsec_` prefix.
     Text,
-    /// Base64 after `whsec_`. Without that prefix, the text itself.
+    /// If the secret starts with `whsec_`, the rest is decoded as base64. Otherwise the secret is used without
+    /// decoding.
     Base64IfPrefixed,
     /// A list of keys separated by `|`, each written as `v1,whsec_` and base64.
     VersionedList,
@@ -67,7 +68,7 @@ impl Key {
         if key.is_empty() { Err(SecretError::NoKey) } else { Ok(Self::Shared(key)) }
     }
 
-    /// The keys in a secret. There is one, except with senders that put several in one text.
+    /// Returns all keys in a secret. Only the `VersionedList` format can contain more than one key.
     fn all(secret: &Secret, shared: SharedSecret) -> Result<Vec<Self>, SecretError> {
         let text = secret.bytes();
         match shared {
@@ -103,7 +104,7 @@ impl Key {
         };
         let message = message.concat();
         let verifies = |signature: &Vec<u8>| {
-            // Strict: refuses keys of small order and altered signatures.
+            // `verify_strict` also rejects weak (small-order) keys and malleable signatures.
             Signature::from_slice(signature).is_ok_and(|signature| public.verify_strict(&message, &signature).is_ok())
         };
         signatures.iter().any(verifies)
@@ -123,7 +124,7 @@ impl StandardWebhooks {
     /// The settings in the specification, with its suggested tolerance.
     pub const DEFAULT: Self = Self { tolerance_s: 300, shared: SharedSecret::Base64 };
 
-    /// Converts shared secrets to keys in another way.
+    /// Returns the default settings with the given format for shared secrets.
     pub const fn shared(shared: SharedSecret) -> Self {
         Self { shared, ..Self::DEFAULT }
     }

@@ -12,13 +12,14 @@ pub struct Timestamp {
     pub at: Locate,
     /// The format of the time.
     pub unit: Unit,
-    /// The greatest age in seconds, inclusive. Also the limit for times in the future, unless `ahead_s` is greater.
+    /// The timestamp's maximum age in seconds, inclusive. The same limit applies to future timestamps, unless `ahead_s`
+    /// is greater.
     pub tolerance_s: u32,
-    /// How far the time may be in the future, in seconds, inclusive, if that is more than the tolerance.
+    /// How many seconds a timestamp may be in the future, inclusive. Has no effect unless it exceeds the tolerance.
     pub ahead_s: u32,
 }
 
-/// Microseconds since 1970. Wide enough for any time of nineteen digits.
+/// Microseconds since the Unix epoch. `i128` is wide enough to convert any 19-digit timestamp without overflow.
 pub(super) type Micros = i128;
 
 /// The format of a time.
@@ -35,28 +36,28 @@ pub enum Unit {
     /// The format of the `Date` header: `Tue, 14 Nov 2023 22:13:20 GMT`.
     #[serde(skip)]
     Rfc2822,
-    /// The format of the `Date` header, or Unix seconds. Written as a date.
+    /// Accepts the format of the HTTP `Date` header, or Unix seconds. Signing uses the `Date` format.
     #[serde(skip)]
     Rfc2822OrSeconds,
 }
 
 impl Timestamp {
-    /// Unix seconds, at most five minutes off, as most senders use them.
+    /// A timestamp in Unix seconds that must be within five minutes of the current time. Most senders use this form.
     pub const fn seconds(at: Locate) -> Self {
         Self { at, unit: Unit::Seconds, tolerance_s: 300, ahead_s: 0 }
     }
 
-    /// Unix milliseconds, at most five minutes off.
+    /// A timestamp in Unix milliseconds that must be within five minutes of the current time.
     pub const fn milliseconds(at: Locate) -> Self {
         Self { unit: Unit::Milliseconds, ..Self::seconds(at) }
     }
 
-    /// RFC 3339, at most five minutes off.
+    /// An RFC 3339 timestamp that must be within five minutes of the current time.
     pub const fn rfc3339(at: Locate) -> Self {
         Self { unit: Unit::Rfc3339, ..Self::seconds(at) }
     }
 
-    /// At most this many seconds off.
+    /// Sets how many seconds the timestamp may differ from the current time.
     pub const fn within(self, tolerance_s: u32) -> Self {
         Self { tolerance_s, ..self }
     }
@@ -66,12 +67,12 @@ impl Timestamp {
         Self { ahead_s, ..self }
     }
 
-    /// Whether a time written as `text` is fresh.
+    /// Parses the timestamp `text` and checks that it is neither too old nor too far in the future.
     pub(crate) fn check(&self, text: &str, clock: Clock) -> Result<(), Reject> {
         self.fresh(self.unit.microseconds(text).ok_or(Reject::TimestampMalformed)?, clock)
     }
 
-    /// Whether this time is fresh.
+    /// Checks that `sent` is neither too old nor too far in the future.
     pub(super) fn fresh(&self, sent: Micros, clock: Clock) -> Result<(), Reject> {
         let age = i128::from(clock.now) * 1_000_000 - sent;
         let tolerance = i128::from(clock.tolerance_s.unwrap_or(self.tolerance_s)) * 1_000_000;
@@ -126,10 +127,11 @@ fn digits(text: &str) -> Option<i128> {
     plain.then(|| text.parse::<u64>().ok().map(i128::from))?
 }
 
-/// A version as a number: an integer as it is; a date or a decimal number of seconds as microseconds.
+/// Converts an object's version to an integer. Integers are unchanged; dates and strings with decimal seconds become
+/// microseconds.
 ///
-/// The fraction of a JSON number (`is_number`) is ignored. Serializers omit a fraction of zero, and `1700000001` must be newer
-/// than `1700000000.5`.
+/// A JSON number (`is_number`) is truncated instead. Serializers omit a zero fraction, and `1700000001` must still
+/// compare as newer than `1700000000.5`.
 pub(crate) fn version(text: &str, is_number: bool) -> Option<i64> {
     if let Ok(integer) = text.parse() {
         return Some(integer);
@@ -201,7 +203,7 @@ mod tests {
         }
     }
 
-    /// The formats of WooCommerce, GitLab's comments and Jira.
+    /// Tests the date formats used by WooCommerce, GitLab comments and Jira.
     #[test]
     fn dates_are_read_however_their_zone_is_written() {
         let time = Some(1_490_210_888_000_000);
@@ -221,7 +223,7 @@ mod tests {
         }
     }
 
-    /// Serializers write a time of 1700000001.0 seconds as `1700000001`.
+    /// Serializers write 1700000001.0 as `1700000001`, so versions with and without a fraction must use the same unit.
     #[test]
     fn numbers_with_and_without_a_fraction_are_of_one_scale() {
         assert_eq!(version("1700000000.5", true), Some(1_700_000_000));

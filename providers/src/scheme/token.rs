@@ -70,8 +70,8 @@ impl Token {
         if let Locate::Header(name) = self.at {
             return Ok([(name, [self.prefix.as_bytes(), secret.bytes()].concat())].into_iter().collect());
         }
-        // The token belongs in the body or the URL. Signing succeeds only if it is already there, since it can't be added with a
-        // header.
+        // Signing can only add headers, but this token belongs in the body or the URL. So succeed only if the request
+        // already contains the token.
         let holds = self.check(&unsigned.request(), std::slice::from_ref(secret)).is_ok();
         if holds { Ok(Headers::new()) } else { Err(SignError::NotSignable) }
     }

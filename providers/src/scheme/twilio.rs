@@ -14,7 +14,7 @@ use crate::{Headers, Locate, Reject, Request, Secret, SignError, Unsigned};
 
 pub(super) const SIGNATURE: &str = "x-twilio-signature";
 pub(super) const SETTINGS: &str = "x-twilio-webhooks-signature-settings";
-/// Secrets with shared keys are written `webhooks_sharedkey_…:SECRET`.
+/// The prefix of a secret that holds a Twilio shared key. The full form is `webhooks_sharedkey_…:SECRET`.
 const SHARED_KEY: &[u8] = b"webhooks_sharedkey_";
 
 struct Settings<'r> {
@@ -62,7 +62,8 @@ fn settings<'r>(request: &Request<'r>) -> Result<Settings<'r>, Reject> {
     if settings.key.is_none() { Err(Reject::SignatureMalformed) } else { Ok(settings) }
 }
 
-/// Bodies other than forms are signed by their hash in the URL.
+/// Checks the body against the hash in the signed URL. Twilio protects non-form bodies this way instead of signing them
+/// directly.
 fn check_body_hash(request: &Request<'_>) -> Result<(), Reject> {
     if request.body.is_empty() || is_form(request.headers) {
         return Ok(());
@@ -93,7 +94,8 @@ fn spellings(url: &str) -> Vec<String> {
     spellings
 }
 
-/// The URL with the port as received, and with the port removed or the scheme's default added.
+/// Returns two variants of the URL: the original, and a copy with the port removed or, if it had none, with the default
+/// port added.
 fn ports(base: &str) -> Vec<String> {
     let Some((scheme, rest)) = base.split_once("://") else { return vec![base.to_owned()] };
     let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));

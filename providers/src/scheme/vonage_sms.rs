@@ -1,9 +1,11 @@
-//! Vonage's signed SMS: the parameter `sig` in the form, the query or the JSON body signs all other parameters.
+//! Verifies Vonage's SMS webhooks. The parameter `sig`, in the form, query or JSON body, signs all other parameters.
 //! <https://developer.vonage.com/en/getting-started/concepts/signing-messages>
 //!
-//! The account's settings determine the method, which the request does not name. It is an HMAC with MD5, SHA-1, SHA-256 or
-//! SHA-512, recognised by its length, or for the oldest accounts a plain MD5 with the secret at the end. In names and values `&`
-//! and `=` are signed as `_`. So a forger could move text between two parameters, but change nothing else.
+//! The algorithm is an account setting and is not sent, so it is inferred from the signature's length. It is an HMAC
+//! with MD5, SHA-1, SHA-256 or SHA-512. The oldest accounts use plain MD5 with the secret appended.
+//!
+//! Before signing, `&` and `=` in names and values are replaced by `_`. So a forger could move text between two
+//! parameters, but change nothing else.
 
 use serde_json::{Map, Value};
 use subtle::ConstantTimeEq;
@@ -12,7 +14,8 @@ use super::message::is_form;
 use super::{Clock, Encoding, Hash, Timestamp};
 use crate::{Locate, Reject, Request, Secret};
 
-/// Vonage retries for a day, and does not document whether a retry has a new timestamp.
+/// The signed timestamp may be a day old, because Vonage retries for that long and does not document whether retries
+/// get a new timestamp.
 const TIME: Timestamp = Timestamp::seconds(Locate::Form("timestamp")).within(86_400);
 const HASHES: [Hash; 4] = [Hash::Md5, Hash::Sha1, Hash::Sha256, Hash::Sha512];
 

@@ -19,7 +19,7 @@ impl Jwt {
         self.check_times(claims, clock)
     }
 
-    /// Whether the token belongs to this request, whatever its age.
+    /// Checks that the token's claims match this request. The token's age is not checked here.
     pub(super) fn check_subject(
         &self,
         claims: &Map<String, Value>,
@@ -103,7 +103,8 @@ impl UrlClaim {
     }
 }
 
-/// Senders leave the claim out if there is no body. Without claim and body there is nothing that could have been changed.
+/// Whether the body matches the token's body-hash claim. Senders omit the claim for an empty body, so a missing claim
+/// is accepted only in that case.
 fn body_is(claim: Option<&str>, encoding: Encoding, body: &[u8]) -> bool {
     match claim {
         None => body.is_empty(),

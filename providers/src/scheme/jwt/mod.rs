@@ -1,7 +1,7 @@
-//! Verifies JSON Web Tokens in a header, or as the whole body.
+//! Verifies JSON Web Tokens that are sent in a header or as the whole body.
 //!
-//! The provider's definition determines the algorithm, not the token. A token that names another one is refused before anything
-//! is computed. Keys in the token's header are ignored. A key id there only selects one of the provider's keys.
+//! The provider's definition fixes the algorithm; a token that specifies a different algorithm is refused immediately.
+//! Keys embedded in the token's header are ignored. The token's key id can only select one of the provider's keys.
 
 mod claims;
 mod signer;
@@ -20,7 +20,7 @@ use super::provider_key::{Held, Stop, matching};
 use super::{Clock, Encoding, Hash, KeyForm, PublicKey};
 use crate::{Headers, Keys, Reject, Request, Secret, SecretError, SignError, Unsigned};
 
-/// A signed token.
+/// The rules for verifying a provider's JSON Web Tokens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Jwt {
     /// Where the token is.
@@ -31,27 +31,29 @@ pub struct Jwt {
     pub key: KeyForm,
     /// The required issuer.
     pub issuer: Issuer,
-    /// The claim with the SHA-256 of the body, and how it is written.
+    /// The name and encoding of the claim that contains the body's SHA-256.
     pub body_hash: Option<(&'static str, Encoding)>,
-    /// The claim about the URL.
+    /// The name of the claim that must match the request's URL, and how to compare the two.
     pub url: Option<(&'static str, UrlClaim)>,
-    /// The greatest age in seconds, according to `iat`, which is then required.
+    /// The token's maximum age in seconds. If set, the token must have an `iat` (issued at) claim.
     pub issued_within_s: Option<u32>,
-    /// How far `exp` and `nbf` may be from the gateway's clock, in seconds. They are checked whenever they are present.
+    /// The clock skew allowed when checking the `exp` and `nbf` claims, in seconds. Both claims are checked whenever
+    /// they are present.
     pub leeway_s: u32,
-    /// Whether `exp` is required. Then `iat` must not be in the future, and the source's tolerance is used as the leeway.
+    /// Whether the `exp` claim is required. If true, `iat` must not be in the future, and the source's tolerance is
+    /// used as the leeway.
     pub must_expire: bool,
-    /// The owner of the keys that verify the token.
+    /// Where the keys that verify the token come from.
     pub signer: Signer,
 }
 
-/// The place of a token.
+/// Where a request carries its token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum TokenPlace {
-    /// In this header, after this text.
+    /// The token is in the named header, after the given prefix.
     Header(&'static str, &'static str),
-    /// In this header, after this text, which may be missing.
+    /// The token is in the named header, after an optional prefix.
     HeaderOptional(&'static str, &'static str),
     /// The body is the token, and the claims are the JSON document.
     Body,
@@ -74,15 +76,15 @@ pub enum JwtAlgorithm {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Issuer {
-    /// Anybody who has the key.
+    /// Any issuer is accepted.
     Any,
-    /// This issuer.
+    /// The `iss` claim must equal this string.
     Is(&'static str),
-    /// The name of the key, see [`KeyForm::Named`].
+    /// The `iss` claim must equal the key's name. See [`KeyForm::Named`].
     KeyName,
 }
 
-/// The content of a claim about the URL.
+/// How a token's claim represents the request's URL.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum UrlClaim {
@@ -136,7 +138,8 @@ impl Jwt {
         Err(refused)
     }
 
-    /// Like `check`, but with the provider's keys. They are requested only after all other checks have passed.
+    /// Like `check`, but uses the provider's public keys. The keys are requested only after all other checks have
+    /// passed.
     pub(super) fn check_signer(
         &self,
         request: &Request<'_>,
@@ -271,7 +274,7 @@ impl Jwt {
         }
     }
 
-    /// The claims of a token that is the body. They are not verified here.
+    /// If the whole body is a token, returns its claims without verifying them.
     pub(crate) fn document(&self, body: &[u8]) -> Option<Vec<u8>> {
         if self.at != TokenPlace::Body {
             return None;

@@ -1,4 +1,4 @@
-//! The owners of the keys that verify tokens.
+//! Selects the keys that verify a JWT: the source's secrets, or the public keys of Google or Plaid.
 
 use std::time::Duration;
 
@@ -8,25 +8,26 @@ use super::super::key_set::KeySet;
 use super::super::provider_key::{Held, Stop, keys_at};
 use crate::{KeyRequest, Keys, Reject, Request, Secret, SecretError, json as document};
 
-/// The owner of the keys that verify a token.
+/// Where the keys that verify a token come from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Signer {
     /// The source's secrets are the keys.
     Secrets,
-    /// Google, for a service account. A secret is `EMAIL` or `EMAIL AUDIENCE`, optionally followed by keys. Without an audience,
-    /// the source's URL is used.
+    /// Google signs the token for a service account. The source's secret is `EMAIL` or `EMAIL AUDIENCE`, optionally
+    /// followed by keys. The audience defaults to the source's URL.
     Google,
-    /// Plaid. A secret is `CLIENT_ID:SECRET`, with which each key is fetched separately, or it is a key or key set.
+    /// Plaid signs the token. The source's secret is a key, a key set, or the credentials `CLIENT_ID:SECRET` for
+    /// fetching each key from Plaid.
     Plaid,
 }
 
-/// <https://docs.cloud.google.com/pubsub/docs/authenticate-push-subscriptions>
+/// The URL of Google's public keys. See <https://docs.cloud.google.com/pubsub/docs/authenticate-push-subscriptions>.
 const GOOGLE_KEYS: &str = "https://www.googleapis.com/oauth2/v3/certs";
 const GOOGLE: [&str; 2] = ["https://accounts.google.com", "accounts.google.com"];
 
 impl Signer {
-    /// Whether a secret is meant for tokens with these claims.
+    /// Whether the token's claims match `meant`, the account that is configured in a secret.
     pub(super) fn means(self, meant: &str, claims: &Map<String, Value>, request: &Request<'_>) -> bool {
         match self {
             Self::Secrets => false,
@@ -42,7 +43,7 @@ impl Signer {
         }
     }
 
-    /// Whether the claims name this signer.
+    /// Whether the token's `iss` claim is valid for this signer. Only Google's tokens are checked.
     pub(super) fn issued(self, claims: &Map<String, Value>) -> bool {
         self != Self::Google || claims.get("iss").and_then(Value::as_str).is_some_and(|issuer| GOOGLE.contains(&issuer))
     }
@@ -74,7 +75,7 @@ impl Signer {
         }
     }
 
-    /// The claims that `sign` writes, so that the token fits the secret.
+    /// Returns the claims that `sign` must add for the token to match the account configured in the secret.
     pub(super) fn claims(self, meant: &str, url: &str) -> Vec<(&'static str, Value)> {
         match self {
             Self::Google => {
@@ -98,7 +99,7 @@ fn google(meant: &str) -> (&str, Option<&str>) {
     }
 }
 
-/// `CLIENT_ID:SECRET`.
+/// Splits credentials of the form `CLIENT_ID:SECRET` into their two parts.
 pub(crate) fn credentials(meant: &str) -> Option<(&str, &str)> {
     let (id, secret) = meant.split_once(':')?;
     let plain = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic());
@@ -111,10 +112,10 @@ pub(crate) fn is_plain_kid(kid: &str) -> bool {
         && kid.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'))
 }
 
-/// <https://plaid.com/docs/api/webhooks/webhook-verification/>
+/// Builds the request that fetches a key from Plaid: <https://plaid.com/docs/api/webhooks/webhook-verification/>
 ///
-/// The body names the environment that the event comes from. That is not verified yet, but both hosts belong to Plaid, and
-/// credentials for one environment get no keys from the other.
+/// The host depends on the environment named in the body, which is still unverified. This is safe because both hosts
+/// belong to Plaid, and credentials work in only one environment.
 fn plaid(meant: &str, kid: &str, request: &Request<'_>) -> Result<KeyRequest, Reject> {
     let (client_id, secret) = credentials(meant).ok_or(Reject::SecretUnusable)?;
     if !is_plain_kid(kid) {
