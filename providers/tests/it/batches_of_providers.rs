@@ -1,5 +1,5 @@
-//! Providers that put many events in one request. Each event is identified separately. A repeated event is a copy, also
-//! if it is retried in another batch.
+//! Tests providers that send many events in one request. Each event is identified separately, so a duplicate is
+//! detected even if it is resent in a different batch.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -13,7 +13,7 @@ struct Batch {
     provider: &'static str,
     /// The text before and after the elements.
     around: (&'static str, &'static str),
-    /// Two elements.
+    /// `one` and `other` are the JSON texts of two different events in the batch.
     one: &'static str,
     other: &'static str,
     /// The first element, as the provider sends it in a retry.

@@ -8,10 +8,11 @@ use crate::signed::{NOW, Signed};
 
 /// The body size, which is large enough to reveal quadratic memory use.
 const SIZE: usize = 8 << 10;
-/// Bytes that may be allocated, in sum, for each byte of the request.
+/// The total number of bytes that may be allocated per byte of the request body.
 const FACTOR: u64 = 40;
 
-/// Bytes that may be allocated, in sum, for each event of a batch: no element is smaller than two bytes.
+/// The number of additional bytes that may be allocated per event of a batch. This is a separate allowance because an
+/// event can be as short as two bytes.
 const EVENT: u64 = 2_048;
 
 fn bodies() -> Vec<(&'static str, String)> {

@@ -1,5 +1,5 @@
-//! Compressed bodies are signed before or after compression, and read decompressed. Their declared size does not
-//! determine the cost.
+//! Tests compressed bodies, signed either before or after compression. Values are read from the decompressed body, and
+//! declaring a huge size must not cause a huge allocation.
 
 use std::io::Write;
 
@@ -16,7 +16,7 @@ use ruzstd::encoding::{CompressionLevel, compress_to_vec};
 use crate::signed::NOW;
 
 const PLAIN: &[u8] = br#"{"id":"evt_1","type":"order.paid","order":{"id":"or_7"}}"#;
-/// The same body, compressed in advance with Google's encoder, because the dependencies include no such encoder.
+/// `PLAIN` compressed with Google's Brotli encoder, in hex. It is precomputed because no dependency can encode Brotli.
 const BROTLI: &str = "8b1b807b226964223a226576745f31222c2274797065223a226f726465722e70616964222c226f72646572223a7b226964223a226f725f37227d7d03";
 
 fn gzip(plain: &[u8]) -> Vec<u8> {
@@ -167,7 +167,7 @@ fn a_retry_that_was_compressed_anew_is_a_copy() {
 fn what_was_signed_as_received_is_an_event_though_it_cannot_be_decoded() {
     let damaged = Compressed::new(SignedForm::Received, gzip(PLAIN)[..20].to_vec());
     assert_eq!(damaged.judge(&damaged.provider, "s").unwrap().delivery_id, None);
-    // A proxy decompressed the body but left the header. The body is still readable.
+    // A proxy decompressed the body but kept the `Content-Encoding` header. The body must still be readable.
     let mislabelled = Compressed::new(SignedForm::Received, PLAIN.to_vec());
     assert_eq!(mislabelled.judge(&mislabelled.provider, "s").unwrap().delivery_id.as_deref(), Some("evt_1"));
     let damaged = Compressed::new(SignedForm::Decoded, gzip(PLAIN)[..20].to_vec());

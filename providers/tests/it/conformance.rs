@@ -111,7 +111,8 @@ fn a_repeated_id_or_type_header_is_refused() {
             let Some(Locate::Header(name)) = locators.first() else {
                 continue;
             };
-            // Some providers have several formats, and this sample may have the value in its body instead.
+            // Skip samples without this header. Some providers have several formats, and may send the id or type in the
+            // body instead.
             if signed.headers.single(name) == Ok(None) {
                 continue;
             }
@@ -228,7 +229,7 @@ fn the_same_event_sent_again_is_a_copy_and_a_changed_one_is_not() {
     }
 }
 
-/// For providers without ids, the id is built from the event type, the object and the time. Such an id may not be
+/// These providers send no event id, so hookgate builds one from the event type, object and time. Such an id may not be
 /// unique, so duplicates must also have the same body.
 const HAVE_TIMES_AS_IDS: [&str; 9] =
     ["bitbucket-cloud", "brevo", "calcom", "calendly", "discord", "figma", "lemonsqueezy", "mailchimp", "paystack"];

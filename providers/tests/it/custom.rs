@@ -1,4 +1,4 @@
-//! The configurable provider `hmac`, and sources that locate ids themselves.
+//! Tests the configurable provider `hmac`, and sources that override where ids are found.
 
 use hookgate_providers::{
     CustomHmac, Headers, OneOrMore, Overrides, Provider, Reject, Request, Secret, Unsigned, Verdict, Verified, custom,

@@ -8,7 +8,7 @@ fn json(name: &str, body: &str) -> Event {
     event(name, "a-secret-of-some-length", &[], body)
 }
 
-/// Whether the second event waits for the first, because both are about one object.
+/// Whether two events have the same ordering key, so that they are processed one after the other.
 fn in_one_lane(name: &str, first: &str, second: &str) -> bool {
     let (first, second) = (json(name, first), json(name, second));
     assert!(first.ordering_key.is_some() && first.dedup_key != second.dedup_key, "{name}");
@@ -190,8 +190,9 @@ fn a_note_in_pagerduty_is_about_its_incident() {
     assert_eq!(sent(note), sent(r#""id":"PGR0VU2","type":"incident""#));
 }
 
-/// The periods apply to Slack with Delayed Events, Twilio's Event Streams and Intercom after a 429. For other
-/// providers, the period is the sum of the retry delays.
+/// Checks `retry_horizon` against each provider's documented retry period, in hours. Slack's period assumes Delayed
+/// Events, Twilio's is for Event Streams, and Intercom's applies after a 429. The other periods are sums of retry
+/// delays.
 #[test]
 fn receipts_must_outlive_the_last_retry_that_a_page_names() {
     let last_retries = [
@@ -210,7 +211,8 @@ fn receipts_must_outlive_the_last_retry_that_a_page_names() {
     }
 }
 
-/// If the later notification had a lower version, `order = "latest"` would drop it as stale.
+/// Grafana events have no version. The first alert's start time can decrease between notifications, so using it would
+/// make `order = "latest"` drop newer events as stale.
 #[test]
 fn a_grafana_group_does_not_get_older_when_its_first_alert_leaves() {
     let (old, new) = (r#"{"startsAt":"2026-03-01T08:00:00Z"}"#, r#"{"startsAt":"2026-03-01T09:00:00Z"}"#);

@@ -279,7 +279,7 @@ fn what_is_not_refused_or_cannot_be_judged_is_said() {
     assert!(matches!(unusable.first(), Finding::UnusableSecret { index: 0, .. }), "{:?}", unusable.all());
 }
 
-/// Two secrets: one is invalid for the request's scheme, and one belongs to another scheme of the provider.
+/// Every refusal gets an explanation, even if the secret is malformed or belongs to another of the provider's schemes.
 #[test]
 fn of_whatever_is_refused_something_is_said() {
     for signed in Signed::every() {

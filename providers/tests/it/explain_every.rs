@@ -1,4 +1,4 @@
-//! Mistakes that are recognised for every provider.
+//! Tests the mistakes that `explain` must diagnose for every provider.
 
 use hookgate_providers::{ALL, BodyChange, Finding, Headers, Keys, Refused, Request, Secret, SecretReading, explain};
 
@@ -15,7 +15,7 @@ impl Signed {
         std::slice::from_ref(&self.secret)
     }
 
-    /// Repeated public-key verification is slow in unoptimised builds.
+    /// Whether this sample is cheap enough to verify many times. Public-key verification is slow in unoptimised builds.
     fn is_cheap(&self) -> bool {
         self.stride() == 1
     }
@@ -118,7 +118,8 @@ fn for_every_provider_with_shared_keys_a_line_break_behind_the_secret_is_recogni
 #[test]
 fn for_every_provider_that_signs_the_url_another_url_is_told_of() {
     let mut names = Vec::new();
-    // The test secret of google-pubsub is only a key, so any audience will do. `provider_keys` has a test with an account.
+    // Skip google-pubsub: its test secret is only a key, so the token's audience (the URL) is not checked.
+    // `provider_keys` tests that check.
     let signs_url = |signed: &&Signed| signed.provider.scheme.signs_url() && signed.provider.name != "google-pubsub";
     for signed in Signed::every().iter().filter(signs_url) {
         let url = "https://hooks.example.com/api/elsewhere";

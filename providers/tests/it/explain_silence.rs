@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use crate::explain::URL;
 use crate::signed::NOW;
 
-/// Everything that is printed of an explanation.
+/// Returns all `Debug` and `Display` output of an explanation, in lower case.
 fn printed(refused: &Refused<'_>, findings: &[Finding]) -> String {
     let mut text = format!("{refused:?}");
     findings.iter().for_each(|finding| write!(text, "{finding}\n{finding:?}\n").unwrap());
@@ -70,7 +70,8 @@ proptest! {
             prop_assert!(!holds_a_piece(&printed, hidden), "{printed}");
         }
         for (_, value) in headers.iter() {
-            // Long runs of characters are signatures. Short ones are their names.
+            // Treat runs of 20 or more characters as signatures, which must not be printed. Shorter runs are labels
+            // such as `sha256`.
             let runs = value.split(|byte| !byte.is_ascii_alphanumeric() && !b"+/-_".contains(byte));
             for signature in runs.filter(|run| run.len() >= 20) {
                 prop_assert!(!holds_a_piece(&printed, signature), "{printed}");

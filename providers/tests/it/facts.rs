@@ -42,7 +42,7 @@ fn klaviyo_writes_the_time_as_a_date_and_names_its_events() {
     assert!(verify(klaviyo, &request, &secrets, 1_704_391_530 + 600).is_err(), "an old one is refused");
 }
 
-/// BalancePlatformTransferNotification of <https://github.com/Adyen/adyen-openapi>
+/// The payload follows `BalancePlatformTransferNotification` in <https://github.com/Adyen/adyen-openapi>.
 #[test]
 fn updates_of_one_adyen_transfer_are_events_of_their_own_in_their_order() {
     let update = |number: u32| {
@@ -73,8 +73,8 @@ fn shopify_s_webhook_id_tells_copies_and_its_event_id_does_not() {
     assert_ne!(sent("w-1").dedup_key, sent("w-2").dedup_key);
 }
 
-/// Such ids repeat across events, for example when a Postmark message is opened twice, an Instagram message is unsent
-/// or a ticket changes.
+/// These providers' ids identify an object, so several events can share an id. For example, a Postmark message is
+/// opened twice, an Instagram message is unsent or a ticket changes.
 #[test]
 fn where_an_id_names_an_object_the_provider_says_so() {
     let objects = [
@@ -101,7 +101,8 @@ fn where_an_id_names_an_object_the_provider_says_so() {
     }
 }
 
-/// Otherwise, an attacker with one such signature could get any body handled under the signed id.
+/// If the body is not fully signed, a known id with a different body must be a conflict. Otherwise, an attacker could
+/// reuse a captured signature to get any body handled.
 #[test]
 fn where_a_signature_leaves_the_body_open_its_id_names_the_event() {
     for name in ["adyen", "dropbox-sign", "favro", "google-pubsub", "mailgun", "monday"] {
@@ -151,7 +152,8 @@ fn pandadoc_s_id_is_in_a_header() {
     assert_eq!(pandadoc.delivery_id, [hookgate_providers::Locate::Header("x-pandadoc-webhook-event-id")]);
 }
 
-/// Published content has a revision, and a saved draft has a version. Both have the time of the change.
+/// Contentful numbers published content by revision and drafts by version. The time of the change is used to compare
+/// them, because both have it.
 #[test]
 fn a_contentful_entry_that_is_published_is_newer_than_its_draft() {
     let headers = [("x-contentful-signed-headers", "x-contentful-signed-headers,x-contentful-timestamp")];
@@ -244,7 +246,7 @@ fn mandrill_s_test_events_are_never_copies() {
     assert!(!mandrill.is_test_id("7761629d118b4e0c9c1f/send/1580762074"));
 }
 
-/// Each provider's module links to the documentation of this requirement.
+/// These providers require status 200 in the response. Each provider's module links to the documentation that says so.
 #[test]
 fn providers_that_ask_for_200_get_200() {
     for name in [

@@ -1,4 +1,4 @@
-//! Requests that are answered and never stored.
+//! Tests handshakes, the requests with which providers check an endpoint. They get a response but are never stored.
 
 use hookgate_providers::{Headers, Reject, Request, Secret, Unsigned, Verdict, sign, verify};
 

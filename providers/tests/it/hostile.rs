@@ -37,7 +37,7 @@ fn value() -> impl Strategy<Value = Vec<u8>> {
     ]
 }
 
-/// Bodies that get past the first character of a parser.
+/// Generates bodies that resemble JSON or forms, so that parsers do not reject them at the first character.
 fn body() -> impl Strategy<Value = Vec<u8>> {
     let json = r#"[\[\]{}:,"\\u0-9a-f eE.+-]{0,200}"#;
     let keys = r#"(\{"(id|type|data|object|challenge|issue|event)":){0,9}("url_verification"|1e9999|\[\]|"\\ud83d"|null|"")?\}{0,9}"#;

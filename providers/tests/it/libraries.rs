@@ -6,7 +6,7 @@ use hookgate_providers::{Headers, Reject, Request, Secret, verify};
 
 use crate::request::{NOW, event, judge, provider, signed, value};
 
-/// WorkOS' Python library splits at the comma and the space, its Node library at the comma.
+/// WorkOS' Python library splits the signature header at `", "`, while its Node library splits it at `","`.
 #[test]
 fn workos_pairs_are_written_with_a_space_and_read_without_one_too() {
     let (workos, secret, body) = (provider("workos"), Secret::new("w").unwrap(), b"{\"id\":\"event_1\"}");

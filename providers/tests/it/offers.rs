@@ -1,4 +1,4 @@
-//! Values that a handshake carries besides its answer: a secret, a URL to visit, a grant.
+//! Tests handshakes that offer a secret, supply a confirmation URL or ask for permission to send.
 
 use hookgate_providers::{Headers, Reject, Reply, Request, Secret, Verdict, verify};
 

@@ -19,7 +19,7 @@ const RSA: [&str; 2] = [include_str!("../keys/rsa_1.pem"), include_str!("../keys
 const P256: [&str; 2] = [include_str!("../keys/p256_1.pem"), include_str!("../keys/p256_2.pem")];
 const EMAIL: &str = "push@demo.iam.gserviceaccount.com";
 const URL: &str = "https://example.com/in/x";
-/// The key set is the same for all these tests, and reading an RSA key takes a while without optimisation.
+/// The key set that all tests share. It is built once, because parsing an RSA key is slow in unoptimised builds.
 static JWKS: LazyLock<Value> = LazyLock::new(|| json!({"keys": [rsa_jwk(0), p256_jwk(0)]}));
 
 fn der(pem: &str) -> Vec<u8> {
@@ -177,7 +177,8 @@ fn nothing_is_fetched_for_a_request_that_is_refused_anyway() {
     for sent in Sent::every().iter().filter(|sent| sent.provider.name != "ebay") {
         let late = |keys: &Keys| sent.judge_at(std::slice::from_ref(&sent.secret), keys, NOW + 4 * 86_400);
         assert_eq!(late(&none), Err(Reject::KeyNotFetched), "{}", sent.provider.name);
-        // With the key, the request's account can be checked.
+        // Once the key is available, the signature is checked first, so only an authentic request is refused as too
+        // old.
         for (answer, verdict) in
             [(sent.right_answer(), Reject::TimestampTooOld), (sent.wrong_answer(), Reject::SignatureMismatch)]
         {
@@ -342,7 +343,7 @@ fn secrets_that_mean_nothing_are_refused_with_what_to_write() {
     assert!(check("ebay", "verify:0123456789").is_ok());
 }
 
-/// The vectors' certificates are for 2015 to 2043 and 2023 to 2043.
+/// The certificates in the test vectors are valid from 2015 to 2043 and from 2023 to 2043.
 #[test]
 fn a_certificate_counts_only_in_its_time_and_for_its_provider() {
     let vectors = |file| serde_json::from_str::<Value>(file);

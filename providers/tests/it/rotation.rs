@@ -9,9 +9,9 @@ use crate::signed::{ID, NOW, Signed, secret};
 enum Second {
     /// The second signature follows the first, with this separator.
     Joined(&'static str),
-    /// The second signature is taken from this key's value and appended after the given text.
+    /// The second signature is appended as another `key=value` pair. The fields are the separator and the key.
     Pair(&'static str, &'static str),
-    /// The part after its first comma is appended, with a comma between.
+    /// The header is `timestamp,signature`, and the second signature is appended after another comma.
     BehindTime,
     /// The second signature has its own header line.
     Line,
@@ -37,7 +37,7 @@ fn second(scheme: &Scheme) -> Option<Second> {
             (Listing::AlsoIn(other), _) => Some(Second::In(other)),
             _ => None,
         },
-        // Such samples carry only the token.
+        // If the provider's first scheme is a token, its samples carry only that token and no signature.
         Scheme::FirstCarried([Scheme::Token(_), ..]) => None,
         // Samples use the first scheme that can sign them. This is an older scheme if the newer one needs more headers.
         Scheme::FirstCarried(schemes) | Scheme::OnlyCarried(schemes) => schemes.iter().filter_map(second).next_back(),
@@ -54,7 +54,8 @@ fn same_request_under_another_secret(old: &Signed) -> Signed {
     Signed { added: sign(old.provider, &unsigned, &new.secret).unwrap(), ..new }
 }
 
-/// The header with the signature, which alone differs between secrets.
+/// Finds the signature header, which is the only header that differs between the two requests. Returns its name and
+/// both values.
 fn signature(one: &Signed, other: &Signed) -> (String, Vec<u8>, Vec<u8>) {
     let differs =
         |(name, value): &(&str, &[u8])| other.added.iter().any(|(known, now)| known == *name && now != *value);

@@ -42,8 +42,9 @@ impl Signed {
         matches!(self.first_scheme(), Scheme::Signed(signed) if matches!(signed.listing, Listing::Repeated | Listing::Numbered))
     }
 
-    /// Tests try every byte of a provider's first sample, but only some bytes of its other samples, which are signed
-    /// the same way. Public-key signatures take a while without optimisation.
+    /// The step between the byte positions that tests try. It is 1 for a provider's first sample, and larger for its
+    /// other samples, which are signed the same way. It is also larger for public-key signatures, which are slow in
+    /// unoptimised builds.
     pub(crate) fn stride(&self) -> usize {
         let is_first = self.provider.samples.first().is_some_and(|first| first.event == self.sample.event);
         match self.first_scheme() {

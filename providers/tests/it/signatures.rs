@@ -73,7 +73,7 @@ fn a_standard_webhooks_list_may_mix_versions_and_one_match_is_enough() {
 #[test]
 fn an_ed25519_key_signs_what_its_public_key_verifies_and_kinds_are_never_mixed() {
     let standard = provider("standard-webhooks");
-    // RFC 8032, section 7.1, test 1.
+    // This key pair is from RFC 8032, section 7.1, test 1.
     let signing =
         Secret::new("whsk_nWGxne/9WmC6hEr0kuwsxERJxWl7MmkZcDusAxyuf2DXWpgBgrEKt9VL/tPJZAc6DuFy89qmIyWvAhpo9wdRGg==")
             .unwrap();

@@ -1,4 +1,4 @@
-//! Every provider's samples, signed.
+//! Builds signed requests from every provider's sample events, for use in other tests.
 
 use std::sync::LazyLock;
 
@@ -23,7 +23,7 @@ pub(crate) struct Signed {
 }
 
 impl Signed {
-    /// The samples of every provider whose requests can be made with a receiver's secrets.
+    /// Returns signed samples for every provider whose requests the tests can sign.
     pub(crate) fn every() -> &'static [Self] {
         static EVERY: LazyLock<Vec<Signed>> = LazyLock::new(|| {
             let samples =
@@ -78,7 +78,7 @@ impl Signed {
         self.judge(&self.headers, body, std::slice::from_ref(&self.secret), NOW)
     }
 
-    /// The headers with one of them changed; `None` removes it.
+    /// Returns a copy of the headers with `name` set to `value`, or removed if `value` is `None`.
     pub(crate) fn with(&self, name: &str, value: Option<&[u8]>) -> Headers {
         let lines = self.headers.iter().filter_map(|(other, old)| {
             if other == name { value.map(|value| (other, value)) } else { Some((other, old)) }
@@ -113,7 +113,7 @@ pub(crate) fn event(verdict: Result<Verdict, Reject>) -> Option<Event> {
     }
 }
 
-/// Another live secret of a source of this provider.
+/// Generates a test secret in this provider's format from `seed`.
 pub(crate) fn secret(provider: &Provider, seed: &str) -> Secret {
     Secret::new(secret_for(provider, seed).unwrap()).unwrap()
 }

@@ -1,4 +1,4 @@
-//! Changes the signed URL, the method or the secret of a request.
+//! Tests that verification fails if the signed URL, the method or the secret is changed.
 
 use hookgate_providers::scheme::{Part, Scheme};
 use hookgate_providers::{Request, Secret, verify};
@@ -53,7 +53,8 @@ fn any_changed_or_missing_byte_of_a_signed_url_or_method_is_refused() {
     assert!(tried >= 7, "only {tried} samples are of providers that sign the URL");
 }
 
-/// Providers whose requests do not contain the NAME of a NAME:SECRET, each with the reason.
+/// Providers whose secret has the form `NAME:SECRET` but whose requests do not use `NAME`. Each entry gives the
+/// provider and the reason.
 const NAMES_UNUSED: &[(&str, &str)] = &[];
 
 #[test]

@@ -32,7 +32,7 @@ impl Tries {
     }
 }
 
-/// The most used providers, and others that change something.
+/// The retry cases. They cover the most popular providers, plus those that change part of a request when they retry.
 const TRIES: &[Tries] = &[
     same("adyen", "AUTHORISATION"),
     same("asana", "task.changed"),
@@ -96,7 +96,8 @@ const TRIES: &[Tries] = &[
     same("zoom", "meeting.ended"),
 ];
 
-/// The event of the first (0) or second (1) try. The second one is ten minutes later.
+/// Builds and verifies the original request (`number` 0) or its retry ten minutes later (`number` 1), and returns the
+/// event.
 fn event(tries: &Tries, number: usize) -> Event {
     let provider: &Provider = find(tries.provider).unwrap();
     let sample = provider.sample(tries.event).unwrap_or_else(|| panic!("{} {}", tries.provider, tries.event));
@@ -114,8 +115,8 @@ fn event(tries: &Tries, number: usize) -> Event {
     let secret = Secret::new(text.as_str()).unwrap();
     let query: String = form_urlencoded::byte_serialize(text.as_bytes()).collect();
     let url = format!("https://hooks.example.com/in/source?token={query}");
-    // Some senders of Standard Webhooks make a new id for each attempt. For senders that keep it, it is the delivery
-    // id.
+    // Some Standard Webhooks senders generate a new `webhook-id` for each attempt, and keep the stable id in the body.
+    // Simulate that for the retry.
     let id =
         if provider.delivery_id.first() == Some(&Locate::Json("/metadata/uuid")) { [ID, "new"][number] } else { ID };
     let unsigned = Unsigned { method: "POST", url: &url, headers: &headers, body: body.as_bytes(), id, now };
@@ -137,7 +138,8 @@ fn a_retry_is_a_copy_whatever_its_provider_changes() {
     }
 }
 
-/// Mailgun signs inside the body, so its requests are made here. The last retry comes after eight hours, signed as the first try.
+/// Mailgun's signature is inside the body, so this test builds the requests itself. Mailgun's last retry comes after
+/// eight hours and reuses the original signature.
 #[test]
 fn a_retry_of_mailgun_is_a_copy() {
     let mailgun = find("mailgun").unwrap();
@@ -159,7 +161,7 @@ fn a_retry_of_mailgun_is_a_copy() {
     assert_eq!((first.dedup_key, first.fingerprint), (again.dedup_key, again.fingerprint));
 }
 
-/// Braintree signs inside the form, so its requests are made here.
+/// Braintree's signature is inside the form body, so this test builds the requests itself instead of calling `sign`.
 #[test]
 fn a_retry_of_braintree_with_the_same_notification_is_a_copy() {
     let braintree = find("braintree").unwrap();

@@ -1,4 +1,4 @@
-//! Vectors whose verdicts come from implementations independent of this one.
+//! Runs signature test vectors whose expected results come from independent implementations.
 
 use std::path::Path;
 
@@ -16,8 +16,8 @@ fn every_vector_of_ours_gives_its_stated_verdict() {
     assert!(outcome.is_clean(), "{outcome}\n{}", outcome.differing.join("\n"));
 }
 
-/// Vectors from providers' documentation may not be copied into this repository. They run only where they are
-/// available.
+/// We are not permitted to copy the test vectors from providers' documentation into this repository. They are read from
+/// an external directory, if it exists.
 #[test]
 fn every_published_vector_of_a_known_provider_gives_its_stated_verdict() {
     let published = std::env::var_os("HOOKGATE_PUBLISHED_VECTORS")
