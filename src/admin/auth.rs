@@ -18,13 +18,13 @@ use crate::config::TokenHash;
 /// The role of a token's holder. Each role includes the ones before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Role {
-    /// May read.
+    /// Has read-only access.
     Read,
-    /// May also run the jobs of pull handlers.
+    /// Can read, and can run the jobs of pull handlers.
     Work,
-    /// May also change things: replay, pause, cancel, retire, pair.
+    /// Has the rights of `Work`, and can make changes such as replaying, pausing, cancelling, retiring and pairing.
     Operate,
-    /// May also erase content and release legal holds.
+    /// Has the rights of `Operate`, and can erase content and release legal holds.
     Admin,
 }
 
@@ -56,7 +56,8 @@ pub struct OperatorToken {
 pub(super) struct Caller {
     pub(super) name: Arc<str>,
     pub(super) role: Role,
-    /// The CSRF token of the caller's session, or `None` if the caller sent a token, or needs none.
+    /// The CSRF token of the caller's browser session. `None` if the caller used a bearer token or if authentication is
+    /// disabled.
     pub(super) csrf: Option<String>,
 }
 

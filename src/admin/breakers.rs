@@ -71,7 +71,7 @@ pub(super) struct Answer {
     breakers: BTreeSet<String>,
 }
 
-/// Opens a breaker for a while: its destination gets no calls.
+/// Opens a circuit breaker, which stops calls to its destination for the requested duration.
 pub(super) async fn open(
     State(operator): State<Arc<Operator>>,
     caller: MayOperate,

@@ -10,7 +10,7 @@ pub(super) fn is_confirmed(expected: i64, count: Option<i64>) -> bool {
     count.is_some_and(|count| count.abs_diff(expected) <= expected.unsigned_abs() / 10)
 }
 
-/// Refuses an action on `jobs` jobs if the operator expects a different number.
+/// Refuses a bulk action unless the operator's `count` is within 10% of `jobs`, the number of affected jobs.
 pub(super) fn confirm_jobs(jobs: i64, count: i64) -> Result<(), ApiError> {
     if is_confirmed(jobs, Some(count)) {
         return Ok(());

@@ -24,7 +24,7 @@ const BATCH: i64 = 200;
 /// The most bytes of bodies that are read at once. A larger body is read alone.
 const BYTES: i64 = 8 << 20;
 
-/// The value to find.
+/// A search condition on a delivery's JSON body: a pointer and, optionally, the value that it must have.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Wanted {
     pointer: String,
@@ -33,7 +33,8 @@ pub(super) struct Wanted {
 }
 
 impl Wanted {
-    /// Reads `pointer` and `equals`. Requires a start time, or the search would read every stored body.
+    /// Parses the query parameters `pointer` and `equals`. A start time is also required, so that the search does not
+    /// read every stored body.
     pub(super) fn of(parameters: &Parameters) -> Result<Option<Self>, ApiError> {
         let invalid = |text: &str| Err(ApiError::Invalid(text.to_owned()));
         let equals = parameters.get("equals").map(str::to_owned);
@@ -113,7 +114,8 @@ pub(super) async fn page(
             let wanted = Arc::clone(&wanted);
             let matching =
                 move || stored.iter().filter(|stored| wanted(stored)).map(|stored| stored.id).collect::<Vec<_>>();
-            // Parsing megabytes would delay the requests that the same thread serves.
+            // Use a blocking thread, because parsing megabytes of JSON would delay other requests on this runtime
+            // thread.
             let matching = tokio::task::spawn_blocking(matching).await.unwrap_or_default();
             for summary in batch {
                 range.below = summary.id;

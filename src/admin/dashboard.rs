@@ -10,7 +10,7 @@ use sha2::{Digest, Sha256};
 
 use super::error::ApiError;
 
-/// Lists the files by their paths below `dashboard/`.
+/// Embeds the given files in the binary as `(path, contents)` pairs. Paths are relative to `dashboard/`.
 macro_rules! files {
     ($($path:literal)*) => {
         &[$(($path, include_bytes!(concat!("../../dashboard/", $path)).as_slice())),*]

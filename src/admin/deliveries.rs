@@ -41,7 +41,7 @@ pub(super) const EXAMINED: i64 = 5_000;
 const EXAMINED_BODIES: i64 = 1_000;
 /// How many bytes of a body the preview shows.
 const PREVIEW: usize = 64 * 1024;
-/// Larger bodies are not checked for JSON.
+/// The size limit for checking whether a body is valid JSON. Larger bodies are not parsed.
 const EXAMINED_BYTES: usize = 1024 * 1024;
 /// The maximum number of rows of each kind (jobs, attempts, …) in a delivery's details.
 pub(super) const ROWS: i64 = 1_000;
@@ -69,7 +69,7 @@ pub(super) async fn list(
 ) -> Result<Json<Page<Summary>>, ApiError> {
     let mut filter = Filter {
         source: parameters.get("source").map(str::to_owned),
-        // As in a handler's pattern, `*` alone matches every event, also one without a type.
+        // `*` alone needs no filter. As in a handler's pattern, it matches all events, including those without a type.
         event: parameters.get("event").filter(|pattern| *pattern != "*").map(like),
         state: parameters.word("state")?,
         retrying: parameters.word("retrying")?.map(|word| word == "true"),
@@ -103,8 +103,8 @@ pub(super) async fn list(
             let found = search::among(&mut reading, &ids, range, &filter, limit + 1).await?;
             return Ok(Json(cut(found, limit, None)));
         }
-        // No receipt has this id, perhaps because it is not used for deduplication. Search the ids stored with the
-        // deliveries instead.
+        // The id was not found in the deduplication records (receipts), perhaps because it is not a dedup key. Fall
+        // back to searching the deliveries themselves.
         (filter.provider_id, filter.search) = (parameters.get("id").map(str::to_owned), text.map(str::to_owned));
     }
     Ok(Json(page(&mut reading, range, &filter, limit).await?))
@@ -121,7 +121,7 @@ pub(super) async fn conflicts(
     Ok(Json(page(&mut reading, range, &filter, limit).await?))
 }
 
-/// The deliveries between `after` and `before` that earlier pages have not shown.
+/// Returns the range of delivery ids to search: between `after` and `before`, excluding earlier pages.
 fn range(parameters: &Parameters) -> Result<Range, ApiError> {
     let mut range = Range {
         from: parameters.bound("after")?.unwrap_or(Uuid::nil()),
@@ -250,14 +250,15 @@ pub(super) fn body_shown(body: &[u8], content_type: Option<String>, provider: &s
     let coding = Coding::of(headers).unwrap_or(Coding::Identity);
     let mut shown = coding.decode_beginning(body, PREVIEW + 1);
     if shown.is_empty() {
-        // The body is damaged, or is not compressed as its header says.
+        // Decompression failed, because the body is corrupt or its `Content-Encoding` is wrong. Show the raw bytes
+        // instead.
         shown = Coding::Identity.decode_beginning(body, PREVIEW + 1);
     }
     let truncated = shown.len() > PREVIEW;
     let shown = &shown[..shown.len().min(PREVIEW)];
     let (encoding, preview) = match std::str::from_utf8(shown) {
         Ok(text) => ("utf-8", text.to_owned()),
-        // The preview was cut within a character.
+        // Truncation split a multi-byte UTF-8 character, so drop the incomplete character.
         Err(e) if truncated && e.error_len().is_none() => {
             ("utf-8", String::from_utf8_lossy(&shown[..e.valid_up_to()]).into_owned())
         }

@@ -1,4 +1,4 @@
-//! `/deliveries/{id}/jobs` and `/attempts`.
+//! `/deliveries/{id}/jobs` and `/deliveries/{id}/attempts`: list a delivery's jobs and their attempts.
 
 use std::sync::Arc;
 
@@ -35,7 +35,7 @@ pub(super) async fn attempts(
     Ok(Json(Page { items, next: None }))
 }
 
-/// Distinguishes a delivery without jobs from a delivery that does not exist.
+/// Returns a 404 error if the delivery does not exist, so that clients can tell this case from an empty list of jobs.
 pub(super) async fn must_exist(conn: &mut PgConnection, id: Uuid) -> Result<(), ApiError> {
     if search::exists(conn, id).await? { Ok(()) } else { Err(NO_DELIVERY) }
 }

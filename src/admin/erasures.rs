@@ -54,7 +54,7 @@ impl Asking for Asked {
 /// The answer to a request for an erasure.
 #[derive(Debug)]
 pub(super) enum Started {
-    /// The deliveries were only counted.
+    /// The request was a dry run (`plan`), so the deliveries were counted but not erased.
     Planned(erase::Plan),
     /// An identical erasure is already running, so no new one was started.
     Same(Erasure),
@@ -88,7 +88,7 @@ pub(super) async fn start(
     let (reason, unfinished) = (reason(asked.reason.as_deref())?, asked.unfinished);
     let request = json!({ "filter": asked.filter, "unfinished": unfinished });
     let mut reading = operator.read().await?;
-    // Deliveries that arrive after the start are not included.
+    // The erasure covers only deliveries that have arrived by now.
     let moment = now(&mut reading).await?.checked_add_signed(TimeDelta::milliseconds(1)).unwrap_or_default();
     let scope = scope(&mut reading, &asked.filter, first_id_at(moment)).await?;
     if !asked.plan
@@ -115,7 +115,8 @@ pub(super) async fn start(
     Ok(Started::New(erase::start(&operator.pool, &scope, &new).await?))
 }
 
-/// Reads the filter of an erasure or a legal hold. The scope covers only deliveries before `end`.
+/// Converts the filter of an erasure or a legal hold to a `Scope`, which includes only deliveries with an id below
+/// `end`.
 pub(super) async fn scope(conn: &mut PgConnection, filter: &Filter, end: Uuid) -> Result<Scope, ApiError> {
     let invalid = |text: &str| Err(ApiError::Invalid(text.to_owned()));
     if *filter == Filter::default() {

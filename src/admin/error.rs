@@ -67,7 +67,7 @@ enum Kind {
     /// The delivery's content was erased.
     #[serde(rename = "urn:hookgate:problem:erased")]
     Erased,
-    /// The path takes other methods: see `Allow`.
+    /// The path does not support this HTTP method. The `Allow` header lists the supported methods.
     #[serde(rename = "urn:hookgate:problem:method-not-allowed")]
     MethodNotAllowed,
     /// A parameter, cursor, id or member of the body is wrong; `detail` names it.
@@ -97,7 +97,7 @@ enum Kind {
 }
 
 impl Kind {
-    /// The name without its namespace, for the log.
+    /// Returns the problem type without the `urn:hookgate:problem:` prefix, for logging.
     fn name(self) -> String {
         let name = serde_json::to_value(self).unwrap_or_default();
         name.as_str().and_then(|name| name.rsplit(':').next()).unwrap_or_default().to_owned()
@@ -306,7 +306,8 @@ fn is_timeout(error: &sqlx::Error) -> bool {
     Refusal::of(error) == Some(Refusal::Canceled)
 }
 
-/// Whether a retry can't help, because the server refused our SQL or returned an unexpected result.
+/// Whether the error indicates a bug in hookgate: Postgres refused the SQL or returned an unexpected result. Retrying
+/// such an error can't help.
 fn is_our_mistake(error: &sqlx::Error) -> bool {
     use sqlx::Error::{ColumnDecode, ColumnNotFound, Decode, Encode, RowNotFound};
     matches!(error, ColumnDecode { .. } | ColumnNotFound(_) | Decode(_) | Encode(_) | RowNotFound)

@@ -1,4 +1,4 @@
-//! Facts about a source's provider that operators need, under the names that `hookgate providers show --json` uses.
+//! Information about a source's provider, for operators. The field names match `hookgate providers show --json`.
 
 use hookgate_providers::Provider;
 use schemars::JsonSchema;
@@ -8,14 +8,14 @@ use serde::Serialize;
 #[schemars(rename = "ProviderFacts")]
 pub(super) struct Facts {
     title: &'static str,
-    /// The provider's own page about its webhooks.
+    /// The URL of the provider's webhook documentation.
     docs: &'static str,
     /// How long the provider waits for the answer.
     ack_deadline_seconds: u64,
     resends_automatically: bool,
     /// How long after the first try the provider may still send an event again.
     retry_horizon_seconds: u64,
-    /// The events that `hookgate send` can make.
+    /// The names of the sample events that are available to `hookgate send`.
     samples: Vec<&'static str>,
     /// Notes on this provider's unusual behaviour.
     quirks: &'static str,

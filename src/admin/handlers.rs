@@ -19,10 +19,11 @@ use crate::steer::{self, Chosen, Redriven, Retired};
 #[serde(deny_unknown_fields)]
 #[schemars(rename = "RetireRequest")]
 pub(super) struct Retiring {
-    /// Retire the handler even if it may still have to undo durable steps of jobs.
+    /// Retire the handler even if it may still be needed to undo external calls (durable steps) that jobs have made.
     #[serde(default)]
     force: bool,
-    /// The number of jobs that you expect. If it is off by more than a tenth, nothing changes and the status is 409.
+    /// The number of jobs that you expect to be affected. If it is wrong by more than 10%, the request fails with 409
+    /// and changes nothing.
     count: Option<i64>,
 }
 
@@ -39,7 +40,7 @@ pub(super) struct Retirement {
     cancelled: i64,
     /// The number of running jobs. They are not cancelled.
     running: i64,
-    /// Whether jobs are left, so that the client should repeat the request.
+    /// Whether more jobs remain to be cancelled. If true, repeat the request.
     more: bool,
 }
 
@@ -63,10 +64,11 @@ pub(super) async fn retire(
 pub(super) struct Asked {
     /// The handler that takes the jobs over.
     to: String,
-    /// Only count the jobs.
+    /// Count the jobs without moving them.
     #[serde(default)]
     dry_run: bool,
-    /// The number of jobs that you expect. If it is off by more than a tenth, nothing changes and the status is 409.
+    /// The number of jobs that you expect to be affected. If it is wrong by more than 10%, the request fails with 409
+    /// and changes nothing.
     count: Option<i64>,
 }
 
@@ -88,7 +90,7 @@ pub(super) struct Handover {
     left: i64,
     /// The number of the old handler's jobs that are running. These jobs are not moved.
     running: i64,
-    /// Whether jobs are left, so that the client should repeat the request.
+    /// Whether more jobs remain to be moved. If true, repeat the request.
     more: bool,
 }
 

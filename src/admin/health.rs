@@ -1,4 +1,4 @@
-//! `/`, `/healthz`, `/readyz`, `/metrics`.
+//! Serves the index page (`/`), the health probes (`/healthz`, `/readyz`) and `/metrics`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use crate::receive::intake::Look;
 use crate::store::{partitions, session, workers};
 use crate::telemetry::outage;
 
-/// How long readiness waits for the database in total. A probe that fails is more useful than one that hangs.
+/// The total timeout for the database queries of a readiness check. It makes the probe fail instead of hanging.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 /// The text of `/`, with one line for each route.

@@ -1,4 +1,4 @@
-//! `/held`: jobs that wait for a person. `crate::steer::held` carries out the decisions.
+//! `/held`: jobs that wait for a person to approve or reject them. `crate::steer::held` applies the decisions.
 
 use std::sync::Arc;
 

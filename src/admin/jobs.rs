@@ -78,7 +78,7 @@ async fn filter(conn: &mut PgConnection, parameters: &Parameters) -> Result<Filt
     Ok(filter)
 }
 
-/// The jobs to cancel: those of a delivery, or the queued jobs of a handler, a source, or a handler on a source.
+/// Selects the jobs to cancel: either the jobs of one delivery, or queued jobs filtered by handler, source or both.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[schemars(rename = "CancelRequest")]
@@ -94,10 +94,11 @@ pub(super) struct Asked {
     /// Cancel running jobs, too. Their results are refused, and their writes through `cx.tx()` are rolled back.
     #[serde(default)]
     running: bool,
-    /// Only count the jobs.
+    /// Count the jobs without cancelling them.
     #[serde(default)]
     dry_run: bool,
-    /// The number of jobs that you expect. If it is off by more than a tenth, nothing changes and the status is 409.
+    /// The number of jobs that you expect to cancel. If it is wrong by more than 10%, the request fails with 409 and
+    /// changes nothing.
     count: Option<i64>,
     /// The reason to store with each job, at most 500 characters.
     reason: Option<String>,
@@ -115,7 +116,7 @@ pub(super) struct Answer {
     cancelled: i64,
     /// The number of running jobs that were not cancelled.
     running: i64,
-    /// Whether jobs are left, so that the client should repeat the request.
+    /// Whether more jobs remain to be cancelled. If true, repeat the request.
     more: bool,
 }
 
@@ -135,7 +136,7 @@ pub(super) async fn cancel(
     }
     let Cancelled { cancelled, running, more } =
         steer::cancel(&operator.pool, &chosen, reason, &caller.name, dry_run).await?;
-    // A lane whose first job was cancelled may continue at once.
+    // Wake the workers, because cancelling the first job of a lane may unblock the next job.
     (operator.work_queued)();
     Ok(Json(Answer { dry_run, cancelled, running, more }))
 }

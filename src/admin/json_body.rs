@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 use super::error::ApiError;
 use super::openapi::{Description, Reads};
 
-/// A type that a request's body is read as.
+/// A type that can be parsed from the JSON body of an API request.
 pub(super) trait Asking: DeserializeOwned + JsonSchema {
     /// An example of a valid body, shown in errors and in `/openapi.json`.
     const EXAMPLE: &'static str;

@@ -32,7 +32,7 @@ const NO_LANE: &str = "there is no such lane; idle lanes are deleted after a whi
 #[derive(Debug, Serialize, JsonSchema)]
 #[schemars(rename = "Lane")]
 pub(super) struct Shown {
-    /// 32 hexadecimal digits. It stays the same for the same handler, source and key.
+    /// The lane's id, as 32 hexadecimal digits. The same handler, source and ordering key always give the same id.
     id: String,
     /// The ordering key.
     key: String,
@@ -42,21 +42,22 @@ pub(super) struct Shown {
     /// The state is `idle`, `ready`, `blocked` (the first job failed and waits for a retry), `claimed` (by a worker),
     /// `halted` (stopped by a failure) or `paused`.
     state: String,
-    /// The lane is claimed, and will be paused when its running job ends.
+    /// Whether a pause is pending. The lane will be paused when its running job ends.
     pausing: bool,
-    /// The number of its unfinished jobs.
+    /// The number of unfinished jobs in the lane.
     pending: i32,
     /// If the lane is ready, the time from which a worker may claim it.
     due: Stamp,
     /// The version of the newest handled event, if the handler keeps track of versions.
     version: Option<i64>,
-    /// The job that is running or next.
+    /// The lane's first unfinished job, which is running or will run next.
     head: Option<Head>,
-    /// The number of its dead jobs.
+    /// The number of jobs from this lane that failed permanently (dead jobs).
     gaps: i64,
     /// The number of failed jobs that were taken out of the lane and are retried out of order.
     outside: i64,
-    /// With `order = "latest"`: the id of a delivery that is newer than `version` but whose job is dead.
+    /// The id of a delivery that is newer than `version`, but was not applied because its job is dead. Only set with
+    /// `order = "latest"`.
     unapplied: Option<Uuid>,
 }
 
@@ -73,7 +74,7 @@ struct Head {
     failing_since: Option<Stamp>,
     /// How long the job has blocked the lane.
     blocked_seconds: Option<f64>,
-    /// The error of its last attempt.
+    /// The error from the job's last attempt.
     error: Option<String>,
 }
 
@@ -160,11 +161,11 @@ async fn read(operator: &Operator, lane: &LaneKey) -> Result<Shown, ApiError> {
     row.map(Shown::from).ok_or(ApiError::NotFound(NO_LANE))
 }
 
-/// The lane after the operator's action, and how many jobs left it.
+/// The state of a lane after an operator's action, and the number of jobs that the action removed from it.
 #[derive(Debug, Serialize, JsonSchema)]
 #[schemars(rename = "LaneChange")]
 pub(super) struct Done {
-    /// The number of jobs that left the lane.
+    /// The number of jobs that the action removed from the lane.
     left: i64,
     lane: Shown,
 }
@@ -172,8 +173,8 @@ pub(super) struct Done {
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct LaneRequest {
-    /// The number of jobs that you expect in the lane. If it is off by more than a tenth, nothing changes and the
-    /// status is 409.
+    /// The number of jobs that you expect in the lane. If it is wrong by more than 10%, the request fails with 409 and
+    /// changes nothing.
     count: Option<i64>,
 }
 

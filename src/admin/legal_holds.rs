@@ -1,5 +1,5 @@
-//! `/legal-holds`: protects deliveries from retention and erasures. `steer/legal_holds.rs` does the work and writes the
-//! audit lines.
+//! `/legal-holds`: protects deliveries from expiry and erasure. `steer/legal_holds.rs` applies the holds and writes the
+//! audit entries.
 
 use std::sync::Arc;
 

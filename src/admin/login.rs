@@ -113,8 +113,8 @@ impl Answers for LoggedOut {
     }
 }
 
-/// Builds the session cookie, marked `Secure` if the page was loaded over TLS. The browser reports the page's scheme;
-/// hookgate itself sees only plain HTTP from its proxy.
+/// Builds the session cookie, marked `Secure` if the page was loaded over TLS. The scheme is taken from the `Origin`
+/// header, because behind a proxy hookgate sees only plain HTTP.
 fn cookie(value: &str, age: Duration, headers: &HeaderMap) -> Result<HeaderValue, ApiError> {
     let over_tls = headers.get(header::ORIGIN).is_some_and(|origin| origin.as_bytes().starts_with(b"https://"));
     let secure = if over_tls { "; Secure" } else { "" };

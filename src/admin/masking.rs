@@ -47,7 +47,7 @@ pub(super) fn target(target: &str, provider: Option<&Provider>) -> String {
     let shown: Vec<String> = query
         .split('&')
         .map(|pair| match pair.split_once('=') {
-            // An escaped name could hide that the parameter is sensitive.
+            // Also mask parameters with a percent-encoded name, because the encoding could disguise a sensitive name.
             Some((name, _)) if is_sensitive(name) || name.contains('%') || vouches(name) => format!("{name}={MASK}"),
             _ => pair.to_owned(),
         })
@@ -97,7 +97,7 @@ mod tests {
             let shown = match token.at {
                 Locate::Header(name) => header(name, b"s3cr3t", Some(provider)).value,
                 Locate::Query(name) => Some(target(&format!("/in/a?{name}=s3cr3t"), Some(provider))),
-                // The token is in the body, and the payload is not masked.
+                // Skip providers that send their token in the body, because bodies are not masked.
                 _ => continue,
             };
             assert!(shown.is_some_and(|shown| !shown.contains("s3cr3t")), "{}", provider.name);

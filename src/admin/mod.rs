@@ -91,7 +91,7 @@ const LARGEST_BODY: usize = 64 * 1024;
 pub struct Operator {
     /// The listener's own small pool, so that the dashboard and ingest never wait for each other's connections.
     pub pool: PgPool,
-    /// Limits how many of the API's reads use the pool at once.
+    /// Limits how many read requests can use the connection pool at once.
     pub searches: Searches,
     /// The accepted tokens, and the sources and forwards that this process is configured with.
     pub settings: Arc<ArcSwap<Settings>>,
@@ -107,13 +107,14 @@ pub struct Operator {
     pub recording: Arc<Recording>,
     /// How long a worker may go without a heartbeat.
     pub lease: Duration,
-    /// Whether readiness needs a live worker.
+    /// Whether `/readyz` should fail if no worker is alive.
     pub expects_worker: bool,
     /// Computes a receipt's key from a provider's dedup key, as ingest does.
     pub receipt_key: fn(&str) -> [u8; 16],
     /// The keys that decrypt stored payloads.
     pub data_keys: Arc<DataKeys>,
-    /// Called when an operator queued, paused or freed work, so that the change does not wait for a worker's next poll.
+    /// Wakes the workers after an operator has queued, paused or unblocked jobs, so that the change takes effect before
+    /// their next poll.
     pub work_queued: Box<dyn Fn() + Send + Sync>,
     /// This process's worker, which claims jobs on behalf of external (pull) workers.
     pub pulls: Pulls,
@@ -136,7 +137,8 @@ impl std::fmt::Debug for Operator {
     }
 }
 
-/// The operator listener. `route_table.rs` has its routes; only the pages for browsers are added here.
+/// Builds the router of the operator listener. API routes come from `route_table.rs`; only the browser pages are added
+/// here.
 pub fn router(operator: Arc<Operator>) -> Router {
     let index = health::index(&routes::index(&route_table::all()));
     let api = route_table::api().router.fallback(unknown_path).method_not_allowed_fallback(wrong_method);
@@ -156,7 +158,8 @@ pub fn router(operator: Arc<Operator>) -> Router {
         .layer(from_fn_with_state(operator.clone(), auth::refuse_other_sites))
         .layer(map_response(add_security_headers))
         .layer(
-            // This layer only makes the span, because hookgate logs and counts requests itself.
+            // Use `TraceLayer` only to create the tracing span. Its callbacks are disabled because hookgate logs and
+            // counts requests itself.
             TraceLayer::new_for_http().make_span_with(span).on_request(()).on_response(()).on_eos(()).on_failure(()),
         )
         .layer(CompressionLayer::new())
@@ -165,15 +168,17 @@ pub fn router(operator: Arc<Operator>) -> Router {
         .with_state(operator)
 }
 
-/// Responds with the list of API paths. Browsers get the dashboard at the same URL, so caches must keep the two apart.
+/// Responds with the list of API paths. `Vary: Accept` is needed because browsers get the dashboard at the same URL.
 fn listed(index: &str) -> Response {
     ([(header::VARY, "accept")], index.to_owned()).into_response()
 }
 
-/// The span of a request, so that log lines name its route. The path is left out, because it may hold a sender's text.
+/// Creates a request's tracing span. It records the route pattern instead of the actual path, which may contain
+/// untrusted text.
 fn span(request: &Request) -> Span {
     let route = request.extensions().get::<MatchedPath>().map_or("none", MatchedPath::as_str);
-    // A caller or its proxy may choose the id. Only a UUID is logged, so that no other text gets into the log.
+    // The request id may come from the client or a proxy. Log it only if it is a UUID, to keep arbitrary text out of
+    // the log.
     let id = request
         .extensions()
         .get::<RequestId>()

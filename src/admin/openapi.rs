@@ -19,13 +19,13 @@ use super::{login, request_keys, route_table};
 
 pub(super) use typed::{Accepted, Answers, Created, Reads, Typed};
 
-/// The description of this release's operator API.
+/// Returns the OpenAPI document of the operator API.
 pub fn openapi() -> &'static Value {
     static DOCUMENT: LazyLock<Value> = LazyLock::new(|| document(&route_table::all()));
     &DOCUMENT
 }
 
-/// The description as a file: `GET /openapi.json`.
+/// The response to `GET /openapi.json`.
 #[derive(Debug)]
 pub(super) struct File;
 
@@ -200,7 +200,7 @@ fn operation(route: &Route, schemas: &mut Schemas) -> Value {
         .zip(segments)
         .map(|(name, schema)| json!({"name": name, "in": "path", "required": true, "schema": schema}));
     let in_query = route.parameters.iter().map(|parameter| {
-        // An empty value counts as none, because forms send their empty fields too.
+        // Allow empty values, because HTML forms also submit empty fields. The API treats them as absent.
         json!({
             "name": parameter.name, "in": "query", "description": parameter.says, "schema": parameter.schema(),
             "allowEmptyValue": true,
@@ -229,7 +229,7 @@ fn operation(route: &Route, schemas: &mut Schemas) -> Value {
 
 /// The error statuses that a route can return.
 fn problems(route: &Route, may_fail: bool) -> Vec<StatusCode> {
-    // Without tokens, requests of other sites are refused on every path.
+    // Every route can return 403, because cross-site requests are refused when no tokens are configured.
     let mut statuses = vec![StatusCode::FORBIDDEN];
     if route.role.is_some() {
         statuses.push(StatusCode::UNAUTHORIZED);
@@ -246,7 +246,7 @@ fn problems(route: &Route, may_fail: bool) -> Vec<StatusCode> {
             statuses.extend([StatusCode::CONFLICT, StatusCode::PAYLOAD_TOO_LARGE]);
         }
     }
-    // The body was erased.
+    // This route returns 410 if the delivery's body was erased.
     if route.path.ends_with("/deliveries/{id}/body") {
         statuses.extend([StatusCode::GONE]);
     }

@@ -28,7 +28,7 @@ pub(super) struct Parameter {
 enum Form {
     Text,
     Words(&'static [&'static str]),
-    /// A time or a delivery id.
+    /// The start or end of a range of deliveries, given as a time or a delivery id.
     Bound,
     Time,
     Limit,
@@ -52,7 +52,7 @@ impl Parameter {
         Self { name, says, form: Form::Words(words) }
     }
 
-    /// A time or a delivery id.
+    /// Declares a parameter for the start or end of a range of deliveries. Its value is a time or a delivery id.
     pub(super) const fn bound(name: &'static str, says: &'static str) -> Self {
         Self { name, says, form: Form::Bound }
     }
@@ -61,7 +61,7 @@ impl Parameter {
         Self { name, says, form: Form::Time }
     }
 
-    /// The JSON schema of its value.
+    /// Returns the JSON schema of the parameter's value.
     pub(super) fn schema(&self) -> Value {
         match self.form {
             Form::Text => json!({"type": "string"}),
@@ -89,7 +89,7 @@ impl<S: Sync> FromRequestParts<S> for Parameters {
 }
 
 impl Parameters {
-    /// The parameters of the request, if all are among `known`.
+    /// Parses the query string. A parameter that is repeated or not in `known` is an error.
     pub(super) fn of(uri: &Uri, known: &'static [Parameter]) -> Result<Self, ApiError> {
         let Query(given) = Query::<Vec<(String, String)>>::try_from_uri(uri)
             .map_err(|_| ApiError::Invalid("the query string is not of the form name=value&…".to_owned()))?;
@@ -153,7 +153,7 @@ impl Parameters {
         self.get(name).map(|text| moment(text).ok_or_else(wrong)).transpose()
     }
 
-    /// The value of a parameter that is a [`bound`].
+    /// Parses the parameter, a time or a delivery id, as one end of an id range. See [`bound`].
     pub(super) fn bound(&self, name: &str) -> Result<Option<Uuid>, ApiError> {
         self.get(name).map(|text| bound(name, text)).transpose()
     }

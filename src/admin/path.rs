@@ -1,4 +1,4 @@
-//! Values in the path, such as a delivery's id.
+//! Extracts typed parameters, such as a delivery id, from the URL path.
 
 use axum::extract::{FromRequestParts, RawPathParams};
 use http::request::Parts;
@@ -7,9 +7,9 @@ use serde_json::{Value, json};
 use super::error::ApiError;
 use super::openapi::{Description, Reads};
 
-/// A value in the path.
+/// A type that can be parsed from one segment of a URL path.
 pub(super) trait Segment: Sized {
-    /// The JSON schema of its text.
+    /// Returns the JSON schema that describes this path parameter in the OpenAPI document.
     fn schema() -> Value;
     /// Parses the segment. The error describes the expected format.
     fn read(text: &str) -> Result<Self, ApiError>;

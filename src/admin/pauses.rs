@@ -1,5 +1,5 @@
-//! `/pauses`, `/pause`, `/resume`: pausing stops handlers, not ingest. `crate::steer` does the work and writes the
-//! audit line.
+//! `/pauses`, `/pause` and `/resume`. A pause stops handlers from running, but webhooks are still received.
+//! `crate::steer` applies the change and writes the audit entry.
 
 use std::sync::Arc;
 
@@ -40,7 +40,7 @@ impl Asking for Asked {
 #[derive(Debug, Serialize, JsonSchema)]
 #[schemars(rename = "PauseChange")]
 pub(super) struct Answer {
-    /// Whether the request changed the state of this scope.
+    /// Whether the request changed anything. False if the scope was already in the requested state.
     changed: bool,
     /// All pauses in force after the request.
     pauses: Vec<PauseRow>,

@@ -32,7 +32,7 @@ use crate::store::search::Stamp;
 const MOST: usize = 100;
 /// The longest time that a claim waits for a job.
 const LONGEST_WAIT: Duration = Duration::from_secs(60);
-/// The longest time by which a lease is extended at once.
+/// The maximum duration by which a single request can extend a lease.
 const LONGEST_LEASE: Duration = Duration::from_secs(86_400);
 /// The longest id of a claim, in bytes.
 const LONGEST_ID: usize = 200;
@@ -59,7 +59,7 @@ fn one() -> usize {
 #[derive(Serialize, JsonSchema)]
 #[schemars(rename = "ClaimedJobs")]
 pub(super) struct Claimed {
-    /// The end of the lease. Null if there are no jobs.
+    /// When the lease on the claimed jobs expires. Null if no jobs were claimed.
     until: Option<Stamp>,
     jobs: Vec<Job>,
 }
