@@ -28,7 +28,7 @@ use crate::store::search::deliveries::Range;
 use crate::store::search::refusals::{self as search, Filter, Summary};
 use crate::store::{refusals as store, registry};
 
-/// The most requests that one call releases.
+/// The maximum number of quarantined requests that one API call releases.
 const MOST: usize = 500;
 
 pub(super) const SEARCH: &[Parameter] =
@@ -142,7 +142,7 @@ pub(super) struct Asked {
     filter: Wanted,
     /// The number of requests that you expect to release, accurate to within 10%. Required if more than 1,000 match.
     count: Option<i64>,
-    /// The `next` of the previous answer.
+    /// To continue an earlier call, pass the `next` value from its response.
     cursor: Option<String>,
 }
 
@@ -183,7 +183,7 @@ impl Asked {
     }
 }
 
-/// The results of one call.
+/// The results of one call to release quarantined requests.
 #[derive(Debug, Serialize, JsonSchema)]
 #[schemars(rename = "Released")]
 pub(super) struct Done {

@@ -1,4 +1,4 @@
-//! Reads for the API. All of them reach the database through [`Operator::read`].
+//! Read-only database access for the API. Every such query goes through [`Operator::read`].
 
 use std::ops::{Deref, DerefMut};
 use std::time::Duration;

@@ -15,7 +15,7 @@ use crate::receive::refusals::{Count, Refusal};
 #[derive(Debug, Serialize, JsonSchema)]
 #[schemars(rename = "Refusals")]
 pub(super) struct Refused {
-    /// Counts since the process started.
+    /// The numbers of requests that this process has refused since it started.
     counts: Vec<Count>,
     /// Refusals, newest first. At most 500 are kept.
     items: Vec<Refusal>,

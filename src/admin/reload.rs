@@ -14,7 +14,7 @@ use super::error::ApiError;
 use super::json_body::{Body, Nothing};
 use crate::Error;
 
-/// Reloads the configuration for the named caller. Returns a line for each change.
+/// A callback that reloads the configuration. It takes the caller's name and returns a line for each change.
 pub type Reload = Box<dyn Fn(String) -> BoxFuture<'static, Result<Vec<String>, Error>> + Send + Sync>;
 
 #[derive(Debug, Serialize, JsonSchema)]

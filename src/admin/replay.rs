@@ -1,4 +1,5 @@
-//! `POST /deliveries/{id}/replay`: reads the request. `steer/replay.rs` does the work and writes the audit line.
+//! `POST /deliveries/{id}/replay`. This module parses the request. `steer/replay.rs` performs the replay and records it
+//! in the audit trail.
 
 use std::sync::Arc;
 
@@ -15,14 +16,14 @@ use super::openapi::Accepted;
 use super::path::Path;
 use crate::steer::replay::{self, ReplayError, Replayed};
 
-/// The request's body. `{}` or no body runs the handlers that are not done.
+/// The options of a replay. With `{}` or an empty body, the replay runs the handlers that have not succeeded yet.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[schemars(rename = "ReplayRequest")]
 pub(super) struct Asked {
     /// Only these handlers run, even if a condition excluded the event.
     handlers: Option<Vec<String>>,
-    /// Finished handlers run again, too.
+    /// Also run the handlers that have already finished this delivery.
     #[serde(default)]
     force: bool,
 }
@@ -41,7 +42,7 @@ pub(super) struct Answer {
     queued: Vec<String>,
     /// Handlers whose dead job was queued again.
     redriven: Vec<String>,
-    /// Handlers whose waiting job was made due now.
+    /// Handlers whose waiting job was rescheduled to run now.
     hastened: Vec<String>,
     skipped: Vec<Skipped>,
 }

@@ -203,7 +203,7 @@ impl Answers for Started {
     }
 }
 
-/// The ids between the filter's times, and before `end`.
+/// Converts the filter's time range to a range of delivery ids. Only ids below `end` are included.
 pub(super) fn range(filter: &Filter, end: Uuid) -> Result<Range, ApiError> {
     let of = |name: &str, text: &Option<String>| text.as_deref().map(|text| bound(name, text)).transpose();
     let (from, below) = (of("filter.after", &filter.after)?, of("filter.before", &filter.before)?);
@@ -225,7 +225,7 @@ fn confirm(expected: i64, force: bool, count: Option<i64>) -> Result<(), ApiErro
 
 const NO_REPLAY: ApiError = ApiError::NotFound("there is no replay with this number; GET /api/v1/replays lists them");
 
-/// The number of a replay, an erasure or a legal hold in the path.
+/// A path parameter that holds the numeric id of a replay, an erasure or a legal hold.
 #[derive(Debug)]
 pub(super) struct Number(pub(super) i64);
 

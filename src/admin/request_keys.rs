@@ -27,14 +27,15 @@ use crate::telemetry::outage;
 /// If a claimed key has no stored response after this many seconds, the gateway that claimed it has probably crashed.
 const LONGEST_RUN: f64 = 60.0;
 
-/// Whether this module handles `Idempotency-Key` for a route. Some are exempt: a bulk replay stores its key itself,
-/// workers have claim ids, and a reload must reach every gateway that it is sent to.
+/// Whether this module handles `Idempotency-Key` for a route. Bulk replays are exempt because they store the key
+/// themselves, and pull workers because they use claim ids instead. Reloads are exempt because each gateway that
+/// receives the request must reload.
 pub(super) fn covers(route: &Route) -> bool {
     let is_own = |path: &str| path == "/replays" || path == "/reload" || path.starts_with("/pull/");
     route.method == "POST" && route.path.strip_prefix(API).is_some_and(|path| !is_own(path))
 }
 
-/// Runs the route's handler, unless this caller has sent the request's key to this route before.
+/// Runs the route's handler, unless the caller has already used the same `Idempotency-Key` on this route.
 pub(super) async fn once(
     Extension(operator): Extension<Arc<Operator>>,
     Extension(caller): Extension<Caller>,

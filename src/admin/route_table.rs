@@ -1,4 +1,5 @@
-//! Every route of the operator listener, with the role that it needs. `/` and `/openapi.json` are made from this table.
+//! The table of all routes on the operator listener and the role that each requires. The index page (`/`) and
+//! `/openapi.json` are generated from this table.
 
 use super::auth::Role::{self, Admin, Operate, Work};
 use super::parameters::{AFTER, BEFORE, CURSOR, HANDLER, LIMIT, SOURCE};
@@ -8,7 +9,8 @@ use super::{
     legal_holds, login, openapi, pauses, pull, quarantine, refused, reload, replay, replays, runs, sources, traffic,
 };
 
-/// The routes under `/api/v1`. Each `get` has its query parameters, and each `post` the lowest role that may call it.
+/// The routes under `/api/v1`. Each `get` entry lists its query parameters. Each `post` entry names the minimum role
+/// required to call it.
 #[rustfmt::skip]
 pub(super) fn api() -> Routes {
     Routes::default()

@@ -25,7 +25,7 @@ pub(super) const API: &str = "/api/v1";
 pub(super) struct Route {
     pub(super) method: &'static str,
     pub(super) path: String,
-    /// A short sentence for `/` and `/openapi.json`.
+    /// A one-sentence summary of the route, shown on the index page (`/`) and in `/openapi.json`.
     pub(super) says: &'static str,
     /// The lowest role that may call the route, or `None` if no token is needed.
     pub(super) role: Option<Role>,
@@ -42,7 +42,7 @@ pub(super) struct Routes {
 }
 
 impl Routes {
-    /// Adds a route of the API that reads. Every valid token may call it.
+    /// Adds a read-only API route. Any valid token may call it.
     pub(super) fn get<T: 'static, H: Handler<T, Arc<Operator>> + Typed<T>>(
         self,
         path: &str,
@@ -61,7 +61,7 @@ impl Routes {
         self.guarded(path, route, routing::get(handler))
     }
 
-    /// Adds a route of the API that changes something. Callers below `role` are refused.
+    /// Adds an API route that modifies data. Callers need at least `role`.
     pub(super) fn post<T: 'static, H: Handler<T, Arc<Operator>> + Typed<T>>(
         self,
         role: Role,
@@ -110,7 +110,7 @@ impl Routes {
     }
 }
 
-/// Refuses a caller whose role is too low, then parameters that the route does not take.
+/// Refuses the request if the caller's role is too low or a query parameter is unknown. The role is checked first.
 async fn admit(
     role: Option<Role>,
     known: &'static [Parameter],

@@ -35,7 +35,8 @@ pub async fn sample_forever(operator: Arc<Operator>, shutdown: CancellationToken
     }
 }
 
-/// Updates the gauges. Remembers which series it has set, so that it can reset a series whose rows are gone to zero.
+/// Updates the gauges. It tracks the series that it has set, so that it can zero a series once the database has no rows
+/// for it.
 #[derive(Debug, Default)]
 struct Sampler {
     shown: HashSet<Series>,
@@ -69,8 +70,8 @@ impl Sampler {
         Ok(())
     }
 
-    /// Returns the oldest snapshot if it needs a warning: it is older than `LONG`, and the previous sample did not
-    /// already find the same holder over this limit.
+    /// Returns the oldest open database snapshot if it is older than `LONG`. To avoid repeated warnings, returns `None`
+    /// if the previous sample found the same session over the limit.
     fn snapshot_to_warn_about(&mut self, oldest: Option<Oldest>) -> Option<Oldest> {
         let long = oldest.filter(|oldest| oldest.seconds > LONG.as_secs_f64());
         let holder = long.as_ref().map(|oldest| oldest.holder.clone());

@@ -1,4 +1,5 @@
-//! `/sources`: shows configured sources and paired secrets, opens the window for pairing, and forgets a secret.
+//! `/sources`: shows sources and manages pairing, the handshake in which a provider sends its secret. Operators can
+//! list paired secrets, forget them, and allow pairing for a limited time.
 //!
 //! No response contains a secret, not even an encrypted one.
 
@@ -37,31 +38,32 @@ const LONGEST: Duration = Duration::from_secs(86_400);
 
 const NO_SOURCE: ApiError = ApiError::NotFound("there is no such source");
 
-/// The parts of this process's configuration that the API needs: sources, breakers of forwards, and sealing keys.
+/// The parts of this process's configuration that the API needs: the sources, the forwards' circuit breakers and the
+/// encryption keys.
 #[derive(Debug, Default)]
 pub struct Configured {
     sources: BTreeMap<String, ConfiguredSource>,
     pub(super) sealing: SealingKeys,
-    /// The breakers of configured forwards.
+    /// The names of the circuit breakers that the configured forwards use.
     pub(super) breakers: BTreeSet<String>,
-    /// The destinations of configured forwards by name, without credentials and query.
+    /// Maps each configured forward's name to its destination URL, with credentials and the query string removed.
     pub(super) destinations: BTreeMap<String, String>,
 }
 
 #[derive(Debug)]
 struct ConfiguredSource {
-    /// The name of each secret, and the mark under which its last use is stored.
+    /// Each secret's name and mark. The mark is the key for looking up when the secret was last used.
     secrets: Vec<(Option<String>, i32)>,
     provider: Provider,
     address: Address,
-    /// How long its payloads are kept.
+    /// How long the source's payloads are kept.
     kept: Duration,
 }
 
 /// Where providers send their webhooks.
 #[derive(Debug, Clone, Serialize, JsonSchema)]
 struct Address {
-    /// Null if neither the source nor the server has a `public_url`.
+    /// The source's public URL. Null if neither the source nor the server has a `public_url`.
     url: Option<String>,
     /// The path of the source's URL, with any `url_key` masked.
     path: String,
@@ -120,7 +122,7 @@ pub(super) struct Shown {
     row: SourceRow,
     /// The number of secrets that are configured for the source. Null if this process does not configure the source.
     configured_secrets: Option<usize>,
-    /// Null if this process does not configure the source.
+    /// The address to which the provider sends webhooks. Null if the source is not configured in this process.
     address: Option<Address>,
     /// How long payloads are kept. Null if this process does not configure the source.
     retention_seconds: Option<u64>,
@@ -165,7 +167,7 @@ impl From<Coverage> for Signed {
 pub(super) struct Detail {
     #[serde(flatten)]
     source: Shown,
-    /// Null for a provider that this release does not know.
+    /// Details about the source's provider. Null if this release does not know the provider.
     provider_facts: Option<Facts>,
     window: Option<WindowRow>,
     secrets: Vec<ShownSecret>,
@@ -252,7 +254,8 @@ pub(super) struct Opened {
     closes_at: Stamp,
 }
 
-/// Opens a window in which the source accepts one secret from a handshake.
+/// Opens a pairing window: a limited time during which the provider can send the source one signing secret in a
+/// handshake.
 pub(super) async fn pair(
     State(operator): State<Arc<Operator>>,
     caller: MayOperate,
@@ -302,7 +305,7 @@ fn length(asked: Asked) -> Result<Duration, ApiError> {
 #[serde(deny_unknown_fields)]
 #[schemars(rename = "ForgetRequest")]
 pub(super) struct Named {
-    /// The number of a paired secret, from 100.
+    /// The number that identifies the paired secret. Numbering starts at 100.
     secret: i16,
 }
 
@@ -317,7 +320,7 @@ pub(super) struct Forgotten {
     secret: i16,
 }
 
-/// Wipes a paired secret.
+/// Erases a secret that the provider sent during pairing.
 pub(super) async fn forget(
     State(operator): State<Arc<Operator>>,
     caller: MayOperate,

@@ -26,7 +26,7 @@ enum What {
         source: String,
         secret_index: i16,
     },
-    /// The request was stored, after it had waited in the intake log.
+    /// The request was written to the database, after the intake log had buffered it on disk.
     Recorded,
     /// The sender sent the event again. `act` says what was done with it.
     ReceivedAgain {
@@ -46,7 +46,7 @@ enum What {
         run: i32,
         attempt: i32,
     },
-    /// `status` and `error` are the destination's answer, or the handler's error.
+    /// An attempt ended. `status` and `error` describe the destination's response or the handler's error.
     AttemptEnded {
         handler: String,
         event: i32,
@@ -79,7 +79,7 @@ enum What {
     },
     /// An operator erased the content.
     Erased,
-    /// The job is not tried again.
+    /// The job was marked dead and will not be retried.
     Dead {
         handler: String,
         event: i32,
@@ -88,7 +88,7 @@ enum What {
     },
 }
 
-/// The parts of a delivery that its history is made of.
+/// The stored records from which a delivery's history is built.
 pub(super) struct Parts<'a> {
     pub(super) summary: &'a Summary,
     pub(super) secret: i16,

@@ -73,13 +73,13 @@ fn step(text: Option<&str>) -> Result<Duration, ApiError> {
     Err(ApiError::Invalid("step must be whole seconds from 1s to 1d, such as 15m".to_owned()))
 }
 
-/// A handler's jobs that are not done.
+/// Counts of a handler's unfinished and dead jobs.
 #[derive(Debug, Default, Serialize, JsonSchema)]
 pub(super) struct Backlog {
     handler: String,
     /// Unfinished jobs by state.
     jobs: BTreeMap<String, i64>,
-    /// Unfinished jobs that have failed at least twice, and are tried again.
+    /// The number of jobs that have failed at least twice and are still being retried.
     failing: i64,
     dead: i64,
     /// Dead jobs that an operator cancelled. They are included in `dead`.
@@ -87,7 +87,7 @@ pub(super) struct Backlog {
     /// When the handler's oldest event with an unfinished job was received. Only the 5,000 oldest unfinished jobs of
     /// all handlers are scanned. Null if this handler has no job among them.
     oldest_received_at: Option<Stamp>,
-    /// How long the first due job has waited. Null if none is due.
+    /// How long the most overdue job has been waiting to run. Null if no job is due.
     overdue_seconds: Option<f64>,
 }
 
