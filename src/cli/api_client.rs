@@ -1,4 +1,4 @@
-//! The commands' client for the operator API. It takes a path and returns JSON or a [`Failure`].
+//! The HTTP client that CLI commands use to call the operator API. Each call returns JSON or a [`Failure`].
 
 use reqwest::{Method, RequestBuilder, Response, StatusCode, Url};
 use serde_json::Value;
@@ -8,7 +8,7 @@ use super::exit::{Exit, Failure};
 use crate::config::{Config, fault};
 use crate::error::with_causes;
 
-/// The variable that holds the bearer token unless `--token-env` names another.
+/// The default environment variable for the bearer token. `--token-env` overrides this name.
 const TOKEN: &str = "HOOKGATE_TOKEN";
 
 /// The API's maximum page size.
@@ -113,7 +113,7 @@ impl Client {
         response.bytes().await.map(|bytes| bytes.to_vec()).map_err(broken)
     }
 
-    /// `path` is relative to `/api/v1/`.
+    /// Builds a request to the operator API. `path` is relative to `/api/v1/`.
     fn request(&self, method: Method, path: &str) -> Result<RequestBuilder, Failure> {
         let url = self.base.join("/api/v1/").and_then(|root| root.join(path));
         let url = url.map_err(|error| Failure::usage(format!("{} is not a valid API base URL: {error}", self.base)))?;

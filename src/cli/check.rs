@@ -1,4 +1,4 @@
-//! `check`: prints the resolved configuration and its contradictions.
+//! `check`: prints the effective configuration and reports settings that conflict.
 
 use serde_json::json;
 

@@ -1,4 +1,4 @@
-//! `deliveries`: shows received deliveries and what became of them, through the operator API.
+//! `deliveries`: shows received deliveries and their processing results, using the operator API.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;

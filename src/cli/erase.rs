@@ -44,7 +44,7 @@ pub(super) struct Which {
     ids: Vec<Uuid>,
 }
 
-/// At least one of these options is required.
+/// The names of the options that select deliveries. The user must pass at least one.
 pub(super) const FILTERS: [&str; 7] = ["source", "event", "since", "after", "before", "key", "ids"];
 
 impl Which {

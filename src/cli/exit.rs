@@ -1,4 +1,4 @@
-//! How a command ends: one table of exit codes, and failures that say what to do.
+//! The CLI's exit codes and its error type, which can include advice for the user.
 
 use std::fmt;
 use std::process::ExitCode;
@@ -42,7 +42,7 @@ impl Exit {
         }
     }
 
-    /// The table for `--help`.
+    /// Formats the table of exit codes for `--help`.
     pub(super) fn table() -> String {
         Self::ALL.iter().fold(String::from("Exit codes:\n"), |table, exit| {
             table + &format!("  {}  {}\n", exit.code(), exit.meaning())
@@ -77,7 +77,7 @@ impl Failure {
         Self::new(Exit::Usage, sentence)
     }
 
-    /// Adds what to do, on a line of its own.
+    /// Adds advice on how to fix the failure. The advice is printed on a separate line.
     #[must_use]
     pub(super) fn advise(mut self, advice: impl Into<String>) -> Self {
         self.advice = Some(advice.into());

@@ -62,7 +62,7 @@ pub(super) async fn run(invocation: &Invocation, wanted: &Export) -> Result<Exit
     Ok(Exit::Done)
 }
 
-/// A delivery with its whole body instead of the preview.
+/// Fetches a delivery and replaces its body preview with the complete body.
 async fn whole(client: &Client, id: String) -> Result<Value, Failure> {
     let mut delivery = client.get(&format!("deliveries/{id}"), &[]).await?;
     if delivery["erased_at"].is_string() {

@@ -86,7 +86,7 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
     Ok(Exit::Done)
 }
 
-/// The jobs of a delivery that failed and are not done.
+/// Returns the delivery's jobs that are dead, or that have failed and not succeeded since.
 fn failures(delivery: &Value) -> Vec<Value> {
     let jobs = delivery["jobs"].as_array().into_iter().flatten();
     let failing = jobs.filter(|job| job["state"] == "dead" || job["state"] != "done" && job["failures"] != 0);

@@ -17,7 +17,7 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const LATE: TimeDelta = TimeDelta::seconds(10);
 const PAGE: &str = "200";
 
-/// The place where a feed begins.
+/// The starting position for reading deliveries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Start {
     At(DateTime<Utc>),
@@ -39,11 +39,11 @@ impl std::str::FromStr for Start {
 #[derive(Debug)]
 pub(super) struct Feed {
     filters: Vec<(&'static str, String)>,
-    /// The time from which the next search reads.
+    /// The next search returns deliveries received at or after this time.
     from: DateTime<Utc>,
     /// Deliveries up to this id are left out.
     behind: Uuid,
-    /// The deliveries that the last search found.
+    /// The ids that the previous search found. Searches overlap, so these ids are used to skip duplicates.
     seen: HashSet<Uuid>,
 }
 

@@ -75,7 +75,7 @@ pub(super) async fn run(invocation: &Invocation, command: &Command) -> Result<Ex
             let client = Client::connect(invocation, api)?;
             let asked = json!({ "to": to.as_str(), "dry_run": dry_run });
             let path = format!("handlers/{}/redrive", old.as_str());
-            // `left` is not summed, because each request counts those jobs again.
+            // Sum `moved` and `made` across requests, but not `left`: every response counts the jobs left behind again.
             let done = until_done(&client, &path, &asked, count, &["moved", "made"]).await?;
             screen.line(moved(&done));
             screen.value(&done);

@@ -7,7 +7,7 @@ use super::api_client::Client;
 use super::exit::{Exit, Failure};
 use super::table::sanitize;
 
-/// An id as it was given.
+/// A delivery id or a provider's event id, as given on the command line.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Id(String);
 

@@ -162,7 +162,7 @@ fn jobs(count: Option<i64>) -> String {
     counted(count.unwrap_or(0), "job", "jobs")
 }
 
-/// A note about running jobs that were left alone.
+/// Returns a message saying how many jobs were not cancelled because they are running. Empty if there are none.
 fn left(done: &Value) -> String {
     match done["running"].as_i64() {
         Some(running) if running > 0 => format!(" {running} still running: --running cancels them too."),

@@ -1,4 +1,5 @@
-//! `lanes`: shows which lanes are blocked and why, and pauses, resumes, skips or cancels.
+//! `lanes`: shows which lanes (ordered job queues) are blocked and why. It can also pause or resume a lane, and skip or
+//! cancel its jobs.
 
 use serde_json::{Value, json};
 

@@ -64,8 +64,8 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
     let mut new = feed.next(&listener.api).await?;
     invocation.screen.line(format!("Posting deliveries of {} to {}. Press Ctrl-C to stop.", args.source, args.to));
     loop {
-        // Skip conflicts: the gateway also withholds them from its handlers until an operator acts.
-        // Skip erased deliveries too, because they have no body.
+        // Skip conflicts (a known event id with a different body), because the gateway doesn't pass them to handlers
+        // either until an operator acts. Skip erased deliveries too, because they have no body.
         for delivery in new.iter().filter(|delivery| delivery["state"] != "conflict" && delivery["erased_at"].is_null())
         {
             let (status, took) = listener.pass_on(delivery).await?;
@@ -89,7 +89,7 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
     }
 }
 
-/// The provider and the secret to sign with, if the program verifies requests.
+/// Returns the provider and secret used to sign requests to the local program, or `None` without `--secret-env`.
 fn signer(invocation: &Invocation, args: &Args, source: &Value) -> Result<Option<(Provider, Secret)>, Failure> {
     let Some(variable) = &args.secret_env else { return Ok(None) };
     let secret = invocation
@@ -155,7 +155,7 @@ impl Listener {
     }
 }
 
-/// The received headers, without hop-by-hop headers and those that the API masks.
+/// Returns the delivery's original headers, except hop-by-hop headers and headers whose values the API masks.
 fn received(shown: &Value) -> Headers {
     use base64::Engine as _;
     let mut headers = Headers::new();

@@ -168,7 +168,7 @@ enum Command {
 }
 
 impl Builder {
-    /// Turns the builder into a program: the whole `hookgate` command line, with the program's own handlers.
+    /// Runs the full `hookgate` command line with the handlers that were added to this builder.
     ///
     /// This method starts its own Tokio runtime, so call it from a synchronous `main`.
     pub fn run_cli(self) -> ExitCode {
@@ -264,7 +264,8 @@ impl Variables {
     }
 }
 
-/// The inputs of every command: its configuration's location, its environment, and the screen for its answer.
+/// The context that every command gets: the configuration's location, the environment variables, and where to print
+/// output.
 struct Invocation {
     options: LoadOptions,
     screen: Screen,

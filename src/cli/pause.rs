@@ -1,4 +1,4 @@
-//! `pause` and `resume`: stop and restart handlers while receiving goes on.
+//! `pause` and `resume`: stop and restart handlers. The gateway still receives webhooks while handlers are paused.
 
 use serde_json::{Value, json};
 

@@ -78,7 +78,7 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
     Ok(Exit::No)
 }
 
-/// Reads a scenario or a mock's routes.
+/// Reads the input file of `hookgate probe` (a scenario) or `hookgate mock` (routes).
 pub(super) fn read(file: &Path) -> Result<String, Failure> {
     fs::read_to_string(file).map_err(|error| Failure::usage(format!("{} can't be read: {error}", file.display())))
 }

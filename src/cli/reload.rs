@@ -1,4 +1,4 @@
-//! `reload`: has a running gateway read its configuration again.
+//! `reload`: asks a running gateway to reload its configuration.
 
 use serde_json::{Value, json};
 

@@ -67,14 +67,14 @@ const NOBODY: &str =
     "Nothing was queued: no handler takes this event. Add one whose source and events match, then replay it again.";
 const OTHER_TYPE: &str = "does not take this event type";
 
-/// Whether no handler takes the event.
+/// Whether the replay's response shows that no handler subscribes to the event.
 fn is_empty(done: &Value) -> bool {
     let none = |key: &str| done[key].as_array().is_none_or(Vec::is_empty);
     let skipped = done["skipped"].as_array().map(Vec::as_slice).unwrap_or_default();
     ["queued", "redriven", "hastened"].into_iter().all(none) && skipped.iter().all(|one| one["why"] == OTHER_TYPE)
 }
 
-/// The reasons why queued jobs will not start yet, each with the command that helps.
+/// Returns messages that explain why the delivery's queued jobs can't start yet, and which command unblocks them.
 async fn held(client: &Client, id: Uuid, done: &Value) -> Result<Vec<String>, Failure> {
     let queued: Vec<&str> = ["queued", "redriven", "hastened"]
         .iter()

@@ -1,4 +1,4 @@
-//! `rewrap`: seals stored keys and secrets with a new `secrets.sealing_key`, so that the earlier key can be removed.
+//! `rewrap`: re-encrypts stored keys and secrets with a new `secrets.sealing_key`, so that the old key can be removed.
 
 use serde_json::json;
 

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::exit::Failure;
 use super::send::unsignable;
 
-/// The request to make.
+/// The parameters for building a sample webhook request.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Wish<'a> {
     pub(super) provider: &'a Provider,
@@ -18,13 +18,13 @@ pub(super) struct Wish<'a> {
     pub(super) data: Option<&'a [u8]>,
     /// The source's public URL, for the providers that sign it.
     pub(super) url: &'a str,
-    /// The secret as written, for providers that put it into the body or the URL.
+    /// The secret in plain text, for providers that send it in the body or the URL.
     pub(super) token: Option<&'a str>,
     /// The current time in Unix seconds.
     pub(super) now: i64,
 }
 
-/// A complete request.
+/// A signed request, ready to send.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Signed {
     pub(super) method: &'static str,
@@ -62,10 +62,10 @@ impl Signed {
     }
 }
 
-/// Why no request could be made.
+/// An error from building a sample request.
 #[derive(Debug)]
 pub(super) enum Unmade {
-    /// The request that was asked for does not exist, such as a sample of an unknown event.
+    /// The user asked for a request that can't be built, such as a sample of an unknown event type.
     Asked(Failure),
     /// The request can't be signed with this secret.
     Unsigned(SignError),
@@ -97,7 +97,8 @@ pub(super) fn signed(wish: &Wish<'_>, secret: &Secret) -> Result<Signed, Unmade>
     Ok(Signed { method, query, headers, body })
 }
 
-/// The query with the token, for providers whose URL contains it.
+/// Returns a query string containing the secret token, for providers that send the token in the URL. Empty for other
+/// providers.
 fn token_query(wish: &Wish<'_>) -> String {
     match (token_parameter(&wish.provider.scheme), wish.token) {
         (Some(name), Some(token)) => format!("?{}", query(&[(name, token)])),
@@ -164,7 +165,8 @@ fn described(wish: &Wish<'_>) -> (Headers, Vec<u8>) {
     }
     match wish.provider.event_type.first() {
         Some(Locate::Json(pointer) | Locate::Root(pointer)) => put(&mut body, pointer, wish.event),
-        // GitHub's `issues.opened` is the header `issues` joined with the body's `action`.
+        // The event type can have several parts. For GitHub's `issues.opened`, `issues` comes from a header and
+        // `opened` from the body's `action`. Put only the first part in the header.
         Some(Locate::Join(between, [first, ..])) => {
             let head = wish.event.split(between).next().unwrap_or(wish.event);
             name_in_header(&mut headers, wish.provider, first, head);

@@ -15,8 +15,8 @@ pub(super) struct Screen {
 }
 
 impl Screen {
-    /// `columns` is the terminal's width, from the variable `COLUMNS`. Tables are truncated only if standard output is
-    /// a terminal.
+    /// Creates the output writer. `columns` is the terminal's width, from the variable `COLUMNS`. Tables are truncated
+    /// to that width only if standard output is a terminal.
     pub(super) fn new(json: bool, columns: Option<&str>) -> Self {
         let told = columns.and_then(|columns| columns.parse().ok());
         let width = io::stdout().is_terminal().then_some(told).flatten();
@@ -35,7 +35,7 @@ impl Screen {
         table.lines(self.width).iter().for_each(|line| self.line(line));
     }
 
-    /// Prints the answer for programs. Without `--json` it prints nothing. Called at most once per command.
+    /// Prints the command's result as JSON if `--json` was given. Called at most once per command.
     pub(super) fn value(&self, value: &Value) {
         if self.json {
             let _ = writeln!(io::stdout(), "{value:#}");

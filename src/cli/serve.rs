@@ -54,8 +54,8 @@ pub(super) async fn run_until_signal(
     output: EventOutput,
 ) -> Result<Exit, Failure> {
     let config = read()?;
-    // Starting would refuse contradictions too, but checking here gives the user readable errors. Warnings and notes
-    // are logged at start.
+    // Check for conflicting settings here, because the errors are more readable than those from starting the gateway.
+    // Warnings and notes are logged later, during startup.
     config.refuse_contradictions()?;
     log(&config)?;
     // Install the signal handlers before the gateway starts, so that a signal during startup is not lost.
@@ -128,7 +128,7 @@ pub(super) fn log(config: &Config) -> Result<(), Failure> {
     telemetry::init(format, &config.log.level).map_err(|error| Failure::no(with_causes(&error)))
 }
 
-/// The failure for a start, a migration or a stop that did not succeed.
+/// Converts an error from startup, migration or shutdown to a CLI failure with the matching exit code.
 pub(super) fn refused(error: crate::Error) -> Failure {
     let exit = if error.is_database() { Exit::Unreachable } else { Exit::No };
     Failure::new(exit, with_causes(&error))
@@ -182,7 +182,7 @@ fn signal(kind: SignalKind) -> Result<tokio::signal::unix::Signal, Failure> {
     tokio::signal::unix::signal(kind).map_err(|error| Failure::no(format!("can't install a signal handler: {error}")))
 }
 
-/// The SIGHUPs that ask for a reload.
+/// Listens for SIGHUP if this process treats it as a request to reload the configuration. Otherwise returns `None`.
 fn reloads() -> Result<Option<tokio::signal::unix::Signal>, Failure> {
     if on_hangup() == OnHangup::Reload { signal(SignalKind::hangup()).map(Some) } else { Ok(None) }
 }
@@ -194,7 +194,7 @@ enum OnHangup {
     Stop,
     /// Reload the configuration, as is usual for a service without a terminal.
     Reload,
-    /// The process was started to outlive its terminal, as with `nohup`.
+    /// Ignore the signal, because the process is meant to outlive its terminal, as with `nohup`.
     Ignore,
 }
 

@@ -11,7 +11,7 @@ use super::exit::{Exit, Failure};
 use super::table::Table;
 use crate::config::{Name, parse_duration, show_duration};
 
-/// Time between two requests of `pair --wait`.
+/// How often `sources pair --wait` polls the operator API.
 const ASK: Duration = Duration::from_millis(500);
 
 #[derive(Debug, clap::Subcommand)]
@@ -145,7 +145,7 @@ pub(super) fn secret_name(item: &Value) -> String {
     }
 }
 
-/// When each secret last verified a request, in the order of their numbers.
+/// Formats the time at which each of the source's secrets last verified a request, ordered by secret number.
 fn last_uses(source: &Value) -> String {
     let uses = source["secret_uses"].as_array().into_iter().flatten();
     let each = uses.map(|one| match text(one, "last_used_at").split_once('T') {
@@ -155,7 +155,7 @@ fn last_uses(source: &Value) -> String {
     each.collect::<Vec<_>>().join(", ")
 }
 
-/// The number of live secrets, both configured and paired.
+/// Counts the source's active secrets: those in the configuration, plus those received from the provider by pairing.
 fn live(source: &Value) -> u64 {
     let count = |key: &str| source[key].as_u64().unwrap_or(0);
     count("configured_secrets") + count("paired_secrets")

@@ -12,7 +12,7 @@ use super::table::Table;
 use crate::config::show_duration;
 use crate::plural::counted;
 
-/// The most deliveries, lanes and refused requests that are counted.
+/// `status` counts deliveries, lanes and refused requests only up to this limit.
 const MOST: usize = 1000;
 
 #[derive(Debug, clap::Args)]

@@ -2,7 +2,7 @@
 
 use crate::telemetry::misleads;
 
-/// A table that is laid out when it is complete.
+/// A text table. Column widths are computed after all rows have been added.
 #[derive(Debug)]
 pub(super) struct Table {
     head: Vec<&'static str>,

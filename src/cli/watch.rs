@@ -17,9 +17,9 @@ use super::{lanes, refusals};
 
 /// Time between two requests to the API.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
-/// How many of the newest deliveries are read.
+/// The number of recent deliveries that each poll fetches.
 const SEEN: usize = 100;
-/// The most deliveries whose attempts are read at a time.
+/// Each poll fetches the attempts of at most this many deliveries.
 const FOLLOWED: usize = 20;
 
 /// Prints the gateway's events, optionally only those of `source`, until the future is dropped. A failed API request is
@@ -34,19 +34,19 @@ pub(super) async fn print_events(screen: Screen, api: &Client, begun: DateTime<U
     }
 }
 
-/// The events and attempts that were printed.
+/// Tracks which events and attempts were already printed, so that each is printed only once.
 #[derive(Debug, Default)]
 struct Watch {
-    /// Older events and attempts are not printed.
+    /// Events and attempts from before this time are not printed.
     begun: DateTime<Utc>,
     /// Only events of this source are printed.
     source: Option<String>,
-    /// Deliveries by id, with the number of their copies.
+    /// Maps each known delivery's id to the number of duplicates received for it.
     deliveries: HashMap<String, i64>,
     /// The attempts seen so far, each identified by delivery, handler, event, run and attempt number.
     attempts: HashSet<[String; 5]>,
     refusals: u64,
-    /// Deliveries that may have new attempts, in the order in which they are read.
+    /// A queue of the deliveries to poll for new attempts.
     open: VecDeque<String>,
 }
 
@@ -164,8 +164,8 @@ fn no_jobs_reason(delivery: &Value) -> String {
 }
 
 /// Explains why a delivery was parked (stored without jobs). If `conflict_with` is the delivery's own id, the event
-/// type contradicts the body. If `conflict_with` is another delivery's id, two causes are possible, and the text names
-/// both.
+/// type contradicts the body. If it is another delivery's id, the exact cause is unknown, so the text lists both
+/// possibilities.
 fn why_parked(delivery: &Value) -> &'static str {
     if !delivery["repeats"].is_null() {
         "its signed content came before under another id"

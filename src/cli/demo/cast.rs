@@ -24,7 +24,7 @@ const DESCRIBED_EVENT: &str = "parcel.delivered";
 
 /// The source to which the demo also sends a duplicate and a forged request.
 pub(super) const COPIED: &str = "github";
-/// The handler that fails once. It takes only events of [`BILLED`].
+/// The name of the demo handler that fails on its first attempt. It receives only events from the source [`BILLED`].
 pub(super) const FAILS_ONCE: &str = "billing";
 const BILLED: &str = "stripe";
 
@@ -41,7 +41,7 @@ pub(super) struct Sender {
     pub(super) key: Secret,
 }
 
-/// A secret for each source, valid only in this run.
+/// The signing secret of each demo source. Every demo run generates new secrets.
 #[derive(Debug)]
 pub(super) struct Secrets(BTreeMap<&'static str, String>);
 
@@ -78,7 +78,8 @@ pub(super) fn configuration(ingest: SocketAddr, operator: SocketAddr, secrets: &
     text
 }
 
-/// Resolves the TOML. The only input from the environment is the folder of the Postgres programs.
+/// Parses the demo's TOML configuration. Environment variables are ignored, except that `pg_bin` supplies the directory
+/// of the Postgres binaries.
 pub(super) fn resolve(text: &str, pg_bin: Option<&str>) -> Result<Config, Failure> {
     let env: BTreeMap<_, _> =
         pg_bin.map(|folder| ("HOOKGATE_PG_BIN".to_owned(), folder.to_owned())).into_iter().collect();
@@ -93,7 +94,7 @@ fn secret() -> String {
     format!("whsec_{}", STANDARD.encode(random))
 }
 
-/// A sender for each source.
+/// Creates a simulated webhook sender for each source in the configuration.
 pub(super) fn senders(config: &Config) -> Vec<Sender> {
     let sender = |source: &crate::config::Source| {
         Some(Sender {

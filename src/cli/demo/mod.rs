@@ -1,7 +1,7 @@
 //! `dev --demo`: runs a gateway that sends webhooks to itself, and shows how it handles them.
 //!
-//! Every line of the timeline comes from an HTTP answer or the operator API, and so does the verdict. Each run has its
-//! own ids and secrets, so a second run works like the first.
+//! The printed timeline and the final check use only real responses from the gateway and its operator API. Each run
+//! generates new ids and secrets, so the demo is repeatable.
 
 mod cast;
 mod story;
@@ -63,7 +63,7 @@ pub(super) async fn run(invocation: &Invocation, exit: bool) -> Result<Exit, Fai
     told
 }
 
-/// Runs the demo, prints the verdict, and says where to look next.
+/// Runs the demo, prints whether the results were as expected, and suggests next steps.
 async fn run_scenario(
     screen: Screen,
     running: &Running,

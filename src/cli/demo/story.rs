@@ -26,7 +26,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// order.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Prints the timeline as it happens. Every line comes from an answer or from the API.
+/// Sends the demo's webhooks and prints a live timeline, built from the gateway's responses and the operator API.
 pub(super) struct Story {
     screen: Screen,
     http: reqwest::Client,
@@ -43,7 +43,7 @@ impl Story {
         Ok(Self { screen, http, ingest, api, begun: Utc::now(), sent: Vec::new(), told: HashSet::new() })
     }
 
-    /// Sends everything, and waits until the last job is done or the time is up.
+    /// Sends all of the demo's webhooks, then waits until their jobs finish or `DEADLINE` passes.
     pub(super) async fn run_scenario(mut self, senders: &[Sender]) -> Result<(Vec<Sent>, usize), Failure> {
         for sender in senders {
             let request = self.request(sender)?;
@@ -65,7 +65,8 @@ impl Story {
         let wish = Wish {
             provider: &sender.provider,
             event: sender.event,
-            // The id is fresh in every run. Otherwise a second demo on the same data would see duplicates only.
+            // Use a new event id in every run. Otherwise a second demo run on the same database would produce only
+            // duplicates.
             id: &Uuid::now_v7().to_string(),
             data: None,
             url: url.as_str(),

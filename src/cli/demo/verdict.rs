@@ -4,12 +4,12 @@ use serde_json::Value;
 
 use super::cast::FAILS_ONCE;
 
-/// Why a request was sent.
+/// The kind of request that the demo sends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Act {
     /// A provider's event.
     Deliver,
-    /// The same request again.
+    /// An exact duplicate of an earlier request.
     Copy,
     /// A request with one byte changed after signing.
     Forge,
@@ -23,9 +23,9 @@ pub(super) struct Sent {
     pub(super) event: String,
     pub(super) status: u16,
     pub(super) word: String,
-    /// The id that the gateway answered with.
+    /// The delivery id from the gateway's response.
     pub(super) delivery: Option<String>,
-    /// The API's last answer about that delivery.
+    /// The delivery's details, as last fetched from the operator API.
     pub(super) shown: Value,
 }
 

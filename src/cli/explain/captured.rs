@@ -1,4 +1,4 @@
-//! Reads a captured request: the bytes of HTTP/1, from a proxy's log, `nc -l`, or a debugger. Does no I/O.
+//! Parses a raw HTTP/1 request that was captured from a proxy's log, `nc -l` or a debugger. Does no I/O.
 
 use std::ops::Range;
 
@@ -16,7 +16,7 @@ pub(super) struct Captured {
     pub(super) notes: Vec<String>,
 }
 
-/// Why a text is not a captured request, and what to do about it.
+/// The error for input that can't be parsed as an HTTP request.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum NotARequest {
     #[error("it is empty")]
@@ -37,7 +37,7 @@ pub(super) enum NotARequest {
     NoBlankLine,
 }
 
-/// Reads the request line, the headers and the body, with either kind of line end.
+/// Parses the request line, the headers and the body. Accepts both LF and CRLF line endings.
 pub(super) fn read(bytes: &[u8]) -> Result<Captured, NotARequest> {
     let text = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
     let mut lines = Lines { text, at: 0 };
@@ -125,7 +125,7 @@ fn body(headers: &Headers, rest: &[u8], notes: &mut Vec<String>) -> Vec<u8> {
     let length = says("content-length").and_then(|value| std::str::from_utf8(value).ok()?.parse::<usize>().ok());
     match length {
         Some(length) if length == rest.len() => rest.to_vec(),
-        // Editors add a line end to the end of a file.
+        // Ignore a single newline after the body, because editors add one when saving a file.
         Some(length) if matches!(rest.get(length..), Some(b"\n" | b"\r\n")) => rest[..length].to_vec(),
         Some(length) if length < rest.len() => {
             notes

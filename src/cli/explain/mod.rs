@@ -106,7 +106,8 @@ fn old_secret(invocation: &Invocation, variable: &str) -> Result<Secret, Failure
     Secret::new(value).map_err(|error| Failure::usage(format!("{variable}: {error}")))
 }
 
-/// The public URL of the source. The gateway expects a signed URL to begin with it.
+/// Returns the source's public base URL. If a provider signs the request's URL, the gateway expects that URL to start
+/// with this base.
 fn public_url(config: &Config, source: &Source) -> Option<String> {
     let url = source.public_url.as_ref().or(config.server.public_url.as_ref())?;
     Some(url.trim_end_matches('/').to_owned())

@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 
 use super::guide::{Form, Guide, Origin};
 
-/// The source as TOML, to be appended.
+/// Returns the TOML block that configures the new source. `init` appends the block to the configuration file.
 pub(super) fn source(name: &str, provider: &str, docs: &str, notes: &[String], variable: &str) -> String {
     let mut block = format!("# {provider}: POST /in/{name}\n");
     if !docs.is_empty() {
@@ -85,7 +85,7 @@ fn comment(sentence: &str) -> String {
     lines.join("\n") + "\n"
 }
 
-/// `shop-eu` → `SHOP_EU_SECRET`.
+/// Returns the name of the environment variable for a source's secret, such as `SHOP_EU_SECRET` for `shop-eu`.
 pub(super) fn variable_for(name: &str) -> String {
     format!("{}_SECRET", name.to_ascii_uppercase().replace('-', "_"))
 }

@@ -48,7 +48,7 @@ impl Existing {
 
     fn variable(&self, path: &str) -> Option<&str> {
         let value = self.variables.get(&path.to_ascii_uppercase().replace('-', "_"))?;
-        // A variable may hold a TOML string.
+        // Strip quotes, because the environment variable may be written as a quoted TOML string.
         Some(value.trim_matches(['"', '\'']))
     }
 }
@@ -77,7 +77,7 @@ fn cannot(what: &str, file: &Path, error: &io::Error) -> Failure {
     Failure::no(format!("cannot {what} {}: {error}", file.display()))
 }
 
-/// Adds a block, set off by an empty line.
+/// Appends `block` to the file, separated from existing content by a blank line.
 pub(super) fn append(file: &Path, block: &str) -> Result<(), Failure> {
     add(file, block, 0o644, true)
 }

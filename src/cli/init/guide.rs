@@ -1,15 +1,15 @@
-//! The steps at the provider: where to paste the URL, which events to choose, where the secret comes from.
+//! Setup instructions for each provider: where to paste the URL, which events to select, and where to get the secret.
 
 use hookgate_providers::Provider;
 
-/// The steps at one provider.
+/// Instructions for setting up webhooks with one provider.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Guide {
-    /// The name `--help` and the configuration use; "hmac" for any other sender.
+    /// The provider's name in `--help` and the configuration. The generic guide for unlisted providers is named "hmac".
     pub(super) name: &'static str,
-    /// Where the URL is pasted.
+    /// Where to paste the webhook URL in the provider's settings.
     pub(super) paste: &'static str,
-    /// Which events to choose.
+    /// Advice on which event types to subscribe to.
     pub(super) events: &'static str,
     pub(super) secret: Origin,
 }

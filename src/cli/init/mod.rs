@@ -1,4 +1,4 @@
-//! `init`: adds a source to the configuration, and says what is left to do at the provider.
+//! `init`: adds a source to the configuration, and prints instructions for setting up the provider.
 //!
 //! The command only appends to the configuration file and the env file. It never overwrites an existing source or
 //! variable.
@@ -79,7 +79,7 @@ pub(super) fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Failure>
     Ok(Exit::Done)
 }
 
-/// Prints the steps at the provider again for a source that exists, now with the public host in the URL.
+/// Prints the provider's setup instructions for an existing source. The webhook URL in them uses the public host.
 fn print_existing_source(
     invocation: &Invocation,
     existing: &Existing,

@@ -1,4 +1,5 @@
-//! Notes to read before a provider's first request arrives. Each is one sentence, derived from the provider's facts.
+//! Setup notes that users should read before they enable a provider's webhooks. Each note is one sentence, generated
+//! from the provider's definition.
 
 use hookgate_providers::handshake::{Answer, Handshake, Proof};
 use hookgate_providers::scheme::jwt::{JwtAlgorithm, Signer};

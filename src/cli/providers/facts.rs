@@ -1,4 +1,4 @@
-//! Describes a provider's facts, in words and as JSON.
+//! Formats a provider's properties, such as its signature scheme, as text and as JSON.
 
 use hookgate_providers::handshake::{Answer, Handshake, Member, Proof, When};
 use hookgate_providers::{Acknowledgement, Events, IdNames, Locate, Provider};
@@ -74,7 +74,7 @@ fn resends(provider: &Provider) -> String {
     format!("{}{by}{id}", show_duration(provider.retry_horizon))
 }
 
-/// The answer that the provider expects.
+/// Describes the HTTP response that the provider expects for a webhook.
 fn reply(reply: &Acknowledgement) -> String {
     match reply.body {
         None => format!("{}", reply.status),
@@ -145,7 +145,7 @@ fn places(locators: &[Locate]) -> String {
     }
 }
 
-/// The facts as JSON, for programs.
+/// Returns the provider's properties as JSON, for `--json`.
 pub(super) fn value(provider: &Provider) -> Value {
     let all = |locators: &[Locate]| -> Vec<String> { locators.iter().map(Locate::to_string).collect() };
     let warnings = provider.warnings();

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use crate::cli::screen::Screen;
 
-/// (option of `[source.NAME.hmac]`, its default, its meaning)
+/// The options of `[source.NAME.hmac]`, as tuples of name, default value and description.
 const OPTIONS: [(&str, &str, &str); 12] = [
     ("header", "(required)", "the header with the signature"),
     ("algorithm", "\"sha256\"", "sha1, sha256, sha384 or sha512"),

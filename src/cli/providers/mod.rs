@@ -1,4 +1,4 @@
-//! `providers`: lists the built-in providers, and shows what is peculiar about each.
+//! `providers`: lists the built-in providers, and shows each provider's details and quirks.
 
 mod facts;
 mod hmac;

@@ -27,7 +27,7 @@ pub(in crate::cli) enum Command {
     Release(Release),
 }
 
-/// The options that choose requests.
+/// The command-line filters that select refused requests.
 #[derive(Debug, clap::Args)]
 struct Chosen {
     /// Only requests to this source

@@ -11,12 +11,12 @@ use crate::cli::sample::{Signed, put, query};
 /// The challenge to send. A string of 32 hex digits is a valid challenge for every provider.
 const CHALLENGE: &str = "0123456789abcdef0123456789abcdef";
 
-/// The inputs of the requests.
+/// The parameters for building a provider's handshake requests.
 pub(super) struct Wish<'a> {
     pub(super) provider: &'a Provider,
     pub(super) url: &'a str,
     pub(super) secrets: &'a [Secret],
-    /// The text after `verify:` in one of the secrets.
+    /// The handshake's verification token. It is configured as a secret with the prefix `verify:`.
     pub(super) verify_token: Option<&'a str>,
     pub(super) now: i64,
 }
@@ -80,7 +80,7 @@ fn request(handshake: &Handshake, wish: &Wish<'_>) -> Result<Signed, Failure> {
     Ok(signed)
 }
 
-/// The locations of the request values from which the handshake response is built.
+/// Returns where a handshake request must carry the values, such as a challenge, that the gateway uses in its response.
 fn asked_for(answer: &Answer) -> Vec<Locate> {
     match *answer {
         Answer::Json(_, place) | Answer::Text(place) | Answer::NamedMac(place) | Answer::Hashed(_, place) => {

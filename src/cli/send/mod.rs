@@ -199,7 +199,7 @@ fn fresh_id() -> String {
     Uuid::now_v7().to_string()
 }
 
-/// The URL of a source, below the base URL of an ingest listener.
+/// Returns the source's webhook URL: the ingest listener's base URL followed by `/in/{source}`.
 pub(super) fn ingest_url(base: Url, source: &str) -> Result<Url, Failure> {
     below(&base, &format!("/in/{source}"))
 }

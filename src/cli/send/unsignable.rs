@@ -6,7 +6,7 @@ use hookgate_providers::{Provider, SignError};
 
 use crate::cli::exit::Failure;
 
-/// A failure that says how to test without signing.
+/// Converts a signing error to a CLI failure. For some errors, adds advice on another way to test the source.
 pub(in crate::cli) fn failure(provider: &Provider, error: SignError) -> Failure {
     let failure = Failure::no(format!("a request of {} cannot be signed: {error}", provider.title));
     match error {
@@ -15,7 +15,7 @@ pub(in crate::cli) fn failure(provider: &Provider, error: SignError) -> Failure 
     }
 }
 
-/// How to test a source of this provider.
+/// Returns advice on how to test a source when `hookgate send` can't sign requests for its provider.
 pub(in crate::cli) fn advice(provider: &Provider) -> String {
     match private_key(&provider.scheme) {
         Some(command) => format!(
