@@ -8,7 +8,8 @@ use serde_json::Value;
 use super::error::Complaints;
 use super::{Config, ConfigError, Forward, Secret, Signing, Source, StaticHeader, Token};
 
-/// Sections that a reload applies. `handler_defaults` takes effect in the handlers that inherit it.
+/// The configuration sections that can be reloaded without a restart. Changes to `handler_defaults` affect the handlers
+/// that inherit them.
 const APPLIED: [&str; 9] =
     ["source", "forward", "pull", "handler_defaults", "operator", "breaker", "outbound", "retention", "registry"];
 /// Settings of `[server]` that a reload can change, because they are applied per source.
@@ -20,7 +21,8 @@ const SECRETS: &str = "secrets";
 /// The changes that a reload makes.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Changes {
-    /// A line for each change, such as `+ forward mail` or `~ source stripe: rate`. Never holds a value.
+    /// A line for each change, such as `+ forward mail` or `~ source stripe: rate`. The lines name settings but never
+    /// show their values.
     pub(crate) lines: Vec<String>,
     /// The names of the sources that are new or affected by a changed setting.
     pub(crate) sources: BTreeSet<String>,
@@ -126,7 +128,8 @@ fn parts((shown, hidden): &Seen, (shown_now, hidden_now): &Seen) -> Vec<String> 
             [(beyond(&now, &was), "new"), (beyond(&was, &now), "gone")].into_iter().filter(|(count, _)| *count > 0);
         let counted: Vec<String> =
             counted.map(|(count, how)| format!("{count} secret{} {how}", if count > 1 { "s" } else { "" })).collect();
-        // If no secret is new or gone, only their order or their names changed.
+        // Replace the setting's name with the counts of added and removed secrets. If the secrets were only reordered
+        // or renamed, there are no counts, so keep the name.
         if !counted.is_empty() {
             parts.splice(place..=place, counted);
         }
@@ -134,7 +137,7 @@ fn parts((shown, hidden): &Seen, (shown_now, hidden_now): &Seen) -> Vec<String> 
     parts
 }
 
-/// The keys whose shown values differ.
+/// Returns the keys whose values differ between two JSON objects.
 fn differing(before: &Value, after: &Value) -> Vec<String> {
     let keys =
         |value: &Value| value.as_object().into_iter().flat_map(|table| table.keys().cloned()).collect::<Vec<_>>();
@@ -152,7 +155,8 @@ fn needing_restart(before: &Value, after: &Value) -> Vec<(String, String)> {
     keys.filter(|(section, key)| section != "server" || !APPLIED_OF_SERVER.contains(&key.as_str())).collect()
 }
 
-/// Like [`needing_restart`], but compares the values of secrets, which can change while their references stay the same.
+/// Like [`needing_restart`], but compares the values of secrets. A value can change even if the configuration still
+/// names the same file or variable.
 fn secrets_needing_restart(before: &Config, after: &Config) -> Vec<(String, String)> {
     let hidden = |config: &Config| {
         let url = config.database.url.as_ref().map(|url| url.expose().to_owned());

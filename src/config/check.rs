@@ -18,10 +18,10 @@ pub(crate) use events::of_handler as events_of_handler;
 use super::error::Complaints;
 use super::{Config, ConfigError, HandlerPolicy, Name, Pattern};
 
-/// A finding about how settings fit together.
+/// An error, warning or note about a combination of settings.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
-    /// How severe the problem is. An error prevents the start.
+    /// How severe the problem is. An error prevents the gateway from starting.
     pub severity: Severity,
     /// A sentence that names every setting involved.
     pub sentence: String,
@@ -50,7 +50,7 @@ impl fmt::Display for Problem {
 }
 
 impl Config {
-    /// All findings about how settings fit together, worst first.
+    /// Checks for settings that conflict with each other. Returns the problems, most severe first.
     pub fn contradictions(&self) -> Vec<Problem> {
         let mut found = Findings(Vec::new());
         times::check(self, &mut found);

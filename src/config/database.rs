@@ -1,4 +1,4 @@
-//! `[database]`: which Postgres, and how many connections to it.
+//! `[database]`: the Postgres server to use, and the sizes of the connection pools.
 
 mod url;
 
@@ -13,9 +13,9 @@ pub use url::DatabaseUrl;
 /// The Postgres to use, and how many connections to it.
 #[derive(Debug, Clone, Serialize)]
 pub struct Database {
-    /// The server to use. If `None`, hookgate runs its own in `data`.
+    /// The Postgres connection URL. If `None`, hookgate runs its own Postgres server in the directory `data`.
     pub url: Option<DatabaseUrl>,
-    /// Folder of hookgate's own Postgres.
+    /// The data directory of the Postgres server that hookgate runs when `url` is not set.
     pub data: PathBuf,
     /// The folder with the Postgres server binaries. If `None`, hookgate searches for them.
     pub pg_bin: Option<PathBuf>,
@@ -25,9 +25,10 @@ pub struct Database {
     pub worker_connections: u32,
     /// The size of the connection pool for the API and the dashboard.
     pub operator_connections: u32,
-    /// Whether to LISTEN for work from other processes. Workers poll in any case.
+    /// Whether to use Postgres `LISTEN` to learn of jobs that other processes create. Workers also poll, regardless of
+    /// this setting.
     pub listen: bool,
-    /// Whether `url` leads to a pooler in transaction mode.
+    /// Whether `url` points to a connection pooler in transaction mode, such as PgBouncer.
     pub pooler: bool,
 }
 

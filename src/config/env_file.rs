@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-/// The names of the variables that this text sets.
+/// Returns the names of the variables that an env file's text sets.
 pub(crate) fn names(text: &str) -> BTreeSet<String> {
     text.lines().filter_map(name).map(str::to_owned).collect()
 }

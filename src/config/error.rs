@@ -70,7 +70,7 @@ impl fmt::Display for Complaint {
 pub(super) struct Complaints(Vec<Complaint>);
 
 impl Complaints {
-    /// Returns the value, or records the complaint and returns `None`.
+    /// Returns the `Ok` value, or records the error message and returns `None`.
     pub(super) fn take<T>(&mut self, result: Result<T, String>) -> Option<T> {
         result.map_err(|sentence| self.push(sentence)).ok()
     }
@@ -79,12 +79,12 @@ impl Complaints {
         self.0.push(Complaint { at: None, sentence });
     }
 
-    /// Whether there are complaints.
+    /// Whether any configuration errors have been recorded.
     pub(super) fn any(&self) -> bool {
         !self.0.is_empty()
     }
 
-    /// Returns `value` if there are no complaints, else the error.
+    /// Returns `Ok(value)` if no errors were recorded. Otherwise returns all recorded errors.
     pub(super) fn none_or<T>(self, value: T) -> Result<T, ConfigError> {
         if self.0.is_empty() { Ok(value) } else { Err(ConfigError { complaints: self.0, source: None }) }
     }

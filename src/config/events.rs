@@ -47,14 +47,14 @@ pub(crate) fn providers_of<'c>(config: &'c Config, from: &Pattern) -> Vec<&'c Pr
     if taken.is_empty() { hookgate_providers::find(from.as_str()).into_iter().collect() } else { taken }
 }
 
-/// A reason to doubt a pattern.
+/// The reason why an event pattern is probably a mistake.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Doubt {
-    /// The pattern looks like a misspelling of this name.
+    /// The pattern looks misspelt. The field holds the suggested spelling.
     Misspelt(String),
-    /// The pattern matches nothing, but this longer one would match.
+    /// The pattern matches no event type. The field holds a longer pattern that would match.
     TooShort(String),
-    /// The pattern can never match. The text says what to write.
+    /// The pattern can never match. The field holds advice on how to fix it.
     Impossible(&'static str),
     /// The pattern matches no event that hookgate knows. The provider may have new events.
     Unknown,
@@ -76,7 +76,8 @@ pub(crate) fn doubt(source: &Source, pattern: &str) -> Option<Doubt> {
     let matches = |pattern: &str| {
         let patterns = widened(&[pattern.to_owned()], &[provider]);
         let patterns: Vec<Pattern> = patterns.iter().filter_map(|pattern| pattern.parse().ok()).collect();
-        // The sender of a `repository_dispatch` chooses its action, so a known name may itself be a pattern.
+        // A known event name can itself contain `*`, because GitHub's `repository_dispatch` events have user-defined
+        // actions.
         let is = |name: &str, pattern: &Pattern| match name.contains('*') {
             true => name.parse().is_ok_and(|name| pattern.overlaps(&name)),
             false => pattern.matches(name),
@@ -124,7 +125,8 @@ fn misspelt(names: &[String], pattern: &str, is_complete: bool, matches: &dyn Fn
     };
     let mut candidates: Vec<String> = names.iter().flat_map(ends).collect();
     if star.is_empty() && is_complete {
-        // `pull_request` alone is a valid pattern, too.
+        // Also suggest the part of each name before the dot, such as `pull_request`, which is a valid pattern by
+        // itself.
         let objects = names.iter().filter_map(|name| name.split_once('.').map(|(object, _)| object.to_owned()));
         candidates.extend(objects.collect::<Vec<_>>());
     }

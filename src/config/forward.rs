@@ -45,10 +45,11 @@ pub struct Forward {
     pub from: Pattern,
     /// The event types that the handler subscribes to.
     pub events: Vec<Pattern>,
-    /// The destination: http or https, or the NATS server if there is a `subject`.
+    /// The destination's HTTP or HTTPS URL. If `subject` is set, this is the URL of a NATS server instead.
     #[serde(serialize_with = "as_text")]
     pub to: Url,
-    /// Whether `to` came from a variable or a file. Then its path and query are shown as `***`.
+    /// Whether the URL `to` was read from an environment variable or a file. If so, its path and query are displayed as
+    /// `***`.
     #[serde(skip)]
     pub to_is_secret: bool,
     /// The subject on the NATS server. `{event}` and `{source}` are replaced by the event's type and source.
@@ -73,12 +74,12 @@ pub struct Forward {
     /// Conditions that an event must meet in addition to having a matching type. The list may be empty.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub when: Vec<Condition>,
-    /// Whether the destination's answer goes to the sender.
+    /// Whether the destination's response is returned to the webhook's sender.
     pub respond: bool,
     /// How retries avoid repeating an effect at the destination.
     #[serde(flatten)]
     pub repeats: Repeats,
-    /// How the handler runs.
+    /// The handler's execution settings, such as ordering and retries.
     #[serde(flatten)]
     pub policy: HandlerPolicy,
 }

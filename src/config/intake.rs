@@ -10,14 +10,14 @@ use super::size;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a table of settings")]
 pub struct Intake {
-    /// Where the requests are stored.
+    /// Where requests are buffered while the database is unreachable.
     pub log: IntakeLog,
-    /// The folder of a local log. Each gateway needs its own.
+    /// The directory of the intake log. Gateways must not share this directory.
     pub folder: PathBuf,
     /// The maximum number of bytes that the log holds. When it is full, requests are answered 503.
     #[serde(with = "size")]
     pub size: usize,
-    /// Whether the log also takes requests that do not fit into the recorder's queue.
+    /// Whether the intake log also buffers requests under overload, when the queue of database writes is full.
     pub overload: bool,
 }
 

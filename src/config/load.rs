@@ -1,4 +1,4 @@
-//! Loads a configuration: merges the layers in their order and turns the result into a [`Config`].
+//! Loads a [`Config`] by merging the defaults, the file and the environment variables, in that order.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -27,10 +27,10 @@ pub const DEFAULT_TOML: &str = include_str!("../../hookgate.default.toml");
 
 const DEFAULT_FILE: &str = "hookgate.toml";
 const PREFIX: &str = "HOOKGATE__";
-/// OpenTelemetry's own name for the address of a collector.
+/// The standard OpenTelemetry environment variable for the collector's address.
 const COLLECTOR: &str = "OTEL_EXPORTER_OTLP_ENDPOINT";
 
-/// The inputs of a configuration.
+/// Specifies where to load the configuration from.
 #[derive(Debug, Clone, Default)]
 pub struct LoadOptions {
     /// The file named on the command line. If `None`, `HOOKGATE_CONFIG` names the file, or else `hookgate.toml` is used
@@ -43,8 +43,8 @@ pub struct LoadOptions {
 }
 
 impl LoadOptions {
-    /// The options of this process: its environment, and the file given on its command line. No other code in hookgate
-    /// reads the environment.
+    /// Builds the options from this process's environment and the file given on its command line. No other code in
+    /// hookgate reads the environment.
     pub fn of_process(file: Option<PathBuf>, mode: Mode) -> Self {
         // A variable that is not UTF-8 can't be a setting or a secret. A reference to it is reported as "not set".
         let env = std::env::vars_os()

@@ -77,7 +77,7 @@ pub use size::{parse as parse_size, show as show_size};
 pub use source::{OnConflict, ReplayGuard, Source};
 pub use traces::Traces;
 
-/// The resolved configuration: every value typed, every secret fetched. Serialising it hides the secrets.
+/// The fully loaded configuration, with all values parsed and all secrets fetched. Serialising it hides the secrets.
 #[derive(Debug, Clone, Serialize)]
 pub struct Config {
     /// Listeners and request limits.
@@ -86,11 +86,11 @@ pub struct Config {
     pub operator: Operator,
     /// The Postgres to use.
     pub database: Database,
-    /// Group commit of received deliveries.
+    /// How received deliveries are batched into database transactions.
     pub recorder: Recorder,
     /// The intake log, for requests that arrive while the database is unreachable.
     pub intake: Intake,
-    /// The refused requests that are kept for operators.
+    /// Settings for storing refused requests, so that operators can inspect them.
     pub quarantine: Quarantine,
     /// How workers claim jobs and notice dead workers.
     pub worker: Worker,
@@ -102,18 +102,18 @@ pub struct Config {
     pub outbound: Outbound,
     /// How long data is kept.
     pub retention: Retention,
-    /// Which gateway's configuration wins in a shared database.
+    /// Determines whose configuration takes precedence when several gateways share a database.
     pub registry: Registry,
     /// Log output.
     pub log: Log,
     /// OpenTelemetry traces.
     pub traces: Traces,
-    /// The keys that seal secrets from handshakes.
+    /// The encryption keys for stored secrets, such as those that providers send in handshakes.
     pub secrets: Secrets,
     /// Ingest endpoints by name.
     #[serde(rename = "source")]
     pub sources: BTreeMap<Name, Source>,
-    /// Built-in handlers, in the order written.
+    /// The `[[forward]]` handlers, in the order in which they appear in the configuration.
     #[serde(rename = "forward")]
     pub forwards: Vec<Forward>,
     /// Pull handlers, whose jobs external workers fetch and run, in the order written.
@@ -121,10 +121,10 @@ pub struct Config {
     pub pulls: Vec<Pull>,
 }
 
-/// How strictly secrets in the file are treated.
+/// Whether secrets may be written directly in the configuration file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Mode {
-    /// In production: secrets are accepted only by reference.
+    /// Production mode. Secrets must come from an environment variable or a separate file.
     #[default]
     Serve,
     /// On a developer's machine: secrets may be written in the file.

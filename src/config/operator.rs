@@ -22,9 +22,9 @@ pub struct Operator {
 /// A bearer token of the operator listener.
 #[derive(Debug, Clone, Serialize)]
 pub struct Token {
-    /// The name that the audit trail shows for the holder's actions.
+    /// The token's name. The audit trail records it for each action performed with the token.
     pub name: Name,
-    /// The holder's role.
+    /// The role that determines which actions the token allows.
     pub role: TokenRole,
     /// The value that the holder sends as `Authorization: Bearer …`, or its hash, `sha256:…`.
     pub secret: Secret,
@@ -105,8 +105,8 @@ fn usable(setting: &str, secret: Secret) -> Result<Secret, String> {
     ))
 }
 
-/// The SHA-256 of an operator token, as the configuration has it: `sha256:` and 64 hexadecimal digits. It needs no salt,
-/// because a random token can't be guessed from its hash.
+/// The SHA-256 hash of an operator token. In the configuration, it is written as `sha256:` followed by 64 hexadecimal
+/// digits. No salt is needed, because a random token can't be guessed from its hash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct TokenHash(pub(crate) [u8; 32]);
 

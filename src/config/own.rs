@@ -3,7 +3,7 @@
 /// The built-in source's name. A handler must name it exactly to get its events: patterns such as `*` do not match it.
 pub(crate) const SOURCE: &str = "hookgate";
 
-/// The provider whose request format these events use.
+/// The provider whose request format hookgate uses for the events that it emits itself.
 pub(crate) const PROVIDER: &str = "standard-webhooks";
 
 /// The built-in source's event types, each with its PagerDuty severity.

@@ -4,7 +4,7 @@ use super::DEFAULT_TOML;
 
 const ADDRESS: &str = "an address and a port in quotes, as in \"127.0.0.1:8080\",";
 
-/// A plain phrase for a type, instead of the parser's word.
+/// Translates serde's name for an expected type, such as "a sequence", into a phrase for users.
 fn plain(wanted: &str) -> &str {
     match wanted {
         "a sequence" => "a list in [ ], or a section in [[ ]],",
@@ -63,7 +63,8 @@ fn article(kind: &str) -> String {
     }
 }
 
-/// `rest` is serde's "`found`, expected one of `a`, `b`".
+/// Rewrites serde's error for an unknown key or value. `rest` is the end of that error, in the form "`found`, expected
+/// one of `a`, `b`".
 fn unknown(what: &str, rest: &str, defaults: &str) -> String {
     let mut quoted = rest.split('`').skip(1).step_by(2);
     let found = quoted.next().unwrap_or_default();
@@ -80,7 +81,7 @@ fn unknown(what: &str, rest: &str, defaults: &str) -> String {
     }
 }
 
-/// The sections that have this key in the file of defaults.
+/// Returns the sections of the default configuration that contain `key`.
 fn sections_with_key(key: &str, defaults: &str) -> Vec<String> {
     let (mut section, mut homes) = (String::new(), Vec::new());
     for line in defaults.lines().map(|line| line.strip_prefix('#').unwrap_or(line)) {
@@ -98,7 +99,7 @@ fn sections_with_key(key: &str, defaults: &str) -> Vec<String> {
     homes
 }
 
-/// The known word that differs from `found` in only a few letters.
+/// Returns the word in `known` that is most similar to `found`, if they differ by only a few letters.
 pub(super) fn nearest<'k>(found: &str, known: &[&'k str]) -> Option<&'k str> {
     let reach = (found.chars().count() / 3).clamp(1, 3);
     known

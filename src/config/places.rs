@@ -1,4 +1,5 @@
-//! Handler settings that list one or more locations of a value in an event. The locations are stored unparsed.
+//! Handler settings that say where to find a value in an event, such as in a header or at a JSON pointer. Each setting
+//! lists one or more locations, which are stored unparsed.
 
 use hookgate_providers::{Locate, OneOrMore};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -16,7 +17,7 @@ pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Option<V
     Ok(listed(Option::<OneOrMore>::deserialize(from)?.as_ref()))
 }
 
-/// Checks a list of locations. The error continues a sentence that begins with the setting's name.
+/// Validates a list of value locations. The caller must prefix the error message with the setting's name.
 pub(crate) fn check(places: &[String]) -> Result<(), String> {
     if places.is_empty() {
         return Err("is an empty list: name a location or leave it out".to_owned());

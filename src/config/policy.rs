@@ -28,13 +28,13 @@ pub struct HandlerPolicy {
     pub concurrency: usize,
     /// The maximum number of attempts started per period, over all processes. If `None`, there is no limit.
     pub rate: Option<Rate>,
-    /// The maximum number of attempts started at once after a quiet time. The default is as many as the rate allows in
-    /// a second.
+    /// The burst size for `rate`: how many attempts may start at once after an idle period. The default is the number
+    /// that `rate` allows per second.
     pub burst: Option<u32>,
     /// The longest delay after the first failure. The actual delay is random, between zero and this limit.
     #[serde(with = "duration")]
     pub backoff_base: Duration,
-    /// The factor by which the longest delay grows with each further failure.
+    /// The exponential backoff factor. Each further failure multiplies the maximum retry delay by this number.
     pub backoff_factor: u32,
     /// The longest delay after any number of failures. It also limits a destination's Retry-After.
     #[serde(with = "duration")]
@@ -50,18 +50,19 @@ pub struct HandlerPolicy {
     /// How long a failing job at the head of its lane may block the lane.
     #[serde(with = "duration")]
     pub block_for: Duration,
-    /// Whether events of one ordering key wait for each other.
+    /// Whether events with the same ordering key are processed one at a time.
     pub order: Order,
-    /// How a lane behaves while its first job fails.
+    /// Whether later jobs with the same ordering key wait, continue or stop when a job fails.
     pub on_failure: OnFailure,
-    /// How long a lane that was idle waits before its first job, so that events can still be put into the provider's
-    /// order.
+    /// How long an idle lane delays a new job. The delay allows events that arrive out of order to be sorted into the
+    /// provider's order.
     #[serde(with = "duration")]
     pub reorder_window: Duration,
-    /// Locations of the ordering key, as written. If `None`, the source's locations are used.
+    /// Where to find the ordering key in an event. The locations are stored unparsed. If `None`, the source's setting
+    /// applies.
     #[serde(default, with = "places", skip_serializing_if = "Option::is_none")]
     pub ordering_key: Option<Vec<String>>,
-    /// Locations of the version. If `None`, the source's locations are used.
+    /// Where to find the object's version in an event. If `None`, the source's setting applies.
     #[serde(default, with = "places", skip_serializing_if = "Option::is_none")]
     pub version: Option<Vec<String>>,
 }
@@ -81,7 +82,8 @@ pub(crate) fn bounds(attempts: Option<u32>, give_up_after: Option<Duration>) -> 
     (attempts.unwrap_or(UNBOUNDED), give_up_after.or(by_default))
 }
 
-/// The number of attempts that a list of waits allows.
+/// Returns the number of attempts implied by a list of retry delays: the list's length plus one. `None` if the list is
+/// empty.
 pub(crate) fn listed(retry: &[Duration]) -> Option<u32> {
     (!retry.is_empty()).then(|| u32::try_from(retry.len()).unwrap_or(UNBOUNDED).saturating_add(1))
 }
@@ -98,7 +100,7 @@ pub(super) fn written(
     bounds(counted.or(listed(retry)), give_up_after)
 }
 
-/// Whether a handler's jobs with one ordering key wait for each other.
+/// Whether a handler's jobs with the same ordering key run one at a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Order {
@@ -121,7 +123,7 @@ impl Order {
     }
 }
 
-/// How a lane behaves while its first job fails.
+/// Whether later jobs in a lane wait, continue or stop when the lane's first job fails.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum OnFailure {
@@ -134,5 +136,5 @@ pub enum OnFailure {
     Halt,
 }
 
-/// The longest reorder window.
+/// The maximum value of the `reorder_window` setting.
 pub(crate) const LONGEST_WINDOW: Duration = Duration::from_secs(5);

@@ -1,4 +1,4 @@
-//! The resolved configuration for people to read. Secrets appear as their reference only.
+//! Formats the loaded configuration for display. A secret is shown only by where it came from, never by its value.
 
 use sha2::{Digest, Sha256};
 

@@ -1,4 +1,4 @@
-//! Turns a source's settings into the provider's rules from `hookgate-providers` that verify its requests.
+//! Builds a source's verification rules by applying its settings to a provider from `hookgate-providers`.
 
 mod mistaken;
 
@@ -12,7 +12,7 @@ use super::phrase::{self, nearest};
 use super::secret::Secret;
 use super::show_duration;
 
-/// The provider's name for sources that describe their signature themselves.
+/// The value of `provider` for sources that define a custom signature scheme.
 const CUSTOM: &str = "hmac";
 const LONGEST_TOLERANCE: Duration = Duration::from_secs(86_400);
 
@@ -87,7 +87,7 @@ fn tolerating(source: &str, mut provider: Provider, tolerance: Duration) -> Resu
     Ok(provider)
 }
 
-/// The secret, ready for verification. Fails if it does not have the form of this provider's secrets.
+/// Parses a secret into a verification key. Fails if the secret is not in the provider's format.
 pub(super) fn key(setting: &str, provider: &Provider, secret: &Secret) -> Result<Key, String> {
     let refused = |error: hookgate_providers::SecretError| format!("`{setting}` ({}): {error}", secret.reference());
     if let Some(mistaken) = mistaken::mistaken(provider.name, secret.expose()) {
@@ -106,7 +106,7 @@ pub(super) fn few_enough(setting: &str, secrets: usize) -> Result<(), String> {
     Err(format!("`{setting}` has {secrets} secrets and at most {MAX_SECRETS} are tried: remove the oldest"))
 }
 
-/// The locations as a list, for display.
+/// Converts a setting that holds one or more value locations to a list, for display.
 pub(super) fn listed(setting: Option<&OneOrMore>) -> Option<Vec<String>> {
     setting.map(|places| match places {
         OneOrMore::One(place) => vec![place.clone()],

@@ -8,7 +8,7 @@ use super::error::Complaints;
 use super::{HandlerPolicy, Name, OnFailure, Order, Pattern, Rate, duration, places, policy};
 use crate::condition::{Condition, Filter, When};
 
-/// A handler whose jobs are run by workers that ask for them.
+/// A handler whose jobs external workers fetch over the API and run.
 #[derive(Debug, Clone, Serialize)]
 #[non_exhaustive]
 pub struct Pull {
@@ -21,7 +21,8 @@ pub struct Pull {
     /// Conditions that an event must meet in addition to having a matching type. The list may be empty.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub when: Vec<Condition>,
-    /// Whether workers get no jobs for a while after many failures in a row.
+    /// Whether the handler has a circuit breaker, which withholds jobs from workers for a while after consecutive
+    /// failures.
     pub breaker: bool,
     /// How the handler runs. `timeout` is the length of a lease, and `concurrency` is the maximum number of jobs per
     /// claim.

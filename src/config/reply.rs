@@ -1,4 +1,4 @@
-//! `reply`: a source's own acknowledgement, instead of its provider's.
+//! `reply`: a custom HTTP response for a source's webhooks, replacing the default for its provider.
 
 use http::HeaderValue;
 use serde::{Deserialize, Serialize};
@@ -6,10 +6,10 @@ use serde::{Deserialize, Serialize};
 const TEXT: &str = "text/plain; charset=utf-8";
 const LARGEST_BODY: usize = 4096;
 
-/// The answer to the sender of a recorded delivery.
+/// The HTTP response that the sender receives once its webhook is stored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Reply {
-    /// The status, 200 to 299. After any other status the sender would send again.
+    /// The HTTP status. It must be 200 to 299, because any other status would make the sender retry.
     pub status: u16,
     /// The response body. If `None`, hookgate sends its default body, which contains the delivery's id.
     pub body: Option<String>,

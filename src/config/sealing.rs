@@ -7,16 +7,16 @@ use super::error::Complaints;
 use super::secret::{Keyring, Secret, SecretSetting};
 use crate::sealing::{SealingKey, SealingKeys};
 
-/// The keys that seal secrets from handshakes, and payloads.
+/// The keys that encrypt stored payloads and the secrets that providers send in handshakes.
 #[derive(Debug, Clone, Serialize)]
 pub struct Secrets {
-    /// The key that seals new data. If `None`, no source can be paired.
+    /// The key that encrypts new data. If `None`, sources can't accept a secret from their provider (pairing).
     pub sealing_key: Option<Secret>,
     /// Previous keys, kept to decrypt existing data.
     pub sealing_key_old: Vec<Secret>,
-    /// Whether new payloads are sealed, too.
+    /// Whether new payloads are encrypted before they are stored.
     pub seal_payloads: bool,
-    /// The same keys, ready for use.
+    /// The parsed forms of `sealing_key` and `sealing_key_old`.
     #[serde(skip)]
     pub(crate) keys: SealingKeys,
 }

@@ -1,4 +1,5 @@
-//! Secrets: named by reference in the configuration, fetched once at start, never printed.
+//! Secrets that the configuration refers to by environment variable or file. They are read when the configuration is
+//! loaded, and never printed.
 
 mod pasted;
 
@@ -29,7 +30,7 @@ impl Secret {
         Self { name: None, reference: Reference::Literal, value: value.into() }
     }
 
-    /// The secret's name in the configuration. It shows which of several secrets matched.
+    /// The secret's name in the configuration. It lets operators see which of a source's secrets verified a request.
     pub fn name(&self) -> Option<&Name> {
         self.name.as_ref()
     }
@@ -39,7 +40,7 @@ impl Secret {
         &self.reference
     }
 
-    /// The value. Every call of this function is a place where the secret can leak.
+    /// Returns the secret in plain text. Callers must take care not to leak it.
     pub fn expose(&self) -> &str {
         self.value.expose_secret()
     }
@@ -71,7 +72,7 @@ impl Serialize for Secret {
 pub enum Reference {
     /// In an environment variable.
     Env(String),
-    /// In a file. A line end at the end of the file is not part of the secret; every other byte is.
+    /// The secret is the content of this file, without its trailing newline. No other bytes are removed.
     File(PathBuf),
     /// In the configuration itself.
     Literal,
@@ -154,7 +155,8 @@ pub(super) struct Keyring<'a> {
     pub(super) env: &'a BTreeMap<String, String>,
     pub(super) read: &'a dyn Fn(&Path) -> io::Result<Vec<u8>>,
     pub(super) mode: Mode,
-    /// Variables that a `.env` file sets, each with its file. hookgate does not read their values.
+    /// Maps the variable names found in `.env` files to those files' paths, for use in error messages. The values are
+    /// not loaded.
     pub(super) in_env_file: &'a BTreeMap<String, String>,
 }
 

@@ -1,6 +1,6 @@
-//! The sections with plain settings: they have no references to resolve and no names to check.
+//! The configuration sections that need no further processing, such as fetching secrets or validating names.
 //!
-//! No field has a default here. `hookgate.default.toml` supplies every default, beside the comment that explains it.
+//! No field has a default here. All defaults are defined and explained in `hookgate.default.toml`.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Network, ServerTls, duration, size};
 
-/// `[server]`: the listeners, and the limits for requests before their source is known.
+/// `[server]`: the listeners, and the limits that apply before a request is matched to a source.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a table of settings")]
 pub struct Server {
@@ -29,7 +29,7 @@ pub struct Server {
     /// How long a stopping process waits for requests and handlers that have started.
     #[serde(with = "duration")]
     pub shutdown_grace: Duration,
-    /// How long a client may take to send its request head.
+    /// How long a client may take to send the request line and headers.
     #[serde(with = "duration")]
     pub header_timeout: Duration,
     /// How long a client may take to send its body.
@@ -46,13 +46,13 @@ pub struct Server {
     /// The maximum number of connections at once from one address. IPv6 addresses in the same /64 network count as one
     /// address.
     pub connections_per_peer: usize,
-    /// The largest accepted request head in bytes.
+    /// The maximum size of the request line and headers, in bytes.
     #[serde(with = "size")]
     pub max_head: usize,
     /// The largest accepted body in bytes, unless the source has its own limit.
     #[serde(with = "size")]
     pub max_body: usize,
-    /// Bytes of bodies held in memory at once, over all requests.
+    /// The maximum total size of all request bodies in memory, in bytes.
     #[serde(with = "size")]
     pub bytes_in_flight: usize,
     /// The certificate of the ingest listener. If `None`, the listener does not use TLS.
@@ -72,7 +72,7 @@ pub enum ProcessRole {
 }
 
 impl ProcessRole {
-    /// Every role, in the order in which a webhook passes them.
+    /// All process roles, in pipeline order.
     pub const ALL: [ProcessRole; 3] = [Self::Ingest, Self::Worker, Self::Operator];
 
     /// The name used in the configuration.
@@ -102,7 +102,7 @@ impl std::str::FromStr for ProcessRole {
     }
 }
 
-/// `[recorder]`: how verified requests are committed in groups.
+/// `[recorder]`: how verified requests are batched into database transactions.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a table of settings")]
 pub struct Recorder {
@@ -138,7 +138,7 @@ pub struct Worker {
     pub lease: Duration,
     /// A job is dead (`poison`) when this many workers have died while running it.
     pub rescues: u32,
-    /// The maximum number of jobs of one lane claimed at once.
+    /// The maximum number of jobs that a worker claims from one lane at a time.
     pub lane_claim: u32,
     /// How long a worker may keep running one lane's jobs before it yields to other lanes.
     #[serde(with = "duration")]
@@ -147,7 +147,8 @@ pub struct Worker {
     pub shares: Shares,
 }
 
-/// `worker.shares`: how a handler's concurrency is divided. A class without jobs leaves its share to the others.
+/// `worker.shares`: how a handler's concurrency is divided between first attempts, retries and replays. If one of these
+/// has no jobs, the others can use its share.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a table such as { live = 6, retry = 3, replay = 1 }")]
 pub struct Shares {
@@ -171,7 +172,7 @@ pub struct Outbound {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a table of settings")]
 pub struct Retention {
-    /// How long a repeated delivery is still recognised.
+    /// The deduplication window: how long a resent event is still recognised as a duplicate.
     #[serde(with = "duration")]
     pub receipts: Duration,
     /// How long payloads and attempts are kept for sources of class `short`.
@@ -226,8 +227,8 @@ impl RetentionClass {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a table of settings")]
 pub struct Registry {
-    /// A process writes its sources and handlers to the registry only if this number is at least the release number
-    /// stored there.
+    /// The release number of this configuration. A process registers its sources and handlers in the database only if
+    /// this number is at least the stored release number.
     pub release: i64,
 }
 

@@ -1,5 +1,5 @@
-//! Checks counts and sizes. None may be zero, and each limit must fit the limit above it: for example, a batch must fit
-//! into the queue.
+//! Checks counts and sizes. None may be zero, and related limits must be consistent: for example, a batch must fit into
+//! the queue.
 
 use super::Findings;
 use crate::config::{Config, IntakeLog, show_size as show};
@@ -19,7 +19,7 @@ pub(super) fn check(config: &Config, found: &mut Findings) {
     }
 }
 
-/// The number of bytes that hyper reads at once.
+/// The minimum for `server.max_head`. It equals the number of bytes that hyper reads at once.
 const SMALLEST_HEAD: usize = 8 << 10;
 
 fn zeros(config: &Config, found: &mut Findings) {
@@ -135,7 +135,7 @@ fn recorder(config: &Config, found: &mut Findings) {
             show(recorder.queue_bytes)
         ));
     }
-    // An additional writer records large events.
+    // The `+ 1` accounts for the extra writer that records large events.
     if recorder.writers + 1 > config.database.ingest_connections as usize {
         found.warning(format!(
             "`recorder.writers` ({}) plus the extra writer for large events exceed `database.ingest_connections` \

@@ -1,4 +1,5 @@
-//! Checks sources with `provider = "api"`, and that retrying one of their forwards can't repeat its effect.
+//! Checks sources with `provider = "api"`. In particular, retrying a forward from such a source must not repeat its
+//! side effects.
 
 use super::Findings;
 use crate::config::forward::Method;
@@ -30,8 +31,8 @@ fn repeats(forward: &Forward, commands: Option<&Source>, found: &mut Findings) {
     let ways = [
         ("method = \"PUT\"", repeats.method == Method::Put),
         ("lookup", repeats.lookup.is_some()),
-        // `hold` makes retries safe only for commands. Other events need approval before the first attempt, but not
-        // before retries.
+        // `hold` (manual approval) makes retries safe only for sources with `provider = "api"`. For other sources, it
+        // applies only to the first attempt, so retries run without approval.
         ("hold", repeats.hold && commands.is_some()),
         ("idempotent", repeats.idempotent),
     ];

@@ -23,8 +23,8 @@ pub(super) fn check(config: &Config, found: &mut Findings) {
     }
 }
 
-/// Notes the sources whose body is signed but whose id or event type is not. There is one note for all unsigned ids,
-/// and one for all unsigned event types.
+/// Reports sources whose signature covers the body but not the event's id or type. Adds one note listing the sources
+/// with unsigned ids, and another for those with unsigned types.
 fn open_headers(config: &Config, found: &mut Findings) {
     let open = |warning: Warning| -> Vec<String> {
         let sources = config.sources.values().filter(|source| source.enabled && source.provider.covers.body);

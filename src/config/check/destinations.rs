@@ -43,12 +43,13 @@ pub(super) fn check(config: &Config, found: &mut Findings) {
     }
 }
 
-/// Whether an address that the operator wrote is allowed.
+/// Checks whether the outbound rules allow connecting to an IP address from the configuration.
 fn permit(address: IpAddr, config: &Config) -> Result<(), Unexpected> {
     judge(Word::Operator, address, &config.outbound.allow)
 }
 
-/// Domain endings that private networks use, although no standard reserves them.
+/// Whether `host` ends in a suffix such as `.lan`, which private networks commonly use although no standard reserves
+/// it.
 fn is_usually_private(host: &str) -> bool {
     const ENDINGS: [&str; 7] = ["lan", "home", "corp", "intranet", "private", "localdomain", "lab"];
     host.trim_end_matches('.').rsplit_once('.').is_some_and(|(_, last)| ENDINGS.contains(&last))
@@ -73,7 +74,7 @@ fn own(forward: &Forward, config: &Config) -> Vec<String> {
         .collect()
 }
 
-/// Whether a URL is an ingest endpoint below this public URL.
+/// Whether `to` is one of the webhook endpoints (`/in/…`) under `public_url`.
 fn is_below(to: &Url, public_url: &str) -> bool {
     Url::parse(public_url).is_ok_and(|public| {
         let endpoints = format!("{}/in/", public.path().trim_end_matches('/'));

@@ -43,7 +43,8 @@ fn doubts(config: &Config, setting: &str, from: &Pattern, patterns: &[&str]) -> 
     patterns.iter().filter_map(told).collect()
 }
 
-/// Checks the patterns of a handler written in Rust. Returns sentences to log.
+/// Checks a Rust handler's event patterns. Returns a log message for each pattern that matches no event of the
+/// handler's sources.
 pub(crate) fn of_handler(config: &Config, name: &str, from: &Pattern, patterns: &[String]) -> Vec<String> {
     let patterns: Vec<&str> = patterns.iter().map(String::as_str).collect();
     let all = doubts(config, &format!("the handler `{name}`"), from, &patterns);

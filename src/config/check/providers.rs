@@ -1,4 +1,4 @@
-//! Compares what is known about a provider with the settings of its sources.
+//! Checks each source's settings against the known behaviour of its provider.
 
 use hookgate_providers::Scheme;
 use hookgate_providers::handshake::Answer;
@@ -134,7 +134,7 @@ fn coverage(source: &Source, config: &Config, found: &mut Findings) {
         ));
     }
     let url_is_known = source.public_url.is_some() || config.server.public_url.is_some();
-    // The answer to eBay's handshake contains a hash over the URL.
+    // eBay needs the public URL too, because the response to its handshake contains a hash of that URL.
     let answers_with_url = provider.handshake.iter().any(|handshake| matches!(handshake.answer, Answer::Hashed(..)));
     if (provider.scheme.signs_url() || answers_with_url) && !url_is_known && config.server.trusted_proxies.is_empty() {
         found.warning(format!(

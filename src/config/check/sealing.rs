@@ -1,4 +1,4 @@
-//! Checks that there is a sealing key if payloads are to be sealed.
+//! Checks that `secrets.sealing_key` is set if payload encryption is enabled.
 
 use super::Findings;
 use crate::config::Config;

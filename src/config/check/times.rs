@@ -98,8 +98,8 @@ fn policy(section: &str, policy: &HandlerPolicy, config: &Config, found: &mut Fi
 /// every purge would fail.
 const LONGEST_KEPT: Duration = Duration::from_secs(1000 * 366 * 24 * 3600);
 
-/// Checks that receipts are kept at least as long as payloads. Without its receipt, an event that is replayed or resent
-/// could be handled twice.
+/// Checks that receipts (deduplication records) are kept at least as long as payloads. Without its receipt, an event
+/// that is replayed or resent could be handled twice.
 fn horizons(config: &Config, found: &mut Findings) {
     let receipts = config.retention.receipts;
     if receipts > LONGEST_KEPT {

@@ -39,7 +39,7 @@ pub(super) fn check(config: &Config, found: &mut Findings) {
 fn listeners(config: &Config, found: &mut Findings) {
     let server = &config.server;
     let (ingest, operator) = (server.ingest, server.operator);
-    // An unspecified address stands for every address.
+    // A listener on a wildcard address (`0.0.0.0` or `::`) overlaps with a listener on any other address.
     let is_shared = ingest.ip() == operator.ip() || ingest.ip().is_unspecified() || operator.ip().is_unspecified();
     if ingest.port() != 0 && ingest.port() == operator.port() && is_shared {
         found.error(format!(
@@ -179,7 +179,8 @@ fn origin(taker: &Taker<'_>, config: &Config, found: &mut Findings) {
     });
 }
 
-/// Checks a handler of hookgate's own events, whose types are known.
+/// Checks a handler that subscribes to the events that hookgate itself emits. Each pattern must match one of their
+/// types.
 fn own_events(taker: &Taker<'_>, found: &mut Findings) {
     let kinds = own::EVENTS.map(|(kind, _)| kind);
     for pattern in taker.events.iter().filter(|pattern| !kinds.iter().any(|kind| pattern.matches(kind))) {

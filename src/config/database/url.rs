@@ -18,8 +18,8 @@ const ESCAPE: &str = "in a user name or password write @ as %40, : as %3A, / as 
 pub struct DatabaseUrl(Secret);
 
 impl DatabaseUrl {
-    /// A URL that only identifies the database of the program's own pool. It has no credentials and is never used to
-    /// connect.
+    /// Builds a URL that identifies the database of an application-supplied pool. The URL has no credentials and is
+    /// never used to connect.
     pub(crate) fn of_pool(options: &PgConnectOptions) -> Self {
         let (host, port) = (options.get_host(), options.get_port());
         Self(Secret::of_program(format!("postgres://{host}:{port}/{}", options.get_database().unwrap_or_default())))
@@ -54,7 +54,7 @@ impl DatabaseUrl {
     }
 }
 
-/// The parameters that the Postgres client reads.
+/// Whether the Postgres client recognizes this URL query parameter.
 fn is_known(name: &str) -> bool {
     const KNOWN: [&str; 18] = [
         "sslmode",

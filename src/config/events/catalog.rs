@@ -12,7 +12,7 @@
 
 use hookgate_providers::Provider;
 
-/// The names of a provider's events, and whether this is the whole list at the time of writing.
+/// Returns the provider's known event names, and whether that list was complete when it was written.
 pub(super) fn events(provider: &Provider) -> (Vec<String>, bool) {
     let list = match provider.name {
         "stripe" => include_str!("stripe.txt"),
@@ -31,7 +31,8 @@ pub(super) fn events(provider: &Provider) -> (Vec<String>, bool) {
     (written.chain(samples).collect(), is_complete)
 }
 
-/// The types that GitLab sends under this value of `X-Gitlab-Event`. Empty for other providers and other texts.
+/// Returns the event types that GitLab sends with this value of the `X-Gitlab-Event` header. Empty if the provider is
+/// not GitLab or the value does not end in ` Hook`.
 pub(super) fn under_header(provider: &Provider, value: &str) -> Vec<String> {
     let Some(name) = value.strip_suffix(" Hook").filter(|_| provider.name == "gitlab") else { return Vec::new() };
     let name = name.to_lowercase().replace(' ', "_");
@@ -47,7 +48,8 @@ pub(super) fn under_header(provider: &Provider, value: &str) -> Vec<String> {
     kinds.into_iter().flat_map(|kind| [kind.to_owned(), format!("{kind}.*")]).collect()
 }
 
-/// Advice for a name that the provider uses elsewhere, but never as the type of an event.
+/// Returns advice if `pattern` is a name that the provider uses for something other than an event type, such as Slack's
+/// `message.channels`.
 pub(super) fn advice(provider: &Provider, pattern: &str) -> Option<&'static str> {
     match provider.name {
         // <https://docs.slack.dev/reference/events/message.channels>

@@ -5,15 +5,15 @@ use reqwest::Url;
 use super::retry_safety::{Method, Repeats};
 use super::written_out;
 
-/// The port of a NATS server, if `to` names none.
+/// The default NATS port, used if the forward's URL has no port.
 pub(crate) const NATS_PORT: u16 = 4222;
 
-/// Whether this `to` leads to a NATS server.
+/// Whether the destination URL `to` points to a NATS server.
 pub(super) fn is_meant(to: &str) -> bool {
     to.starts_with("nats://") || to.starts_with("tls://")
 }
 
-/// The server's address, always with its port.
+/// Parses the NATS server's URL, and adds the default port if the URL has none.
 pub(super) fn server(prefix: &str, text: &str) -> Result<Url, String> {
     // These errors do not quote the URL, because it may contain credentials.
     let mut url =
@@ -58,7 +58,7 @@ pub(super) fn subject(prefix: &str, subject: Option<String>) -> Result<String, S
     }
 }
 
-/// Refuses settings that only mean something in HTTP. `set` pairs each name with whether it is configured.
+/// Refuses HTTP-only settings on a forward to NATS. `set` pairs each setting's name with whether it is configured.
 pub(super) fn only_http(prefix: &str, set: &[(&str, bool)], repeats: &Repeats) -> Result<(), String> {
     let of_repeats =
         [("method", repeats.method == Method::Put), ("lookup", repeats.lookup.is_some()), ("hold", repeats.hold)];

@@ -47,7 +47,7 @@ enum Statuses {
 }
 
 impl Permanent {
-    /// Whether a job is not retried after this status.
+    /// Whether this HTTP status counts as a permanent failure, so that the job is not retried.
     pub fn holds(&self, status: u16) -> bool {
         !is_retryable(status)
             && self.0.iter().any(|listed| match *listed {

@@ -3,7 +3,8 @@
 
 use std::borrow::Cow;
 
-/// Headers about the connection and the framing of the bytes. Each hop sets its own (RFC 9110 section 7.6.1).
+/// Whether `name` is a hop-by-hop header, which describes the connection or the message framing and is not forwarded
+/// (RFC 9110 section 7.6.1).
 pub(crate) fn is_of_a_hop(name: &str) -> bool {
     matches!(
         &*normalize(name),
@@ -23,7 +24,8 @@ pub(crate) fn is_of_a_hop(name: &str) -> bool {
     )
 }
 
-/// Headers that only hookgate sets, so that nobody else can impersonate hookgate.
+/// Whether the header `name` is reserved for hookgate. Reserving these headers stops senders from impersonating
+/// hookgate.
 pub(crate) fn is_ours(name: &str) -> bool {
     let name = normalize(name);
     name.starts_with("hookgate-")

@@ -7,11 +7,11 @@ use serde::{Deserialize, Serialize, Serializer};
 
 use super::{destination, duration};
 
-/// How the destination is kept from doing the work twice.
+/// Settings that prevent a retried request from taking effect twice at the destination.
 #[derive(Debug, Clone, Default, Serialize)]
 #[non_exhaustive]
 pub struct Repeats {
-    /// The method of requests.
+    /// The HTTP method of forwarded requests.
     pub method: Method,
     /// A URL with `{key}` that hookgate queries before a retry. 2xx means that the destination already did the work,
     /// and 404 means that it did not.
@@ -21,8 +21,8 @@ pub struct Repeats {
     /// from `lookup` is not trusted.
     #[serde(with = "duration::optional", skip_serializing_if = "Option::is_none")]
     pub lookup_wait: Option<Duration>,
-    /// Whether a person must approve each event before it is sent. For commands, approval is needed only to retry a
-    /// request that may already have taken effect.
+    /// Whether a person must approve each event before it is sent. For sources with `provider = "api"`, approval is
+    /// needed only to retry a request that may already have taken effect.
     pub hold: bool,
     /// How long a held job waits for approval before it is rejected. If `None`, there is no limit.
     #[serde(with = "duration::optional", skip_serializing_if = "Option::is_none")]
@@ -36,10 +36,10 @@ pub struct Repeats {
 #[serde(rename_all = "UPPERCASE")]
 #[non_exhaustive]
 pub enum Method {
-    /// Each request may create something.
+    /// HTTP POST. Repeating a request may create a duplicate at the destination.
     #[default]
     Post,
-    /// A second request replaces what the first one created at the same URL.
+    /// HTTP PUT. Repeating a request replaces the resource at the same URL instead of creating another.
     Put,
 }
 

@@ -1,4 +1,4 @@
-//! `sign` and `secret` of a `[[forward]]`: the signature that its destination can verify.
+//! The `sign` and `secret` settings of a `[[forward]]`, which control how requests to the destination are signed.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ use crate::config::{Name, Pattern, Source};
 pub enum Signing {
     /// Signed according to Standard Webhooks, with a `whsec_…` secret whose base64 has been validated.
     StandardWebhooks {
-        /// The secret, including the prefix.
+        /// The signing secret, including its `whsec_` prefix.
         secret: Secret,
     },
     /// Signed with the same scheme as the sources' provider uses. Each attempt gets a new signature.
@@ -25,9 +25,9 @@ pub enum Signing {
         /// The provider whose signature is used.
         #[serde(skip)]
         provider: Box<Provider>,
-        /// The destination's own secret, in the form of that provider's secrets.
+        /// The signing secret shared with the destination, in the format that `provider` uses for secrets.
         secret: Secret,
-        /// The same secret, ready for signing.
+        /// The signing key parsed from `secret`.
         #[serde(skip)]
         key: Key,
     },
@@ -36,7 +36,7 @@ pub enum Signing {
 }
 
 impl Signing {
-    /// The names of the given headers that the signature would replace.
+    /// Returns the names of the headers in `headers` that signing the request would overwrite.
     pub(super) fn written_by_it<'h>(&self, headers: &'h [StaticHeader]) -> Vec<&'h str> {
         let Self::Provider { provider, .. } = self else { return Vec::new() };
         let names: Headers = headers.iter().map(|header| (header.name.as_str(), "")).collect();
@@ -83,7 +83,8 @@ impl Wanted<'_> {
             (Sign::Provider, secret) => {
                 let taken: Vec<&Source> =
                     sources.values().filter(|source| self.from.matches(source.name.as_str())).collect();
-                // The source may be missing only because it is invalid, which has already been reported.
+                // If no source matches and there are earlier errors, don't add another: the intended source may have
+                // failed validation.
                 if taken.is_empty() && complaints.any() {
                     return None;
                 }
@@ -101,7 +102,7 @@ fn standard_webhooks(prefix: &str, secret: SecretSetting, keyring: &Keyring<'_>)
         .expose()
         .strip_prefix("whsec_")
         .and_then(|text| base64::engine::general_purpose::STANDARD.decode(text).ok());
-    // The bounds of the Standard Webhooks specification:
+    // The Standard Webhooks specification requires a key of 24 to 64 bytes:
     // https://github.com/standard-webhooks/standard-webhooks/blob/main/spec/standard-webhooks.md
     match key {
         Some(key) if (24..=64).contains(&key.len()) => Ok(Signing::StandardWebhooks { secret }),

@@ -38,7 +38,7 @@ pub struct Connection {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Http2 {
-    /// The version that the destination chooses in the TLS handshake. Without TLS, HTTP/1.1.
+    /// Negotiate the HTTP version during the TLS handshake. Use HTTP/1.1 if the connection has no TLS.
     Auto,
     /// Always HTTP/1.1.
     Never,
@@ -55,7 +55,7 @@ pub struct ForwardTls {
     /// The private key of the client certificate.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub client_key: Option<Secret>,
-    /// The authorities that may sign the destination's certificate, instead of the system's.
+    /// The CA certificates used to verify the destination. They replace the system's trust store.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ca: Option<Secret>,
 }
@@ -72,7 +72,7 @@ pub(super) struct TlsSettings {
 pub(super) struct Wanted<'a> {
     /// The prefix of setting names in error messages: `forward.NAME`.
     pub(super) prefix: &'a str,
-    /// Whether `to` is https. `None` if `to` was refused.
+    /// Whether the destination URL uses HTTPS. `None` if the URL is invalid.
     pub(super) secure: Option<bool>,
     pub(super) connect_timeout: Duration,
     pub(super) http2: Http2,
@@ -112,7 +112,8 @@ impl Wanted<'_> {
     }
 }
 
-/// Returns `None` if the setting was given and refused. A setting that was not given is `Some(None)`.
+/// Converts the result of validating an optional setting. Returns `None` if the setting is invalid, `Some(None)` if it
+/// was omitted, and `Some(Some(value))` otherwise.
 fn each<T>(part: Option<Option<T>>) -> Option<Option<T>> {
     match part {
         Some(None) => None,

@@ -50,7 +50,7 @@ mod tests {
             assert!(hookgate_providers::find(name).is_some(), "{name}");
         }
         assert!(mistaken("stripe", "sk_test_x").is_some_and(|said| said.contains("whsec_")));
-        // Paystack signs with the API key.
+        // For Paystack, an API key is not a mistake: Paystack signs its webhooks with that key.
         assert_eq!(mistaken("paystack", "sk_test_x"), None);
     }
 }
