@@ -118,7 +118,7 @@ impl About {
         Condition { equals: Some(value.into()), ..self.0 }
     }
 
-    /// The value equals one of these.
+    /// Matches if the selected value equals any of `values`.
     pub fn is_in<V: Into<Scalar>>(self, values: impl IntoIterator<Item = V>) -> Condition {
         Condition { one_of: Some(values.into_iter().map(Into::into).collect()), ..self.0 }
     }
@@ -139,7 +139,7 @@ impl About {
     }
 }
 
-/// An event pattern, or several of which one must match.
+/// An event type pattern, or a list of patterns. A list matches if any of its patterns does.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(untagged)]
 enum Patterns {
@@ -156,7 +156,7 @@ impl Patterns {
     }
 }
 
-/// Written by hand, since the error of an untagged enum would not say what is expected.
+/// Implemented manually, because serde's derived error for an untagged enum does not say which input is expected.
 impl<'de> Deserialize<'de> for Patterns {
     fn deserialize<D: Deserializer<'de>>(input: D) -> Result<Self, D::Error> {
         struct OneOrSeveral;

@@ -35,7 +35,7 @@ enum Test {
     All(Vec<Test>),
 }
 
-/// The test for a value.
+/// The comparison that a condition applies to a header or JSON value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Is {
     OneOf(Vec<Value>),
@@ -56,7 +56,7 @@ enum Value {
 pub(crate) struct Subject<'a> {
     pub(crate) event_type: Option<&'a str>,
     pub(crate) headers: &'a Headers,
-    /// The JSON text at each pointer that was looked up.
+    /// Pairs of a JSON pointer and the raw JSON found there in the event, or `None` if the value is missing.
     pub(crate) json: &'a [(&'a str, Option<&'a str>)],
 }
 
@@ -148,14 +148,14 @@ impl Is {
 fn text(json: &str) -> Option<Cow<'_, str>> {
     json.starts_with('"').then_some(())?;
     let plain = &json[1..json.len().checked_sub(1)?];
-    // Most strings have no escapes, and a large one need not be copied.
+    // Most strings contain no escapes. Borrow those, to avoid copying a possibly large string.
     if !plain.contains('\\') {
         return Some(Cow::Borrowed(plain));
     }
     serde_json::from_str::<String>(json).ok().map(Cow::Owned)
 }
 
-/// Checks conditions, and counts them against the limit.
+/// Validates conditions, and enforces the limit on their total number.
 struct Reader {
     left: usize,
     pointers: Vec<String>,

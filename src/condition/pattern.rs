@@ -1,11 +1,11 @@
-//! The one pattern grammar: `*` matches any run of characters, dots included; everything else matches itself.
+//! Wildcard patterns. `*` matches any sequence of characters, including dots. Every other character matches itself.
 
 use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// Matches event types (`invoice.*`) and, in `from`, source names (`github-*`).
+/// A wildcard pattern for event types (`invoice.*`), or for source names in the `from` setting (`github-*`).
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Pattern(String);
@@ -16,7 +16,7 @@ impl Pattern {
         &self.0
     }
 
-    /// Whether the pattern matches only itself.
+    /// Whether the pattern is a literal, with no `*` wildcard.
     pub fn is_exact(&self) -> bool {
         !self.0.contains('*')
     }
@@ -24,7 +24,7 @@ impl Pattern {
     /// Whether there is a text that both patterns match.
     pub fn overlaps(&self, other: &Self) -> bool {
         let (one, other) = (self.0.as_bytes(), other.0.as_bytes());
-        // `fits[o]`: whether `other[o..]` and the part of `one` handled so far match a common text.
+        // `fits[o]` is true if some string matches both `other[o..]` and the suffix of `one` processed so far.
         let mut fits = vec![false; other.len() + 1];
         for o in (0..=other.len()).rev() {
             fits[o] = other[o..].iter().all(|byte| *byte == b'*');
@@ -78,7 +78,8 @@ impl FromStr for Pattern {
         if text.is_empty() {
             return Err("a pattern is empty: write \"*\" to match everything".into());
         }
-        // GitLab's names for events have spaces (`Tag Push Hook`). Elsewhere a space is a mistake.
+        // Allow spaces only for GitLab's event names, such as `Tag Push Hook`. In any other pattern, a space is a
+        // mistake.
         let is_gitlab_s = |c: char| c == ' ' && text.ends_with(" Hook");
         if text.len() > 256 || text.chars().any(|c| c.is_control() || (c.is_whitespace() && !is_gitlab_s(c))) {
             return Err(format!(

@@ -4,7 +4,7 @@ use serde::de::{Deserialize, Deserializer, Error, Visitor};
 use serde::ser::{Serialize, Serializer};
 use serde_json::Number;
 
-/// A text, number or boolean to compare with. Use `into()` to make one.
+/// A string, number or boolean that a condition compares a value with. Create it with `into()`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Scalar(pub(super) Kind);
 
