@@ -42,7 +42,7 @@ pub(crate) struct AnswerKey {
     pub(crate) subscription: i32,
 }
 
-/// How a wait ended.
+/// The outcome of waiting for a handler's answer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Waited {
     Answered(Arc<Answer>),
@@ -77,7 +77,7 @@ struct Waiting {
     told: oneshot::Sender<Told>,
 }
 
-/// The requests of this process that wait for their handler.
+/// Tracks the HTTP requests in this process that are waiting for a handler's answer.
 pub(crate) struct Answers {
     waiting: Mutex<HashMap<AnswerKey, Vec<Waiting>>>,
     one_more: Notify,
@@ -105,7 +105,7 @@ impl Answers {
         };
         let (told, hears) = oneshot::channel();
         self.lock().entry(key).or_default().push(Waiting { until, told });
-        // Removes the entry in every case, also when the sender disconnects and this future is dropped.
+        // This guard removes the request from `waiting`, even if the sender disconnects and this future is dropped.
         let _leaves = Leaves { answers: self, key };
         self.one_more.notify_one();
         let hears = async move { hears.await.ok().flatten() };
@@ -140,7 +140,7 @@ impl Answers {
     }
 }
 
-/// Removes a request's entry when its wait ends, in whatever way.
+/// A drop guard that removes a request from the list of waiting requests.
 struct Leaves<'a> {
     answers: &'a Answers,
     key: AnswerKey,

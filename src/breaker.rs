@@ -30,7 +30,7 @@ pub(crate) use shared::{Availability, Breakers};
 pub(crate) struct Policy {
     /// The number of consecutive failures that opens the breaker.
     pub(crate) failures: u32,
-    /// The time window within which these failures must occur to open the breaker.
+    /// The breaker opens only if the consecutive failures all occur within this time window.
     pub(crate) within: Duration,
     /// How long the breaker is open the first time.
     pub(crate) open_for: Duration,
@@ -38,12 +38,12 @@ pub(crate) struct Policy {
     pub(crate) longest: Duration,
 }
 
-/// An attempt's evidence about the health of its destination.
+/// The result of an attempt as the circuit breaker sees it: whether the destination is healthy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Report {
     /// The destination works, even if it refused this event.
     Succeeded,
-    /// The destination is unreachable or answers with an error of its own.
+    /// The destination is unreachable or responded with a server error.
     Failed {
         /// The delay that the destination requested in `Retry-After`.
         unavailable_for: Option<Duration>,
@@ -53,7 +53,7 @@ pub(crate) enum Report {
         /// How long to stop sending to the destination.
         pause: Duration,
     },
-    /// The attempt shows nothing about the destination.
+    /// The attempt does not show whether the destination is healthy.
     Unclear,
 }
 
@@ -105,14 +105,15 @@ impl Breaker {
         }
     }
 
-    /// Makes the claim `by` the probe, if the open period is over and no other claim is probing.
+    /// Lets the claim `by` make the breaker's trial call (the probe). Returns `None` unless the open period is over and
+    /// no other probe is running.
     pub(crate) fn probed(self, by: Token, until: DateTime<Utc>, now: DateTime<Utc>) -> Option<Self> {
         let is_due = self.state != State::Closed && self.open_until.is_none_or(|until| until <= now);
         let is_free = self.probe.is_none_or(|probe| probe.until <= now);
         (is_due && is_free).then_some(Self { state: State::HalfOpen, probe: Some(Probe { by, until }), ..self })
     }
 
-    /// Opens the breaker now, for this long.
+    /// Opens the breaker for `length`, starting at `now`.
     pub(crate) fn opened(self, length: Duration, now: DateTime<Utc>) -> Self {
         Self {
             state: State::Open,

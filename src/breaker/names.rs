@@ -22,7 +22,7 @@ pub(crate) fn of_forward(name: &str, to: &Url) -> String {
     format!("{host}#{name}")
 }
 
-/// The name of the breaker of a pull handler's workers.
+/// Returns the name of the circuit breaker for a pull handler.
 pub(crate) fn of_pull(name: &str) -> String {
     format!("pull#{name}")
 }
@@ -62,7 +62,7 @@ impl Meant {
         }
     }
 
-    /// The name, written as in the breakers' rows.
+    /// Returns the breaker's name or host in the form that the database stores.
     pub(crate) fn name(&self) -> &str {
         match self {
             Self::One(name) | Self::Host(name) => name,
@@ -70,7 +70,7 @@ impl Meant {
     }
 }
 
-/// The prefix of the names of all forwards' breakers at this host.
+/// Returns the name prefix shared by the breakers of all forwards to `host`.
 pub(crate) fn at_host(host: &str) -> String {
     format!("{host}#")
 }

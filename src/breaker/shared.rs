@@ -41,7 +41,7 @@ pub(crate) enum Availability {
 pub(crate) struct Breakers {
     /// The operators' pool, so that breakers can be read even when handlers have exhausted their own pool.
     pool: PgPool,
-    /// Replaced when the configuration is reloaded.
+    /// The rules for opening breakers. A configuration reload replaces them.
     policy: ArcSwap<Policy>,
     wake: Arc<Wake>,
     /// Cancelled when this worker aborts its remaining handlers at shutdown. Calls dropped after that do not count as
@@ -58,7 +58,7 @@ struct Seen {
     known: HashMap<String, Known>,
     /// The end of each breaker's latest pause after an HTTP 429 response. Pauses are not shared between processes.
     pauses: HashMap<String, Instant>,
-    /// The end of the delay that each destination's latest 503 requested with `Retry-After`.
+    /// The time until which each destination is unavailable, according to `Retry-After` in its latest 503 response.
     unavailable_until: HashMap<String, Instant>,
 }
 
@@ -90,12 +90,12 @@ impl Breakers {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Opens and closes breakers by this policy from now on.
+    /// Replaces the policy that decides when breakers open and close.
     pub(crate) fn follow(&self, policy: Policy) {
         self.policy.store(Arc::new(policy));
     }
 
-    /// Includes this breaker in all later reads.
+    /// Adds a breaker to the set that `refresh` reads from the database.
     pub(crate) fn watch(&self, name: &str) {
         let mut seen = self.seen();
         if !seen.names.contains(name) {
@@ -111,7 +111,7 @@ impl Breakers {
             if seen.names.is_empty() || seen.read_at.is_some_and(|at| at.elapsed() < STALE) {
                 return;
             }
-            // Set before the read, so that only one of several simultaneous callers reads.
+            // Update the timestamp before the query, so that concurrent callers don't run the same query.
             seen.read_at = Some(Instant::now());
             seen.names.iter().cloned().collect()
         };
@@ -119,7 +119,8 @@ impl Breakers {
         let read = async { store::read(&mut *single(&self.pool).await?, &names).await };
         let rows = with_timeout(read).await;
         if began.elapsed() >= STALE {
-            // Otherwise a busy pool would make every search for jobs wait for another slow read.
+            // The read was slow, so restart the cache's timer. Otherwise, while the pool is busy, every search for jobs
+            // would find the cache stale and wait for another slow read.
             self.seen().read_at = Some(Instant::now());
         }
         match rows {
@@ -135,7 +136,7 @@ impl Breakers {
         }
     }
 
-    /// Makes the next [`refresh`](Self::refresh) read the rows.
+    /// Marks the cache as stale, so that the next [`refresh`](Self::refresh) queries the database.
     pub(crate) fn doubt(&self) {
         self.seen().read_at = None;
     }
@@ -166,7 +167,7 @@ impl Breakers {
         let left = |until: Option<DateTime<Utc>>| until.and_then(|until| (until - now).to_std().ok());
         match (left(known.breaker.open_until), left(known.breaker.probe.map(|probe| probe.until))) {
             (Some(left), _) if !left.is_zero() => Availability::Open(left),
-            // The probe may end long before its deadline, so look again soon.
+            // A trial call is running and may finish long before its deadline, so check the breaker again soon.
             (_, Some(left)) if !left.is_zero() => Availability::Open(left.min(STALE)),
             _ => Availability::Due,
         }
@@ -216,8 +217,8 @@ impl Breakers {
         }
     }
 
-    /// Tries to make the claim `by` the probe. Returns `None` if another claim is probing. Transaction: once the open
-    /// period is over, the first claim to commit wins.
+    /// Tries to reserve the breaker's trial call (the probe) for the claim `by`. Returns `None` if another claim has
+    /// reserved it. Transaction: once the open period is over, the first claim to commit wins.
     async fn claim_probe(&self, name: &str, by: Token, lasting: Duration) -> sqlx::Result<Option<bool>> {
         let mut tx = begin(&self.pool).await?;
         let Some(mut named) = store::lock_known(&mut tx, name).await? else {
@@ -308,7 +309,7 @@ impl Breakers {
         self.wake.poke_local();
     }
 
-    /// Remembers a row that was just read or written under its lock.
+    /// Caches a breaker's row. The caller must have just read or written the row while holding its lock.
     pub(crate) fn learn(&self, named: &Named) {
         self.seen().known.insert(named.name.clone(), Known::of(named));
     }
