@@ -1,5 +1,5 @@
-//! `[server.tls]`: the ingest listener's certificate and its key. Both are files, because they are renewed while
-//! hookgate runs.
+//! `[server.tls]`: the TLS certificate and private key of the webhook listener. Both are read from files, so that they
+//! can be renewed while hookgate runs.
 
 use std::path::{Path, PathBuf};
 
@@ -19,7 +19,7 @@ pub struct ServerTls {
     pub key: PemFile,
 }
 
-/// A file in PEM.
+/// A reference to a PEM file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a reference to a file: { file = \"path\" }")]
 pub struct PemFile {
@@ -28,7 +28,7 @@ pub struct PemFile {
 }
 
 impl ServerTls {
-    /// Reads both files. The error says which file is wrong, and holds nothing of its content.
+    /// Loads the certificate and its private key. An error names the invalid file, but never quotes its content.
     pub(crate) fn read(&self) -> Result<CertifiedKey, String> {
         let (cert, key) = (&self.cert.file, &self.key.file);
         let chain: Vec<_> = CertificateDer::pem_slice_iter(&pem("cert", cert)?).filter_map(Result::ok).collect();

@@ -141,7 +141,7 @@ impl<'t> Sheet<'t> {
     }
 }
 
-/// Whether a table lists the waits between attempts without setting `attempts`.
+/// Whether a table has a non-empty list of `retry` delays but no `attempts` setting.
 fn lists_waits(table: &DeTable<'_>) -> bool {
     let listed =
         table.get("retry").is_some_and(|waits| waits.get_ref().as_array().is_some_and(|waits| !waits.is_empty()));

@@ -5,7 +5,7 @@ use serde::ser::Serializer;
 
 const UNITS: [(&str, usize); 4] = [("GB", 1 << 30), ("MB", 1 << 20), ("kB", 1 << 10), ("B", 1)];
 
-/// Reads a whole number and a unit. The error describes the expected format.
+/// Parses a size such as `25MB` into a number of bytes. The error describes the expected format.
 pub fn parse(text: &str) -> Result<usize, String> {
     let refused = || format!("`{text}` is not a size: write a whole number and B, kB, MB or GB, as in \"25MB\"");
     let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());

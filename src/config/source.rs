@@ -21,15 +21,15 @@ pub struct Source {
     pub provider: Provider,
     /// Whether the source receives requests. If disabled, senders get the same response as for an unknown source.
     pub enabled: bool,
-    /// Live secrets, any of which may match. There is at least one, unless the provider sends its secret in a
-    /// handshake.
+    /// The secrets that verify requests. A request may match any of them. The list can be empty only if the provider
+    /// sends its secret in a handshake.
     pub secrets: Vec<Secret>,
-    /// The same secrets in the same order, ready for verification.
+    /// The verification keys derived from `secrets`, in the same order.
     #[serde(skip)]
     pub keys: Vec<Key>,
     /// A secret path segment after the source's name: `/in/{name}/{url_key}`. If `None`, the URL has no such segment.
     pub url_key: Option<Secret>,
-    /// Whether all paths below the source's own path belong to it too.
+    /// Whether the source also accepts requests to subpaths of its URL.
     pub subpaths: bool,
     /// The URL at which providers reach this source, instead of `server.public_url`.
     pub public_url: Option<String>,
@@ -40,7 +40,7 @@ pub struct Source {
     /// Whether the signature covers a compressed body before or after decompression. If `None`, the provider's default
     /// applies.
     pub signed: Option<SignedForm>,
-    /// How old or how far ahead a signed timestamp may be. If `None`, the provider's limit applies.
+    /// The maximum difference between a signed timestamp and the current time. If `None`, the provider's limit applies.
     #[serde(with = "duration::optional")]
     pub tolerance: Option<Duration>,
     /// The maximum body size in bytes. If `None`, `server.max_body` applies.
@@ -53,24 +53,26 @@ pub struct Source {
     /// The maximum number of requests that one process accepts from one address per period, valid or not. If `None`,
     /// there is no limit.
     pub peer_rate: Option<Rate>,
-    /// How to treat a known id that comes with another body.
+    /// How to handle a request that has the same event id as an earlier request, but a different body.
     pub on_conflict: OnConflict,
-    /// How to treat signed content that comes again under another id, if the provider does not sign the id.
+    /// How to handle a possible replay attack: a request that repeats earlier signed content with a different, unsigned
+    /// id.
     pub replay_guard: ReplayGuard,
     /// Whether refused requests are kept for operators.
     pub quarantine: bool,
     /// How long payloads are kept.
     pub retention: RetentionClass,
-    /// Locations of the delivery id, as written. If `None`, the provider's locations are used. This field, the next
-    /// three and `hmac` are kept for display only, because `provider` already includes them.
+    /// Where to find the delivery id in a request. If `None`, the provider's default applies.
+    ///
+    /// This field, the next three and `hmac` are kept for display only, because `provider` already includes them.
     pub delivery_id: Option<Vec<String>>,
-    /// Locations of the event type. If `None`, the provider's locations are used.
+    /// Where to find the event type in a request. If `None`, the provider's default applies.
     pub event_type: Option<Vec<String>>,
-    /// Locations of the ordering key. If `None`, the provider's locations are used.
+    /// Where to find the ordering key in a request. If `None`, the provider's default applies.
     pub ordering_key: Option<Vec<String>>,
-    /// Locations of the version. If `None`, the provider's locations are used.
+    /// Where to find the object's version in a request. If `None`, the provider's default applies.
     pub version: Option<Vec<String>>,
-    /// The acknowledgement that replaces the provider's usual one.
+    /// A custom HTTP response that acknowledges webhooks, instead of the default response for this provider.
     pub reply: Option<Reply>,
     /// How long a responding handler may take, measured from the arrival of the request's headers. The default is
     /// slightly less than the provider's timeout.
@@ -91,7 +93,7 @@ impl Source {
     }
 }
 
-/// How to treat a known id that comes with another body.
+/// How to handle a request that has the same event id as an earlier request, but a different body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum OnConflict {
@@ -115,13 +117,13 @@ impl OnConflict {
     }
 }
 
-/// How to treat signed content that comes again under another id.
+/// How to handle a possible replay attack: a request that repeats earlier signed content with a different id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ReplayGuard {
-    /// The repeat is linked to the first delivery and handled.
+    /// Marks the request as a repeat of the original delivery, and runs its handlers as usual.
     Flag,
-    /// The repeat is linked to the first delivery, but gets no jobs until an operator releases it.
+    /// Marks the request as a repeat of the original delivery. No handler runs until an operator releases it.
     Park,
 }
 

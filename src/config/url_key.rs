@@ -1,11 +1,11 @@
-//! `url_key`: the part of an ingest URL that nobody can guess.
+//! Validates `url_key`, a secret path segment that makes a source's URL hard to guess.
 
 use super::secret::Secret;
 
 const SHORTEST: usize = 16;
 const LONGEST: usize = 128;
 
-/// Accepts only a key that needs no escaping in a path and is too long to guess. The error never holds the key.
+/// Checks that the key is URL-safe and long enough to resist guessing. The error message never includes the key.
 pub(super) fn check(setting: &str, key: Secret) -> Result<Secret, String> {
     let text = key.expose();
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_' | b'~');
