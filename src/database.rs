@@ -1,6 +1,6 @@
-//! The connection pools, and the schema's version.
+//! Creates the database connection pools and applies migrations.
 //!
-//! Ingest has its own connections, so that workers and dashboard queries can't delay an acknowledgement.
+//! Receiving webhooks uses a separate pool, so that workers and dashboard queries can't delay an acknowledgement.
 
 mod answered;
 mod connections;
@@ -44,7 +44,7 @@ pub(crate) struct Pools {
     pub(crate) ingest: PgPool,
     /// For claiming jobs, storing results and reading payloads. Handlers never use this pool.
     pub(crate) engine: PgPool,
-    /// For handlers' transactions.
+    /// The pool for the transactions that handlers run their own SQL in.
     pub(crate) worker: PgPool,
     pub(crate) operator: PgPool,
 }
@@ -54,7 +54,8 @@ impl Pools {
     pub(crate) fn new(options: &PgConnectOptions, settings: &config::Database) -> Self {
         let to = |limits: &connections::Limits| limits.of_sessions(options, settings.pooler);
         let pool = |connections, patience| pool(connections, Duration::from_secs(patience));
-        // Our own connections never expire: a server that is short of connections might refuse their replacements.
+        // Connections for hookgate's own queries never expire, because a server at its connection limit might refuse to
+        // open new ones.
         let kept = |connections, patience| pool(connections, patience).idle_timeout(None).max_lifetime(None);
         // The acquire timeout is a whole day, because the handler's own timeout already limits the wait.
         let mut lent = pool(settings.worker_connections, 24 * 3600);
@@ -120,7 +121,7 @@ pub(crate) async fn reach(options: &PgConnectOptions, settings: &config::Databas
     Ok(())
 }
 
-/// Applies missing migrations, and creates the partitions for the days around now.
+/// Applies pending migrations, and creates table partitions for the days around the current date.
 pub(crate) async fn migrate(pool: &PgPool) -> Result<(), Error> {
     let mut conn = pool.acquire().await.map_err(Error::database("the database can't be reached"))?;
     // The migrations table is in our own schema, so that it can't conflict with an application's.
@@ -136,7 +137,7 @@ pub(crate) async fn migrate(pool: &PgPool) -> Result<(), Error> {
     partitions::ensure(pool).await.map_err(Error::database("the day partitions can't be made"))
 }
 
-/// Returns an error that says what to do if the database lacks migrations of this program.
+/// Fails if the database has pending migrations. The error explains how to apply them.
 pub(crate) async fn refuse_other_schema(pool: &PgPool) -> Result<(), Error> {
     match pending(pool).await.map_err(Error::database("the database can't be reached"))? {
         0 => Ok(()),

@@ -38,12 +38,12 @@ pub(super) const INGEST: Limits = Limits {
     planning: &[("enable_seqscan", "off"), ("jit", "off")],
 };
 
-/// A process that freezes inside a transaction keeps its row locks, which blocks ingest and rescues. The idle timeout
-/// ends such a transaction. Handlers' transactions set a longer timeout.
+/// Ends transactions that stay idle. Otherwise, a frozen process would keep its row locks and block incoming webhooks
+/// and crash recovery. Handlers' transactions set a longer timeout.
 const IDLE_TIMEOUT: (&str, &str) = ("idle_in_transaction_session_timeout", "5s");
 
-/// A session that waits for a lock does not notice that its client has given up. Without the statement timeout, each
-/// retry would leave one more session behind.
+/// Session settings for the worker's own queries. They include a statement timeout, because Postgres keeps waiting for
+/// a lock even after the client has given up. Each retry would otherwise leak a blocked session.
 pub(super) const WORKER: Limits = Limits {
     name: "hookgate worker",
     settings: &[("statement_timeout", "30s"), IDLE_TIMEOUT],
@@ -78,7 +78,8 @@ impl Limits {
         }
         options
             .application_name(&format!("{}{POOLED}", self.name))
-            // A statement that was prepared in one session is missing in the next.
+            // Disable the statement cache, because the pooler may run the next transaction in a session that lacks our
+            // prepared statements.
             .statement_cache_capacity(0)
             // Poolers refuse this start parameter, and it has had no effect since Postgres 12.
             .extra_float_digits(None)
@@ -117,13 +118,14 @@ pub(crate) async fn acquire(pool: &PgPool) -> sqlx::Result<PoolConnection<Postgr
     };
     tokio::select! {
         biased;
-        // Boxed, because in release builds this future would add many kilobytes to every caller's.
+        // This future is many kilobytes in size in release builds. Boxing it keeps the callers' futures small.
         conn = Box::pin(pool.acquire()) => conn,
         conn = came_back => Ok(conn),
     }
 }
 
-/// Holds a connection between statements while the caller is busy. Returning it to the pool costs two round trips.
+/// Lets a busy caller reuse one connection for consecutive statements. This avoids the two round trips that returning a
+/// connection to the pool costs.
 #[derive(Debug)]
 pub(crate) struct Kept {
     pool: PgPool,
@@ -135,7 +137,7 @@ impl Kept {
         Self { pool: pool.clone(), conn: None }
     }
 
-    /// A session for the next statement: see [`single`].
+    /// Like [`single`], but reuses the cached connection. Acquires a connection first if none is cached.
     pub(crate) async fn single(&mut self) -> sqlx::Result<Single<'_>> {
         let conn = match &mut self.conn {
             Some(conn) => conn,
@@ -177,8 +179,11 @@ pub(crate) async fn begin_snapshot(pool: &PgPool) -> sqlx::Result<Transaction<'s
     begin_as(pool, "begin isolation level repeatable read read only", None).await
 }
 
-/// If the caller is dropped during BEGIN, the server may start a transaction that sqlx does not know about. The next
-/// user's writes would never be committed. So each pool closes connections that return with an open transaction.
+/// Begins a transaction with the SQL command `begin`.
+///
+/// If this future is cancelled during BEGIN, the server may start a transaction that sqlx does not know about. Later
+/// writes on that connection would never be committed, so the pools close connections that return with an open
+/// transaction.
 async fn begin_as(
     pool: &PgPool,
     begin: &str,
@@ -217,12 +222,12 @@ pub(crate) async fn single_on<'c>(pool: &PgPool, conn: &'c mut PgConnection) -> 
     }
 }
 
-/// A session for independent statements.
+/// A database connection for statements that do not need to share a transaction.
 #[derive(Debug)]
 pub(crate) enum Single<'c> {
     Own(PoolConnection<Postgres>),
     Lent(&'c mut PgConnection),
-    /// A transaction, because the session comes from a pooler.
+    /// Used behind a connection pooler, where even a single statement must run in a transaction.
     Within(Transaction<'c, Postgres>),
 }
 
