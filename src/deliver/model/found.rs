@@ -1,4 +1,4 @@
-//! Bugs that the model found. Each has a test of its own, whose comment describes the bug.
+//! Regression tests for bugs that the model-based test found. Each test's comment describes its bug.
 
 use std::sync::Arc;
 
@@ -30,8 +30,8 @@ async fn whoever_stands_aside_comes_back_when_another_job_of_its_lane_ends_as_po
     history::run_operations(&mut stage, 1, &history).await.expect("as the reference says");
 }
 
-/// Regression test: if a claim query returned only suspects that had to wait, the worker slept until the next poll,
-/// although other jobs were due.
+/// Regression test: the worker slept until the next poll although jobs were due. This happened when its query returned
+/// only jobs that were suspected of crashing workers and had to be postponed.
 #[tokio::test]
 async fn a_look_that_only_put_suspects_off_looks_again_for_what_stands_behind_them() {
     let mut stage = Stage::set(postgres::database().await.options()).await.expect("a stage");
@@ -47,10 +47,11 @@ async fn a_look_that_only_put_suspects_off_looks_again_for_what_stands_behind_th
         history.extend([Operation::Look(0), Operation::Crash(0), Operation::Rescue]);
     }
     history.extend([
-        // Both remaining jobs are now suspects, so only one of them starts.
+        // Both remaining jobs are now suspected of crashing workers, and a process runs only one such job at a time.
         Operation::PassTime,
         Operation::Look(0),
-        // The waiting suspect is again first in the queue for the last free slot, ahead of a new job.
+        // The postponed job becomes due again. It is ahead of the new job in the queue, and only one concurrency slot
+        // is free.
         Operation::PassTime,
         Operation::Receive(vec![new(2)]),
         Operation::Look(0),
@@ -93,7 +94,8 @@ async fn a_job_that_was_redriven_while_its_claim_ran_another_has_a_fresh_budget(
         history.extend([Operation::Look(0), Operation::Settle(0, End::Panic)]);
     }
     history.extend([
-        // Requeue the first job, so that it is claimed together with the job that has one failure left.
+        // Requeue the first job, so that one claim includes both jobs. The other job is one failure away from its retry
+        // limit.
         Operation::Replay { event: 0, force: false },
         Operation::Look(0),
         Operation::Lane(0, Act::Cancel),
@@ -104,7 +106,7 @@ async fn a_job_that_was_redriven_while_its_claim_ran_another_has_a_fresh_budget(
     history::run_operations(&mut stage, 1, &history).await.expect("as the reference says");
 }
 
-/// A lane with this many new jobs, and the claim that holds it.
+/// Creates a lane with `jobs` new jobs, and claims the lane.
 async fn claimed(stage: &mut Stage, jobs: usize) -> (World<'_>, Claim) {
     let mut world = World::begin(stage, false, Policy::Block).await.expect("a world");
     let new = Operation::Receive(vec![Sending::New { key: 0, takers: Takers::Ordered }; jobs]);
@@ -114,7 +116,7 @@ async fn claimed(stage: &mut Stage, jobs: usize) -> (World<'_>, Claim) {
     (world, claim)
 }
 
-/// Settles the claim's first job as done.
+/// Records the claim's first job as successful.
 async fn settle_first(worker: &Worker, mut claim: Claim) -> Settled {
     let job = claim.jobs().pop_front().expect("a job");
     let ran = Ran {

@@ -11,12 +11,12 @@ use super::reference::{Policy, Violation};
 use super::stage::Stage;
 use super::world::World;
 
-/// The minimum length of a history, counting only operations that could be executed.
+/// The minimum number of operations in a random test case. Operations that could not be executed do not count.
 const SHORTEST: usize = 30;
-/// The time limit for shortening a failing history.
+/// The time limit for shrinking a failing test case to fewer operations.
 const SHRINKING: Duration = Duration::from_secs(20);
 
-/// A history in which a rule was broken.
+/// A failed test case: a sequence of operations that violated an invariant.
 #[derive(Debug)]
 pub(super) struct Failure {
     seed: u64,
@@ -37,7 +37,7 @@ impl fmt::Display for Failure {
     }
 }
 
-/// Runs the history that this seed produces.
+/// Generates a random sequence of operations from `seed`, and runs it.
 pub(super) async fn run(stage: &mut Stage, seed: u64) -> Result<Ledger, Box<Failure>> {
     let mut operations = Vec::new();
     match drawn(stage, seed, &mut operations).await {
@@ -46,12 +46,13 @@ pub(super) async fn run(stage: &mut Stage, seed: u64) -> Result<Ledger, Box<Fail
     }
 }
 
-/// Whether workers poll in this history. Without polling, a worker searches for jobs only after a wake-up.
+/// Whether workers poll the queue in the test case for `seed`. Without polling, a worker searches for jobs only after a
+/// notification.
 fn polls(seed: u64) -> bool {
     !seed.is_multiple_of(3)
 }
 
-/// The lanes' failure policy. Three out of five histories use `Block`.
+/// Chooses how lanes react to a failed job in the test case for `seed`. Three out of five seeds use `Block`.
 fn policy(seed: u64) -> Policy {
     match seed % 5 {
         3 => Policy::Skip,
@@ -60,8 +61,8 @@ fn policy(seed: u64) -> Policy {
     }
 }
 
-/// Whether to finish all remaining jobs at the end of this history. Only a quarter of histories do so, because it takes
-/// longer than the history itself.
+/// Whether the test case for `seed` ends by running all remaining jobs. Only a quarter of the cases do, because this
+/// takes longer than the rest of the case.
 fn comes_to_its_end(seed: u64) -> bool {
     (seed / 24).is_multiple_of(4)
 }
@@ -134,8 +135,8 @@ async fn shrink(options: PgConnectOptions, seed: u64, all: Vec<Operation>, found
     Failure { seed, found, length: all.len(), operations, violation }
 }
 
-/// Identifies the broken rule by the start of its message. A shorter history that breaks another rule would explain
-/// nothing.
+/// Identifies a violation by the start of its message. Shrinking uses this to check that a shorter test case still
+/// fails for the same reason.
 fn rule(violation: &Violation) -> String {
     violation.chars().take(12).collect()
 }

@@ -32,13 +32,13 @@ use count::Ledger;
 use history::Failure;
 use stage::Stage;
 
-/// The default first seed. Each run has the same histories unless `HOOKGATE_MODEL_SEED` changes it.
+/// The first random seed, unless `HOOKGATE_MODEL_SEED` is set. It is fixed, so that runs are reproducible.
 const SEED: u64 = 1;
-/// The default length of a run.
+/// The default time limit of the model-based test, in seconds.
 const SECONDS: u64 = 60;
-/// How many histories run at a time, each in a database of its own.
+/// The number of test cases that run in parallel, each in its own database.
 const WORLDS: usize = 4;
-/// A database is vacuumed after this many histories.
+/// Each test database is vacuumed after this many test cases.
 const VACUUM_EVERY: u64 = 50;
 
 #[test]
@@ -88,7 +88,7 @@ struct Run {
 }
 
 impl Run {
-    /// Runs histories until there are enough, time is up, or one fails.
+    /// Runs random test cases until a case fails, or the requested count or the time limit is reached.
     #[tokio::main(flavor = "current_thread")]
     async fn work(&self) {
         let mut stage = Stage::set(postgres::database().await.options()).await.expect("a stage");
@@ -97,7 +97,8 @@ impl Run {
         loop {
             let n = self.next.fetch_add(1, Ordering::Relaxed);
             let failed = self.failure.lock().expect("no thread panicked").is_some();
-            // Each thread completes at least one history, also on the slowest machine.
+            // Ignore the time limit until this thread has completed one test case, so that even a slow machine tests
+            // something.
             let is_over = own.histories > 0 && began.elapsed() >= self.limit;
             if n >= self.histories || is_over || failed {
                 break;

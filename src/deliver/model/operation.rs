@@ -6,10 +6,10 @@
 use super::reference::Key;
 use crate::steer::lanes::Act;
 
-/// A step of a history.
+/// A single step in a randomly generated test case.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Operation {
-    /// Several requests reach the gateway together, and share a T1.
+    /// Several requests arrive together and are stored in one transaction.
     Receive(Vec<Sending>),
     /// A request reaches a gateway whose database is read-only. The request must not be acknowledged.
     ReceiveReadOnly(Sending),
@@ -17,13 +17,13 @@ pub(super) enum Operation {
     Look(usize),
     /// A worker claims a job but can't read the payload, so it requeues the job. `later` adds a retry delay.
     LookInVain { process: usize, later: bool },
-    /// A running handler writes in the transaction that was lent to it.
+    /// A running handler writes to the database in its job's transaction.
     Write(usize),
     /// A handler returns, and its worker tries to store the result, even if the claim has been lost.
     Settle(usize, End),
-    /// A worker sends no heartbeat for a lease, but may continue to work.
+    /// A worker misses its heartbeats until its lease expires, but may keep running jobs.
     Silence(usize),
-    /// Maintenance looks for silent workers.
+    /// Crash recovery requeues the jobs of workers whose heartbeats have stopped.
     Rescue,
     /// A worker sends a heartbeat, and releases any claims that none of its tasks is running.
     Beat(usize),
@@ -31,33 +31,34 @@ pub(super) enum Operation {
     Crash(usize),
     /// A task of a worker dies, and the worker continues.
     LoseTask(usize),
-    /// A worker is asked to stop, and its running jobs are cut off. A new worker takes its place.
+    /// A worker shuts down and cancels its running jobs. A new worker replaces it.
     Stop(usize),
     /// An operator replays a delivery.
     Replay { event: usize, force: bool },
-    /// All waiting times pass.
+    /// Time advances until all pending delays have expired.
     PassTime,
     /// Maintenance removes lanes that are idle.
     Purge,
-    /// An operation that runs while a T1 is not committed yet.
+    /// Runs the operation `beside` while the transaction that stores the requests `held` is still open.
     BesideT1 { held: Vec<Sending>, beside: Box<Operation> },
-    /// An operation that runs while a settle is not committed yet.
+    /// Runs the operation `beside` while the transaction that stores a job's result is still open.
     BesideSettle { slot: usize, end: End, beside: Box<Operation> },
     /// A worker stores a result while an uncommitted transaction is revoking the worker's claim.
     BesideRescue { slot: usize, end: End },
     /// A worker stores a result while an uncommitted redrive is returning a dead job to the same lane.
     BesideRedrive(usize),
-    /// An operator pauses a lane, resumes it, skips its head, or cancels what is queued in it.
+    /// An operator pauses or resumes a lane, skips its first job, or cancels its queued jobs.
     Lane(Key, Act),
-    /// A person approves or rejects a held job.
+    /// A person approves or rejects a job that is waiting for approval.
     Decide { job: usize, approves: bool },
-    /// An operator pauses or resumes the handler that has lanes.
+    /// An operator pauses or resumes the test's ordered handler.
     PauseHandler(bool),
     /// An operation that runs while an operator's change to a lane is not committed yet.
     BesideAct { key: Key, act: Act, beside: Box<Operation> },
-    /// An operator changes a lane whose rescue is not committed yet.
+    /// An operator changes a lane while crash recovery is releasing that lane in an uncommitted transaction.
     ActBesideRescue(usize, Act),
-    /// Two T1s lock the same lanes in opposite order, while a third holds the lane that both need.
+    /// Tries to cause a deadlock: two transactions store events for the same lanes in opposite order, while a third
+    /// transaction has locked one of those lanes.
     Cross([u8; 3]),
     /// The same event arrives twice at the same moment.
     TwoCopies(usize),
@@ -67,7 +68,7 @@ pub(super) enum Operation {
     TwoLooks,
 }
 
-/// A request that is sent.
+/// The kind of webhook request that the test sends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Sending {
     /// An event that was never sent before.
@@ -78,7 +79,7 @@ pub(super) enum Sending {
     Other(usize),
 }
 
-/// Which handlers take an event.
+/// Selects which of the test's handlers subscribe to an event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Takers {
     Both,
@@ -88,7 +89,7 @@ pub(super) enum Takers {
 }
 
 impl Takers {
-    /// The event type that these handlers take.
+    /// Returns an event type that only the selected handlers subscribe to.
     pub(super) fn event_type(self) -> &'static str {
         match self {
             Self::Both => "both",
@@ -99,19 +100,19 @@ impl Takers {
     }
 }
 
-/// How a handler ends.
+/// The outcome that the test makes a handler produce.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum End {
     Ok,
-    /// Fails, and asks for a wait that is short enough to block its lane.
+    /// The handler fails with a retry delay shorter than `block_for`, so the job can keep blocking its lane.
     Short,
-    /// Fails, and asks for a wait that is too long to block its lane.
+    /// The handler fails with a retry delay longer than `block_for`, the longest time that a job may block its lane.
     Long,
-    /// Fails without asking for a wait.
+    /// The handler panics, so it specifies no retry delay.
     Panic,
     Permanent,
     Undecodable,
-    /// Ends the transaction that was lent to it.
+    /// The handler commits its job's transaction itself, which is not allowed.
     Escape,
     Snooze,
     /// Reports that the attempt may have taken effect, so a retry needs a person's approval.
@@ -123,19 +124,19 @@ pub(super) enum End {
 pub(super) struct Random {
     state: u64,
     bent: Bent,
-    /// Whether the history has operators who pause, resume, skip and cancel.
+    /// Whether to generate operator actions too, such as pausing a lane or cancelling its jobs.
     has_operator: bool,
 }
 
-/// The kind of operations that a history favours, to reach states that are rare by chance alone.
+/// Biases the generator towards one kind of operation, to reach states that would otherwise be rare.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Bent {
     Nothing,
-    /// Few keys, and few handlers that succeed.
+    /// Uses few ordering keys, and makes handlers fail often.
     Failing,
-    /// Handlers that snooze.
+    /// Makes handlers snooze their jobs often.
     SteppingAside,
-    /// Workers that vanish.
+    /// Makes workers disappear often, so that their jobs need crash recovery.
     Vanishing,
 }
 
@@ -165,7 +166,7 @@ impl Random {
         self.below(n) == 0
     }
 
-    /// The next step of a history.
+    /// Generates the next random operation.
     pub(super) fn operation(&mut self) -> Operation {
         if self.has_operator && self.one_in(5) {
             return self.operated();
@@ -213,7 +214,7 @@ impl Random {
     fn operated(&mut self) -> Operation {
         match self.below(12) {
             0..5 => self.act(),
-            // Often there is no held job to decide about.
+            // This operation often does nothing, because it needs a job that is waiting for approval.
             5..6 => Operation::Decide { job: self.below(64), approves: !self.one_in(3) },
             6..7 => Operation::PauseHandler(self.one_in(3)),
             7..9 => Operation::BesideSettle { slot: self.below(64), end: self.end(), beside: Box::new(self.act()) },
@@ -243,7 +244,7 @@ impl Random {
         }
     }
 
-    /// An operation that may run while another one holds locks.
+    /// Generates a random operation to race against a transaction that holds locks.
     fn beside(&mut self) -> Operation {
         match self.below(10) {
             0..3 => Operation::Receive(self.sendings()),

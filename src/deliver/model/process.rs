@@ -1,4 +1,4 @@
-//! A worker that the test drives step by step. Its handlers wait for commands from the history.
+//! A worker that the test drives step by step. Its handlers block until the test sends them a command.
 
 use std::panic::resume_unwind;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use crate::database::Pools;
 use crate::handler::{Context, Fail, Handler, HandlerError, OnFailure, Order, Raw, State, on};
 use crate::registry::Plan;
 
-/// Never expires during a test: only the history's operations make a worker look dead.
+/// The workers' lease. It is longer than any test, so a worker looks dead only when the test simulates that.
 pub(super) const LEASE: Duration = Duration::from_secs(3600);
 const DAY: Duration = Duration::from_secs(24 * 3600);
 /// How many jobs a worker runs at a time for each handler.
@@ -60,16 +60,16 @@ pub(super) struct Process {
     pub(super) slots: Vec<Slot>,
 }
 
-/// Result of a look for work, before any of its jobs runs.
+/// The result of one poll for jobs. The claimed jobs have not run yet.
 pub(super) struct Looked {
     pub(super) claims: Vec<Claim>,
     pub(super) asked: Vec<Asked>,
-    /// The look found nothing, so the worker waits for a poke or its poll.
+    /// Whether the worker, if it claimed nothing, would sleep until the next notification or regular poll.
     pub(super) rests: bool,
 }
 
 impl Process {
-    /// A process that has just started, and has read the registry.
+    /// Creates a simulated worker process with the registry `plan` already loaded.
     pub(super) fn new(pool: PgPool, engine: PgPool, plan: Plan, wake: Arc<Wake>, policy: Policy) -> Self {
         let (told, started) = unbounded_channel();
         let mut state = State::default();
@@ -84,12 +84,12 @@ impl Process {
             release: 1,
             config_hash: String::new(),
             shares: [1; 3],
-            // No handler here has a breaker.
+            // These values don't matter, because the test's handlers use no circuit breaker.
             breaker: breaker::Policy { failures: 1, within: LEASE, open_for: LEASE, longest: LEASE },
         };
         let pools = Pools { ingest: pool.clone(), engine, worker: pool.clone(), operator: pool };
         let stop = CancellationToken::new();
-        // No request here waits for an answer.
+        // A capacity of zero is enough, because no request in this test waits for a handler's response.
         let answers = Arc::new(Answers::new(0, stop.clone()));
         let shared = Shared { state: Arc::new(state), wake, answers, data_keys: Arc::default(), stop, tracer: None };
         let worker = Worker::new(&pools, settings, handlers(policy), shared);
@@ -117,7 +117,8 @@ impl Process {
         if asked.is_empty() {
             return Ok(None);
         }
-        // Advance the time far enough that every look ignores the low-water marks and begins at the front.
+        // Advance the clock until the saved scan positions (low-water marks) expire, so that each queue is scanned from
+        // the front.
         self.looks += 1;
         let now = Instant::now() + LEASE * self.looks;
         Ok(Some(tokio::spawn(async move {
@@ -209,7 +210,7 @@ async fn obey(handler: reference::Handler, cx: &mut Context) -> Result<(), Handl
                 let _ = done.send(());
             }
             Some(Command::End(end)) => return end.carry_out(cx).await,
-            // The history has dropped this task, so the handler must do nothing more.
+            // The test closed the command channel to abandon this task, so block for ever.
             None => std::future::pending().await,
         }
     }
@@ -222,7 +223,7 @@ impl End {
             Self::Ok => Ok(()),
             Self::Short => Err(failed().retry_after(DAY)),
             Self::Long => Err(failed().retry_after(10 * DAY)),
-            // Without the panic hook, which would print each panic.
+            // Unlike `panic!`, `resume_unwind` skips the panic hook, which would print a message each time.
             Self::Panic => resume_unwind(Box::new("as the history says")),
             Self::Permanent => Err(failed().permanent()),
             Self::Undecodable => Err(HandlerError::undecodable("as the history says".to_owned())),

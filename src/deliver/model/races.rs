@@ -18,25 +18,26 @@ use sqlx::PgConnection;
 const STOP_AT_ATTEMPTS: &str = "begin;
     insert into hookgate.attempts (retention, delivery, event, subscription, run, attempt, outcome, started_at, ended_at)
     select retention, delivery, event, subscription, run, attempt, 'ok', now(), now() from hookgate.jobs where state = 'running'";
-/// Stops any transaction that queues a dead job again.
+/// Blocks any transaction that requeues a dead job, by inserting conflicting rows without committing them.
 const STOP_AT_JOBS: &str = "begin;
     insert into hookgate.jobs (delivery, event, subscription, run, retention, class)
     select delivery, event, subscription, run, retention, 0 from hookgate.dead";
-/// Stops an operator's transaction, which has locked and changed the lane by then.
+/// Blocks an operator's transaction at its write to the audit log, after it has locked and changed the lane.
 const STOP_AT_AUDIT: &str = "begin; lock table hookgate.audit in share mode";
 const GO_ON: &str = "rollback";
 
-/// How an operation ran while another one was stopped.
+/// How the second operation of a race behaved while the first operation was blocked.
 enum Ran {
     /// There was no race: the first operation never blocked, or the second was not possible.
     Alone,
     WithoutWaiting,
-    /// The operation waited for the first one.
+    /// The second operation had to wait for the first operation's lock.
     After,
 }
 
 impl World<'_> {
-    /// Waits until the operation is done, or this many transactions wait for a lock. Returns whether it is done.
+    /// Polls until the operation finishes (returns `true`), or until at least `waiting` transactions are blocked on
+    /// locks.
     async fn until_it_waits(&mut self, doing: &Doing, waiting: i64) -> Result<bool, Violation> {
         loop {
             // Polling without a pause would take processor time from the transactions.
@@ -112,14 +113,15 @@ impl World<'_> {
                 self.judge_new(&messages).await?;
             }
         }
-        // The gateway pokes after its commit, too.
+        // Notify the workers of the new jobs, as the real gateway does after a commit.
         self.stage.wakes[0].poke();
         Ok(true)
     }
 
     pub(super) async fn beside_settle(&mut self, slot: usize, end: End, beside: &Operation) -> Result<bool, Violation> {
         let Some((process, at)) = self.find(slot) else { return Ok(false) };
-        // Two settles that block at the same point would resume in any order, so race with a rescue instead.
+        // Two `Settle` operations would block at the same point and resume in an unpredictable order. So replace the
+        // second with `Rescue`.
         let beside = if matches!(beside, Operation::Settle(..)) { &Operation::Rescue } else { beside };
         let work = self.processes[process].slots[at].work.clone();
         if *beside == Operation::Rescue {
@@ -264,7 +266,8 @@ impl World<'_> {
         for arrivals in [second, third] {
             let (plan, mut conn) = (self.stage.plan.clone(), self.stage.crossing.pop().ok_or("no connection is left")?);
             tasks.push(tokio::spawn(async move { write(&mut conn, &plan, &arrivals).await.map(|()| conn) }));
-            // Each T1 runs until it waits or is done, so the second one meets the locks of the first.
+            // Wait until this transaction blocks or finishes, so that the first transaction holds its locks before the
+            // second starts.
             while self.stage.waiting().await? < tasks.len() as i64 && !tasks.iter().any(|task| task.is_finished()) {}
         }
         self.stage.hold("commit").await?;
@@ -341,7 +344,7 @@ impl World<'_> {
         for seen in seen {
             self.judge(seen, &Beside { others: true, ..Beside::default() }).await?;
         }
-        // Each look may have skipped work that the other one had locked.
+        // Treat both workers as notified, because each may have skipped jobs that the other had locked.
         self.heard = [true; 2];
         if both {
             self.reference.ledger.hit("two looks at once");
@@ -350,7 +353,7 @@ impl World<'_> {
     }
 }
 
-/// Runs T1 for these arrivals, in the open transaction.
+/// Stores these events and their jobs, using the transaction that is open on `conn`.
 async fn write(conn: &mut PgConnection, plan: &Plan, arrivals: &[Arrival]) -> Result<(), Violation> {
     let source = plan.source("s").ok_or("the source is gone")?;
     let mut batch = Batch::default();

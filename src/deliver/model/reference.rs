@@ -15,18 +15,18 @@ use super::count::Ledger;
 use super::operation::{End, Takers};
 use crate::store::Token;
 
-/// A sentence that names the broken rule.
+/// An error message that describes a violated invariant.
 pub(super) type Violation = String;
 
-/// How a lane behaves after its head failed. All lanes of a history have the same policy.
+/// How a lane behaves after its first job fails. All lanes in a test case use the same policy.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Policy {
-    /// The lane waits for the head, up to a limit.
+    /// Later jobs wait while the failed job is retried, up to a time limit.
     #[default]
     Block,
-    /// The lane continues, and the head is tried again outside it.
+    /// Later jobs continue, and the failed job is retried outside the lane.
     Skip,
-    /// The lane stops until an operator acts, even if the head is dead.
+    /// The lane stops until an operator intervenes, even if the failed job has no retries left.
     Halt,
 }
 
@@ -44,7 +44,7 @@ impl Handler {
     pub(super) const RESCUES: i32 = 3;
     /// How often a job may be snoozed before a snooze counts as a failure.
     pub(super) const SNOOZES: i32 = 2;
-    /// How many jobs of a lane a claim takes.
+    /// The maximum number of jobs that a worker claims from a lane at once.
     pub(super) const LANE_CLAIM: usize = 3;
 
     /// Whether this handler's jobs run in order, in a lane for each key.
@@ -67,7 +67,7 @@ pub(super) struct JobId {
     pub(super) run: i32,
 }
 
-/// A lane, by its key.
+/// The ordering key that identifies a lane.
 pub(super) type Key = u8;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -99,7 +99,8 @@ pub(super) struct Job {
     /// When the job's snooze ends. `None`: the job is not snoozed.
     pub(super) aside: Option<When>,
     pub(super) out_of_order: bool,
-    /// The claim that holds the job, if it is in no lane.
+    /// The token of the worker's claim on this job. Only set for jobs without a lane, since lanes are claimed as a
+    /// whole.
     pub(super) holder: Option<Token>,
 }
 
@@ -108,7 +109,7 @@ pub(super) enum LaneState {
     Idle,
     Ready,
     Claimed,
-    /// The lane's head failed, and an operator has to act.
+    /// The lane's first job failed, and no job runs until an operator intervenes.
     Halted,
     /// An operator paused the lane.
     Paused,
@@ -117,7 +118,7 @@ pub(super) enum LaneState {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Lane {
     pub(super) state: LaneState,
-    /// The lane becomes paused when its claim ends.
+    /// Whether a pause is pending. It takes effect when the worker releases the lane.
     pub(super) pausing: bool,
     pub(super) due: When,
     pub(super) holder: Option<Token>,
@@ -140,12 +141,12 @@ pub(super) struct Attempt {
     pub(super) seq: Option<i64>,
 }
 
-/// How far an event got.
+/// An event's progress from being sent to being stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum EventStage {
     /// The event was sent, but never acknowledged.
     Sent,
-    /// The event was written by a T1 that is not committed yet.
+    /// The event was inserted, but the transaction has not committed yet.
     InFlight,
     Recorded,
 }
@@ -179,16 +180,16 @@ pub(super) struct Work {
     pub(super) held: Held,
     pub(super) job: JobId,
     pub(super) rest: VecDeque<JobId>,
-    /// Whether the job was a suspect when it was claimed.
+    /// Whether the job was suspected of crashing workers at the time it was claimed.
     pub(super) suspect: bool,
     /// Whether the handler has written through `cx.tx()`.
     pub(super) wrote: bool,
 }
 
-/// The required result of a settle.
+/// The expected behaviour of a worker's task after it stores a job's result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Went {
-    /// The task continues with this job, in this attempt.
+    /// The task runs another job. The fields are the job's id and its attempt number.
     Next(JobId, i32),
     /// The task ends.
     Ended,
@@ -212,7 +213,7 @@ pub(super) enum Back {
     Interrupted,
 }
 
-/// A replay's plan for one handler's job.
+/// The action that a replay takes for one handler's job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Act {
     Redrive,
@@ -224,7 +225,7 @@ pub(super) enum Act {
 #[derive(Debug, Default)]
 pub(super) struct Reference {
     pub(super) policy: Policy,
-    /// Whether an operator paused the handler with lanes.
+    /// Whether an operator has paused `Handler::Ordered`.
     pub(super) paused: bool,
     pub(super) events: Vec<Event>,
     pub(super) jobs: BTreeMap<JobId, Job>,
@@ -264,8 +265,8 @@ impl Reference {
         line.into_iter().map(|(id, _)| *id).collect()
     }
 
-    /// The jobs of a lane that a claim may run now, stopping before the first job that is not due. A suspect is claimed
-    /// alone.
+    /// The lane's jobs that may run now, stopping before the first job that is not due. A job that is suspected of
+    /// crashing workers is never returned together with other jobs.
     pub(super) fn runnable(&self, key: Key) -> VecDeque<JobId> {
         let line = self.line(key);
         let suspect = line.iter().position(|id| self.is_suspect(*id)).unwrap_or(Handler::LANE_CLAIM);
@@ -278,7 +279,8 @@ impl Reference {
         self.jobs.get(&id).is_some_and(|job| job.rescues + 1 >= Handler::RESCUES)
     }
 
-    /// The suspects that a look may claim if no other suspect runs in its process.
+    /// The claimable work whose next job is suspected of crashing workers. A process may run only one such job at a
+    /// time.
     pub(super) fn suspects(&self) -> Vec<Held> {
         let all = Handler::ALL.into_iter().flat_map(|handler| self.claimable(handler));
         all.filter(|held| self.first(*held).is_some_and(|first| self.is_suspect(first))).collect()
@@ -293,7 +295,7 @@ impl Reference {
         self.lanes.keys().copied().filter(|key| self.is_ready(*key) && self.runnable(*key).is_empty()).collect()
     }
 
-    /// The lanes and jobs that a look may claim for a handler.
+    /// The handler's lanes and jobs that a worker may claim now.
     pub(super) fn claimable(&self, handler: Handler) -> Vec<Held> {
         if self.paused && handler.has_lanes() {
             return Vec::new();

@@ -1,4 +1,4 @@
-//! Reads the database's rows as values of the reference, and reports where the two differ.
+//! Reads the state of the database, and reports where it differs from the reference model.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -79,7 +79,7 @@ struct FoundDead {
     reason: String,
 }
 
-/// The rows at one moment.
+/// A snapshot of the jobs, lanes and dead jobs in the database.
 #[derive(Debug)]
 pub(super) struct Rows {
     pub(super) jobs: BTreeMap<JobId, Job>,
@@ -156,7 +156,8 @@ fn same<K: Ord + Debug, V: PartialEq + Debug>(
     }
 }
 
-/// Each wait in a history is either over or lasts for hours. Any other due time is a bug.
+/// Classifies a due time as `Now` or `Later`. The test uses only very long delays, so a due time in the next 30 minutes
+/// indicates a bug.
 fn when(seconds: f64) -> Result<When, Violation> {
     match seconds {
         ..=0.0 => Ok(When::Now),
@@ -223,10 +224,10 @@ struct FoundAttempt {
     seq: Option<i64>,
 }
 
-/// An attempt, and the outcome in its row.
+/// A stored attempt: `((job, attempt number), (details, outcome))`.
 type Told = ((JobId, i32), (Attempt, String));
 
-/// Every attempt's row.
+/// Reads all recorded attempts from the database.
 async fn attempts(conn: &mut PgConnection, names: &Names) -> Result<Vec<Told>, Violation> {
     let rows: Vec<FoundAttempt> = sqlx::query_as(
         "select delivery, subscription, run, attempt, outcome, out_of_order, seq from hookgate.attempts_standard",
@@ -242,7 +243,7 @@ async fn attempts(conn: &mut PgConnection, names: &Names) -> Result<Vec<Told>, V
     rows.into_iter().map(told).collect()
 }
 
-/// Checks that the attempts and the committed effects are those of the reference.
+/// Checks that the recorded attempts and the handlers' committed writes match the reference model.
 pub(super) async fn compare_what_was_done(
     conn: &mut PgConnection,
     names: &Names,

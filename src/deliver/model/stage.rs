@@ -1,4 +1,5 @@
-//! The fixture that all histories of one database share: gateways, connections, and the names of rows.
+//! The fixture that is shared by all test cases on one database. It holds gateways, connections, and a map from
+//! database ids to the model's ids.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -30,8 +31,8 @@ use crate::store::{JobKey, LaneKey, partitions};
 const SECRET: &str = "whsec_of_the_model";
 pub(super) const KEYS: [&str; 3] = ["a", "b", "c"];
 
-/// Keeps only the partitions that histories need: two days of one retention class. Others would slow every statement
-/// down.
+/// Removes the table partitions that the test does not need, because they slow down every statement. Only two days of
+/// one retention class remain.
 const FEW_PARTITIONS: &str = "
     do $$
     declare part text;
@@ -71,20 +72,20 @@ pub(super) struct Stage {
     memory: Arc<Semaphore>,
     pub(super) clock: Arc<DatabaseClock>,
     pub(super) plan: Plan,
-    /// The lanes' policy after a failure, as it was last declared.
+    /// The failure policy with which the handlers are currently registered.
     policy: Policy,
     pub(super) wakes: [Arc<Wake>; 2],
-    /// Reads the rows, and counts waiting sessions.
+    /// The connection that the test uses to inspect tables and count blocked sessions.
     pub(super) observer: PgConnection,
-    /// Holds locks, to stop other transactions.
+    /// The connection that takes locks in order to block other transactions.
     pub(super) holder: PgConnection,
-    /// Two more connections, for transactions that run into the holder's locks.
+    /// Two connections for transactions that are meant to block on the locks of `holder`.
     pub(super) crossing: Vec<PgConnection>,
     pub(super) names: Names,
     _writers: [JoinSet<()>; 2],
 }
 
-/// Translates the ids of rows into the names that the reference uses.
+/// Maps database ids to the reference model's ids.
 #[derive(Debug, Default)]
 pub(super) struct Names {
     subscriptions: HashMap<i32, Handler>,
@@ -111,7 +112,7 @@ impl Names {
         lane(self.subscription(Handler::Ordered), Some(KEYS[usize::from(key)])).0
     }
 
-    /// The reference's name for this job.
+    /// Converts a job's database key to its id in the reference model.
     pub(super) fn job_of(&self, key: JobKey) -> Result<JobId, Violation> {
         self.job(key.delivery, key.subscription, key.run)
     }
@@ -127,7 +128,7 @@ impl Stage {
         let engines = [0, 1].map(|_| pool(ENGINE, options.clone()));
         let replica = pool(1, options.clone().options([("default_transaction_read_only", "on")]));
         let mut observer = options.connect().await?;
-        // Ends the sessions of an earlier stage that failed.
+        // Terminate any sessions that a failed test case left behind in this database.
         observer
             .execute(
                 "select pg_terminate_backend(pid) from pg_stat_activity
@@ -200,7 +201,7 @@ impl Stage {
         self.options.clone()
     }
 
-    /// Declares the handlers again if their lanes need another policy.
+    /// Registers the handlers again if `policy` differs from their current failure policy.
     pub(super) async fn declare(&mut self, policy: Policy) -> sqlx::Result<()> {
         if self.policy != policy {
             registry::declare(&self.pool, &[], &process::rows(policy), 1).await?;
@@ -209,7 +210,7 @@ impl Stage {
         Ok(())
     }
 
-    /// A new process with this number.
+    /// Creates simulated worker process `n` (0 or 1).
     pub(super) fn process(&self, n: usize) -> Process {
         let (pool, engine, wake) = (self.pool.clone(), self.engines[n].clone(), Arc::clone(&self.wakes[n]));
         Process::new(pool, engine, self.plan.clone(), wake, self.policy)
@@ -239,7 +240,7 @@ impl Stage {
         Ok(Arrival::new(stamp, "s".into(), wire, Known { verified: &verified, provider: stripe, secret: 0 }))
     }
 
-    /// Hands an arrival to a gateway's recorder.
+    /// Submits a verified event to a gateway for storage.
     pub(super) fn send(
         &self,
         recorder: &Recorder,
@@ -252,9 +253,9 @@ impl Stage {
         }
     }
 
-    /// How many sessions wait for another one's lock.
+    /// Counts the database sessions that are blocked on a lock.
     pub(super) async fn waiting(&mut self) -> Result<i64, Violation> {
-        // The function behind `pg_stat_activity`, without the lookup of database and user names.
+        // Calling `pg_stat_get_activity` directly avoids the name lookups that the view `pg_stat_activity` adds.
         sqlx::query_scalar(
             "select count(*) from pg_stat_get_activity(null)
               where datid = (select oid from pg_database where datname = current_database())
@@ -265,8 +266,8 @@ impl Stage {
         .map_err(|error| error.to_string())
     }
 
-    /// Returns the lanes that were delayed by half a second because another suspect was running. Extends those delays
-    /// by an hour, so that they expire only when the history advances time.
+    /// Finds the lanes that were postponed by half a second because their first job is suspected of crashing workers.
+    /// Adds an hour to each delay, so that it expires only when the test advances time.
     pub(super) async fn settle_half_seconds(&mut self) -> Result<Vec<Key>, Violation> {
         let lanes: Vec<String> = sqlx::query_scalar(
             "update hookgate.lanes l set due = due + interval '1 hour'
@@ -293,7 +294,7 @@ impl Stage {
         Ok(())
     }
 
-    /// Deletes all rows of a history.
+    /// Deletes the rows that the previous test case created.
     pub(super) async fn clear(&mut self) -> Result<(), Violation> {
         self.names.events.clear();
         self.run(
@@ -308,7 +309,7 @@ impl Stage {
         .await
     }
 
-    /// Removes dead rows of earlier histories, which would slow down the next ones.
+    /// Vacuums the tables, so that dead rows from earlier test cases don't slow down later cases.
     pub(super) async fn vacuum(&mut self) -> Result<(), Violation> {
         self.run(
             "vacuum hookgate.jobs, hookgate.lanes, hookgate.dead, hookgate.attempts_standard,

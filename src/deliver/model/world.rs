@@ -28,25 +28,26 @@ use crate::steer::lanes::{self, LaneError};
 use crate::steer::replay::{ReplayError, Replayed};
 use crate::store;
 
-/// Longer than any operation takes on the slowest machine.
+/// The timeout for one operation. It is long enough for a very slow machine.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// The maximum number of rounds for finishing a history's remaining jobs. A correct run needs fewer.
+/// Limits the loop that runs the remaining jobs at the end of a test case. Exceeding the limit indicates a bug.
 const MOST_ROUNDS: usize = 200;
 
 pub(super) struct World<'s> {
     pub(super) stage: &'s mut Stage,
     pub(super) processes: [Process; 2],
     pub(super) reference: Reference,
-    /// Workers that sent no heartbeat for a lease.
+    /// The workers whose lease has expired because they sent no heartbeats.
     pub(super) lapsed: BTreeSet<Uuid>,
     /// Whether each process has been woken since its last search for work.
     pub(super) heard: [bool; 2],
-    /// Processes that the last operation must have poked.
+    /// For each process, whether the last operation should have notified it of new jobs.
     owed: [bool; 2],
     /// Whether workers also search for work without being woken.
     polls: bool,
-    /// The history is being finished: rows are compared only at the end.
+    /// Whether the test is running its remaining jobs to completion. In this phase, the database is compared with the
+    /// model only at the end.
     ending: bool,
 }
 
@@ -65,7 +66,7 @@ enum Kind {
     Conflict,
 }
 
-/// An operation that was started.
+/// An operation in progress, whose result the test collects later.
 pub(super) enum Doing {
     Receive(Vec<(Message, JoinHandle<Result<Recorded, NotDurable>>)>),
     Look(usize, JoinHandle<sqlx::Result<Looked>>),
@@ -88,7 +89,7 @@ pub(super) enum Seen {
 /// Other transactions that ran at the same time as an operation.
 #[derive(Debug, Default)]
 pub(super) struct Beside {
-    /// Lanes and jobs that another transaction had locked all the time.
+    /// The lanes and jobs that another transaction kept locked throughout the operation.
     pub(super) locked: BTreeSet<Held>,
     /// Whether another worker was claiming concurrently, so that this worker may have skipped some jobs.
     pub(super) others: bool,
@@ -109,8 +110,8 @@ impl<'s> World<'s> {
         Ok(Self { stage, processes, reference, lapsed, heard: [true; 2], owed: [false; 2], polls, ending: false })
     }
 
-    /// Carries out one operation, then checks the pokes and all rows. Returns `false` if the operation was not possible
-    /// in this state.
+    /// Executes one operation, then checks that the right workers were notified and that the database matches the
+    /// model. Returns `false` if the operation was not possible in the current state.
     pub(super) async fn step(&mut self, operation: &Operation) -> Result<bool, Violation> {
         let step = async {
             let happened = self.carry_out(operation).await?;
@@ -129,7 +130,7 @@ impl<'s> World<'s> {
         Rows::read(&mut self.stage.observer, &self.stage.names).await
     }
 
-    /// Notes which processes were poked. Fails if a required poke is missing.
+    /// Records which processes were notified of new jobs. Fails if an expected notification is missing.
     fn hear(&mut self) -> Result<(), Violation> {
         let poked = [0, 1].map(|n: usize| self.stage.wakes[n].poked().now_or_never().is_some());
         for n in [0, 1] {
@@ -186,7 +187,7 @@ impl<'s> World<'s> {
         Ok(true)
     }
 
-    /// Runs the history until no work is left.
+    /// Ends the test case by running all remaining jobs.
     pub(super) async fn end(&mut self) -> Result<(), Violation> {
         (self.polls, self.ending) = (false, true);
         // Each finished job frees a concurrency slot and wakes its worker.
@@ -221,7 +222,7 @@ impl<'s> World<'s> {
         self.leave().await
     }
 
-    /// Cuts off running jobs, and checks that nothing was lost or done twice.
+    /// Aborts the running jobs, and checks that no job was lost or completed twice.
     pub(super) async fn leave(&mut self) -> Result<(), Violation> {
         for slot in self.processes.iter_mut().flat_map(|process| std::mem::take(&mut process.slots)) {
             slot.task.abort();

@@ -1,4 +1,4 @@
-//! Operators' changes to a lane.
+//! Models operators' actions, such as pausing a lane or approving a job.
 
 use super::{Attempt, Handler, JobId, Key, LaneState, Reference, State, When};
 use crate::steer::lanes::{Act, LaneError};
@@ -7,7 +7,7 @@ use crate::steer::lanes::{Act, LaneError};
 pub(super) const CANCELLED: &str = "cancelled";
 
 impl Reference {
-    /// Returns how many jobs left the lane, or why nothing was done.
+    /// Applies an operator's action to a lane. Returns the number of jobs that the action cancelled.
     pub(crate) fn act(&mut self, key: Key, act: Act) -> Result<usize, LaneError> {
         let lane = self.lanes.get_mut(&key).ok_or(LaneError::NotFound)?;
         match (act, lane.state) {
@@ -49,7 +49,7 @@ impl Reference {
         Ok(0)
     }
 
-    /// The jobs that wait for a person.
+    /// The jobs that are waiting for manual approval.
     pub(crate) fn held(&self) -> Vec<JobId> {
         self.jobs.iter().filter(|(_, job)| job.state == State::Held).map(|(id, _)| *id).collect()
     }
@@ -72,7 +72,7 @@ impl Reference {
         !held.is_empty()
     }
 
-    /// A person rejects a held job.
+    /// Rejects a job that is waiting for approval, and marks it dead.
     pub(crate) fn reject(&mut self, id: JobId) {
         let Some(job) = self.jobs.get_mut(&id) else { return };
         job.attempt += 1;
@@ -101,7 +101,7 @@ impl Reference {
         }
     }
 
-    /// The first job of the lane. A snoozed job counts only if there is no other.
+    /// The first job of the lane. A snoozed job is returned only if all of the lane's jobs are snoozed.
     fn head(&self, key: Key) -> Option<JobId> {
         let first = self.in_lane(key).min_by_key(|(id, job)| (job.aside == Some(When::Later), job.seq, id.run));
         first.map(|(id, _)| *id)
@@ -115,7 +115,7 @@ impl Reference {
         self.rest(key);
     }
 
-    /// Updates an unclaimed lane after jobs left it.
+    /// Recomputes the state of a ready lane after jobs were removed from it.
     fn rest(&mut self, key: Key) {
         let state = self.at_rest(key);
         if let Some(lane) = self.lanes.get_mut(&key)

@@ -1,4 +1,4 @@
-//! The effects of a T1, a redelivery and a replay.
+//! Models how new events, duplicate requests and replays change jobs and lanes.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,8 @@ use super::operated::CANCELLED;
 use super::{Act, Dead, EventStage, Handler, Job, JobId, Key, Lane, LaneState, Reference, State, Violation, When};
 
 impl Reference {
-    /// Records these events in order, as a committed T1 does. `seq` returns a job's sequence number from the database.
+    /// Adds these events and their jobs to the model, in order. `seq` looks up the sequence number that the database
+    /// gave a job.
     pub(crate) fn record(
         &mut self,
         events: &[(usize, Uuid)],
@@ -90,7 +91,8 @@ impl Reference {
         !tickets.is_empty()
     }
 
-    /// A job returns to a lane. Returns whether a later job is already done.
+    /// Wakes a lane because a job was requeued in it. Returns whether the job is out of order, meaning that a later job
+    /// has already finished.
     fn queue_in(&mut self, key: Key, seq: Option<i64>) -> bool {
         let lane = self.lanes.entry(key).or_insert_with(Lane::idle);
         lane.wake();
@@ -102,7 +104,7 @@ impl Reference {
         let mut any = false;
         let wanted = |id: &JobId| id.event == event && handlers.contains(&id.handler);
         for (_, job) in self.jobs.iter_mut().filter(|(id, job)| wanted(id) && job.state == State::Waiting) {
-            // An attempt that an operator asks for uses up no automatic retry.
+            // A manual retry does not count towards the job's retry limit.
             if by_hand && job.due == When::Later {
                 job.failures = job.failures.saturating_sub(1).max(0);
             }
@@ -119,7 +121,7 @@ impl Reference {
         any
     }
 
-    /// The plan that a replay makes when it reads the jobs.
+    /// Predicts the action that a replay of this event takes for each handler, based on the current state of its jobs.
     pub(crate) fn plan(&self, event: usize, force: bool) -> Vec<(Handler, Act)> {
         let of = |handler| move |id: &JobId| (id.event, id.handler) == (event, handler);
         let act = |handler| {

@@ -1,5 +1,5 @@
-//! The ways in which a claim ends before its work is done: given back, interrupted or rescued. Also the passing of
-//! time, and the purge of idle lanes.
+//! Models how unfinished jobs return to the queue, either released by their worker or recovered after a crash. Also
+//! models the passage of time and the deletion of idle lanes.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ impl Reference {
         }
     }
 
-    /// Gives a claim back before its work is done.
+    /// Releases a claim, and requeues its unfinished job.
     pub(crate) fn hand_back(&mut self, held: Held, token: Token, back: Back) {
         if self.holder(held) != Some(token) {
             return self.hit("fenced, handing back");
@@ -52,14 +52,15 @@ impl Reference {
         }
     }
 
-    /// The lanes and jobs that are held under these tokens.
+    /// Returns the claimed lanes and jobs whose claim token satisfies `is_meant`.
     pub(crate) fn held_by(&self, is_meant: impl Fn(Token) -> bool) -> Vec<(Held, Token)> {
         let lanes = self.lanes.iter().filter_map(|(key, lane)| Some((Held::Lane(*key), lane.holder?)));
         let jobs = self.jobs.iter().filter_map(|(id, job)| Some((Held::Job(*id), job.holder?)));
         lanes.chain(jobs).filter(|(_, token)| is_meant(*token)).collect()
     }
 
-    /// Rescues the claims of these silent workers, except those that another transaction has locked.
+    /// Models crash recovery: revokes the claims of workers whose heartbeats have stopped. Skips lanes and jobs that
+    /// another transaction has locked.
     pub(crate) fn rescue(&mut self, is_silent: impl Fn(Uuid) -> bool, locked: &BTreeSet<Held>) {
         for (held, _) in self.held_by(|token| is_silent(token.worker)) {
             if locked.contains(&held) {
@@ -106,7 +107,7 @@ impl Reference {
 
     pub(crate) fn purge(&mut self) {
         let before = self.lanes.len();
-        // Lanes that dead jobs came from are kept.
+        // Keep an idle lane if a dead job still refers to it.
         let kept: BTreeSet<_> = self.dead.values().filter_map(|dead| dead.lane).collect();
         self.lanes.retain(|key, lane| lane.state != LaneState::Idle || kept.contains(key));
         if self.lanes.len() < before {

@@ -1,4 +1,4 @@
-//! The effects of a claim and a settle.
+//! Models how a worker claims jobs and stores their results.
 
 use std::collections::BTreeSet;
 
@@ -89,7 +89,8 @@ impl Reference {
         self.hit(why);
     }
 
-    /// Requeues a suspect without a lane that was claimed while another suspect was running.
+    /// Requeues an unordered job that is suspected of crashing workers, because its process is already running another
+    /// such job.
     pub(crate) fn passed_over(&mut self, id: JobId) {
         if let Some(job) = self.jobs.get_mut(&id) {
             (job.state, job.aside) = (State::Ready, None);

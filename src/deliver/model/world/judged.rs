@@ -40,7 +40,7 @@ impl World<'_> {
         Ok(prepared)
     }
 
-    /// Applies what T1 wrote. Returns whether there is new work.
+    /// Adds newly stored events to the reference model. Returns whether they created any jobs.
     pub(crate) async fn judge_new(&mut self, messages: &[Message]) -> Result<bool, Violation> {
         let new: Vec<_> = messages.iter().filter(|message| message.kind == Kind::Fresh).collect();
         if new.is_empty() {
@@ -75,7 +75,7 @@ impl World<'_> {
             meant.push((status.as_str(), delivery));
             found.push((recorded.status.as_str(), recorded.delivery));
         }
-        // Copies of one event are looked up in no fixed order.
+        // Sort before comparing, because the gateway processes duplicates of an event in no fixed order.
         meant.sort_unstable();
         found.sort_unstable();
         if meant != found {
@@ -103,7 +103,7 @@ impl World<'_> {
         match seen {
             Seen::Received(answers) => self.judge_received(answers).await,
             Seen::Looked { process, places, found, rests } => {
-                // A worker that claimed something looks again at once.
+                // A worker that claimed jobs polls again immediately, so treat it as notified.
                 self.heard[process] |= !rests;
                 self.judge_claims(process, found, beside).await?;
                 let unknown = !beside.locked.is_empty() || beside.others;
@@ -153,7 +153,8 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Whether a suspect runs in this process. Fails if two do.
+    /// Whether the process is running a job that is suspected of crashing workers. Fails if it runs more than one such
+    /// job.
     pub(super) fn suspected(&self, process: usize) -> Result<bool, Violation> {
         let running = self.processes[process].slots.iter().filter(|slot| slot.work.suspect);
         let running: Vec<_> = running.map(|slot| slot.work.job).collect();
@@ -164,8 +165,8 @@ impl World<'_> {
         }
     }
 
-    /// Checks work that was claimed but not started: lanes without a runnable job, and suspects that had to wait for
-    /// another suspect.
+    /// Checks the work that a worker claimed but then postponed. This happens if a lane has no runnable job, or if two
+    /// jobs that are suspected of crashing workers would run together.
     pub(super) async fn judge_put_off(&mut self, vain: Vec<Key>, suspected: bool) -> Result<(), Violation> {
         let suspects = if suspected { self.reference.suspects() } else { Vec::new() };
         let put_off = if suspects.is_empty() { Vec::new() } else { self.stage.settle_half_seconds().await? };

@@ -1,4 +1,4 @@
-//! Operators' changes to lanes, and to the handler that has lanes.
+//! Executes operators' actions in the model-based test, such as pausing a handler or approving a job.
 
 use super::{Key, LaneError, Operation, Violation, World, lanes, text};
 use crate::steer::held::Decision;
@@ -18,7 +18,7 @@ impl World<'_> {
         if !done.map_err(text)?.changed {
             return Err(format!("pause: nothing changed by {pauses}"));
         }
-        // As in production: the operator API pokes the workers, which then read the registry.
+        // Notify the workers, as the operator API does. They then reload the registry to see the change.
         self.stage.wakes[0].poke();
         for process in &mut self.processes {
             process.read_registry().await?;
@@ -48,7 +48,7 @@ impl World<'_> {
         }
     }
 
-    /// A person decides about one of the held jobs.
+    /// Approves or rejects a job that is waiting for approval. Returns `false` if there is no such job.
     pub(super) async fn decide(&mut self, number: usize, approves: bool) -> Result<bool, Violation> {
         let held = self.reference.held();
         if held.is_empty() {
@@ -76,7 +76,7 @@ impl World<'_> {
         Ok(true)
     }
 
-    /// An operator resumes everything that is paused or halted, and approves what is held.
+    /// Approves all jobs that are waiting for approval, and resumes the handler and all paused or halted lanes.
     pub(super) async fn resume_all(&mut self) -> Result<(), Violation> {
         while self.step(&Operation::Decide { job: 0, approves: true }).await? {}
         self.step(&Operation::PauseHandler(false)).await?;

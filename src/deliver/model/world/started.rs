@@ -111,7 +111,7 @@ impl World<'_> {
             }
             Doing::Replay { event, plan, task } => {
                 let done = task.await.map_err(text)?.map_err(text)?;
-                // Poke the workers, as the operator API does after a replay.
+                // Wake the workers, as the operator API does after a replay.
                 self.stage.wakes[0].poke();
                 Seen::Replayed { event, plan, done }
             }
@@ -130,7 +130,8 @@ impl World<'_> {
         })
     }
 
-    /// The job that started. Its run number follows from the claim and the order of the lane.
+    /// Identifies the job that a handler has started. Handlers don't report the run number, so it is taken from the job
+    /// that the model expects to run next.
     fn job(&self, started: &Started, held: Held) -> Result<JobId, Violation> {
         let subscription = self.stage.names.subscription(started.handler);
         let job = self.stage.names.job(started.delivery, subscription, 0)?;

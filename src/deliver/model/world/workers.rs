@@ -49,7 +49,7 @@ impl World<'_> {
         if !wrote {
             return Err("a handler was refused its transaction".to_owned());
         }
-        // If the task has lost its claim, its settle will be refused and this write rolled back.
+        // If the task has lost its claim, this write is rolled back when the task tries to store its result.
         at.work.wrote = true;
         Ok(true)
     }
