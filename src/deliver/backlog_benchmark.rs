@@ -47,21 +47,21 @@ impl Turnstile {
         self.passed.add_permits(1);
     }
 
-    /// Waits until this many runs have passed. Returns how long that took.
+    /// Waits until the test handler has run `jobs` times, and returns the elapsed time.
     async fn wait_for(&self, jobs: u64) -> Duration {
         let began = Instant::now();
         self.passed.acquire_many(jobs as u32).await.expect("nobody closes it").forget();
         began.elapsed()
     }
 
-    /// Lets only this many runs pass. Returns how long that took.
+    /// Allows the test handler to run `jobs` more times, and returns how long those runs took.
     async fn let_through(&self, jobs: u64) -> Duration {
         self.allowed.add_permits(jobs as usize);
         self.wait_for(jobs).await
     }
 }
 
-/// A handler whose runs take this long.
+/// Builds a test handler that sleeps for `takes` in each job.
 fn handler(turnstile: &Turnstile, takes: Duration) -> Handler {
     let turnstile = turnstile.clone();
     let mut handler = on("s", &["*"]).name("lane").order(Order::Lane).run(move |_: Raw, _: &mut Context| {
@@ -152,7 +152,7 @@ async fn rate(pool: &PgPool, jobs: u64, takes: Duration) -> f64 {
     jobs as f64 / took.as_secs_f64()
 }
 
-/// Makes this many claims. Returns how long each took, sorted.
+/// Claims jobs `times` times, and returns the latencies in ascending order.
 async fn claims(pool: &PgPool, times: usize) -> Vec<Duration> {
     fill(pool, CROWD, 0).await;
     let worker = worker(pool, &Turnstile::open(), Duration::ZERO).await;
@@ -241,7 +241,7 @@ async fn a_snapshot_that_is_held_while_a_hundred_thousand_jobs_are_done_slows_th
         .expect("a snapshot");
     let (mut free_took, mut held_took) = (Duration::ZERO, Duration::ZERO);
     for turn in 1..=TURNS {
-        // Each server goes first in every other turn.
+        // Alternate which server is measured first, so that the order favours neither.
         if turn % 2 == 0 {
             free_took += free.turnstile.let_through(TURN).await;
             held_took += held.turnstile.let_through(TURN).await;
@@ -262,7 +262,7 @@ async fn a_snapshot_that_is_held_while_a_hundred_thousand_jobs_are_done_slows_th
     assert!(ratio >= 0.9, "{ratio:.2}");
 }
 
-/// A worker on a server of its own, with a large backlog.
+/// A test fixture: a worker with its own Postgres server and a large backlog of jobs.
 struct Crowded {
     server: Embedded,
     _watchdog: Watchdog,

@@ -19,13 +19,13 @@ impl Limit {
         Self { per_second, burst: burst.map_or(per_second, f64::from).max(1.0) }
     }
 
-    /// The tokens in a full bucket.
+    /// The bucket's capacity, in tokens.
     pub(super) fn full(&self) -> f64 {
         self.burst
     }
 }
 
-/// A bucket's tokens at one moment.
+/// A snapshot of a rate limiter's token bucket.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct Bucket {
     tokens: f64,

@@ -1,4 +1,5 @@
-//! Claim, **T2**: takes ready lanes and ready jobs, and starts the first job of each claim.
+//! The claim transaction (T2), in which a worker reserves ready lanes and jobs. The first job of each claim is marked
+//! as started.
 
 mod heads;
 
@@ -23,27 +24,30 @@ use crate::store::workers::{self, Lease};
 use crate::store::{Held, JobKey, LaneKey, Token};
 use heads::{Heads, heads, ready_again, runnable};
 
-/// The delay for a lane whose first job is suspected of crashing workers, if this process already runs a suspect.
+/// How long a lane is postponed if its first job is suspected of crashing workers, and this process is already running
+/// another such job.
 const SUSPECTS_WAIT: Duration = Duration::from_millis(500);
 
-/// Delay before the next look if no picked job could be started.
+/// How long to wait before polling the queue again if jobs were found, but none could be started.
 const PUT_OFF_WAIT: Duration = Duration::from_millis(25);
 
-/// The right to run jobs of one lane in order, or one job outside any lane. Only [`claim`] makes one.
+/// A worker's exclusive reservation of the next jobs in a lane, or of a single unordered job. Created only by
+/// [`claim`].
 #[derive(Debug)]
 pub(crate) struct Claim {
     held: Held,
     token: Token,
     pub(super) made_at: Instant,
-    /// Marks the claim as in use, so that `hand_back::sweep` does not release it as a stray.
+    /// Marks the claim as in use, so that `hand_back::sweep` does not treat it as orphaned and requeue its jobs.
     _live: Hold,
-    /// While this exists, no other suspect runs in this process.
+    /// A guard that is held if the job is suspected of crashing workers. It prevents this process from running a second
+    /// such job.
     _suspect: Option<SuspectPlace>,
     subscription: i32,
     sequence: Sequence,
     /// The claimed jobs, in execution order. The first job is already marked as started.
     jobs: VecDeque<Job>,
-    /// Whether this claim is the probe of its destination's breaker.
+    /// Whether this claim is the circuit breaker's probe, which tests if the destination has recovered.
     is_probe: bool,
 }
 
@@ -72,7 +76,7 @@ impl Sequence {
 }
 
 impl Claim {
-    /// Rebuilds the claim under which a pull worker runs this job.
+    /// Reconstructs the `Claim` for a job that is leased to an external (pull) worker.
     pub(super) fn leased(worker: &Worker, leased: &Leased, token: Token) -> Self {
         let Leased { job, latest, in_order_to, sorted, .. } = leased;
         let held = job.lane.as_deref().and_then(key_of).map_or(Held::Job(job.key()), Held::Lane);
@@ -105,14 +109,15 @@ impl Claim {
         self.is_probe
     }
 
-    /// Whether only the newest job of the lane counts.
+    /// Whether the lane uses `order = "latest"`, which runs only the newest job.
     pub(crate) fn is_latest(&self) -> bool {
         self.sequence == Sequence::Newest
     }
 
-    /// The version mark to store on the lane once this job has been handled. With `order = "latest"`, the job must be
-    /// newer than the lane's mark, even if that mark changed after the claim. Forced replays are exempt: an older
-    /// replay leaves the mark unchanged.
+    /// Returns the value to record as the lane's newest processed version after this job has been handled.
+    ///
+    /// With `order = "latest"`, the job must be newer than the recorded version, even if that version changed after the
+    /// claim. Forced replays are exempt: replaying an older event leaves the recorded version unchanged.
     pub(crate) fn mark(&self, job: &Job) -> Option<Mark> {
         let mark = |must_raise| Some(Mark { version: job.version, seq: job.seq?, must_raise });
         match self.sequence {
@@ -162,7 +167,8 @@ pub(super) async fn claim(
     lease: Option<&Lease>,
     now: Instant,
 ) -> sqlx::Result<Claimed> {
-    // A lease runs in another process, so it has its own slot for a suspect.
+    // Each process may run only one job that is suspected of causing crashes. A pull worker is a separate process, so
+    // its lease does not count towards this process's limit.
     let mut suspect = if lease.is_some() { Suspects::default().place() } else { worker.suspects.place() };
     let token = lease.map_or(Token { worker: worker.id, n: number.get() }, |lease| lease.token);
     let mut tx = begin(&worker.pool).await?;
@@ -170,8 +176,8 @@ pub(super) async fn claim(
     let groups = grouped(worker, asked, &permits, suspect.is_some());
     let (from, began) = (|queue| worker.low_water.of(queue, now), Instant::now());
     let picked = pick::pick(&mut tx, &groups, from).await?;
-    // The query may return a live job twice: once among the new arrivals, and once from the job's queue. Both
-    // rows count towards the query's limits, so only `picked` shows whether the query stopped early.
+    // Remove duplicates: the query can return a job both as a new arrival and from its queue. Keep `picked` too,
+    // because duplicates count towards the query's limits, and later code checks whether those limits were reached.
     let mut seen = HashSet::new();
     let distinct: Vec<&Picked> =
         picked.iter().filter(|picked| seen.insert((picked.lane.clone(), picked.job()))).collect();
@@ -254,7 +260,8 @@ fn by_turns(claims: impl Iterator<Item = Claim>) -> Vec<Claim> {
     numbered.into_iter().map(|(_, claim)| claim).collect()
 }
 
-/// Builds each handler's input for `pick`: its queues, and the places that its rate limit and breaker allow.
+/// Builds each handler's input for the `pick` query: its queues, and how many jobs its rate limit and circuit breaker
+/// allow it to start.
 fn grouped<'a>(worker: &Worker, asked: &'a [Asked], permits: &Permits, takes_suspect: bool) -> Vec<Group<'a>> {
     let groups = asked.iter().map(|asked| Group {
         places: permits.places(asked),
@@ -287,14 +294,14 @@ fn read(asked: &Asked, got: &Got, picked: &[Picked]) -> Vec<Read> {
     queues.map(|(Grab { queue, .. }, _)| Read { queue: *queue, first: first(*queue) }).collect()
 }
 
-/// Whether there may be more work than was picked.
+/// Whether the query reached a row limit, so that more jobs may be ready than it returned.
 fn is_cut(asked: &Asked, got: &Got, picked: &[Picked]) -> bool {
     let most = asked.grabs.iter().zip(&got.taken).any(|(grab, taken)| *taken >= grab.at_most);
     most || got.is_full && picked.iter().any(|picked| asked.has(picked.queue().subscription))
 }
 
-/// Builds claims for jobs that have no lane. The query has already marked these jobs as started. Only one suspect may
-/// run at a time, so any further suspect is requeued without counting an attempt.
+/// Builds claims for jobs that have no lane. The query has already marked these jobs as started. If several jobs are
+/// suspected of crashing workers, only one may run. The others are requeued without counting an attempt.
 async fn start_alone(
     tx: &mut PgConnection,
     claimed: Vec<Job>,

@@ -37,9 +37,9 @@ pub(crate) struct Ran {
     pub(crate) error: Option<String>,
     pub(crate) status: Option<u16>,
     pub(crate) started_at: DateTime<Utc>,
-    /// The answer for the sender, if the job is settled as done.
+    /// The handler's response to the webhook's sender. It is sent only if the job is recorded as successful.
     pub(crate) answer: Option<Answer>,
-    /// Whether the transaction has messages for the outbox.
+    /// Whether the handler published messages in its transaction.
     pub(crate) has_published: bool,
     /// Whether the job may have durable steps to compensate if it is marked dead.
     pub(crate) may_undo: bool,

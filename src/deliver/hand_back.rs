@@ -1,4 +1,4 @@
-//! Ends a claim before its work is done, so that any worker may claim the work again.
+//! Releases a worker's claim on unfinished jobs, so that any worker can claim them again.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ impl Back {
     pub(super) fn step(self, held: Held, token: Token, running: Option<JobKey>) -> Step {
         let in_lane = matches!(held, Held::Lane(_));
         let (waiting, release) = match self {
-            // The wait is set on the lane, so the job needs none.
+            // Delay the whole lane. The job then needs no delay of its own.
             Self::NotStarted(wait) if in_lane && !wait.is_zero() => {
                 (Waiting::NotStarted(Duration::ZERO), Release::After(wait))
             }
@@ -80,17 +80,17 @@ pub(super) async fn give_back(worker: &Worker, held: Held, token: Token, back: B
     }
 }
 
-/// Releases stray claims: claims that the database assigns to this worker, but that no task is running. Other processes
-/// don't rescue them while this worker is alive. Each release checks the token, so it has no effect if the claim has
-/// ended in the meantime.
+/// Releases orphaned claims, which the database assigns to this worker although no task is running them. Crash recovery
+/// ignores these claims while the worker is alive. Each release checks the claim's token, so it has no effect if the
+/// claim has already ended.
 pub(super) async fn sweep(worker: &Worker, pool: &PgPool) -> sqlx::Result<()> {
     const WHY: &str = "its worker lost sight of it";
     let held = {
         let mut conn = single(pool).await?;
         workers::held_by(&mut conn, worker.id).await?
     };
-    // Check `live` after reading the database. Claims enter `live` before they commit, so a new claim can't be mistaken
-    // for a stray.
+    // Check the in-memory set `live` only after reading the database. Claims are added to the set before they commit,
+    // so a new claim never looks orphaned.
     for (held, n) in held.into_iter().filter(|(held, n)| !worker.live.has(*n, held)) {
         let token = Token { worker: worker.id, n };
         if hand_back(pool, held, token, Back::Interrupted(WHY)).await? {

@@ -51,7 +51,8 @@ impl Pulse {
         beats.last_sent = sent;
     }
 
-    /// Whether a claim that was made at this time certainly still holds, because heartbeats have had no long gap since.
+    /// Whether a claim made at `claimed_at` is guaranteed to be valid still. After a long gap between heartbeats,
+    /// another process may have revoked it.
     pub(crate) fn covers(&self, claimed_at: Instant) -> bool {
         let beats = self.beats.lock().unwrap_or_else(PoisonError::into_inner);
         beats.unbroken_since <= claimed_at && beats.last_sent.elapsed() < self.valid_for

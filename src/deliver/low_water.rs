@@ -20,11 +20,11 @@ use crate::store::pick::Queue;
 const QUICK: Duration = Duration::from_millis(2);
 /// After a slow scan from the front of a queue, the next such scan is delayed by this multiple of the scan's duration.
 const REST: u32 = 20;
-/// Caps the delay set by `REST`. A scan may be slow even without dead entries, and jobs before the mark can't run
-/// during the delay.
+/// The maximum time between two scans from the front of a queue. Other scans skip the jobs before the low-water mark,
+/// so this cap limits their wait. A scan can be slow even without dead index entries.
 const LONGEST_REST: Duration = Duration::from_secs(10);
 
-/// The marks of all queues that this worker claimed from.
+/// The low-water mark of each queue: the position at which this worker's next scan can start.
 #[derive(Debug, Default)]
 pub(super) struct LowWater(Mutex<HashMap<Queue, Mark>>);
 
@@ -34,11 +34,11 @@ struct Mark {
     front_at: Instant,
 }
 
-/// Result of a look in one queue.
+/// The result of scanning one queue for ready jobs.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Read {
     pub(super) queue: Queue,
-    /// When the earliest entry found was due.
+    /// The due time of the earliest entry that the scan found.
     pub(super) first: Option<DateTime<Utc>>,
 }
 

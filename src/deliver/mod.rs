@@ -85,7 +85,7 @@ pub(crate) struct Settings {
     pub(crate) memory: usize,
     pub(crate) release: i64,
     pub(crate) config_hash: String,
-    /// Shares of live work, retries and replays.
+    /// The relative shares of a handler's concurrency for first attempts, retries and replays.
     pub(crate) shares: [u32; 3],
     pub(crate) breaker: breaker::Policy,
 }
@@ -96,10 +96,10 @@ const SHORTEST_REST: Duration = Duration::from_millis(5);
 /// The minimum time between searches for work while no handler has room for another claim.
 const WHILE_FULL: Duration = Duration::from_millis(50);
 
-/// How long nothing is claimed after a claim failed.
+/// How long the worker pauses after it failed to claim jobs.
 const AFTER_FAILURE: Duration = Duration::from_secs(1);
 
-/// Result of a look for work.
+/// The result of polling the database for ready jobs.
 enum Looked {
     Claimed,
     Nothing {
@@ -117,31 +117,32 @@ pub(crate) struct Shared {
     pub(crate) state: Arc<State>,
     /// Signals that there may be work.
     pub(crate) wake: Arc<Wake>,
-    /// The requests in this process that wait for a handler's answer.
+    /// The open HTTP requests in this process that are waiting for a handler to produce their response.
     pub(crate) answers: Arc<Answers>,
-    /// The keys that seal and open payloads.
+    /// The keys that encrypt and decrypt payloads.
     pub(crate) data_keys: Arc<DataKeys>,
     /// Cancelled when no more jobs may start.
     pub(crate) stop: CancellationToken,
-    /// `None`: nothing is traced.
+    /// The OpenTelemetry tracer, or `None` if tracing is disabled.
     pub(crate) tracer: Option<Tracer>,
 }
 
 /// A process's worker.
 #[derive(Debug)]
 pub(crate) struct Worker {
-    /// New at each process start, so that claims of an earlier process are never mistaken for ours.
+    /// The worker's id. Each process generates a new id, so that it never mistakes an earlier process's claims for its
+    /// own.
     pub(crate) id: Uuid,
     /// The connections for the worker's own queries. To avoid deadlocks, a task that holds one of these connections
     /// never waits for a second.
     pub(crate) pool: PgPool,
-    /// The connections that are lent to handlers.
+    /// The connection pool for handlers' transactions.
     lent: PgPool,
     pub(crate) settings: Settings,
     pub(crate) state: Arc<State>,
     pub(crate) wake: Arc<Wake>,
     pub(crate) stop: CancellationToken,
-    /// Cancelled to cut off running handlers.
+    /// Cancelling this token aborts all running handlers.
     cut: CancellationToken,
     pub(crate) pulse: Pulse,
     pub(crate) breakers: Arc<Breakers>,
@@ -219,12 +220,12 @@ impl Worker {
             let looked = self.look(&mut plan).await;
             outage::noted("claim", &looked);
             match looked {
-                // Something was claimed: there may be more, for handlers with free places.
+                // Poll again immediately, because more jobs may be ready.
                 Ok(Looked::Claimed) => {}
                 Ok(Looked::Nothing { again_in }) => self.rest(again_in).await,
                 Err(_) => {
                     metrics::counter!(telemetry::CLAIM_FAILURES).increment(1);
-                    // Pokes don't shorten this pause.
+                    // Back off after the error. Notifications of new jobs do not end this pause early.
                     let _stopped = tokio::time::timeout(AFTER_FAILURE, self.stop.cancelled()).await;
                 }
             }
@@ -234,8 +235,8 @@ impl Worker {
             tracing::warn!(left = self.running.len(), "worker.grace_over: handlers that still run are stopped");
             // Stop the handlers: an open transaction would hold its connection and keep the process from exiting.
             self.cut.cancel();
-            // A handler that blocks its thread can't be cut off. Its job is rescued once this worker's heartbeats have
-            // stopped.
+            // A handler that blocks its thread can't be cancelled. Crash recovery requeues its job after this worker's
+            // heartbeats have stopped.
             if tokio::time::timeout(self.patience(), self.running.wait()).await.is_err() {
                 tracing::error!(
                     left = self.running.len(),
@@ -245,7 +246,7 @@ impl Worker {
         }
     }
 
-    /// Returns when there may be work: after a poke, or after `again_in` or the poll interval.
+    /// Sleeps until the worker is notified of new jobs, or until `again_in` or the poll interval has elapsed.
     async fn rest(&self, again_in: Option<Duration>) {
         let (poll, began) = (self.settings.poll, Instant::now());
         let rested =
@@ -265,7 +266,7 @@ impl Worker {
         }
     }
 
-    /// How long the database may take to answer.
+    /// The timeout for the worker's database queries.
     fn patience(&self) -> Duration {
         patience::patience(self.settings.lease)
     }
@@ -273,7 +274,8 @@ impl Worker {
     /// Searches for work once, for every handler that has free slots and is not blocked by a breaker or a rate limit.
     async fn look(self: &Arc<Self>, plan: &mut Option<Plan>) -> sqlx::Result<Looked> {
         if !self.pulse.covers(Instant::now()) {
-            // Search again soon. This search may have used up a wake-up, and the next poll may be far away.
+            // The last heartbeat is too old to claim jobs safely. Retry soon, because this call may have consumed a
+            // notification of new jobs, and the next regular poll may be much later.
             return Ok(Looked::Nothing { again_in: Some(AFTER_FAILURE) });
         }
         let plan = answered(self.patience(), self.current(plan)).await?;
@@ -323,10 +325,10 @@ impl Worker {
             () = work::work(&self, &served, &mut claim) => {}
             () = self.cut.cancelled() => Box::pin(give_back(&self, held, token, Back::Interrupted(WHY))).await,
         }
-        // Drop the claim before waking the worker. The claim may hold the only slot for a suspect, and the next claim
-        // may need that slot.
+        // Drop the claim before waking the worker. If its job is suspected of crashing workers, the claim prevents the
+        // worker from starting another such job.
         drop((hand, claim));
-        // There is room for another claim, and the lane may have more jobs.
+        // Wake the worker: a concurrency slot is now free, and the lane may have more jobs.
         self.wake.poke_local();
     }
 

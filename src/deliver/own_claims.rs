@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::store::Held;
 
-/// The claim numbers in use, and the lanes and jobs held under each.
+/// Tracks the lanes and jobs that this process is working on, grouped by claim number.
 #[derive(Debug, Default)]
 pub(crate) struct Live {
     next: AtomicI64,
@@ -23,7 +23,7 @@ struct Use {
 
 impl Live {
     /// Allocates the number that all claims of one transaction share. The number is registered before the commit, so
-    /// the sweep can't mistake these claims for strays.
+    /// that the cleanup of orphaned claims can't release the new claims by mistake.
     pub(crate) fn number(self: &Arc<Self>) -> Number {
         let n = self.next.fetch_add(1, Ordering::Relaxed);
         self.locked().insert(n, Use { looks: true, held: Vec::new() });

@@ -12,7 +12,7 @@ pub(super) struct Paused(RwLock<Known>);
 
 #[derive(Debug, Default)]
 struct Known {
-    /// The registry's generation and its count of pauses.
+    /// The registry's version number and pause counter at the time the cache was loaded.
     at: Option<(i64, i64)>,
     subscriptions: HashSet<i32>,
 }

@@ -20,15 +20,16 @@ use crate::store::deliveries::{self, Stored};
 use crate::store::jobs::Job;
 use crate::store::partitions;
 
-/// The largest body that is read ahead, in bytes. The limit drops to `TOGETHER` divided by the number of claims if that
-/// is smaller.
+/// The largest body that is prefetched, in bytes. With many active claims, the limit is lowered to `TOGETHER` divided
+/// by the number of claims.
 const SMALL: usize = 32 * 1024;
 const TOGETHER: usize = 16 * 1024 * 1024;
 
 /// The most payloads that one query reads.
 const MOST_PAYLOADS: usize = 250;
 
-/// The stored request for a job's handler, or why there is none.
+/// The stored request to pass to a job's handler. If it is unavailable, holds the outcome and error message to record
+/// instead.
 pub(crate) type Payload = Result<Stored, (Outcome, String)>;
 
 /// Memory for the large payloads of running jobs, in kilobytes.
@@ -75,7 +76,7 @@ impl Reader {
     pub(super) fn ask(&self, job: &Job) -> oneshot::Receiver<Stored> {
         let (told, payload) = oneshot::channel();
         let wanted = Wanted { delivery: job.delivery, retention: job.retention.clone(), told };
-        // If the reading task is gone, the channel closes.
+        // Ignore the error: if the reader task has exited, the caller sees a closed channel.
         let _ = self.0.send(wanted);
         payload
     }
@@ -119,7 +120,7 @@ fn hand_out(wanted: Vec<Wanted>, small: Vec<Stored>) {
     let small: HashMap<Uuid, Stored> = small.into_iter().map(|stored| (stored.id, stored)).collect();
     for Wanted { delivery, told, .. } in wanted {
         if let Some(stored) = small.get(&delivery) {
-            // The claim may have ended meanwhile.
+            // Ignore the error: the task that requested the payload may have ended.
             let _ = told.send(stored.clone());
         }
     }

@@ -16,13 +16,14 @@ use crate::breaker::{Breakers, later};
 use crate::store::breakers::{self, Named};
 use crate::store::{Token, buckets};
 
-/// How long to wait when another gateway has locked the row.
+/// The retry delay if another gateway has locked the row of a rate limit or circuit breaker.
 const ELSEWHERE: Duration = Duration::from_millis(20);
 
-/// A probe must report its result within the handler's timeout plus this margin. Otherwise another claim may probe.
+/// Added to the handler's timeout to get the deadline for a circuit breaker's probe. After the deadline, another probe
+/// may start.
 const PROBE_MARGIN: Duration = Duration::from_secs(5);
 
-/// The locked rows that limit a claim.
+/// The rate limits and circuit breakers whose rows the claim transaction has locked.
 pub(super) struct Permits {
     buckets: HashMap<String, (Bucket, DateTime<Utc>)>,
     probes: BTreeMap<String, Named>,
@@ -55,7 +56,7 @@ impl Permits {
         Ok(Self { buckets: filled, probes })
     }
 
-    /// How many of its reserved places this handler may fill.
+    /// How many jobs the handler may start, given its reserved slots, its rate limit and its circuit breaker.
     pub(super) fn places(&self, asked: &Asked) -> i64 {
         if asked.probes().is_some_and(|name| !self.probes.contains_key(name)) {
             return 0;
@@ -68,7 +69,8 @@ impl Permits {
         asked.places().min(tokens)
     }
 
-    /// Takes a token for each started job, and notes this claim as the breakers' probe.
+    /// Consumes one rate limit token for each started job. If a job probes a circuit breaker, records that the probe is
+    /// running.
     pub(super) async fn take(
         &mut self,
         tx: &mut PgConnection,
@@ -99,7 +101,7 @@ impl Permits {
         Ok(())
     }
 
-    /// Time during which nothing can start for this handler.
+    /// How long the handler's rate limit or circuit breaker prevents it from starting jobs.
     pub(super) fn dry_for(&self, asked: &Asked) -> Option<Duration> {
         if asked.probes().is_some_and(|name| !self.probes.contains_key(name)) {
             return Some(ELSEWHERE);

@@ -39,12 +39,12 @@ const MOST_BYTES: usize = 8 << 20;
 #[derive(Debug, Clone, Default)]
 pub struct Pulls(pub(crate) Option<Arc<Worker>>);
 
-/// Why a request of a worker is refused.
+/// The reason for refusing a pull worker's API request.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Refused {
     #[error("this gateway has no such pull handler")]
     NoHandler,
-    /// The claim's jobs have ended or were lost.
+    /// The claim has no jobs left: they have all finished or been taken away from the worker.
     #[error("the claim is over")]
     Over,
     /// The claim on the job was lost, so another worker may be running the job.
@@ -54,15 +54,15 @@ pub(crate) enum Refused {
     Database(#[from] sqlx::Error),
 }
 
-/// The jobs of a claim.
+/// The jobs that a pull worker receives in response to a claim request.
 #[derive(Default)]
 pub(crate) struct Given {
-    /// The end of the lease. `None`: there are no jobs.
+    /// When the lease on the jobs expires. `None` if no jobs were claimed.
     pub(crate) until: Option<DateTime<Utc>>,
     pub(crate) jobs: Vec<(Ticket, Pulled)>,
 }
 
-/// Names one attempt at a job under a claim.
+/// Identifies the job, attempt and claim that a pull worker reports on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Ticket {
     pub(crate) key: JobKey,
@@ -71,12 +71,12 @@ pub(crate) struct Ticket {
     pub(crate) n: i64,
 }
 
-/// A worker's report about a job.
+/// The result of a job, as reported by a pull worker.
 #[derive(Debug)]
 pub(crate) struct Verdict {
     pub(crate) outcome: Outcome,
     pub(crate) reason: Option<String>,
-    /// The result for the caller of a command.
+    /// The response for the client that submitted the event as an API command.
     pub(crate) result: Option<Answer>,
 }
 
@@ -175,7 +175,8 @@ impl Worker {
                 Ok(stored) => (Ok(stored), None),
                 Err(_) => match payload::load(self, job).await {
                     Ok(loaded) => loaded,
-                    // No payload can be read now. The worker gets the jobs when it repeats the claim request.
+                    // Fail the whole request, because the other payloads can't be read either. The worker receives the
+                    // same jobs when it retries.
                     Err(error) if error.as_database_error().is_none() && sealing::missing_key(&error).is_none() => {
                         return Err(error.into());
                     }
@@ -293,7 +294,7 @@ impl Worker {
         if lane == LaneStep::Halts {
             work::warn_of_halt(handler, job);
         }
-        // The lane may have more jobs.
+        // Wake the workers, because the next job in the lane may be ready now.
         self.wake.poke();
         Ok(true)
     }

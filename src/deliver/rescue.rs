@@ -45,7 +45,8 @@ impl Contact {
     fn may_blame(&mut self, now: DateTime<Utc>, lease: Duration) -> bool {
         // `since` also returns `None` if the clock was set back, so recovery does not wait for the clock to catch up.
         let since = |then: Option<DateTime<Utc>>| then.and_then(|then| (now - then).to_std().ok());
-        // Rescues run every quarter of a lease, so a gap this long means that this process had lost contact.
+        // Crash recovery runs four times per lease period, so a much longer gap means that this process lost contact
+        // with the database.
         if since(self.last).is_some_and(|silence| silence > lease.mul_f64(0.6)) {
             self.regained = Some(now);
         }
@@ -106,8 +107,9 @@ async fn rescue_all_from(pool: &PgPool, worker: Uuid, lease: Duration, rescues: 
 async fn rescue_from(pool: &PgPool, worker: Uuid, lease: Duration, rescues: u32) -> sqlx::Result<usize> {
     let mut tx = begin(pool).await?;
     let steps = orphaned(&mut tx, worker, rescues).await?;
-    // The worker may have resumed and claimed again. It sends a heartbeat before it claims, so this check, made after
-    // locking the claims, can't miss that. Otherwise each round would revoke the new claims until the jobs are poison.
+    // Check the lease again now that the claims are locked, because the worker may have resumed and made new claims. It
+    // always sends a heartbeat first, so this check detects that. Revoking the new claims in each round would
+    // eventually mark healthy jobs as poison.
     if steps.is_empty() || workers::has_valid_lease(&mut tx, worker, lease).await? {
         return tx.rollback().await.map(|()| 0);
     }
@@ -175,7 +177,7 @@ async fn orphaned(tx: &mut PgConnection, worker: Uuid, rescues: u32) -> sqlx::Re
 fn rescued(held: Held, token: Token, lost: Option<&Lost>, rescues: u32, halts: bool) -> Step {
     const TEXT: &str = "its worker fell silent";
     let fate = lost.map(|lost| match job::decide_rescue(lost.rescues.unsigned_abs(), rescues) {
-        // A forward runs no user code, so the crash does not count towards its job's `poison` limit.
+        // Forwarding runs no user code, so the crash is not blamed on this job.
         _ if lost.forwarded => Fate::Back(Waiting::Interrupted),
         Ok(()) => Fate::Back(Waiting::Rescued),
         Err(death) => Fate::Dead(death, Some(TEXT.to_owned())),

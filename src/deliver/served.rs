@@ -22,20 +22,21 @@ use crate::store::unserved::TOLERATED;
 
 /// The most claims that are prefetched beyond the free slots. The limit is divided equally among the handlers.
 const MOST_AHEAD: usize = 1000;
-/// How much work is prefetched, in estimated running time. Kept short, because another process could run those jobs.
+/// Limits prefetching to the jobs that are expected to run within this time. It is short, because prefetched jobs are
+/// unavailable to other processes.
 const AHEAD_FOR: Duration = Duration::from_millis(50);
-/// The number of runs to time before prefetching begins.
+/// Prefetching begins only after this many of a handler's jobs have run, so that their duration can be estimated.
 const SHORT_RUNS: u64 = 50;
 
-/// If a breaker needs a probe and no job is due, a waiting job is made due. This is repeated at most once per interval;
-/// a repeat may be needed because the chosen job may not be claimable.
+/// The minimum interval between early retries. A job is retried early if a circuit breaker needs a probe and no job is
+/// due. This may have to be repeated, because the chosen job may not be claimable.
 const HASTEN_EVERY: Duration = Duration::from_secs(5);
 
 /// A handler that this worker runs, and the state that limits how many of its jobs the worker may claim and start.
 #[derive(Debug)]
 pub(super) struct Served {
     pub(super) handler: Handler,
-    /// Each running job holds a permit.
+    /// Enforces the handler's concurrency limit. Each running job holds a permit.
     places: Arc<Semaphore>,
     /// Each claim holds a permit. The worker may claim more jobs than it can run at once, so that short jobs
     /// need not wait for the next claim query.
@@ -50,9 +51,9 @@ pub(super) struct Served {
     /// slots for new jobs, which then need not wait for the whole backlog.
     is_behind: AtomicBool,
     favours_fresh: AtomicBool,
-    /// When a job was last made due for a breaker's probe.
+    /// The last time that a job's retry was moved forward to probe a circuit breaker.
     hastened: Mutex<Option<Instant>>,
-    /// When a job was last claimed, or made due to test a failing destination.
+    /// The last time that a job was claimed, or that a retry was moved forward to test a failing destination.
     last_tried: Mutex<Instant>,
     /// Ensures that only one of the pull workers' waiting requests polls for jobs at a time.
     pub(super) turn: tokio::sync::Mutex<()>,
@@ -62,7 +63,7 @@ pub(super) struct Served {
     is_over: AtomicBool,
 }
 
-/// A running estimate of how long runs take.
+/// A moving average of how long the handler takes per job.
 #[derive(Debug, Default)]
 struct Pace {
     runs: AtomicU64,
@@ -91,7 +92,7 @@ impl Pace {
     }
 }
 
-/// Result of asking a handler what it may claim now.
+/// The result of trying to reserve capacity for more of a handler's jobs.
 #[derive(Debug)]
 pub(super) enum Asking {
     This(Asked),
@@ -100,7 +101,8 @@ pub(super) enum Asking {
 }
 
 impl Served {
-    /// `handlers` is the number of all handlers.
+    /// Creates a handler's runtime state. `handlers` is the worker's total number of handlers, which share the prefetch
+    /// limit equally.
     pub(super) fn new(handler: Handler, shares: [u32; 3], handlers: usize) -> Self {
         let places = Arc::new(Semaphore::new(handler.concurrency));
         let most_ahead = MOST_AHEAD / handlers.max(1);
@@ -178,7 +180,7 @@ impl Served {
         self.handler.kind == Kind::Pull
     }
 
-    /// Notes that a worker asks for jobs.
+    /// Records that a pull worker has just requested jobs.
     pub(super) fn attend(&self) {
         *locked(&self.asked_at) = Some(Instant::now());
     }
@@ -250,7 +252,7 @@ impl Served {
         }
     }
 
-    /// Notes how long a run took.
+    /// Adds a job's duration to the estimate that controls prefetching.
     pub(super) fn ran(&self, took: Duration) {
         self.pace.note(took);
     }
@@ -277,9 +279,9 @@ pub(super) struct Asked {
 pub(super) struct Got {
     /// The number of jobs or lanes taken from each queue, in the order of `Asked::grabs`.
     pub(super) taken: Vec<i64>,
-    /// Whether all places were filled, so that the query may have stopped before it read every queue.
+    /// Whether the query filled all reserved slots. If so, it may have stopped before reading every queue.
     pub(super) is_full: bool,
-    /// Nothing can start before this time is over.
+    /// How long the handler's rate limit or circuit breaker prevents it from starting more jobs.
     pub(super) dry_for: Option<Duration>,
     /// Whether some first attempts had been due for a long time, which indicates a backlog.
     pub(super) is_behind: bool,
@@ -294,12 +296,12 @@ impl Asked {
         &self.served.handler
     }
 
-    /// The handler's rate.
+    /// The handler's rate limit, if it has one.
     pub(super) fn limit(&self) -> Option<Limit> {
         self.served.handler.limit().map(|(rate, burst)| Limit::new(rate, burst))
     }
 
-    /// The breaker that this claim would probe.
+    /// The name of the handler's circuit breaker, if the next job would be that breaker's probe.
     pub(super) fn probes(&self) -> Option<&str> {
         self.served.handler.breaker.as_deref().filter(|_| self.is_probe)
     }
@@ -308,8 +310,8 @@ impl Asked {
         self.sources.iter().any(|(id, _)| *id == subscription)
     }
 
-    /// The subscriptions in which to cut a job's retry delay short, so that the breaker has a job to probe with.
-    /// Returns `None` if this was already done within `HASTEN_EVERY`.
+    /// Returns the subscriptions from which one job may be retried early, to probe the circuit breaker. Returns `None`
+    /// if less than `HASTEN_EVERY` has passed since the last early retry.
     pub(super) fn hastens(&self) -> Option<Vec<i32>> {
         let mut last = locked(&self.served.hastened);
         if last.is_some_and(|last| last.elapsed() < HASTEN_EVERY) {
@@ -319,8 +321,8 @@ impl Asked {
         Some(self.sources.iter().map(|(id, _)| *id).collect())
     }
 
-    /// Whether to retry a job early, because the destination's last call failed and none has followed for a while.
-    /// `started` is the number of jobs that were just claimed. A handler with its own retry schedule keeps it.
+    /// Whether to retry a job early to test a failing destination that has not been called for a while. Always false if
+    /// the handler has a custom retry schedule. `started` is the number of jobs that were just claimed.
     pub(super) fn needs_retest(&self, started: usize, breakers: &Breakers) -> bool {
         let Handler { policy, breaker, .. } = self.handler();
         let schedule = |of: &Policy| (of.attempts, of.backoff_base, of.backoff_cap, of.retry.len());
@@ -371,7 +373,7 @@ mod tests {
             running.extend(three.place(Duration::from_secs(10), &stop).await);
         }
         let one = three.followed_by(handler(1), [1; 3], 1);
-        // Lets the task that removes surplus slots start.
+        // Yield, so that the background task that lowers the concurrency limit can start.
         tokio::task::yield_now().await;
         running.truncate(1);
         assert!(one.place(Duration::from_millis(20), &stop).await.is_none(), "the last of three still runs");

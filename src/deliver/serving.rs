@@ -31,7 +31,7 @@ impl Worker {
         self.serving.load_full()
     }
 
-    /// The row with which this worker registers.
+    /// Builds the row that registers this worker in the database.
     pub(super) fn introduction(&self) -> Introduction {
         let serving = self.serving();
         self.introduction_of(self.attended(), serving.release, serving.config_hash.clone())
@@ -44,7 +44,7 @@ impl Worker {
         attended.map(|served| served.handler.name.to_string()).collect()
     }
 
-    /// The row with which this worker registers when it serves these handlers.
+    /// Builds the row that registers this worker in the database, with the given handlers and configuration.
     pub(crate) fn introduction_of(&self, handlers: Vec<String>, release: i64, config_hash: String) -> Introduction {
         let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
         Introduction { id: self.id, host, release, config_hash, handlers }

@@ -29,39 +29,39 @@ pub(crate) const IDLE_AT_MOST: Duration = Duration::from_secs(5);
 /// The maximum number of job updates in one commit. Larger batches do not improve throughput.
 const MOST_STEPS: usize = 250;
 
-/// Result of a settle.
+/// The state of a claim after the worker tried to store a job's result.
 #[derive(Debug)]
 pub(crate) enum Settled {
-    /// The lane stays claimed and this job is started.
+    /// The worker keeps the lane. Contains the lane's next job, which is already marked as started.
     Next(Box<Job>),
-    /// The claim is over.
+    /// The result was stored, and the claim was released.
     Released,
-    /// The claim was lost; nothing was changed.
+    /// The worker no longer held the claim, so nothing was stored.
     Fenced,
     /// The claim is still valid, but has no running job. Either an earlier try committed and Postgres' confirmation was
     /// lost, or the next job could not be started.
     Unknown,
 }
 
-/// The decision about a job and its lane.
+/// The state changes to apply to a job and its lane after an attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Decision {
     pub(crate) job: Transition,
     pub(crate) lane: LaneStep,
 }
 
-/// Why nothing was settled.
+/// An error while storing a job's result.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Unsettled {
     /// The handler ended the transaction it was given, so its writes can no longer be rolled back.
     #[error("{ESCAPED}")]
     Escaped,
-    /// The database refused or did not answer.
+    /// The query failed or timed out.
     #[error(transparent)]
     Database(#[from] sqlx::Error),
 }
 
-/// An attempt that ended, and the decision that follows.
+/// A finished attempt, with the state changes to store for its job and lane.
 #[derive(Debug)]
 pub(crate) struct Ended<'a> {
     pub(crate) claim: &'a Claim,
@@ -90,7 +90,7 @@ pub(crate) async fn settle(
                 }
                 Ok(apply_and_commit(lent, worker, &step, more).await?)
             };
-            // Boxed: see `work.rs`.
+            // Boxed to keep the caller's future small (see `work.rs`).
             Box::pin(answered(worker.patience(), taking)).await?
         }
         None if !matches!(more, More::Nothing) => {
@@ -112,34 +112,34 @@ pub(crate) async fn settle(
             next.started(started);
             Settled::Next(Box::new(next))
         }
-        // The claim ended here, or an operator paused the lane.
+        // The claim was released, because it had no next job or an operator paused the lane.
         (Went::On(Moved { paused: true, .. }), _) | (Went::On(_), None) => Settled::Released,
         // The next job was cancelled, or an earlier job was requeued. The claim is still valid, but has no running job.
         (Went::On(_), Some(_)) => Settled::Unknown,
     })
 }
 
-/// Result of a step.
+/// The result of updating a claimed job in the database.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Went {
     On(Moved),
-    /// The claim holds, but its job is not running.
+    /// Nothing was updated: the claim is still valid, but the job is not marked as running.
     Nowhere,
-    /// The claim was lost.
+    /// Nothing was updated, because the worker no longer holds the claim.
     Fenced,
 }
 
-/// A row that is written together with a job's end.
+/// Extra data to store in the same transaction as a job's result.
 enum More<'a> {
     Nothing,
-    /// The answer to the request.
+    /// The handler's response to the webhook's sender.
     Answer(&'a Answer),
     /// A request for a person's approval. `why` is set if the attempt may have had effects.
     Hold {
         why: Option<String>,
         expires_in: Option<Duration>,
     },
-    /// The messages that undo the job's steps.
+    /// Compensation messages, which ask handlers to undo the external calls of a dead job.
     Undo,
 }
 
@@ -294,7 +294,8 @@ async fn take_all(pool: PgPool, patience: Duration, mut entries: mpsc::Unbounded
         kept.note(&taken);
         let moved = match taken {
             Ok(moved) => moved,
-            // Postgres refused the batch. Retry each step alone, so that one bad step does not fail the others.
+            // Postgres rejected the batch. Retry each update separately, so that one bad update does not fail the
+            // others.
             Err(error) if error.as_database_error().is_some() => vec![None; batch.len()],
             Err(error) => {
                 let text = error.to_string();

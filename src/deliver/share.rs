@@ -56,7 +56,7 @@ impl Source {
         self.classes.iter().any(Class::is_busy)
     }
 
-    /// The order in which this source's classes and kinds are served.
+    /// Returns this source's queues as `(class, kind)` indexes, in the order in which they should be served.
     fn line(&self) -> [(usize, usize); CLASSES * KINDS] {
         let mut line = std::array::from_fn(|at| (at / KINDS, at % KINDS));
         line.sort_by(|a, b| {
@@ -73,7 +73,8 @@ impl Source {
     }
 }
 
-/// A queue's sort key. The lowest pass comes first. On a tie, an idle queue comes before a busy queue.
+/// A queue's sort key: its stride scheduling counter (`pass`), and whether it is busy. Lower counters come first, and
+/// idle queues win ties.
 type Place = (f64, bool);
 
 fn place(pass: f64, is_busy: bool, now: f64) -> Place {
@@ -85,7 +86,8 @@ fn compare(a: Place, b: Place) -> std::cmp::Ordering {
 }
 
 impl Shares {
-    /// Shares of live work, retries and replays. None may be zero.
+    /// Creates a scheduler. `classes` holds the weights of first attempts, retries and replays, which must all be
+    /// positive.
     pub(super) fn new(classes: [u32; CLASSES]) -> Self {
         Self { classes: classes.map(f64::from), sources: HashMap::new(), now: 0.0 }
     }
@@ -112,7 +114,8 @@ impl Shares {
             for (class, kind) in source.line() {
                 let fair = match (source.classes[class].kinds[kind].is_busy, source.is_busy()) {
                     (true, _) => portions.get(&(id, class, kind)).copied().unwrap_or_default(),
-                    // An idle queue of a busy source may take only its class's share of the source's places.
+                    // This queue was idle, but the source has other busy queues. Limit this queue to its weighted share
+                    // of the source's slots.
                     (false, true) => (fair * self.classes[class] / self.classes.iter().sum::<f64>()).ceil() as i64,
                     (false, false) => fair as i64,
                 };
@@ -174,8 +177,8 @@ impl Shares {
     }
 }
 
-/// The pass that an idle queue catches up to when work arrives: the lowest pass among the busy queues. If all queues
-/// are idle, the highest pass is used, so that no queue keeps any credit.
+/// Returns the scheduling counter (`pass`) at which an idle queue resumes, so that it gains no priority from being
+/// idle. This is the lowest counter among the busy queues, or the highest counter if all queues are idle.
 fn reached(before: f64, all: impl Iterator<Item = Place> + Clone) -> f64 {
     let behind = all.clone().filter(|(_, is_busy)| *is_busy).map(|(pass, _)| pass).min_by(f64::total_cmp);
     let now = behind.or_else(|| all.map(|(pass, _)| pass).max_by(f64::total_cmp));

@@ -1,4 +1,4 @@
-//! The span of an attempt.
+//! Creates the OpenTelemetry span for an attempt to run a job.
 
 use std::time::SystemTime;
 
@@ -41,7 +41,7 @@ impl<'w> Attempted<'w> {
             context: self.context,
             parent: Some(self.recorded),
             name: format!("attempt {}", handler.name),
-            // An attempt of a forward is one request.
+            // Forwarding sends one outgoing request per attempt, so it gets a client span.
             kind: if handler.kind == Handles::Rust { Kind::Consumer } else { Kind::Client },
             started: self.started,
             attributes,

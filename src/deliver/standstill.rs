@@ -19,7 +19,7 @@ use crate::telemetry;
 /// A worker is stalled if jobs are due but no job was started or finished for this multiple of `worker.lease`. By
 /// default, that is one minute.
 const LEASES: u32 = 3;
-/// How often the log repeats the message.
+/// The interval between log messages while a worker remains stalled.
 const REPEAT: Duration = Duration::from_secs(60);
 
 /// The stage that a claimed job has reached.
@@ -72,7 +72,7 @@ impl Drop for InStage<'_> {
     }
 }
 
-/// Why workers of this process are stuck, by worker id. Global, like the process's log.
+/// The reason for each stalled worker in this process, by worker id. It is process-wide state, like the log.
 static STALLED: Mutex<BTreeMap<Uuid, String>> = Mutex::new(BTreeMap::new());
 
 fn stalled() -> MutexGuard<'static, BTreeMap<Uuid, String>> {
@@ -93,7 +93,7 @@ impl Drop for StallEntry {
     }
 }
 
-/// Checks the worker regularly until dropped.
+/// Periodically checks whether the worker has stalled, until the future is dropped.
 pub(crate) async fn watch(worker: Arc<Worker>, pool: PgPool) {
     let (entry, lease) = (StallEntry(worker.id), worker.settings.lease);
     let mut seen = (worker.moves.load(Ordering::Relaxed), Instant::now());
@@ -141,7 +141,8 @@ async fn waits(worker: &Worker, pool: &PgPool, long: Duration) -> Option<String>
     let serving = worker.serving();
     let stuck = serving.served.iter().filter(|served| {
         let breaker = served.handler.breaker.as_ref();
-        // Pulled jobs wait for workers outside of this process.
+        // Ignore pull handlers: their jobs run in external workers, so a delay does not mean that this worker has
+        // stalled.
         !served.is_pulled()
             && served.handler.limit().is_none()
             && breaker.is_none_or(|name| worker.breakers.standing(name) == Availability::Closed)
@@ -152,7 +153,8 @@ async fn waits(worker: &Worker, pool: &PgPool, long: Duration) -> Option<String>
     let due = async { unserved::overdue(&mut *single(pool).await?, &names, long).await };
     // Database errors are reported elsewhere.
     let due = answered(worker.patience(), due).await.ok()?;
-    // `due` covers only unclaimed jobs. A result that has not been stored in all this time counts too.
+    // `due` lists only handlers with overdue, unclaimed jobs. Also report handlers that are still waiting to store a
+    // result.
     let late = stuck
         .iter()
         .zip(names)

@@ -13,7 +13,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::handler::{Handler, Kind};
 
-/// The single slot in which this process may run a suspect.
+/// Ensures that this process runs at most one job at a time that is suspected of crashing workers.
 #[derive(Debug)]
 pub(crate) struct Suspects(Arc<Semaphore>);
 
@@ -23,17 +23,18 @@ impl Default for Suspects {
     }
 }
 
-/// A permit to run a suspect. Dropping the permit frees the slot, however the run ends.
+/// A permit to run a job that is suspected of crashing workers. It is released on drop.
 #[derive(Debug)]
 pub(crate) struct SuspectPlace(#[expect(dead_code, reason = "held for its drop")] OwnedSemaphorePermit);
 
 impl Suspects {
-    /// Acquires the slot, unless a suspect is already running in this process.
+    /// Tries to acquire the permit. Returns `None` if this process is already running a job that is suspected of
+    /// crashing workers.
     pub(crate) fn place(&self) -> Option<SuspectPlace> {
         Arc::clone(&self.0).try_acquire_owned().ok().map(SuspectPlace)
     }
 
-    /// The number of rescues after which a job of this handler becomes a suspect.
+    /// The number of worker crashes after which a job of this handler is suspected of causing them.
     pub(super) fn begin_at(&self, handler: &Handler) -> i32 {
         match handler.kind {
             Kind::Forward => i32::MAX,

@@ -1,4 +1,4 @@
-//! Runs the jobs of a claim one after another. Each is settled before the next starts.
+//! Runs the jobs of a claim in sequence, storing each result before the next job starts.
 //!
 //! Rarely needed futures are boxed to keep each claim's future small, because spawning a task copies that future.
 
@@ -32,7 +32,8 @@ const PLACE_WAIT: Duration = Duration::from_secs(1);
 
 /// The retry delay when a database problem prevented reading a job's payload.
 const UNREADABLE: Duration = Duration::from_secs(1);
-/// How long a job waits when its payload is sealed with a key that this gateway lacks: an operator has to act.
+/// The retry delay if this gateway lacks the key to decrypt a job's payload. It is long, because only an operator can
+/// fix this.
 const KEY_MISSING: Duration = Duration::from_secs(30);
 
 /// Runs the claim's jobs until all are done or one fails. Stops early if the time slice `lane_turn` expires, the worker
@@ -64,7 +65,7 @@ pub(crate) async fn work(worker: &Worker, served: &Served, claim: &mut Claim) {
                 }
             }
         };
-        // The wait for the payload has no time limit, so check again.
+        // Loading the payload can take any length of time, so check again that the job may still start.
         if !may_start(worker, served, claim) {
             return Box::pin(not_started(worker, handler, claim, &job, Duration::ZERO)).await;
         }
@@ -113,8 +114,8 @@ pub(crate) async fn work(worker: &Worker, served: &Served, claim: &mut Claim) {
                 return Box::pin(give_back(worker, claim.held(), claim.token(), Back::NotStarted(Duration::ZERO)))
                     .await;
             }
-            // The database refused to record even the failure. Drop the claim; the next sweep for stray claims requeues
-            // the job.
+            // The database accepted neither the result nor a failure record. Abandon the claim; the periodic cleanup of
+            // orphaned claims requeues the job.
             None => return,
         }
     }
@@ -125,7 +126,8 @@ pub(super) fn unreadable(error: &sqlx::Error) -> Duration {
     if sealing::missing_key(error).is_some() { KEY_MISSING } else { UNREADABLE }
 }
 
-/// Returns a claim whose job did not start. If it was the breaker's probe, another probe may follow at once.
+/// Requeues a claimed job that did not start. If the job was the circuit breaker's probe, another probe may start
+/// immediately.
 async fn not_started(worker: &Worker, handler: &Handler, claim: &Claim, job: &Job, wait: Duration) {
     if let Some(name) = handler.breaker.as_ref().filter(|_| claim.is_probe()) {
         worker.breakers.report(name, claim.token(), Report::Unclear, true).await;
@@ -150,7 +152,8 @@ fn is_held_up(worker: &Worker, handler: &Handler, claim: &Claim) -> bool {
     name.is_some_and(|name| worker.breakers.standing(name) != Availability::Closed)
 }
 
-/// The job's history, for `job::decide`. Time during which the breaker was open does not count as blocking.
+/// Collects the job's past failures and delays for `job::decide`. The time that the job has blocked its lane counts
+/// only since the circuit breaker last closed.
 pub(super) fn history(worker: &Worker, handler: &Handler, claim: &Claim, job: &Job) -> History {
     let closed_for =
         handler.breaker.as_ref().and_then(|name| worker.breakers.closed_for(name)).unwrap_or(Duration::MAX);
@@ -205,7 +208,8 @@ async fn settle_surely(
             }
             Err(Unsettled::Database(error)) => {
                 outage::failed("settle", &error);
-                // Never give up if the handler ended its own transaction: such a job must not run again.
+                // Count the error towards the retry limit, unless the handler ended its own transaction. Giving up
+                // would requeue that job, whose writes may already be committed.
                 refusals +=
                     u32::from(Refusal::of(&error).is_some_and(Refusal::is_final) && ran.outcome != Outcome::Escaped);
                 // The handler's transaction may or may not have committed, so try to record a failure. After a
@@ -232,7 +236,7 @@ async fn settle_surely(
     }
 }
 
-/// Waits between tries: each wait is twice as long as the one before, up to 1.6 seconds.
+/// Exponential backoff between retries, from 50 ms up to 1.6 seconds.
 #[derive(Debug, Default)]
 struct Pause(u32);
 

@@ -15,7 +15,7 @@ use crate::store::{LaneKey, newest};
 pub(super) struct Heads {
     pub(super) jobs: Vec<Job>,
     pub(super) rank: Rank,
-    /// Seconds until the newest job is due, in a lane where only the newest counts.
+    /// Seconds until the lane's newest job is due. Only used with `order = "latest"`.
     pub(super) due_in: Option<f64>,
 }
 
@@ -25,7 +25,7 @@ impl Default for Heads {
     }
 }
 
-/// Reads the first jobs of these lanes, by lane.
+/// Loads the first jobs of each claimed lane, grouped by lane key.
 pub(super) async fn heads(
     tx: &mut PgConnection,
     claimed: &[ClaimedLane],
@@ -57,8 +57,8 @@ pub(super) async fn heads(
     Ok(heads)
 }
 
-/// The jobs that may run now, in order. Stops at the first job that isn't due, since nothing may overtake it. A suspect
-/// runs only as the first job, and alone in its claim.
+/// Returns the jobs that may run now. Stops at the first job that isn't due, to preserve the lane's order. A job that
+/// is suspected of crashing workers is returned only if it comes first, and then without any other job.
 pub(super) fn runnable(jobs: Vec<Job>, is_suspect: impl Fn(&Job) -> bool) -> impl Iterator<Item = Job> {
     let limit = jobs.iter().position(is_suspect).unwrap_or(usize::MAX).max(1);
     jobs.into_iter().take_while(|job| job.is_due).take(limit)
