@@ -35,7 +35,7 @@ pub(crate) enum Answer {
 /// A possible reason for the refusal, with advice on how to fix it.
 #[derive(Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub(crate) struct Reason {
-    /// The kind of reason, for scripts.
+    /// A stable, machine-readable identifier for this kind of reason.
     pub(crate) code: &'static str,
     pub(crate) sentence: String,
     /// Whether this reason is proven: the signature verifies once the fault is corrected.
@@ -44,7 +44,7 @@ pub(crate) struct Reason {
 }
 
 impl Answer {
-    /// `accepted`, `handshake`, or the kind of refusal.
+    /// Returns `accepted`, `handshake`, or the name of the error for which the request is refused.
     pub(crate) fn verdict(&self) -> &'static str {
         match self {
             Self::Delivery => "accepted",
@@ -53,7 +53,7 @@ impl Answer {
         }
     }
 
-    /// Empty if the request is accepted.
+    /// The possible reasons for refusing the request. Empty if the request is accepted.
     pub(crate) fn reasons(&self) -> &[Reason] {
         match self {
             Self::Delivery | Self::Handshake => &[],

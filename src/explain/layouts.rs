@@ -14,7 +14,7 @@ use super::Asked;
 const PATIENCE_MS: u128 = 3_000;
 /// The maximum length of a signature's prefix, such as `sha256=`.
 const LONGEST_PREFIX: usize = 16;
-/// Separators between the signed parts.
+/// The separators to try between the parts of the signed text, such as the timestamp and the body.
 const BETWEEN: [&str; 3] = [".", ":", ""];
 
 /// Returns settings for `[source.NAME.hmac]` under which the signature verifies, if any are found.
@@ -46,7 +46,7 @@ fn fits(asked: &Asked<'_>, description: &Table) -> bool {
     let Some(provider) = provider else { return false };
     match verify(&provider, &asked.request, asked.secrets, asked.now) {
         Ok(_) => true,
-        // The time is checked after the signature, so the signature is valid here.
+        // A timestamp error means that the signature matched, because the signature is checked first.
         Err(reject) => matches!(reject, Reject::TimestampTooOld | Reject::TimestampInFuture),
     }
 }
@@ -54,7 +54,7 @@ fn fits(asked: &Asked<'_>, description: &Table) -> bool {
 /// A part of a header that may be a signature.
 struct Signature {
     written: Table,
-    /// The keys of the same header that may hold a time.
+    /// The other fields in the signature's header that may contain a timestamp.
     times: Vec<(String, &'static str)>,
 }
 
@@ -113,7 +113,8 @@ fn unit_of(value: &str) -> Option<&'static str> {
     }
 }
 
-/// The usual combinations of signed parts: the body alone, or with the time, with an id and the time, or with the URL.
+/// Lists candidate settings for the signed text. It is commonly the body alone, or the body combined with a timestamp,
+/// an id and a timestamp, or the URL.
 fn layouts(signature: &Signature, times: &[(&str, &str)], headers: &[(&str, &str)]) -> Vec<Table> {
     let signs = |parts: &[&str]| {
         parts.iter().filter(|part| !part.is_empty()).map(|part| Value::from(*part)).collect::<Vec<_>>()
