@@ -1,4 +1,4 @@
-//! The error of a gateway: why it could not be built, started or run. Also formats any error with its causes.
+//! The error type for building, starting and running a gateway, and a helper that formats any error with its causes.
 
 use std::error::Error as StdError;
 use std::fmt;
@@ -24,22 +24,22 @@ enum Kind {
 }
 
 impl Error {
-    /// Something in the configuration or a handler's definition must be changed.
+    /// Whether the error was caused by invalid configuration or an invalid handler definition.
     pub fn is_configuration(&self) -> bool {
         self.kind == Kind::Configuration
     }
 
-    /// Postgres can't be reached or started, or refuses the gateway.
+    /// Whether the error occurred because Postgres could not be reached or started, or rejected the gateway.
     pub fn is_database(&self) -> bool {
         self.kind == Kind::Database
     }
 
-    /// The database's schema does not belong to this release. `hookgate migrate` updates it.
+    /// Whether the database schema does not match this release. Run `hookgate migrate` to update it.
     pub fn is_schema(&self) -> bool {
         self.kind == Kind::Schema
     }
 
-    /// A listener's address can't be bound.
+    /// Whether the gateway failed to bind a listening address.
     pub fn is_listener(&self) -> bool {
         self.kind == Kind::Listener
     }

@@ -105,13 +105,13 @@ impl Builder {
         self
     }
 
-    /// For tests: sends requests for providers' keys to a local server instead.
+    /// For tests: fetches providers' public keys from a local server instead of the real providers.
     pub(crate) fn seam(mut self, seam: Seam) -> Self {
         self.seam = Some(seam);
         self
     }
 
-    /// For tests: replaces DNS for the names of destinations.
+    /// For tests: overrides the DNS lookup of destinations' host names.
     pub(crate) fn names(mut self, names: Names) -> Self {
         self.names = Some(names);
         self
@@ -145,14 +145,14 @@ impl Builder {
         rewrapped.map_err(Error::database("nothing could be sealed anew"))
     }
 
-    /// Starts the roles that the configuration names. Listeners are bound when this returns.
+    /// Starts the gateway with the roles in `server.roles`. When this returns, the listening ports are open.
     pub async fn start(self) -> Result<Running, Error> {
         let config = self.settings()?;
         refuse_contradictions(&config)?;
         let Self { reader, handlers, state, provided, seam, names, .. } = self;
         let program = Program { reader, handlers, names, provided };
         let handlers = program.all_handlers(&config)?;
-        // Bound first, so that a port in use is reported before anything else has started.
+        // Bind the ports first, so that an address conflict is reported before anything else has started.
         let listeners = if program.provided.server { Listeners::default() } else { Listeners::bind(&config.server)? };
         let database = program.provided.open(&config).await?;
         parts::start(config, program, handlers, Arc::new(state), listeners, database, seam).await
@@ -177,7 +177,7 @@ fn unconfigured() -> Result<Config, Error> {
     Ok(config)
 }
 
-/// Refuses settings that contradict each other, and logs the other findings.
+/// Validates the configuration. Conflicting settings are an error, and less severe problems are only logged.
 fn refuse_contradictions(config: &Config) -> Result<(), Error> {
     for problem in config.refuse_contradictions().map_err(Error::configuration)? {
         match problem.severity {
@@ -188,7 +188,7 @@ fn refuse_contradictions(config: &Config) -> Result<(), Error> {
     Ok(())
 }
 
-/// Reads the configuration again.
+/// The callback that reads the configuration on each reload.
 struct Reader(Box<dyn Fn() -> Result<Config, config::ConfigError> + Send + Sync>);
 
 impl std::fmt::Debug for Reader {
@@ -197,18 +197,19 @@ impl std::fmt::Debug for Reader {
     }
 }
 
-/// The parts of the builder that a reload needs again.
+/// The builder's inputs that are kept after startup, because configuration reloads need them.
 #[derive(Debug)]
 struct Program {
     reader: Option<Reader>,
-    /// The program's own handlers, as it defined them.
+    /// The Rust handlers that the application passed to the builder, unmodified.
     handlers: Vec<Handler>,
     names: Option<Names>,
     provided: Provided,
 }
 
 impl Program {
-    /// The program's own handlers, and the configuration's forwards and pull handlers. Names must be unique.
+    /// Combines the application's Rust handlers with the configured forwards and pull handlers. Fails if two have the
+    /// same name.
     fn all_handlers(&self, config: &Config) -> Result<Vec<Handler>, Error> {
         let mut handlers = self.handlers.clone();
         let resolver = Resolver::of_operators(&config.outbound.allow, self.names.clone());
@@ -239,7 +240,7 @@ impl Program {
 
 /// Warns about patterns that match no known event. Expands patterns such as `pull_request` to match `pull_request.*`.
 fn of_provider(handler: &mut Handler, config: &Config) {
-    // An invalid pattern is refused by the handler's own check.
+    // Skip an invalid pattern here, because the handler's validation reports it.
     let Ok(from) = handler.from.parse::<Pattern>() else { return };
     if handler.kind != Kind::Forward {
         for sentence in events_of_handler(config, &handler.name, &from, &handler.patterns) {
@@ -252,7 +253,7 @@ fn of_provider(handler: &mut Handler, config: &Config) {
     handler.when.iter_mut().for_each(|condition| condition.widen(&widened));
 }
 
-/// The bound listeners of the roles that need one.
+/// The listening sockets for webhooks and the operator API. Each is `None` if this process does not serve it.
 #[derive(Debug, Default)]
 struct Listeners {
     ingest: Option<TcpListener>,

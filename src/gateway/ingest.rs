@@ -1,4 +1,4 @@
-//! Starts the ingest role of a gateway.
+//! Starts the ingest role, which receives and stores webhooks.
 
 use std::sync::Arc;
 

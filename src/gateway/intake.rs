@@ -1,4 +1,4 @@
-//! Builds the path from requests to the database, with an intake log in front if configured.
+//! Sets up how verified requests are written to the database. If configured, a local log buffers them during outages.
 
 use std::sync::Arc;
 
@@ -11,7 +11,8 @@ use crate::receive::intake::{Intake, Local, Settings};
 use crate::receive::record::Recorder;
 use crate::receive::write::Writer;
 
-/// Builds the intake. The background tasks that it adds to `tasks` exit when the intake is dropped.
+/// Builds the component that stores verified requests. Its background tasks are added to `tasks`, and exit when the
+/// component is dropped.
 pub(super) async fn intake(
     config: &Config,
     recorder: Recorder,

@@ -1,4 +1,4 @@
-//! Starts the operator role of a gateway.
+//! Starts the operator role, which serves the admin API.
 
 use std::sync::Arc;
 

@@ -103,7 +103,7 @@ pub(super) async fn start(
     Ok(running)
 }
 
-/// Opens the data keys. Refuses to start if stored payloads could not be read with the configured keys.
+/// Loads the keys that encrypt payloads. Fails if the configured keys can't decrypt the stored payloads.
 async fn open_payloads(keys: &DataKeys, config: &Config, pools: &Pools) -> Result<(), Error> {
     let kept = &config.retention;
     let longest = kept.short.max(kept.standard).max(kept.long);
@@ -141,7 +141,7 @@ pub(super) async fn forget_former_breakers(
     breakers::forget_former(conn, &forwards, &current).await
 }
 
-/// The rows that this process declares.
+/// Builds the source and handler rows that this process registers in the database.
 pub(super) fn declared(config: &Config, handlers: &[Handler]) -> (Vec<SourceRow>, Vec<HandlerRow>) {
     let runs = |role| config.server.roles.contains(&role);
     let sources = config.sources.values().map(|source| SourceRow {

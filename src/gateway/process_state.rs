@@ -13,16 +13,16 @@ use crate::sealing::DataKeys;
 use crate::telemetry::traces::Tracer;
 use crate::wake::Wake;
 
-/// The values that a reload replaces while the roles use them.
+/// Shared settings that a configuration reload replaces while the gateway is running.
 #[derive(Debug, Clone)]
 pub(super) struct Reloadable {
     pub(super) retention: Arc<ArcSwap<Retention>>,
     pub(super) settings: Arc<ArcSwap<admin::Settings>>,
-    /// Used only if this process has the ingest role.
+    /// The sources' webhook endpoints. Used only if this process has the ingest role.
     pub(super) endpoints: Arc<Endpoints>,
 }
 
-/// The configuration, the connections, and everything by which roles notify each other.
+/// State shared by all roles in a process: the configuration, connection pools and notification channels.
 #[derive(Debug)]
 pub(super) struct ProcessState {
     pub(super) config: Config,
@@ -32,6 +32,6 @@ pub(super) struct ProcessState {
     pub(super) answers: Arc<Answers>,
     pub(super) data_keys: Arc<DataKeys>,
     pub(super) reloadable: Reloadable,
-    /// `None`: nothing is traced.
+    /// The OpenTelemetry tracer, or `None` if tracing is disabled.
     pub(super) tracer: Option<Tracer>,
 }

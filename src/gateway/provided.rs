@@ -1,4 +1,4 @@
-//! The parts of a gateway that the program provides itself: the database's pool, and the server for the routers.
+//! Lets an application that embeds hookgate supply its own database pool and HTTP server.
 
 use sqlx::PgPool;
 
@@ -7,7 +7,7 @@ use crate::Error;
 use crate::config::{Config, DatabaseUrl, ProcessRole};
 use crate::database::{self, Pools};
 
-/// The parts that the program provides. By default none.
+/// The resources that the embedding application supplies itself. By default, it supplies none.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Provided {
     pub(super) pool: Option<PgPool>,

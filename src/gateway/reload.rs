@@ -1,4 +1,4 @@
-//! Applies a changed configuration to a running gateway: all of it or nothing.
+//! Applies a changed configuration to a running gateway. If the reload fails, nothing changes.
 //!
 //! All fallible steps run first, ending with the database update. Then the sources, handlers and settings are replaced
 //! in memory, which can't fail. Requests and jobs in progress keep their old settings.
@@ -39,7 +39,7 @@ pub(super) struct Reload {
 impl Reload {
     /// Reads the configuration again and applies it. Returns a line for each change.
     pub(super) async fn run(self: Arc<Self>, actor: String) -> Result<Vec<String>, Error> {
-        // In a task of its own, because a reload must not stop halfway when the client that asked for it disconnects.
+        // Spawn a task, so that the reload is not cancelled halfway if the requesting client disconnects.
         let applied = tokio::spawn(async move {
             let applied = self.apply(&actor).await;
             match &applied {
@@ -75,7 +75,9 @@ impl Reload {
         Ok(changes.lines)
     }
 
-    /// Transaction: the sources and handlers, their breakers, the worker's row and the audit line commit together.
+    /// Registers the new configuration in the database.
+    ///
+    /// Transaction: the sources and handlers, their breakers, the worker's row and the audit entry commit together.
     async fn declare(
         &self,
         (before, config): (&Config, &Config),

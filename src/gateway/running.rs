@@ -1,4 +1,5 @@
-//! A running gateway and its shutdown. Acknowledged events are never lost, and jobs that have not started are handed back.
+//! The handle to a running gateway, and graceful shutdown. Shutting down loses no acknowledged events, and requeues
+//! claimed jobs that have not started.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -80,13 +81,13 @@ impl Running {
     pub(super) fn watched(&self, task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
         let end = self.stopped.clone().drop_guard();
         tokio::spawn(async move {
-            // Dropped even if the task panics.
+            // This guard signals that the task has ended, even after a panic.
             let _end = end;
             task.await;
         })
     }
 
-    /// Runs the worker. If its loop ends before shutdown, this process is no longer ready.
+    /// Spawns the worker's main loop. If the loop exits before shutdown, the process fails its readiness check.
     pub(super) fn work(&mut self, worker: Arc<Worker>, grace: Duration) {
         let looking = Arc::clone(&worker);
         let running = self.watched(async move {

@@ -44,7 +44,8 @@ pub(super) async fn start(
     Ok(worker)
 }
 
-/// Sets the limit on rescues, which is a setting of the worker and not of each handler.
+/// Copies the global setting `worker.rescues` into the handler's policy. It is the number of worker crashes after which
+/// a job is marked dead.
 pub(super) fn limited(mut handler: Handler, config: &Config) -> Handler {
     handler.policy.rescues = config.worker.rescues;
     handler
