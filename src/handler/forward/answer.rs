@@ -1,4 +1,4 @@
-//! Decides what a destination's answer means. This module does no I/O.
+//! Classifies a destination's HTTP response as a success, a rate limit or a failure. This module does no I/O.
 
 use std::ops::ControlFlow;
 use std::time::Duration;
@@ -28,7 +28,7 @@ pub(super) enum Verdict {
         why: String,
         retry_after: Option<Duration>,
     },
-    /// 429: the destination accepts no more requests for now. That is not the event's fault.
+    /// The destination is rate limiting requests (status 429), so the event itself is not at fault.
     Limited {
         why: String,
         retry_after: Option<Duration>,

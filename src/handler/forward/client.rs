@@ -33,7 +33,7 @@ pub(super) struct Client {
 }
 
 impl Client {
-    /// The caller enforces the attempt's own timeout.
+    /// Builds a client for the destination `to`. The client has no request timeout, so the caller must enforce one.
     pub(super) fn new(to: &Uri, connection: &Connection, resolver: &Resolver) -> Result<Self, BoxError> {
         let via = match &connection.proxy {
             Some(proxy) => Some(Via {
@@ -44,7 +44,7 @@ impl Client {
         };
         let secure = |uri: &Uri| uri.scheme() == Some(&Scheme::HTTPS);
         let needs_tls = secure(to) || via.as_ref().is_some_and(|via| secure(&via.proxy));
-        // A plain-text destination must work where no CA certificates are installed.
+        // Set up TLS only if needed, so that plain HTTP works on systems without CA certificates.
         let tls = needs_tls.then(|| client_tls::config(connection.tls.as_ref(), connection.http2)).transpose()?;
         let proxy_auth = via.as_ref().filter(|_| !secure(to)).and_then(|via| via.auth.clone());
         let connector = Connector::new(resolver.clone(), tls, via, connection.connect_timeout);

@@ -75,7 +75,8 @@ impl ServerCertVerifier for Named {
     ) -> Result<ServerCertVerified, Error> {
         let judged = self.usual.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now);
         match judged {
-            // The usual verifier has already checked the dates at this point, but not the name.
+            // Accept a CA certificate as the server's certificate if `tls.ca` lists it. The standard verifier has
+            // already checked the dates, so only the host name remains.
             Err(Error::InvalidCertificate(CertificateError::Other(why)))
                 if why.0.to_string().contains("CaUsedAsEndEntity") && self.named.contains(end_entity) =>
             {

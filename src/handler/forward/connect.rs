@@ -48,7 +48,7 @@ pub(super) struct Via {
 #[derive(Clone)]
 pub(super) struct Connector {
     tcp: HttpConnector<Names>,
-    /// If `None`, neither the destination nor the proxy uses TLS.
+    /// The TLS configuration. `None` if neither the destination nor the proxy uses TLS.
     tls: Option<Arc<ClientConfig>>,
     via: Option<Via>,
     /// How long connecting may take, including the proxy and the TLS handshakes.
@@ -96,7 +96,8 @@ impl Connector {
         if proxy.scheme() != Some(&Scheme::HTTPS) {
             return Ok(TokioIo::new(tcp));
         }
-        // The ALPN protocols are for the destination, so the proxy must not choose one of them.
+        // Disable ALPN for the handshake with the proxy, because the configured protocols apply only to the
+        // destination.
         let mut tls = self.tls()?.as_ref().clone();
         tls.alpn_protocols.clear();
         let stream = TlsConnector::from(Arc::new(tls)).connect(name(&proxy)?, tcp).await?;
@@ -139,7 +140,7 @@ impl Service<Uri> for Connector {
     }
 }
 
-/// The resolver of `outbound`, for hyper's connector.
+/// Adapts the DNS resolver from the `outbound` module to hyper's connector interface.
 #[derive(Clone)]
 struct Names(Resolver);
 

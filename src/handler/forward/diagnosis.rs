@@ -1,4 +1,4 @@
-//! Explains why a request got no answer, and what to do about it. This module does no I/O.
+//! Builds error messages, with advice, for forwarded requests that got no response. This module does no I/O.
 //!
 //! All these errors are retryable, because DNS, server and certificate problems may be temporary.
 
@@ -89,7 +89,8 @@ fn is_http2(heard: &[u8]) -> bool {
     matches!(heard, [0, 0, _, 4, _, 0, 0, 0, 0, ..])
 }
 
-/// Says which protocol the destination seems to use, if its first bytes show it.
+/// Returns a configuration hint if the destination's first bytes look like TLS or HTTP/2. Otherwise returns an empty
+/// string.
 fn other_protocol(heard: &[u8]) -> &'static str {
     match heard {
         // A TLS alert (0x15) or handshake (0x16) record, followed by the major version 3.

@@ -18,7 +18,7 @@ const LONG: usize = 16;
 pub(super) struct Secrets(Vec<Vec<u8>>);
 
 impl Secrets {
-    /// The secrets of one request: from its URL, and from its headers as configured and as sent.
+    /// Collects the secrets in a request's URL, its configured headers, and the headers that were actually sent.
     pub(super) fn of(to: &Url, url_is_secret: bool, configured: &HeaderMap, sent: &HeaderMap, sign: &Sign) -> Self {
         let configured = configured.values().filter(|value| value.is_sensitive());
         let sent = sent.iter().filter(|(name, _)| is_sensitive(name.as_str()) || sign.vouches_in(name));
@@ -29,7 +29,7 @@ impl Secrets {
         Self(secrets)
     }
 
-    /// Replaces the secrets with `***`, including one that is cut off at the end of the text.
+    /// Replaces each secret with `***`. A partial secret at the end of truncated text is masked too.
     pub(super) fn mask(&self, text: &[u8]) -> Vec<u8> {
         let (mut masked, mut rest) = (Vec::with_capacity(text.len()), text);
         while let Some((first, others)) = rest.split_first() {
@@ -122,7 +122,7 @@ mod tests {
 
     #[test]
     fn a_credential_is_masked_in_each_form_in_which_it_is_repeated() {
-        // me:passw0rd
+        // The Basic credentials are `me:passw0rd` in base64.
         let basic = [("authorization", "Basic bWU6cGFzc3cwcmQ="), ("x-gitlab-token", "t0k3n"), ("x-event", "push")];
         let said = "Basic bWU6cGFzc3cwcmQ=, bWU6cGFzc3cwcmQ=, me:passw0rd, passw0rd, t0k3n, push by me";
         assert_eq!(masked("https://a.test/", &basic, said), "***, ***, ***, ***, ***, push by me");

@@ -71,13 +71,13 @@ pub(crate) struct ForwardSpec {
     pub(crate) headers: HeaderMap,
     /// The connection settings, such as TLS certificates and the proxy.
     pub(crate) connection: Connection,
-    /// The statuses after which no retry is made.
+    /// The HTTP statuses that count as permanent failures and are not retried.
     pub(crate) permanent: Permanent,
-    /// The longest pause after a 429.
+    /// The maximum time to stop sending after the destination responds with 429.
     pub(crate) longest_pause: Duration,
-    /// Whether the destination's answer is sent to the sender.
+    /// Whether the destination's response is passed on to the webhook's original sender.
     pub(crate) relays: bool,
-    /// How retries avoid repeating an effect at the destination.
+    /// Settings that keep a retry from causing duplicate side effects at the destination.
     pub(crate) repeats: Repeats,
     /// Resolves the destination's name, and refuses addresses that are not allowed.
     pub(crate) resolver: Resolver,
@@ -103,7 +103,7 @@ pub(crate) enum ForwardError {
     Thread(#[source] std::io::Error),
 }
 
-/// A destination and its connections.
+/// The handler that forwards events to one HTTP destination.
 pub(crate) struct Forward {
     to: Url,
     url_is_secret: bool,
@@ -256,7 +256,7 @@ impl Forward {
         judged.map_err(|error| self.held_if_unclear(error, retry_safety::is_unclear(status), cx))
     }
 
-    /// The error for a request without an answer.
+    /// Builds the handler error for a request that got no response, with secrets masked.
     fn unanswered(&self, error: &legacy::Error, sent: &HeaderMap) -> HandlerError {
         let secrets = Secrets::of(&self.to, self.url_is_secret, &self.headers, sent, &self.sign);
         HandlerError::because(diagnosis::attempt_error(error, &self.called, self.anonymous, &secrets))
@@ -288,7 +288,8 @@ impl Forward {
         }
     }
 
-    /// Starts a pause after a 429, which is not a failure. Nothing is sent until the pause is over.
+    /// Pauses all requests of this forward after a 429 response. The returned error postpones the job without counting
+    /// a failure.
     fn pause(&self, why: String, asked: Option<Duration>, handler: &str) -> HandlerError {
         let pause = self.pace().limited(asked, self.longest_pause, Instant::now());
         let wait = config::show_duration(pause.wait);
@@ -303,7 +304,8 @@ impl Forward {
     }
 }
 
-/// The hosts that a forward connects to, for messages. Paths and queries are left out, since they may hold tokens.
+/// Formats the hosts of the destination and the proxy for error messages. Paths and queries are omitted, because they
+/// may contain tokens.
 fn called(to: &Url, proxy: Option<&Url>) -> String {
     let host = |url: &Url| match (url.host_str(), url.port_or_known_default()) {
         (Some(host), Some(port)) => format!("{host}:{port}"),

@@ -88,7 +88,7 @@ impl Nats {
             configured: &self.headers,
             traceparent: traceparent.as_deref(),
         };
-        // Only signing can fail here, and NATS messages are not signed.
+        // This call can't fail: its only errors come from signing, and NATS messages are not signed.
         let outgoing = outgoing_headers::outgoing(&delivery, facts)?;
         let mut headers = async_nats::HeaderMap::new();
         for (name, value) in outgoing.iter().filter(|(name, _)| is_published(name, &self.headers)) {
@@ -117,7 +117,7 @@ impl Nats {
     }
 }
 
-/// The server's answer. NATS uses HTTP status codes.
+/// The result of publishing to NATS, with an HTTP-style status code.
 #[derive(Debug, PartialEq, Eq)]
 struct Answer {
     status: u16,
@@ -191,8 +191,9 @@ impl Link {
     }
 }
 
-/// Whether a header goes into the message. NATS reserves the prefix `Nats-` for instructions such as `Nats-Rollup`, so
-/// only the configuration may use it. A configured header has already replaced the sender's header of the same name.
+/// Whether to include a header in the NATS message. Headers with the prefix `Nats-`, such as `Nats-Rollup`, control the
+/// server, so only configured ones are included. Their configured values have already replaced any values from the
+/// sender.
 fn is_published(name: &HeaderName, configured: &HeaderMap) -> bool {
     if name.as_str().starts_with("nats-") {
         return configured.contains_key(name);
@@ -200,7 +201,7 @@ fn is_published(name: &HeaderName, configured: &HeaderMap) -> bool {
     ![CONTENT_LENGTH, USER_AGENT].contains(name)
 }
 
-/// Adds the credentials of `auth`, which the configuration holds as an HTTP `authorization` header.
+/// Converts the `auth` setting, which is stored as an HTTP `authorization` header, into NATS credentials.
 fn authenticated(options: ConnectOptions, header: &str) -> Result<ConnectOptions, BoxError> {
     match header.split_once(' ') {
         Some(("Basic", pair)) => {
@@ -233,7 +234,7 @@ fn subject(configured: &str, delivery: &Delivery) -> Result<String, String> {
     Ok(subject)
 }
 
-/// Reads the answer of a stream.
+/// Parses JetStream's reply to a published message.
 fn judge(subject: &str, answer: &[u8]) -> Result<Answer, String> {
     #[derive(Deserialize)]
     struct Stored {

@@ -25,7 +25,7 @@ pub(super) struct Facts<'a> {
     /// The time of the attempt, in Unix seconds.
     pub(super) timestamp: i64,
     pub(super) sign: &'a Sign,
-    /// The attempt's span, if deliveries are traced.
+    /// The value of the `traceparent` header, if tracing is enabled.
     pub(super) traceparent: Option<&'a str>,
     /// The destination's URL.
     pub(super) to: &'a str,
@@ -121,7 +121,8 @@ fn end_to_end(received: &HeaderMap, is_ours: impl Fn(&HeaderName) -> bool) -> He
         })
 }
 
-/// Headers of a command that are meant for the gateway only: the caller's token, and how long the caller wants to wait.
+/// Whether a header of an API command is meant only for hookgate. `Authorization` holds the caller's token, and
+/// `Prefer` says how long the caller wants to wait.
 fn is_for_the_gateway(name: &HeaderName) -> bool {
     *name == header::AUTHORIZATION || name.as_str() == "prefer"
 }
@@ -138,8 +139,8 @@ fn is_accept_encoding(name: &HeaderName) -> bool {
     *name == header::ACCEPT_ENCODING
 }
 
-/// Encodes text from a payload as a header value. Everything but visible ASCII is percent-encoded, so no text can end the header
-/// or start another. `None` if the value would be too long.
+/// Encodes text from a payload as a header value. Everything except visible ASCII is percent-encoded, which prevents
+/// header injection. Returns `None` if the value would be too long.
 fn header_value(text: &str) -> Option<HeaderValue> {
     let mut encoded = String::with_capacity(text.len());
     for byte in text.bytes() {

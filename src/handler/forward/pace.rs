@@ -2,16 +2,17 @@
 
 use std::time::{Duration, Instant};
 
-/// The shortest pause. A pause uses up no attempt, so without a minimum the destination could be called in an endless loop.
+/// The minimum pause after a 429. These responses don't count towards the retry limit, so a zero pause could cause an
+/// endless busy loop.
 const SHORTEST: Duration = Duration::from_secs(1);
 
-/// The longest pause unless the destination asks for more.
+/// The maximum pause after a 429, unless `Retry-After` requests a longer delay.
 const LONGEST_UNASKED: Duration = Duration::from_secs(60);
 
-/// How often the log repeats that a destination still answers 429.
+/// The minimum interval between log messages about a destination's 429 responses.
 const TELL_EVERY: Duration = Duration::from_secs(60);
 
-/// The state of a forward's pauses.
+/// The backoff state for a destination that responds with 429.
 #[derive(Debug, Default)]
 pub(super) struct Pace {
     /// When the current pause ends.
@@ -37,7 +38,7 @@ impl Pace {
         Some(left).filter(|left| !left.is_zero())
     }
 
-    /// Notes that the destination accepted a request.
+    /// Resets the backoff after the destination has accepted a request.
     pub(super) fn accepted(&mut self) {
         self.pauses = 0;
     }

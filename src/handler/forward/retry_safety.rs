@@ -16,8 +16,8 @@ use crate::config::{self, Repeats};
 use crate::handler::{Context, HandlerError};
 use crate::store::attempts::Earlier;
 
-/// With `hold`, the fraction of an attempt's remaining time that a request may use. The request must time out before
-/// the attempt does, so that the forward can still hold the job.
+/// The request timeout when `hold` is enabled, as a fraction of the attempt's remaining time. The request must time out
+/// first, so that there is still time to mark the job as needing approval.
 const PART: f64 = 0.95;
 
 /// The method of a forward's requests.
@@ -60,8 +60,8 @@ impl Forward {
             let answer = relay::answer(response, left / 2).await;
             let found_nothing = answer.as_ref().is_some_and(|answer| is_empty(&answer.body));
             let found = answer.filter(|_| !found_nothing);
-            // Assume no effect if all attempts were clearly refused, ignoring attempts before the last approval. A
-            // replay always needs an approval, because an earlier run may have succeeded.
+            // After an empty lookup result, resend only if every attempt since the last approval clearly failed. A
+            // replay also needs an approval, because its original run may have succeeded.
             let had_no_effect = earlier.doubtful_ago.is_none() && (earlier.is_approved || !cx.delivery().is_replay());
             if found_nothing && had_no_effect {
                 return Ok(false);
@@ -82,14 +82,15 @@ impl Forward {
         self.repeats.lookup_wait?.checked_sub(ago).filter(|wait| !wait.is_zero())
     }
 
-    /// Keeps the destination's answer as the result.
+    /// Reads the destination's response, and sets it as the job's result.
     pub(super) async fn keep_result(&self, cx: &mut Context, response: Response<Incoming>, left: Duration) {
         if let Some(answer) = relay::answer(response, left / 2).await {
             cx.relay(answer);
         }
     }
 
-    /// Holds the job if any attempt since the last approval may have taken effect.
+    /// Returns an error that makes the job wait for manual approval, if any attempt since the last approval may have
+    /// taken effect.
     pub(super) async fn wait_for_approval(&self, cx: &Context) -> Result<(), HandlerError> {
         if !self.holds_repeats(cx) || cx.attempt() == 1 {
             return Ok(());
@@ -135,7 +136,7 @@ pub(super) fn is_unclear(status: StatusCode) -> bool {
     status.as_u16() >= 500 || matches!(status.as_u16(), 302 | 303 | 408)
 }
 
-/// Whether a lookup's answer looks like a search that found nothing.
+/// Whether the response body from the `lookup` URL is blank or looks like an empty search result, such as `[]`.
 fn is_empty(body: &[u8]) -> bool {
     body.trim_ascii().is_empty() || serde_json::from_slice(body).is_ok_and(|value| has_nothing(&value))
 }

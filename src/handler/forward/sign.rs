@@ -15,7 +15,7 @@ pub(super) enum Sign {
     Not,
 }
 
-/// A provider to sign as, with the destination's own secret.
+/// Settings for signing forwarded requests in a provider's format, using the destination's secret.
 pub(super) struct AsProvider {
     pub(super) provider: Provider,
     pub(super) secret: Secret,
@@ -43,7 +43,8 @@ impl Sign {
 }
 
 impl AsProvider {
-    /// The headers as the provider would send them at `now` (Unix seconds) to this URL.
+    /// Returns `headers` with a new signature in the provider's format, for the URL `to` and the time `now` (Unix
+    /// seconds).
     pub(super) fn resign(&self, headers: &HeaderMap, to: &str, body: &[u8], now: i64) -> Result<HeaderMap, SignError> {
         let headers: Headers = headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())).collect();
         let unsigned = Unsigned { method: self.method.as_str(), url: to, headers: &headers, body, id: "", now };

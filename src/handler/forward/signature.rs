@@ -12,7 +12,7 @@ const SHORTEST: usize = 24;
 /// A signing key. Its memory is overwritten when it is dropped, and it is never printed.
 pub(super) struct Key(SecretSlice<u8>);
 
-/// Why a secret can't sign.
+/// The reason why a secret is not a valid signing key.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum KeyError {
     #[error("the forward's secret is not `whsec_` and base64")]
@@ -57,7 +57,7 @@ mod tests {
         Key::parse(&SecretString::from(secret))
     }
 
-    /// Vectors from the test suites of the reference libraries.
+    /// Checks signatures against the test vectors of the Standard Webhooks reference libraries.
     #[test]
     fn the_published_vectors_come_out() {
         let vectors = [
