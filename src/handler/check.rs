@@ -6,7 +6,7 @@ use crate::condition::Filter;
 use crate::config::{LONGEST_WINDOW, Name, OUTBOX, OnFailure, Order, Pattern, places};
 
 impl Handler {
-    /// Refuses a definition that can't work.
+    /// Validates the handler's name, patterns and options.
     pub(crate) fn check(&self) -> Result<(), DefinitionError> {
         use DefinitionError as E;
         let name = || self.name.to_string();
@@ -124,28 +124,28 @@ pub enum DefinitionError {
          of a-z, 0-9, `_`, `-` and `*`, or `@outbox` for messages"
     )]
     From {
-        /// The handler.
+        /// The handler's name.
         handler: String,
         /// The source name or pattern given.
         from: String,
     },
-    /// The handler names no event type.
+    /// The handler subscribes to no event types.
     #[error("handler `{0}` listens to no event type: name some, such as `invoice.*`; `*` takes every event")]
     NoPattern(String),
-    /// An event type that is not a valid pattern.
+    /// An event type pattern is invalid.
     #[error("handler `{handler}`: {why}")]
     Pattern {
-        /// The handler.
+        /// The handler's name.
         handler: String,
-        /// The reason.
+        /// Why the pattern is invalid.
         why: String,
     },
-    /// A condition that is not valid.
+    /// A filter condition is invalid.
     #[error("handler `{handler}`: {why}")]
     Condition {
-        /// The handler.
+        /// The handler's name.
         handler: String,
-        /// The reason.
+        /// Why the condition is invalid.
         why: String,
     },
     /// The handler both answers requests and uses ordering. A job that waits for other jobs would answer too late.
@@ -154,7 +154,7 @@ pub enum DefinitionError {
          too late, so use Order::None or let another handler respond"
     )]
     RespondsInOrder(String),
-    /// Two handlers that would both answer a request.
+    /// Two handlers would both produce the response to the same request.
     #[error(
         "handlers {one} and {other} would both respond to one event, but a request can have only one response: \
          narrow the events of one of them, or let only one respond"
@@ -165,44 +165,44 @@ pub enum DefinitionError {
         /// The second handler.
         other: String,
     },
-    /// An option that must be at least 1.
+    /// An option that must be positive was set to zero.
     #[error("handler `{handler}`: {option} must not be zero")]
     Zero {
-        /// The handler.
+        /// The handler's name.
         handler: String,
-        /// The option.
+        /// The name of the option that is zero.
         option: &'static str,
     },
-    /// A burst without a rate.
+    /// The handler sets a burst size, but has no rate limit.
     #[error("handler `{0}` has a burst but no rate limit: give it a rate, or leave the burst out")]
     Burst(String),
-    /// The back-off's base is longer than its cap.
+    /// The initial retry delay is longer than the maximum retry delay.
     #[error("handler `{0}`: the back-off's base is above its cap; lower the base or raise the cap")]
     Backoff(String),
-    /// An option that has no effect with this order.
+    /// An option was set that has no effect with the handler's ordering mode.
     #[error(
         "handler `{handler}`: {option} has no effect with order \"{order}\": choose an order that has it \
          (`on_failure` and `block_for` are for \"lane\"), or leave it out"
     )]
     NoOrder {
-        /// The handler.
+        /// The handler's name.
         handler: String,
-        /// The option.
+        /// The name of the option that has no effect.
         option: &'static str,
-        /// The order.
+        /// The handler's ordering mode.
         order: &'static str,
     },
     /// The reorder window is longer than allowed.
     #[error("handler `{0}`: the reorder window is longer than 5 s, and every key would wait that long: shorten it")]
     Window(String),
-    /// A location for an ordering key or version that is not valid.
+    /// An option that says where to find the ordering key or version in a request is invalid.
     #[error("handler `{handler}`: {option} {why}")]
     Place {
-        /// The handler.
+        /// The handler's name.
         handler: String,
-        /// The option.
+        /// The name of the invalid option.
         option: &'static str,
-        /// The reason.
+        /// Why the option's value is invalid.
         why: String,
     },
 }

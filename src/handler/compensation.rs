@@ -22,11 +22,11 @@ use crate::store::outbox::Message;
 pub struct Compensation<P, R> {
     /// The step's name.
     pub step: String,
-    /// The idempotency key that the step's call had.
+    /// The idempotency key of the original call.
     pub key: String,
     /// The step's result.
     pub result: R,
-    /// The payload.
+    /// The payload that was passed to `Step::compensate`.
     pub payload: P,
 }
 
@@ -77,7 +77,8 @@ impl Undo {
         Self { job: cx.job(), topic: topic(&handler), handler, payload, operation: cx.delivery().operation() }
     }
 
-    /// A placeholder, never published, for a job that uses a shared step but has no compensation of its own.
+    /// Creates a placeholder that is never published. It is used when a job shares a step with other jobs, but defines
+    /// no compensation itself.
     pub(super) fn left_to_others(cx: &Context) -> Self {
         Self { topic: String::new(), ..Self::new(cx, String::new(), "null".to_owned()) }
     }
@@ -109,7 +110,7 @@ impl Undo {
             ordering_key: Some(step.owner.to_string()),
             payload: if self.topic.is_empty() { self.payload.clone() } else { serde_json::to_string(&event)? },
             operation: self.operation.clone(),
-            // A compensation starts a new chain of messages, so loop detection counts afresh.
+            // Reset the counters that detect message loops, because a compensation starts a new chain of messages.
             hops: 0,
             depth: 1,
         })

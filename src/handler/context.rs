@@ -27,7 +27,7 @@ use crate::telemetry::traces::SpanContext;
 /// The fraction of an attempt's remaining time that may be spent waiting for a connection. If the wait times out, the
 /// job is postponed without counting a failure.
 const TX_PATIENCE: f64 = 0.8;
-/// How long a job is postponed if it got no connection.
+/// How long a job is postponed if no database connection became available.
 const TX_WAIT: Duration = Duration::from_secs(1);
 
 /// Gives a handler access to the current attempt.
@@ -41,7 +41,7 @@ pub struct Context {
     /// Whether the handler has called [`Context::tx`]. Checking `transaction` is not enough, because handler tests open
     /// the transaction in advance.
     writes: bool,
-    /// The names of the steps that this run has reached.
+    /// The step names used so far in this attempt, to detect duplicates.
     steps: Mutex<BTreeSet<String>>,
     /// Whether this run has reached a step that has a compensation.
     undoable: AtomicBool,
@@ -55,7 +55,7 @@ pub struct Context {
 
 /// The values from which a worker builds an attempt's `Context`.
 pub(crate) struct ContextParts {
-    /// `None` if there is no database. Then [`Context::tx`] returns an error.
+    /// The pool for the handler's transaction. If `None`, [`Context::tx`] returns an error.
     pub(crate) pool: Option<PgPool>,
     pub(crate) token: Token,
     pub(crate) job: JobKey,
@@ -69,9 +69,9 @@ pub(crate) struct ContextParts {
     /// wants external effects to be repeated.
     pub(crate) intent: u32,
     pub(crate) state: Arc<State>,
-    /// `None` if there are no breakers. Then every dependency may be called.
+    /// The circuit breakers for `cx.dependency`. If `None`, all calls are allowed.
     pub(crate) breakers: Option<Arc<Breakers>>,
-    /// Whether the handler answers the request.
+    /// Whether the handler produces the HTTP response for the webhook's sender.
     pub(crate) responds: bool,
     /// Where the handler's durable steps are recorded.
     pub(crate) journal: Journal,
@@ -186,14 +186,14 @@ impl Context {
         Ok(())
     }
 
-    /// The number of the next message on a topic, from 0.
+    /// Allocates the next sequence number for this attempt's messages on `topic`, starting at 0.
     pub(super) fn number(&mut self, topic: &str) -> u32 {
         let next = self.published.entry(topic.to_owned()).or_default();
         *next += 1;
         *next - 1
     }
 
-    /// Whether the transaction has messages for the outbox.
+    /// Whether the handler has published any messages in this attempt.
     pub(crate) fn has_published(&self) -> bool {
         !self.published.is_empty()
     }
@@ -219,7 +219,7 @@ impl Context {
         self.parts.intent
     }
 
-    /// The idempotency key as it is stored.
+    /// The idempotency key as a UUID, the form in which it is stored.
     pub(super) fn downstream_key(&self) -> Uuid {
         self.downstream_key
     }
@@ -251,7 +251,7 @@ impl Context {
         &self.parts.handler
     }
 
-    /// The stored request and what is known about this event.
+    /// Returns the event's stored request and metadata.
     pub fn delivery(&self) -> &Delivery {
         &self.parts.delivery
     }
@@ -312,17 +312,17 @@ impl Context {
         self.patiently(async { holds::approved(&mut *single(pool).await?, self.parts.job).await }).await
     }
 
-    /// Uses a destination's answer as the response to the request.
+    /// Sets the destination's response as the response for the webhook's sender.
     pub(crate) fn relay(&mut self, answer: Answer) {
         self.answer = Some(answer);
     }
 
-    /// The response that was set last.
+    /// Takes the response that the handler set for the sender, if any.
     pub(crate) fn take_answer(&mut self) -> Option<Answer> {
         self.answer.take()
     }
 
-    /// The delivery, shared so that it can be used while the context is borrowed.
+    /// Returns an `Arc` of the delivery, which can be used without borrowing the context.
     pub(crate) fn shared_delivery(&self) -> Arc<Delivery> {
         Arc::clone(&self.parts.delivery)
     }

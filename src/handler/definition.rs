@@ -14,7 +14,7 @@ use crate::store::registry::{HandlerRow, Routing};
 /// The kind of code that a handler runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Kind {
-    /// A function of this program.
+    /// A Rust function that is compiled into the gateway.
     Rust,
     /// An HTTP request to another program.
     Forward,
@@ -42,13 +42,13 @@ pub(crate) enum Approval {
     All,
 }
 
-/// How the order of jobs with one ordering key is determined.
+/// Settings for ordering a handler's jobs: the reorder window, and where to find each event's ordering key and version.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Sequence {
     pub(crate) window: Duration,
-    /// Where the ordering key is; empty to use the source's location.
+    /// Where to find the ordering key in a request. If empty, the source's setting applies.
     pub(crate) ordering_key: Vec<String>,
-    /// Where the version is; empty to use the source's location.
+    /// Where to find the object's version in a request. If empty, the source's setting applies.
     pub(crate) version: Vec<String>,
 }
 
@@ -63,7 +63,7 @@ pub struct Handler {
     pub(crate) policy: Policy,
     pub(crate) says_block_for: bool,
     pub(crate) sequence: Sequence,
-    /// The locations in `sequence`, parsed.
+    /// The parsed form of `sequence.ordering_key` and `sequence.version`.
     pub(crate) placement: Option<Placement>,
     pub(crate) timeout: Duration,
     pub(crate) concurrency: usize,
@@ -83,7 +83,8 @@ impl Handler {
         &self.name
     }
 
-    /// Runs the handler once. If a required approval is missing, returns an error that holds the job instead.
+    /// Runs the handler once. If the job still needs approval, skips the handler and returns an error that makes the
+    /// job wait for that approval.
     pub(crate) async fn run(&self, cx: &mut Context) -> Result<(), HandlerError> {
         let needs_approval = match self.approval {
             Approval::None => false,
@@ -102,7 +103,7 @@ impl Handler {
         Some((self.rate?, self.burst))
     }
 
-    /// The handler as the registry stores it.
+    /// Builds the row that registers this handler in the database.
     pub(crate) fn row(&self) -> HandlerRow {
         HandlerRow {
             name: self.name.to_string(),
@@ -121,7 +122,8 @@ impl Handler {
             version: self.sequence.version.clone(),
             reorder_ms: i32::try_from(self.sequence.window.as_millis()).unwrap_or(i32::MAX),
             halts: self.policy.on_failure == OnFailure::Halt,
-            // Conditions that can't be written as JSON were refused by `check`.
+            // Serialization can't fail here, because `check` has already rejected conditions that can't be written as
+            // JSON.
             when: (!self.when.is_empty()).then(|| serde_json::to_value(&self.when).unwrap_or_default()),
             respond: self.responds,
         }

@@ -27,7 +27,7 @@ pub struct Delivery {
     pub(crate) body: Bytes,
     /// The JSON pointer to this event's element, if the request is a batch.
     pub(crate) element: Option<String>,
-    /// The indexes of the batch's events that this job handles: one, or several for a forward.
+    /// The indexes of this job's events within a batch request. Only a forward's job can have more than one event.
     pub(crate) indexes: Vec<i32>,
     pub(crate) ordering_key: Option<String>,
     pub(crate) sequence: Option<i64>,
@@ -114,7 +114,8 @@ impl Delivery {
 
     /// The operation id of a command or message. `None` for other events, which use their delivery id.
     pub(crate) fn given_operation(&self) -> Option<&str> {
-        // Trust this header only on messages, where hookgate wrote it. On other requests it comes from the sender.
+        // Trust this header only on messages that handlers published, because hookgate sets it there. An external
+        // sender could forge it.
         let stored = self.headers.get(OPERATION).filter(|_| self.source == OUTBOX).and_then(|id| id.to_str().ok());
         let key = self.event_id.as_deref().filter(|_| self.provider.takes_commands());
         stored.or(key)

@@ -9,8 +9,8 @@ use crate::breaker::{Breakers, Report, names};
 use crate::job::Outcome;
 use crate::store::Token;
 
-/// A probe must report its result within the attempt's remaining time plus this margin. Otherwise another call may
-/// become the probe.
+/// Added to the attempt's remaining time to get the deadline for a circuit breaker's probe. After the deadline, another
+/// call may become the probe.
 const MARGIN: Duration = Duration::from_secs(5);
 
 /// An external system that handlers call through a circuit breaker. Created by
@@ -100,12 +100,13 @@ pub struct DependencyCall {
 }
 
 impl DependencyCall {
-    /// Reports that the dependency worked, even if it refused this event.
+    /// Reports a success to the circuit breaker. Also use this if the dependency is healthy but rejected this
+    /// particular event.
     pub async fn succeeded(self) {
         self.report(Report::Succeeded).await;
     }
 
-    /// Reports that the dependency did not answer, or could not do its work.
+    /// Reports a failure to the circuit breaker: the dependency did not respond, or could not process the call.
     pub async fn failed(self) {
         self.report(Report::Failed { unavailable_for: None }).await;
     }
@@ -120,7 +121,7 @@ impl DependencyCall {
 fn report_for(outcome: &Outcome) -> Report {
     match outcome {
         Outcome::Failed { .. } => Report::Failed { unavailable_for: None },
-        // Another dependency, called within this call, was unavailable.
+        // A nested call found another dependency unavailable, which says nothing about this dependency's health.
         Outcome::Deferred { .. } => Report::Unclear,
         _ => Report::Succeeded,
     }

@@ -35,7 +35,7 @@ enum Cause {
 }
 
 impl HandlerError {
-    /// A failure described by a text. The job is retried on its schedule.
+    /// Creates an error from a message. The job is retried on its normal schedule.
     pub fn because(text: impl Into<String>) -> Self {
         Self { meaning: Meaning::Retry { after: None }, cause: Cause::Text(text.into()) }
     }
@@ -60,7 +60,7 @@ impl HandlerError {
         Self { meaning: Meaning::Retry { after: Some(wait) }, ..self }
     }
 
-    /// Something that the handler needs is unavailable, so the job is postponed for this long.
+    /// Creates an error that postpones the job by `wait`, because a resource that the handler needs is unavailable.
     pub(crate) fn deferred(wait: Duration, text: String) -> Self {
         Self { meaning: Meaning::Defer { wait }, cause: Cause::Text(text) }
     }
@@ -70,12 +70,12 @@ impl HandlerError {
         Self { meaning: Meaning::Hold { tried: true, unanswered: false }, cause: Cause::Text(text) }
     }
 
-    /// Like [`Self::held`], for a request that got no answer or an unclear one.
+    /// Like [`Self::held`], but for a request whose response was missing or ambiguous.
     pub(crate) fn held_unanswered(text: String) -> Self {
         Self { meaning: Meaning::Hold { tried: true, unanswered: true }, cause: Cause::Text(text) }
     }
 
-    /// A person has to approve the job before it runs.
+    /// Creates an error that makes the job wait for manual approval before it runs.
     pub(crate) fn unapproved() -> Self {
         Self {
             meaning: Meaning::Hold { tried: false, unanswered: false },
@@ -87,7 +87,7 @@ impl HandlerError {
         Self { meaning: Meaning::Undecodable, cause: Cause::Text(text) }
     }
 
-    /// The outcome for the job's state machine.
+    /// Converts the error to the `Outcome` that determines the job's next state.
     pub(crate) fn outcome(&self) -> Outcome {
         match self.meaning {
             Meaning::Retry { after } => Outcome::Failed { retry_after: after },
@@ -99,7 +99,7 @@ impl HandlerError {
         }
     }
 
-    /// The whole chain of causes, for the attempt's record: `outer: middle: inner`.
+    /// Formats the error and all its causes as `outer: middle: inner`. This text is stored with the attempt.
     pub fn describe(&self) -> String {
         match &self.cause {
             Cause::Text(text) => text.clone(),
@@ -152,7 +152,7 @@ impl fmt::Debug for HandlerError {
 ///
 /// `Via` lets the compiler tell the implementations apart. User code never names it.
 pub trait Fail<Via>: Sized {
-    /// [`HandlerError`], or a `Result` with it.
+    /// The return type of this trait's methods: [`HandlerError`], or a `Result` with that error type.
     type Failed;
 
     /// Marks the error as permanent. The job is dead at once, without automatic retries.
@@ -210,7 +210,8 @@ impl<E: Error + Send + Sync + 'static> Fail<via::Error> for E {
     }
 }
 
-/// `anyhow::Error`, and `Box<dyn Error + Send + Sync>`. Neither implements [`Error`] itself.
+/// Covers `anyhow::Error` and `Box<dyn Error + Send + Sync>`. They need a separate impl, because neither implements
+/// [`Error`].
 impl<E: AsRef<dyn Error + Send + Sync> + Into<Box<dyn Error + Send + Sync>>> Fail<via::Boxed> for E {
     type Failed = HandlerError;
 
