@@ -20,7 +20,8 @@ const LONGEST_POINTER: usize = 200;
 ///
 /// `Via` lets the compiler distinguish the two implementations. You never need to specify this parameter.
 pub trait FromDelivery<Via>: Sized {
-    /// Decodes the event. An error makes the job dead, since the same bytes always decode the same way.
+    /// Decodes the event. If decoding fails, the job is marked dead without a retry, because a retry would fail in the
+    /// same way.
     fn from_delivery(delivery: &Delivery) -> Result<Self, HandlerError>;
 }
 
@@ -79,12 +80,13 @@ fn decode<E: DeserializeOwned>(delivery: &Delivery) -> Result<E, String> {
     }
 }
 
-/// Returns the JSON text of one batch element, using the same lookup as when the request was recorded.
+/// Returns the JSON text of one event in a batch. The event is located in the same way as when the request was
+/// received.
 fn element<'d>(document: &'d [u8], pointer: &str) -> Result<&'d str, String> {
     hookgate_providers::element(document, pointer).ok_or_else(|| format!("there is nothing at {pointer}"))
 }
 
-/// The headers that determine how the body is read.
+/// Returns the `Content-Encoding` and `Content-Type` headers, which are needed to decode the body.
 fn headers(delivery: &Delivery) -> Headers {
     let codings = delivery.headers.get_all(header::CONTENT_ENCODING).iter();
     let codings = codings.map(|coding| (header::CONTENT_ENCODING.as_str(), coding.as_bytes()));
@@ -114,7 +116,8 @@ pub(super) fn from_json<E: DeserializeOwned>(json: &[u8], root: &str) -> Result<
     })
 }
 
-/// The JSON pointer to the value that does not fit `E`. Tracking the path allocates, so it is done only after a failure.
+/// Returns the JSON pointer to the value that made deserializing `E` fail. Tracking the path allocates memory, so this
+/// second pass runs only after a failure.
 fn pointer<E: DeserializeOwned>(json: &[u8]) -> String {
     let Err(error) = serde_path_to_error::deserialize::<_, E>(&mut serde_json::Deserializer::from_slice(json)) else {
         return String::new();

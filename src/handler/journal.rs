@@ -13,17 +13,17 @@ use crate::sealing::DataKeys;
 use crate::store::compensations;
 use crate::store::durable_steps::{self as store, Begun, Ended, Wanted};
 
-/// Where the steps of a run are recorded.
+/// The storage for the results of durable steps (`cx.step`).
 #[derive(Clone)]
 pub(crate) enum Journal {
-    /// In the database. Each record commits independently of the handler's transaction. Results are encrypted in the
-    /// same way as payloads.
+    /// Stores steps in the database. Each record commits independently of the handler's transaction. Results are
+    /// encrypted in the same way as payloads.
     Stored { pool: PgPool, data_keys: Arc<DataKeys> },
-    /// For tests of handlers, whose database may not have hookgate's tables.
+    /// Keeps steps in memory. Handler tests use this variant, because their database may not have hookgate's tables.
     Rehearsed(Arc<Rehearsal>),
 }
 
-/// The state of a step that a run has reached.
+/// The state of a durable step at the moment when a handler tries to run it.
 #[derive(Debug)]
 pub(super) enum StepState {
     /// This job has claimed the step and may make the call now.
@@ -52,9 +52,10 @@ impl Journal {
         Ok(standing)
     }
 
-    /// Stores the step's result, unless another run stored a result first, and returns the stored result. Transaction:
-    /// the result and the compensation commit together. Otherwise the job could be marked dead in between, and the step
-    /// would never be undone.
+    /// Stores the step's result and returns it. If another run stored a result first, returns that result instead.
+    ///
+    /// Transaction: the result commits together with the step's compensation. Otherwise the job could be marked dead
+    /// between the two writes, and the step would never be undone.
     pub(super) async fn finish(
         &self,
         wanted: Wanted<'_>,
@@ -127,7 +128,7 @@ async fn store_result(
     if store::finish(&mut *conn, keys, wanted.key, &result).await? {
         return Ok(StepState::Ended(result));
     }
-    // If no result is stored, retention has deleted the row. Use this run's result then.
+    // A missing result means that the row has expired and was deleted. Fall back to this run's result.
     Ok(store::result(conn, keys, wanted).await?.map_or(StepState::Ended(result), StepState::from))
 }
 

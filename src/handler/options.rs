@@ -35,7 +35,7 @@ pub fn on(from: impl Into<String>, events: &[impl AsRef<str>]) -> On {
     On { from: from.into(), patterns: events.iter().map(|pattern| pattern.as_ref().to_owned()).collect() }
 }
 
-/// A handler that still lacks its name.
+/// The first stage of the handler builder. Call `name` next.
 #[derive(Debug, Clone)]
 #[must_use = "a handler needs a name and something to run"]
 pub struct On {
@@ -158,20 +158,23 @@ impl Named {
         self
     }
 
-    /// How long a failing job may block its lane before the lane continues without it. Default 15 min.
+    /// The longest time for which a failing job may delay later jobs with the same ordering key. After that time, the
+    /// later jobs go ahead. Default 15 min.
     pub fn block_for(mut self, limit: Duration) -> Self {
         self.block_for = Some(limit);
         self
     }
 
-    /// The lane's behaviour while its first job fails. Default [`OnFailure::Block`]. Only for [`Order::Lane`].
+    /// Chooses what happens to later jobs with the same ordering key when a job fails. Default [`OnFailure::Block`].
+    /// This option applies only to [`Order::Lane`].
     pub fn on_failure(mut self, on_failure: OnFailure) -> Self {
         self.policy.on_failure = on_failure;
         self
     }
 
-    /// How long an idle lane waits before it starts its first job, so that events arriving meanwhile can be put in the provider's
-    /// order. Default zero, at most 5 s. For [`Order::Lane`] and [`Order::Latest`].
+    /// Delays the first job of an idle lane, so that events that arrive during the delay can be sorted into the
+    /// provider's order. The default is zero and the maximum is 5 s. This option applies to [`Order::Lane`] and
+    /// [`Order::Latest`].
     pub fn reorder_window(mut self, window: Duration) -> Self {
         self.sequence.window = window;
         self
@@ -227,16 +230,16 @@ impl Named {
         self
     }
 
-    /// Requires approval for all jobs except commands. A forward holds a command only after an attempt that may have
-    /// taken effect.
+    /// Requires approval for all jobs except commands (requests to a source with `provider = "api"`). A forwarded
+    /// command needs approval only after an attempt that may have taken effect.
     pub(crate) fn hold_but_commands(mut self, hold_for: Option<Duration>) -> Self {
         self.approval = Approval::ButCommands;
         self.policy.hold_for = hold_for;
         self
     }
 
-    /// Sets all options from the configuration. Options that don't apply to the handler's `order` are ignored. They can
-    /// only be inherited defaults, because validation rejects such options when they are set on the handler itself.
+    /// Sets all options from the configuration. Inherited defaults that don't apply to the handler's `order` are
+    /// ignored. Validation has already rejected such options if they were set on the handler itself.
     pub(crate) fn policy(mut self, policy: &HandlerPolicy) -> Self {
         self.policy.block_for = policy.block_for;
         self.give_up_after = policy.give_up_after;

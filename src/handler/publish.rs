@@ -73,7 +73,8 @@ impl Publish<'_> {
             HandlerError::because(format!("the message on `{topic}` can't be written as JSON ({kind:?})")).permanent()
         })?;
         let received = || cx.delivery().headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes()));
-        // Trust the chain length only on messages, where hookgate wrote the header. Elsewhere a sender could forge it.
+        // A header counts how many messages in a row led to this event. Trust the header only on outbox messages, where
+        // hookgate wrote it. On a webhook, the sender could forge it.
         let before = if cx.delivery().source == OUTBOX { hops::messages_so_far(received()) } else { 0 };
         if before >= hops::MOST_MESSAGES {
             let why = format!(

@@ -36,12 +36,12 @@ impl Run for Elsewhere {
 pub(crate) struct Pulled {
     pub(crate) delivery: Delivery,
     pub(crate) idempotency_key: Uuid,
-    /// The event's bytes, as [`Raw`] has them.
+    /// The event's raw bytes, the same that a Rust handler gets with [`Raw`].
     pub(crate) body: Bytes,
 }
 
 impl Pulled {
-    /// Fails if the event can't be found in its request.
+    /// Prepares an event for an external worker. Fails if the event can't be extracted from the stored request.
     pub(crate) fn of(delivery: Delivery, handler: &str) -> Result<Self, HandlerError> {
         let Raw(body) = Raw::from_delivery(&delivery)?;
         let idempotency_key = context::downstream_key(&delivery, handler, 0);

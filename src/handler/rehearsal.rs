@@ -13,7 +13,7 @@ use crate::store::outbox::Message;
 /// A simulated delay, in seconds, after which every idempotency key has expired: a century.
 const LONG_AGO: f64 = 100.0 * 365.0 * 86_400.0;
 
-/// The records of all runs of a test.
+/// The in-memory state that is shared by all runs of a handler in one test.
 #[derive(Default)]
 pub(crate) struct Rehearsal {
     records: Mutex<Records>,
@@ -21,7 +21,7 @@ pub(crate) struct Rehearsal {
     crashes_at: Option<usize>,
     crashed: Notify,
     resumed: Notify,
-    /// The virtual time between two starts of a step, in seconds.
+    /// The simulated delay before a step is retried, in seconds.
     age: f64,
 }
 
@@ -35,9 +35,9 @@ struct Records {
     /// The name of a step whose call took effect twice, because its idempotency key had expired.
     repeated: Option<String>,
     committed: Written,
-    /// The records of the transaction that is open.
+    /// The uncommitted writes of the current simulated transaction.
     open: Written,
-    /// The boundaries that were reached, over all runs.
+    /// The possible crash points that the handler has reached, across all runs.
     reached: Vec<String>,
 }
 
@@ -54,7 +54,7 @@ impl Written {
 }
 
 impl Rehearsal {
-    /// Simulates a crash in the first run that reaches this boundary.
+    /// Simulates a crash when the handler first reaches the crash point with index `boundary`.
     pub(crate) fn crashing_at(boundary: usize) -> Self {
         Self { crashes_at: Some(boundary), ..Self::default() }
     }
@@ -83,7 +83,7 @@ impl Rehearsal {
         }
     }
 
-    /// Returns when a run has crashed. The caller then drops or resumes the run.
+    /// Waits until a run is suspended by a simulated crash. The caller then drops or resumes the run.
     pub(crate) async fn crashed(&self) {
         self.crashed.notified().await;
     }

@@ -21,7 +21,7 @@ use crate::store::durable_steps::{Begun, Wanted};
 const KEY_TTL: Duration = Duration::from_secs(24 * 3600);
 /// How long a job is postponed while another job runs the step that they share.
 const BUSY: Duration = Duration::from_secs(1);
-/// The longest name, in bytes.
+/// The maximum length of a step's name, in bytes.
 const LONGEST_NAME: usize = 200;
 
 type Call<'a, T> = Box<dyn FnOnce(String) -> Answer<'a, T> + Send + 'a>;
@@ -34,7 +34,7 @@ pub struct Step<'a, T> {
     name: String,
     call: Call<'a, T>,
     verify: Option<Call<'a, Option<T>>>,
-    /// The handler that undoes the call, and the payload as JSON.
+    /// The step's compensation: the name of the handler that undoes the call, and the JSON payload for that handler.
     undo: Option<(String, Result<String, serde_json::Error>)>,
     /// The scope and business key that were passed to `for_key`.
     intent: Option<(String, String)>,
@@ -200,7 +200,8 @@ impl<T: Serialize + DeserializeOwned + Send> Step<'_, T> {
         let mut is_forgotten = is_forgotten(begun, key_ttl);
         // Skip the approval check in handler tests, whose database may lack hookgate's tables.
         let asks = verify.is_none() && matches!(cx.journal(), Journal::Stored { .. });
-        // If a person approved the job after the call began, make the call again.
+        // The earlier call's outcome is unknown and its idempotency key has expired. Repeat the call if a person has
+        // approved the job since that call began.
         if is_forgotten && asks && cx.approved().await?.is_some_and(|ago| ago < begun.age) {
             cx.patiently(cx.journal().start_over(key)).await?;
             is_forgotten = false;
@@ -225,7 +226,8 @@ impl<T: Serialize + DeserializeOwned + Send> Step<'_, T> {
             }
             Err(error) => {
                 if intent.is_some() {
-                    // If the release fails, jobs that share the step wait until this attempt's deadline.
+                    // Ignore an error from releasing the step. At worst, other jobs that share the step wait until this
+                    // attempt's deadline.
                     let _ = cx.patiently(cx.journal().release(wanted)).await;
                 }
                 Err(error)
@@ -234,7 +236,8 @@ impl<T: Serialize + DeserializeOwned + Send> Step<'_, T> {
     }
 }
 
-/// Whether an earlier attempt may have made the call, and the other system may have forgotten its key.
+/// Whether repeating the call is unsafe: an earlier attempt may have made the call, and its idempotency key may have
+/// expired since.
 fn is_forgotten(begun: Begun, key_ttl: Duration) -> bool {
     begun.starts > 1 && begun.age >= key_ttl.as_secs_f64()
 }

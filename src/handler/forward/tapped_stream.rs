@@ -25,12 +25,13 @@ fn is_head(bytes: &[u8]) -> bool {
     !method.is_empty() && method.iter().all(u8::is_ascii_uppercase)
 }
 
-/// The first bytes that a destination sent since the last request began.
+/// The first bytes of the destination's response to the current request.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Heard(Arc<Mutex<Vec<u8>>>);
 
 impl Heard {
-    /// The recorded bytes. The buffer holds one byte more than an excerpt's limit, so that truncation can be detected.
+    /// Returns the recorded start of the response. The buffer holds one byte more than the excerpt that is stored for
+    /// operators, so that truncation can be detected.
     pub(super) fn bytes(&self) -> Vec<u8> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -59,9 +60,9 @@ pub(super) struct Wire {
     io: Box<dyn Stream>,
     speaks: Speaks,
     heard: Heard,
-    /// A write failed.
+    /// Whether a write to this connection has failed.
     lost: bool,
-    /// Nothing more can be read.
+    /// Whether the read side of this connection has closed.
     ended: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Tests a forward against a destination on loopback that records each request byte by byte.
+//! Tests the forward handler against a local server that records the raw bytes of each request.
 
 use std::io;
 use std::net::SocketAddr;
@@ -231,7 +231,7 @@ fn what_cannot_be_forwarded_to_is_refused_with_what_to_change() {
 #[tokio::test]
 async fn a_secure_destination_can_be_set_up() {
     if let Err(error) = Forward::new(spec_to("https://example.com/")) {
-        // On a machine without CA certificates this fails with an error that names them.
+        // On a machine without CA certificates, the error must say that the certificates are missing.
         assert!(error.to_string().contains("CA certificates"), "{error}");
     }
 }
