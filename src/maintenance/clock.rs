@@ -69,7 +69,8 @@ pub(super) async fn follow(pool: &PgPool, followed: &mut Followed) -> sqlx::Resu
                 rows,
                 "clock.set_back: the database's clock was ahead; jobs and lanes that waited for that time are due now"
             );
-            // A concurrent claim may have read an uncorrected time, so repeat the corrections at the next check.
+            // A worker that was claiming jobs during the correction may have read an old due time. Forget the clock
+            // reading, so that the next check repeats the correction.
             followed.0 = None;
             return Ok(());
         }

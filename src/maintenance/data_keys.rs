@@ -1,6 +1,7 @@
-//! Creates a new data key each day, and re-encrypts the data keys when the sealing key changes.
+//! Creates a new data key for encrypting payloads each day. When the sealing (master) key changes, re-encrypts the data
+//! keys with it.
 //!
-//! A leaked data key opens only one day's payloads.
+//! Daily keys limit the damage of a leak: each key decrypts only one day's payloads.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +17,7 @@ use crate::store::data_keys as store;
 use crate::store::pairing;
 use crate::telemetry::outage;
 
-/// How long a data key is used for sealing.
+/// How long a data key is used to encrypt new payloads.
 const DAY: Duration = Duration::from_secs(24 * 3600);
 /// How often to check whether a new data key is due.
 const LOOK: Duration = Duration::from_secs(600);
@@ -59,7 +60,7 @@ async fn renew(keys: &DataKeys, pool: &PgPool) -> sqlx::Result<()> {
         Some(newest) => newest,
         None => store::insert(&mut conn, &keys.make()?).await?,
     };
-    // Commit before the key is used: payloads sealed with a lost key could never be read.
+    // Commit the key before using it. If the key were lost, the payloads encrypted with it could never be read.
     conn.done().await?;
     Ok(keys.seal_with(newest)?)
 }
@@ -73,7 +74,7 @@ pub(crate) async fn keep(keys: Arc<DataKeys>, pool: PgPool) {
     let mut tick = tokio::time::interval_at(Instant::now() + LOOK, LOOK);
     loop {
         tick.tick().await;
-        // If this fails, the previous key stays in use.
+        // If creating a new data key fails, the previous key stays in use.
         outage::noted("data_keys", &renew(&keys, &pool).await);
     }
 }
@@ -84,7 +85,7 @@ pub(crate) struct Rewrapped {
     pub(crate) sealed: usize,
     /// The numbers that identify the deleted data keys.
     pub(crate) forgotten: Vec<i32>,
-    /// Keys and secrets that could not be opened, and why. Their rows stay as they are.
+    /// The keys and secrets that could not be decrypted, each with the reason. Their rows are left unchanged.
     pub(crate) unreadable: Vec<(String, Unopened)>,
 }
 
@@ -135,7 +136,7 @@ mod tests {
         let (number, cipher) = keys.current().unwrap();
         let sealed = cipher.seal(b"a payload", "a row").unwrap();
         sqlx::query("delete from hookgate.data_keys").execute(&pool).await.unwrap();
-        // The sequence starts over, as after a failover that lost its last number.
+        // Restart the sequence of key numbers, to simulate a failover that lost the sequence's latest value.
         sqlx::query("alter table hookgate.data_keys alter number restart").execute(&pool).await.unwrap();
         renew(&keys, &pool).await.unwrap();
 

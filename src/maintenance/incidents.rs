@@ -96,7 +96,7 @@ fn event(incident: &Incident) -> (String, Value) {
     (id, body)
 }
 
-/// Describes the problem for people, usually with a command that shows the details.
+/// Returns a human-readable description of the incident. Most descriptions suggest a command that shows more details.
 fn text(kind: &str, about: &str, detail: &Value) -> String {
     let number = |key: &str| detail[key].as_i64().unwrap_or_default();
     let word = |key: &str| detail[key].as_str().unwrap_or_default();

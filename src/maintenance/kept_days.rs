@@ -25,7 +25,7 @@ pub(super) struct Keeper {
 }
 
 impl Kept {
-    /// Whether it is time to look up the handlers again.
+    /// Whether the hourly check for handlers that still need expired partitions is due.
     pub(super) fn asks(&mut self, now: Instant) -> bool {
         let is_due = self.asked.is_none_or(|asked| now.duration_since(asked) >= HOURLY);
         if is_due {

@@ -11,7 +11,8 @@ use crate::database::{begin, single};
 use crate::store::expired::Day;
 use crate::store::legal_holds::{self, HoldCounts};
 
-/// `EXAMINED` limits the deliveries that one query checks for holds. `BATCH` limits the deletions per transaction.
+/// `EXAMINED` is the maximum number of deliveries that one query checks for legal holds. `BATCH` is the maximum number
+/// that one transaction deletes.
 const EXAMINED: i64 = 20_000;
 const BATCH: i64 = 500;
 /// The time limit for deleting one day's deliveries. The next maintenance run deletes more.
@@ -22,7 +23,7 @@ const TIME: Duration = Duration::from_secs(10);
 #[derive(Debug, Default)]
 pub(super) struct Held {
     done: BTreeMap<Day, HoldCounts>,
-    /// The last examined delivery of each day whose deletion reached the time limit.
+    /// Where to resume each day whose cleanup ran out of time: the id of the last delivery examined.
     unfinished: BTreeMap<Day, (HoldCounts, Uuid)>,
 }
 
@@ -60,7 +61,9 @@ async fn is_held(pool: &PgPool, day: &Day) -> sqlx::Result<bool> {
     }
 }
 
-/// Deletes the day's unprotected deliveries that follow `after`. At the time limit, returns the last examined one.
+/// Deletes the day's deliveries that no legal hold protects, starting after the id `after`. If time runs out, returns
+/// the id from which to resume.
+///
 /// Transaction: one per batch. A new legal hold waits until the current batch has committed.
 async fn delete_others(pool: &PgPool, day: &Day, mut after: Uuid) -> sqlx::Result<Option<Uuid>> {
     let started = Instant::now();

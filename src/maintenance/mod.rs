@@ -1,7 +1,7 @@
-//! Background maintenance: creates partitions ahead of time, rescues claims of silent workers, corrects lane counters
-//! and deletes expired data.
+//! Background maintenance: creates partitions ahead of time, requeues the jobs of crashed workers, corrects lane
+//! counters and deletes expired data.
 //!
-//! Any number of gateways may run it. Every step is safe to repeat, and none blocks ingest.
+//! Any number of gateways may run maintenance at once. Every step is safe to repeat, and none blocks incoming webhooks.
 
 mod clock;
 pub(crate) mod data_keys;
@@ -25,12 +25,12 @@ use crate::store::{breakers, compensations, erasures, lanes, refusals, request_k
 use crate::telemetry::outage;
 use retention::Sweep;
 
-/// How often the slow steps run.
+/// The interval between runs of the slower maintenance tasks.
 const SLOW: Duration = Duration::from_secs(60);
-/// How long an idle lane is kept. A lane with a version mark is instead kept for `retention.receipts`, so that outdated
-/// events are still recognised.
+/// How long an idle lane is kept. A lane that stores its object's latest version is kept for `retention.receipts`
+/// instead, so that outdated events are still recognised.
 const IDLE_LANE: Duration = Duration::from_secs(3600);
-/// How long a breaker's row is kept if no job probes the destination after the open period. This exceeds the default
+/// How long an unused circuit breaker's row is kept after its open period has ended. This exceeds the default
 /// `backoff_cap`, so the row still exists when a waiting job is retried.
 const UNUSED_BREAKER: Duration = Duration::from_secs(2 * 3600);
 /// The timeout for one maintenance step. It can be generous, because Postgres also has a timeout for each statement.
@@ -131,7 +131,8 @@ async fn noted<T>(step: &'static str, result: impl Future<Output = sqlx::Result<
     outage::noted(step, &answered(PATIENCE, result).await);
 }
 
-/// Publishes missed compensations of dead jobs. Transaction: locks the jobs, so that none is redriven meanwhile.
+/// Publishes the compensations of dead jobs that have not been published yet. The transaction locks these jobs, so that
+/// an operator can't requeue them at the same time.
 async fn undo_steps(pool: &PgPool) -> sqlx::Result<()> {
     let mut tx = begin(pool).await?;
     let jobs = compensations::left_behind(&mut tx, JOBS_A_STEP).await?;

@@ -21,7 +21,7 @@ use crate::store::{calls, guards, receipts};
 
 /// The partitioned tables, in deletion order. `deliveries` comes first, so that no new job can be queued for the day.
 const PARENTS: [&str; 3] = ["deliveries", "copies", "attempts"];
-/// The number of steps for a day: each table is detached and dropped.
+/// The number of steps needed to drop a day's partitions: one detach and one drop per table.
 const STEPS: usize = 2 * PARENTS.len();
 const DEAD_A_STEP: i64 = 1000;
 const ROWS_A_STEP: i64 = 1000;
@@ -36,7 +36,8 @@ pub(crate) enum Fate {
     Held,
 }
 
-/// Drops every expired day that no unfinished job needs. Each statement runs by itself, outside transactions.
+/// Drops all expired daily partitions that no unfinished job needs. Each statement runs by itself, outside a
+/// transaction.
 pub(super) async fn drop_days(
     pool: &PgPool,
     retention: &Retention,
@@ -48,7 +49,8 @@ pub(super) async fn drop_days(
     for class in RetentionClass::ALL {
         let horizon = TimeDelta::from_std(retention.of(class)).unwrap_or(TimeDelta::MAX);
         let Some(end) = now.checked_sub_signed(horizon) else { continue };
-        // In the head of the loop, this connection would be held while the body waits for another.
+        // Keep this query out of the `for` expression. There, its connection would stay checked out while the loop body
+        // waits for a second connection.
         let days = expired::days(&mut *single(pool).await?, class.as_str(), end).await?;
         for day in days {
             match drop_day_with_retries(pool, &day, held).await {
@@ -58,7 +60,8 @@ pub(super) async fn drop_days(
                     kept.push((day, handlers));
                 }
                 Ok(Fate::Kept | Fate::Held) => {}
-                // For example, a reader holds a lock on that day. The next run tries again.
+                // Dropping can fail, for example if a reader holds a lock on the partition. The next maintenance run
+                // tries again.
                 Err(error) => tracing::debug!(class = day.class, day = %day.day, %error, "retention.left"),
             }
         }
@@ -113,7 +116,7 @@ async fn drop_day(pool: &PgPool, day: &Day, held: &mut Held) -> sqlx::Result<Fat
             return Ok(Fate::Held);
         }
     }
-    // A dead job without its payload can't be run again.
+    // Delete the day's dead jobs, because they can't be run again without their payloads.
     while bury(pool, day).await? == DEAD_A_STEP as u64 {}
     while forget_answers(pool, day).await? == DEAD_A_STEP as u64 {}
     for parent in &PARENTS[1..] {
@@ -160,10 +163,10 @@ async fn bury(pool: &PgPool, day: &Day) -> sqlx::Result<u64> {
     Ok(buried)
 }
 
-/// Rows that are kept as long as receipts.
+/// The kinds of rows that expire together with the deduplication records (`retention.receipts`).
 #[derive(Debug, Clone, Copy)]
 enum Rows {
-    /// Rows of `calls`: the command requests that named a task.
+    /// Rows of the table `calls`, which records the command requests that belong to a task.
     Calls,
     /// The results of handlers' steps, or the business keys that they processed: one of [`guards::TABLES`].
     Guards(&'static str),
@@ -212,7 +215,7 @@ pub(crate) struct Sweep {
 }
 
 const PAGES_A_STEP: i64 = 1000;
-/// How long one run may take.
+/// The time limit for deleting old receipts in one maintenance run.
 const SWEEP: Duration = Duration::from_secs(2);
 
 impl Sweep {
