@@ -1,4 +1,4 @@
-//! Networks by address and prefix length, as `server.trusted_proxies` lists them.
+//! IP networks in CIDR notation, as used in `server.trusted_proxies`.
 
 use std::fmt;
 use std::net::IpAddr;
