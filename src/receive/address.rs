@@ -6,14 +6,15 @@
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
-/// Replaces the key in the stored target. Senders can't send a brace in a path, so the placeholder is unambiguous.
+/// The placeholder that replaces the secret URL key before a request's path is stored. Senders can't send a brace in a
+/// path, so the placeholder is unambiguous.
 pub(super) const KEY_REMOVED: &str = "{url_key}";
 
-/// A path `/in/NAME`, and the rest after the name.
+/// A request path under `/in/`, split into the source's name and the remainder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Address<'p> {
     pub(crate) name: &'p str,
-    /// The part after the slash that follows the name; `None` without a slash.
+    /// The rest of the path after `/in/NAME/`, or `None` if no slash follows the name.
     behind: Option<&'p str>,
 }
 
@@ -30,9 +31,9 @@ struct UrlKey([u8; 32]);
 /// Why a path under a known source is refused. The sender gets the same answer as for an unknown source.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Missed {
-    /// The key is wrong or missing.
+    /// The secret key in the URL is wrong or missing.
     WrongKey,
-    /// The path continues, and the source does not allow subpaths.
+    /// The request has a subpath, but the source does not allow subpaths.
     NoSuchPath,
 }
 

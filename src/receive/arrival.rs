@@ -42,9 +42,10 @@ pub(crate) struct Arrival {
     events: Vec<ArrivedEvent>,
     batch: Option<serde_json::Value>,
     provider: Provider,
-    /// The ordering keys and versions of the events, for each placement that handlers configure.
+    /// The events' ordering keys and versions, for handlers that override where these values are read from. There is
+    /// one entry per distinct override.
     placed: Vec<(Placement, Vec<Placed>)>,
-    /// The generation of the `Plan` that was used to compute the events' `filtered` lists.
+    /// The registry version for which the handlers' filter conditions were last evaluated.
     routed: Option<i64>,
     /// The encrypted request, which is stored instead of the plaintext. The plaintext stays in memory, because a
     /// handler that is registered before the commit may need it for filtering or ordering.
@@ -81,12 +82,13 @@ impl Wire {
     }
 }
 
-/// The facts that verification found about an authentic request.
+/// The result of successfully verifying a request.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Known<'v> {
     pub(crate) provider: &'v Provider,
     pub(crate) verified: &'v Verified,
-    /// The secret that verified the request: its index in the configuration, or a number from 100 for a paired secret.
+    /// Identifies the secret that verified the request. Configured secrets use their index in the configuration.
+    /// Secrets obtained by pairing are numbered from 100.
     pub(crate) secret: i16,
 }
 
@@ -119,7 +121,7 @@ impl Arrival {
         }
     }
 
-    /// Sets the action for events whose signed content was received before under another id.
+    /// Sets how possible replay attacks are treated: events whose signed content was already received under another id.
     pub(crate) fn guarded(mut self, guard: Guard) -> Self {
         for event in self.events.iter_mut().filter(|event| !event.no_dedup) {
             event.guard = guard;
@@ -151,14 +153,16 @@ impl Arrival {
         let known = self.placed.iter().find(|(known, _)| known == placement);
         let found = match known {
             Some((_, placed)) => placed[n].clone(),
-            // The handler was declared after the request was received.
+            // The handler was registered after the request arrived, so its ordering key and version must be extracted
+            // now.
             None => self.placed_at(&[placement]).pop().map(|mut placed| placed.swap_remove(n)).unwrap_or_default(),
         };
         let key = found.ordering_key.map(|key| storable_key(&key));
         (key.or_else(|| event.readable_key.clone()), found.version.or(event.version))
     }
 
-    /// Seals the stored parts of the request if payloads are sealed. Runs before the arrival is queued, like [`Arrival::place`].
+    /// Encrypts the request's target, headers and body, if payload encryption is enabled. Like [`Arrival::place`], this
+    /// runs before the request is queued for writing.
     pub(crate) fn seal(&mut self, keys: &DataKeys) -> Result<(), TooLarge> {
         self.sealed = keys.seal_request(self.id, &self.target, &self.headers, &self.body)?;
         Ok(())
@@ -173,7 +177,7 @@ impl Arrival {
         let Some(source) = plan.source(&self.source) else { return };
         self.routed = Some(plan.generation);
         let was_filtered = self.is_filtered();
-        // Most sources have no condition, and skip the work.
+        // Fast path: for most sources, no handler has a filter condition.
         if !was_filtered && plan.on(source.id).iter().all(|subscription| subscription.filter.is_none()) {
             return;
         }
@@ -198,12 +202,14 @@ impl Arrival {
         self.events.iter().any(|event| !event.filtered.is_empty())
     }
 
-    /// For each event that `is_meant` selects by index, yields the subscriptions whose conditions filtered it out.
+    /// Yields the ids of the subscriptions whose conditions filtered out an event. Considers only the events whose
+    /// index satisfies `is_meant`.
     pub(crate) fn kept_from(&self, is_meant: impl Fn(i32) -> bool) -> impl Iterator<Item = i32> {
         self.events.iter().filter(move |event| is_meant(event.index)).flat_map(|event| event.filtered.iter().copied())
     }
 
-    /// The approximate size of rows and body in bytes, for the batch limit.
+    /// Estimates this request's size in bytes, including its rows. The estimate is used to limit the size of a write
+    /// batch.
     pub(crate) fn size(&self) -> usize {
         let sealed = self.sealed.as_ref().map_or(0, |sealed| sealed.head.len() + sealed.body.len());
         self.body.len() + self.headers.len() + sealed + 256 * self.events.len().max(1)
@@ -263,7 +269,7 @@ impl Arrival {
         }
     }
 
-    /// Adds the rows that T1 writes for this arrival if all its events are new.
+    /// Adds this request's rows to the write batch, assuming that none of its events is a duplicate.
     pub(crate) fn push_into<'a>(&'a self, batch: &mut Batch<'a>, source: &'a PlannedSource, plan: &Plan) {
         batch.push_delivery(self.row(source));
         for receipt in self.receipts(source) {
@@ -275,7 +281,7 @@ impl Arrival {
     }
 
     /// Builds one job for each pair of an event and a matching subscription. If a subscription handles whole batches,
-    /// T1 merges its jobs into one.
+    /// its jobs are merged into one when they are written.
     pub(crate) fn jobs<'a>(&'a self, source: &'a PlannedSource, plan: &'a Plan) -> impl Iterator<Item = NewJob> + 'a {
         self.fan_out(source, plan).map(move |(n, subscription)| {
             let (index, (key, version)) = (self.events[n].index, self.place_of(n, subscription));
@@ -286,7 +292,8 @@ impl Arrival {
         })
     }
 
-    /// The status reported for a new arrival: whether a handler takes any of its events, or a condition filtered them out.
+    /// Returns the status for the response to a new request. The status says whether any event has a handler, or was
+    /// filtered out by a condition.
     pub(crate) fn status(&self, source: &PlannedSource, plan: &Plan) -> Status {
         match self.fan_out(source, plan).next() {
             Some(_) => Status::Accepted,

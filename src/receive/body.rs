@@ -1,4 +1,4 @@
-//! Reads a request's body under its limits: size, time, and the memory of all bodies together.
+//! Reads request bodies, enforcing a size limit, a timeout and a memory budget that all requests share.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use tokio::time::timeout;
 /// Memory is counted in pages of this many bytes. With one permit per byte, a large budget would exceed the semaphore's
 /// limit.
 const PAGE: usize = 1024;
-/// A larger body gets a memory map of its own.
+/// Bodies larger than this many bytes are buffered in a memory map instead of on the heap.
 const LARGE: usize = 256 << 10;
 
 /// Why a body was not read.
@@ -43,7 +43,7 @@ impl Unread {
     }
 }
 
-/// A body's share of the common memory budget. Returned when the last holder of the body drops it.
+/// A body's reservation from the shared memory budget. The memory is released when the last clone is dropped.
 pub(crate) type Memory = Arc<OwnedSemaphorePermit>;
 
 /// The limits on reading bodies.
@@ -157,8 +157,9 @@ impl From<Growing> for Bytes {
     }
 }
 
-/// The memory that a request's head and our copy of it use while the body is awaited. Counted only for HTTP/2, where
-/// one connection carries up to a hundred requests and repeated headers cost the sender only a few bytes.
+/// Estimates the memory that a request's headers, including our copy, use while the body is being read. Only HTTP/2
+/// requests are counted: one connection can carry 100 of them, and header compression makes large headers cheap to
+/// send.
 fn waiting_head(parts: &Parts) -> usize {
     if parts.version < Version::HTTP_2 {
         return 0;
@@ -176,7 +177,7 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    /// CASES B03: many bodies grow until none gets any more memory.
+    /// CASES B03: even after many large uploads have taken all the memory they can get, a small body is still accepted.
     #[test]
     fn many_large_bodies_leave_room_for_a_small_one() {
         for strangers in [1, 10, 100] {

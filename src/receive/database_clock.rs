@@ -1,8 +1,8 @@
 //! Estimates the database's time without querying it for each request.
 //!
 //! Delivery ids contain a timestamp, and partitioning and retention rely on it. Ids therefore use the database's clock,
-//! since a gateway's clock may be wrong. Each T1 returns the database's time, and the monotonic clock measures the time
-//! since then.
+//! since a gateway's clock may be wrong. Each transaction that records deliveries returns the database's time, and the
+//! monotonic clock measures the time since then.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -49,7 +49,7 @@ impl DatabaseClock {
         self.state.lock().unwrap_or_else(PoisonError::into_inner).now()
     }
 
-    /// A new delivery id, and the time in it.
+    /// Returns a new delivery id and the timestamp that the id contains.
     pub(crate) fn stamp(&self) -> (Uuid, DateTime<Utc>) {
         let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let now = state.now();
@@ -59,10 +59,10 @@ impl DatabaseClock {
     }
 }
 
-/// Reads the database's time regularly, until dropped.
+/// Periodically corrects the estimate of the database's time, until the future is dropped.
 ///
-/// The monotonic clock stops while the machine is suspended, so the estimate lags afterwards. New signatures then seem
-/// to come from the future and are refused. No T1 runs to correct the estimate, so this task has to.
+/// Normally each recorded request corrects the estimate. But the monotonic clock stops while the machine is suspended,
+/// so the estimate lags afterwards. New signatures then seem to come from the future, and no request is recorded.
 pub(crate) async fn keep(clock: Arc<DatabaseClock>, pool: PgPool) {
     let mut ticks = tokio::time::interval(TICK);
     loop {

@@ -38,7 +38,7 @@ impl Opening {
         }
         let _turn = timeout(PATIENCE, self.turn.acquire()).await.ok()?.ok()?;
         Some(match Handle::current().runtime_flavor() {
-            // A current-thread runtime has no other thread to move the remaining tasks to.
+            // `block_in_place` would panic on a current-thread runtime, so call the function directly.
             RuntimeFlavor::CurrentThread => judge(),
             _ => tokio::task::block_in_place(judge),
         })

@@ -24,10 +24,11 @@ use together::Step;
 /// The limit on events per transaction. A full transaction takes about 50 ms, which bounds how long it delays other
 /// senders.
 const TOGETHER: usize = 1000;
-/// The maximum number of concurrent transactions. The recorder's writers need the remaining connections.
+/// The maximum number of concurrent transactions that check duplicates. The remaining connections are left for
+/// recording new requests.
 const AT_ONCE: usize = 2;
 
-/// The arrivals that wait to be looked up.
+/// The queues of requests that may be duplicates, and must be compared with the stored receipts.
 #[derive(Debug)]
 pub(super) struct Duplicates {
     queue: Mutex<Queue>,
@@ -57,7 +58,7 @@ impl Duplicates {
     }
 }
 
-/// Looks the arrivals up in a background task, and answers their senders.
+/// Checks in a background task whether these requests are duplicates, and then responds to their senders.
 pub(super) fn look_up(writer: &Arc<Writer>, arrivals: Vec<Pending>) {
     if arrivals.is_empty() {
         return;
@@ -68,8 +69,8 @@ pub(super) fn look_up(writer: &Arc<Writer>, arrivals: Vec<Pending>) {
         let Ok(_place) = writer.duplicates.places.acquire().await else {
             return;
         };
-        // Another task may have emptied the queues meanwhile. Each round runs one transaction of each kind, so no kind delays the
-        // others for long.
+        // Each iteration runs one transaction per queue, so that no queue starves the others. The queues may already be
+        // empty, because other tasks drain them too.
         loop {
             let fresh = next_together(&mut writer.duplicates.queue().fresh);
             let reviving = next_together(&mut writer.duplicates.queue().reviving);
@@ -86,7 +87,7 @@ pub(super) fn look_up(writer: &Arc<Writer>, arrivals: Vec<Pending>) {
     });
 }
 
-/// The next arrivals that fit a transaction.
+/// Takes as many requests from the queue as fit in one transaction.
 fn next_together(queue: &mut VecDeque<Pending>) -> Vec<Pending> {
     let (mut taken, mut events) = (Vec::new(), 0);
     while events < TOGETHER

@@ -42,12 +42,12 @@ impl Endpoints {
         self.0.load().sources.values().cloned().collect()
     }
 
-    /// The secrets of a source, if its provider offers secrets in a handshake.
+    /// Returns a source's secrets, but only if its provider sends the signing secret in a handshake.
     pub(super) fn offering(&self, name: &str) -> Option<Arc<LiveSecrets>> {
         self.get(name).filter(|source| source.provider.offers_secrets()).map(|source| Arc::clone(&source.secrets))
     }
 
-    /// Every source whose provider offers secrets.
+    /// Returns every source whose provider sends the signing secret in a handshake.
     pub(super) fn all_offering(&self) -> Vec<Arc<Source>> {
         self.0.load().sources.values().filter(|source| source.provider.offers_secrets()).cloned().collect()
     }

@@ -28,8 +28,8 @@ const NOW: i64 = 1_764_500_000;
 /// A secret whose format is valid for every signature scheme.
 const SECRET: &str = "name:whsec_MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIz";
 
-/// A request as text. Its first line names the provider, and may say `signed` (sign it correctly) and `decoded` (the source's
-/// signatures cover the decoded body).
+/// A fuzzer input, parsed from a request in text form. The first line names the provider and may add two flags.
+/// `signed` gives the request a valid signature, and `decoded` makes signatures cover the decoded body.
 struct Input<'i> {
     provider: Provider,
     is_signed: bool,
@@ -107,7 +107,7 @@ fn handler() -> &'static Handler {
     &HANDLER
 }
 
-/// The job that T1 creates, as a worker claims it.
+/// Converts a newly recorded job to the form in which a worker would receive it for its first attempt.
 fn first_try(new: &NewJob) -> Job {
     Job {
         delivery: new.delivery,

@@ -29,7 +29,7 @@ pub(crate) enum Outcome {
     PairingClosed,
     /// The sender offers a secret, but the operator's pairing window has already accepted another.
     PairingUsed,
-    /// The sender offers a secret, but this gateway has no key to seal it with.
+    /// The sender offers a secret, but this gateway has no key to encrypt the secret for storage.
     PairingNoKey,
     /// The sender offers a secret, but the source already has the maximum number of secrets.
     PairingFull,

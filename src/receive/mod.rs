@@ -76,7 +76,8 @@ use verify::{Accepted, NotAccepted, Source};
 #[derive(Debug)]
 pub(crate) struct Ingest {
     pub(crate) endpoints: Arc<Endpoints>,
-    /// `http://` and the listener's address: the URL that senders are assumed to call unless the source configures another.
+    /// The listener's base URL, `http://ADDRESS`. Senders are assumed to use this URL unless the source configures a
+    /// different one.
     pub(crate) listens_at: String,
     pub(crate) trusted_proxies: Vec<Network>,
     pub(crate) limits: body::Limits,
@@ -99,7 +100,7 @@ pub(crate) fn router(ingest: Arc<Ingest>) -> axum::Router {
     axum::Router::new().route("/in/{*address}", any(receive)).with_state(ingest)
 }
 
-/// The answer of hookgate's own listener to every other path.
+/// The fallback handler of hookgate's own listener. It responds with 404 to any path that matches no route.
 pub(crate) async fn unknown_path() -> Response {
     reply::unknown_source()
 }
@@ -118,7 +119,7 @@ async fn receive(
     if parts.method == http::Method::HEAD {
         *response.body_mut() = Body::empty();
     }
-    // Only configured names become labels: a sender can't make new ones.
+    // Use only configured source names as metric labels, so that senders can't create unlimited label values.
     let label = source.map_or_else(|| "unknown".to_owned(), |source| source.name.to_string());
     metrics::counter!(telemetry::REQUESTS, "source" => label.clone(), "outcome" => outcome).increment(1);
     metrics::histogram!(telemetry::ACK_SECONDS, "source" => label).record(started.elapsed());
@@ -128,7 +129,7 @@ async fn receive(
 /// A response, and the outcome's label for metrics and operators.
 type Answered = (Response, &'static str);
 
-/// A request whose path leads to a source.
+/// A request that is addressed to a configured source.
 struct Call<'r> {
     source: &'r Source,
     parts: &'r Parts,
@@ -138,7 +139,7 @@ struct Call<'r> {
     target: &'r str,
     /// The request target to store: as received, without the source's URL key.
     kept_target: String,
-    /// When the request's head had arrived.
+    /// The time at which the request's headers were received.
     started: Instant,
     /// The request's timestamp in the quarantine. Set only if the request was queued for the quarantine.
     kept_at: OnceLock<DateTime<Utc>>,
@@ -267,7 +268,8 @@ impl Ingest {
     ) -> Result<Accepted, NotAccepted> {
         let live = source.secrets.now();
         let judged = source.judge(request, at, &self.keys).await;
-        // The request may be signed with a secret that another gateway has just paired.
+        // Another gateway may have just received a new secret from the provider. Reload the paired secrets, and verify
+        // again if they have changed.
         if judged.as_ref().is_err_and(|why| why.is_of_secret())
             && Box::pin(self.pairing.look_again(&source.name, &live, started)).await
         {
@@ -298,7 +300,8 @@ impl Ingest {
         }
     }
 
-    /// Keeps a refused request in the quarantine, if there is room. Does not wait.
+    /// Queues a refused request for storage, so that operators can inspect it. Never waits: if the quarantine is full,
+    /// the request is not kept.
     fn keep(&self, call: &Call<'_>, body: &bytes::Bytes, why: &'static str) {
         let Call { source, parts, headers, origin, kept_target, .. } = call;
         self.quarantine.keep(source, headers, body.len(), || {
@@ -317,7 +320,8 @@ impl Ingest {
     fn refused(&self, call: &Call<'_>, response: Response, why: &'static str, read: usize) -> Answered {
         let names = call.headers.iter().map(|(name, _)| name);
         let client = Some(call.origin.client);
-        // Use the quarantine's timestamp, because `Refusals::released` looks the refusal up by it.
+        // If the request was quarantined, record the same timestamp here. `Refusals::released` uses that timestamp to
+        // find this refusal.
         let at = call.kept_at.get().copied().unwrap_or_else(|| self.clock.now());
         self.refusals.note(Some(&call.source.name), why, client, at, read as u64, names);
         (response, why)

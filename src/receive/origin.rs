@@ -17,7 +17,7 @@ pub(crate) struct Origin {
     /// Whether `client` is the sender's own address. False if a trusted proxy omitted that address, or if two headers
     /// disagree about it. `client` is then a proxy and must not be treated as the sender.
     pub(crate) is_sender: bool,
-    /// `scheme://host` as the sender called it, if a trusted proxy reports it.
+    /// The `scheme://host` of the URL that the sender requested, if a trusted proxy reports it.
     pub(crate) base: Option<String>,
 }
 
@@ -31,7 +31,7 @@ struct ReportedOrigin {
     host: Option<String>,
 }
 
-/// A hop, as recorded by the proxy that received the request from it.
+/// An entry in a forwarding header: the client's address, scheme and host as one proxy saw them.
 #[derive(Debug, Default)]
 struct Hop<'h> {
     address: Option<IpAddr>,
@@ -39,8 +39,8 @@ struct Hop<'h> {
     host: Option<&'h str>,
 }
 
-/// Reads the headers of a request from `peer`. `host` is the request's own authority, for proxies that report only the scheme and
-/// pass the host on unchanged.
+/// Determines the origin of a request that arrived from `peer`. `host` is the request's own authority. It is used if a
+/// proxy reports only the scheme and leaves the host unchanged.
 pub(crate) fn origin(peer: SocketAddr, headers: &Headers, host: Option<&str>, trusted: &[Network]) -> Origin {
     let is_trusted = |address: IpAddr| trusted.iter().any(|network| network.contains(address));
     let peer = peer.ip().to_canonical();
@@ -74,7 +74,8 @@ pub(crate) fn origin(peer: SocketAddr, headers: &Headers, host: Option<&str>, tr
     }
 }
 
-/// The hop that called our outermost proxy: the rightmost one that is not trusted, or the leftmost if all are.
+/// Finds the client of our outermost proxy. That client is the rightmost hop that is not a trusted proxy, or the
+/// leftmost hop if all are trusted.
 fn outermost_caller(hops: &[Hop<'_>], is_trusted: &impl Fn(IpAddr) -> bool) -> ReportedOrigin {
     let (mut caller, mut sender_unknown) = (None, false);
     for hop in hops.iter().rev() {
@@ -215,7 +216,7 @@ mod tests {
     fn the_client_is_the_rightmost_hop_that_is_not_ours() {
         let table = [
             ("1.1.1.1", "1.1.1.1"),
-            // Entries that the sender wrote come before our proxy's entry.
+            // The sender can forge entries such as 6.6.6.6, but only to the left of the entry that our proxy appends.
             ("6.6.6.6, 1.1.1.1", "1.1.1.1"),
             ("6.6.6.6, 1.1.1.1, 10.0.0.2", "1.1.1.1"),
             ("10.0.0.3, 10.0.0.2", "10.0.0.3"),
@@ -269,7 +270,8 @@ mod tests {
             of("10.0.0.1", &[proto, host, ("x-forwarded-for", "1.1.1.1")]),
             seen_as("1.1.1.1", "https://hooks.test")
         );
-        // Each proxy added an entry to each list, so the values that count are at the sender's position.
+        // Each proxy appended to all three headers. The scheme and host must therefore be read from the same list
+        // position as the sender's address.
         let lists = [
             ("x-forwarded-for", "6.6.6.6, 1.1.1.1, 10.0.0.2"),
             ("x-forwarded-proto", "http, https, http"),

@@ -16,7 +16,7 @@ use crate::config::own::{PROVIDER, SOURCE};
 use crate::store::incidents::Heard;
 
 impl Receiving {
-    /// The sources of this process, each with the time of its last event and the marks of its secrets.
+    /// Lists this process's sources, each with the time of its last event and the numbers that identify its secrets.
     pub(crate) fn heard(&self) -> Vec<Heard> {
         let sources = self.ingest.upgrade().map(|ingest| ingest.endpoints.all()).unwrap_or_default();
         let heard = sources.into_iter().map(|source| {

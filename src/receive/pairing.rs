@@ -25,13 +25,13 @@ use crate::telemetry::outage;
 
 /// How often the paired secrets are read again.
 const REFRESH: Duration = Duration::from_secs(2);
-/// The minimum interval between reloads of the paired secrets that failed verifications trigger. A request waits at
-/// most twice this long for such a reload.
+/// A failed verification triggers a reload of the paired secrets, but at most once per this interval. A request waits
+/// at most twice this long for the reload.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
 /// The timeout for storing an offered secret. When it expires, the provider gets an error.
 const PATIENCE: Duration = Duration::from_millis(2500);
 
-/// Keeps the live secrets of sources whose provider offers secrets.
+/// Stores and reloads the signing secrets that providers send in handshakes.
 #[derive(Debug)]
 pub(crate) struct Pairing {
     pool: PgPool,
@@ -52,7 +52,7 @@ pub(crate) enum Offer {
     Closed,
     /// The window has already accepted another secret.
     Used,
-    /// This gateway has no key to seal the secret with.
+    /// This gateway has no key to encrypt the secret for storage.
     NoKey,
     /// The source already has the maximum number of live secrets.
     Full,
@@ -63,8 +63,8 @@ impl Pairing {
         Self { pool, keys, endpoints, read_at: tokio::sync::Mutex::default(), told: Mutex::default() }
     }
 
-    /// Accepts or refuses a secret. After an error it is unknown whether the secret was stored; the provider sends the handshake
-    /// again.
+    /// Accepts or refuses a secret that a provider offers in a handshake. If this returns an error, the secret may or
+    /// may not have been stored, and the provider repeats the handshake.
     pub(super) async fn offer(&self, source: &str, offered: &Secret) -> sqlx::Result<Offer> {
         let Some(live) = self.endpoints.offering(source) else {
             return Ok(Offer::Closed);
@@ -125,8 +125,8 @@ impl Pairing {
         Ok(changed)
     }
 
-    /// Whether the source's secrets have changed since `judged_with` failed to verify a request. Reloads the secrets,
-    /// unless they were read after the request arrived at `since`.
+    /// Returns whether a refused request is worth verifying again, because the source's secrets now differ from
+    /// `judged_with`. First reloads the secrets, unless they were loaded after the request's arrival time, `since`.
     pub(super) async fn look_again(&self, source: &str, judged_with: &Arc<Live>, since: Instant) -> bool {
         let Some(live) = self.endpoints.offering(source) else {
             return false;
@@ -187,7 +187,7 @@ impl Pairing {
     }
 }
 
-/// Keeps the paired secrets current until dropped.
+/// Periodically reloads the paired secrets from the database, until the future is dropped.
 pub(crate) async fn keep(pairing: Arc<Pairing>) {
     let mut tick = tokio::time::interval(REFRESH);
     loop {

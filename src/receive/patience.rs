@@ -11,7 +11,7 @@ use crate::database;
 /// use a longer timeout, because the model test (`deliver/model`) delays ingest on purpose and may run on slow
 /// machines.
 const ANSWER: Duration = Duration::from_secs(if cfg!(test) { 60 } else { 3 });
-/// The timeout for a trivial query, which spends its time only on the network.
+/// The timeout for a connection's health check. The query is trivial, so this only has to cover network latency.
 const QUESTION: Duration = Duration::from_secs(1);
 
 /// Runs a database operation with a timeout. A timeout gives an I/O error, and the operation may or may not have taken

@@ -41,7 +41,7 @@ pub(super) struct Refused {
     pub(super) stamp: (Uuid, DateTime<Utc>),
     pub(super) reason: &'static str,
     pub(super) peer: IpAddr,
-    /// Scheme and host that the sender called, if a trusted proxy reports them.
+    /// The scheme and host of the URL that the sender requested, if a trusted proxy reports them.
     pub(super) base: Option<String>,
     pub(super) wire: Wire,
 }
@@ -60,7 +60,7 @@ pub(crate) struct Quarantine {
     room: Arc<Semaphore>,
 }
 
-/// Writes the queued requests.
+/// The background task that writes queued refused requests to the database.
 pub(crate) struct Writer {
     queue: mpsc::Receiver<Waiting>,
     pool: PgPool,
@@ -157,7 +157,7 @@ fn row(
         data_key: None,
     };
     let Some(sealed) = keys.seal_request(id, &new.target, &new.headers, &new.body)? else { return Ok(new) };
-    // As in `deliveries`, only the path stays readable: the query may hold secrets.
+    // Store only the path unencrypted, as for accepted requests. The query string may contain secrets.
     let path = new.target.split('?').next().unwrap_or_default().to_owned();
     Ok(NewRefusal {
         target: path,

@@ -1,4 +1,4 @@
-//! Rate limits: pure arithmetic with the time as an argument (the generic cell rate algorithm).
+//! Rate limiters that use the generic cell rate algorithm (GCRA). They read no clock: callers pass in the current time.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
@@ -9,7 +9,8 @@ use tokio::time::Instant;
 use crate::config::Rate;
 use crate::serve::Peer;
 
-/// Peers remembered in each of two generations. Beyond this many peers, limits are approximate.
+/// The number of peers that each of the rate limiter's two maps can hold. With more peers than this, some are
+/// forgotten, so limits become approximate.
 const PEERS: usize = 10_000;
 
 /// Allows a burst of `at_once` requests, and one more after each interval.

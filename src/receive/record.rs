@@ -22,9 +22,9 @@ use crate::telemetry;
 /// The result of recording a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Recorded {
-    /// The delivery that has the event: the new one, or the one that the request duplicates.
+    /// The id of the delivery that contains the event. For a duplicate, this is the original delivery.
     pub(crate) delivery: Uuid,
-    /// The index of the event in that delivery.
+    /// The index of the event within `delivery`.
     pub(crate) event: i32,
     pub(crate) status: Status,
     /// The subscription whose handler answers the request, if any.
@@ -41,18 +41,18 @@ pub(crate) enum NotDurable {
     TooSlow,
     /// The database returned an error.
     Failed,
-    /// The database refuses this particular delivery, and would again.
+    /// The database rejected this particular delivery, and a retry would fail too.
     Unstorable,
 }
 
-/// An arrival, and the channel for its outcome.
+/// A verified request that waits to be recorded, with the channel on which its outcome is sent.
 #[derive(Debug)]
 pub(crate) struct Pending {
-    /// Boxed: it is about a kilobyte, and moves through queues, batches and futures.
+    /// The request is boxed because the struct is about a kilobyte, and is moved through queues, batches and futures.
     pub(crate) arrival: Box<Arrival>,
     answer: oneshot::Sender<Result<Recorded, NotDurable>>,
     refused: Arc<AtomicBool>,
-    // Released when the arrival is dropped.
+    // The request's queue slot and memory reservation, which are released on drop.
     _held: Option<(OwnedSemaphorePermit, Memory)>,
 }
 
@@ -69,7 +69,8 @@ impl Pending {
         self.refused.load(Ordering::Acquire)
     }
 
-    /// Whether nobody waits for the outcome any more, because of the timeout or a disconnect. The sender will send again.
+    /// Whether the request timed out or its sender disconnected. In either case the sender got no acknowledgement and
+    /// will retry.
     pub(crate) fn is_given_up(&self) -> bool {
         self.answer.is_closed()
     }
@@ -91,7 +92,7 @@ pub(crate) struct Settings {
     pub(crate) timeout: Duration,
 }
 
-/// Queues arrivals for the writers that run T1.
+/// Queues verified requests for the tasks that write them to the database.
 #[derive(Debug, Clone)]
 pub(crate) struct Recorder {
     small: Queue,
@@ -128,7 +129,8 @@ impl Recorder {
         (Self { small, large, large_from: settings.batch_bytes, timeout: settings.timeout, writer }, tasks)
     }
 
-    /// Whether the arrival uses the queue for large ones. A timeout there does not mean that the database has a problem.
+    /// Whether this request goes to the separate queue for large requests. A timeout in that queue does not imply a
+    /// database problem.
     pub(crate) fn is_large(&self, arrival: &Arrival) -> bool {
         arrival.size() >= self.large_from
     }
@@ -175,7 +177,7 @@ async fn run(queue: Arc<Mutex<mpsc::Receiver<Pending>>>, writer: Arc<Writer>, ba
             return;
         }
         loop {
-            // Refused arrivals are dropped before a connection is acquired for them.
+            // Drop requests that have already timed out, so that no connection is acquired just for them.
             taken.retain(|pending| !pending.is_refused());
             if taken.is_empty() {
                 break;
@@ -187,7 +189,8 @@ async fn run(queue: Arc<Mutex<mpsc::Receiver<Pending>>>, writer: Arc<Writer>, ba
     }
 }
 
-/// How many arrivals from the front fit in a batch. At least one, so a large body is written alone.
+/// Returns how many requests from the front of `pending` fit in a batch of `limit` bytes. The result is at least 1, so
+/// an oversized request gets a batch of its own.
 fn fitting(pending: &[Pending], limit: usize) -> usize {
     let mut bytes = 0;
     let fitting = pending.iter().take_while(|pending| {

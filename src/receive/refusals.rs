@@ -1,4 +1,4 @@
-//! The refused requests and the reasons, for operators only. The sender of a refused request is not told the reason.
+//! Tracks refused requests and the reasons for refusing them. Only operators see the reasons; senders do not.
 //!
 //! This process keeps the last 500 refusals in memory, and a count for each source and reason. Payloads and header
 //! values are never kept. Header names are kept, but limited in length and number, because senders control them.
@@ -30,11 +30,11 @@ pub(crate) struct Refusal {
     peer: Option<IpAddr>,
     size: u64,
     headers: Vec<String>,
-    /// Whether an operator released the request through this process.
+    /// Whether an operator has since released the request from the quarantine, using this gateway process.
     released: bool,
 }
 
-/// The refusals of this process.
+/// The in-memory history and counts of the requests that this process refused.
 #[derive(Debug, Default)]
 pub struct Refusals {
     inner: Mutex<Inner>,
@@ -56,10 +56,10 @@ pub(crate) struct Count {
 }
 
 impl Refusals {
-    /// Keeps a refusal and counts it. Waits for no I/O, only for the lock.
+    /// Records a refused request in memory and counts it. Does no I/O.
     ///
-    /// `source` is the *configured* source, or `None` if the path names none: senders must not be able to create counts and
-    /// labels. `size` is the number of body bytes read. `headers` are names only.
+    /// `source` must be the name of a configured source, or `None`. Otherwise senders could create unlimited counters
+    /// and metric labels. `size` is the number of body bytes read, and `headers` lists header names without values.
     pub fn note<'a>(
         &self,
         source: Option<&str>,
@@ -75,7 +75,7 @@ impl Refusals {
         let source = source.map(str::to_owned);
         let refusal = Refusal { at: Stamp(at), source: source.clone(), reason, peer, size, headers, released: false };
 
-        // After a panic in another thread the counts are still correct.
+        // Ignore lock poisoning: the counts are still valid after a panic in another thread.
         let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
         *inner.counts.entry((source, reason)).or_default() += 1;
         if inner.recent.len() == KEPT {

@@ -31,8 +31,8 @@ const TURN: Duration = Duration::from_secs(5);
 #[derive(Debug, Clone, Default)]
 pub struct Receiving {
     pub(super) ingest: Weak<Ingest>,
-    /// Held while a request is explained. Explaining hashes the body hundreds of times, so only one request is
-    /// explained at a time.
+    /// Ensures that only one refused request is diagnosed at a time, because a diagnosis hashes the body hundreds of
+    /// times.
     explaining: Arc<Mutex<()>>,
 }
 
@@ -66,7 +66,7 @@ impl Receiving {
     }
 
     /// Verifies a refused request against the current secrets and its original arrival time, and records it if it
-    /// passes. The delivery reuses the refusal's id, so T1 detects a second release of the same request.
+    /// passes. The new delivery reuses the refusal's id, so releasing a request twice records it only once.
     pub(crate) async fn release(&self, refusal: Refusal) -> Result<Released, NotDurable> {
         let ingest = self.ingest.upgrade().ok_or(NotDurable::Failed)?;
         let (source, received_at) = (refusal.source.clone(), refusal.received_at);
@@ -108,9 +108,9 @@ impl Receiving {
 /// Releases refused requests in the order of `ids`. Stops early when [`TURN`] has elapsed or recording fails, and
 /// returns the results so far.
 ///
-/// The audit entry is committed first, so that no release goes unaudited. T1 then records each request. A final
-/// transaction deletes the released requests from the quarantine and updates the refusal reasons of the rest. If that
-/// transaction fails, the same requests can safely be released again.
+/// The audit entry is committed first, so that no release goes unaudited. Each request is then recorded like a new
+/// webhook. A final transaction deletes the released requests from the quarantine and updates the refusal reasons of
+/// the rest. If that transaction fails, the same requests can safely be released again.
 pub(crate) async fn release(
     receiving: &Receiving,
     pool: &PgPool,
@@ -149,7 +149,7 @@ pub(crate) async fn release(
     Ok(results)
 }
 
-/// The URL that the sender called, as far as it is known.
+/// Reconstructs the URL that the sender requested, as closely as possible.
 fn url(ingest: &Ingest, source: &Source, refusal: &Refusal) -> String {
     let base = source.public_url.as_ref().or(refusal.base.as_ref()).unwrap_or(&ingest.listens_at);
     let key = source.url_key.as_ref().map(|key| key.expose());

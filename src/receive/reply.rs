@@ -40,11 +40,12 @@ impl Status {
     }
 }
 
-/// A source's response: to recorded deliveries, or to refused requests.
+/// The status and body with which a source acknowledges or refuses a request.
 #[derive(Debug, Clone)]
 pub(crate) struct Acknowledgement {
     status: StatusCode,
-    /// Content type and body; `None` for our own body, which has the delivery's id.
+    /// The response's content type and body. `None` selects hookgate's default body, which contains the id of a
+    /// recorded delivery.
     body: Option<(Option<HeaderValue>, Bytes)>,
 }
 
@@ -77,7 +78,7 @@ pub(crate) fn recorded(recorded: &Recorded, acknowledgement: &Acknowledgement) -
         if matches!(acknowledgement.status, StatusCode::NO_CONTENT | StatusCode::RESET_CONTENT) {
             return (None, Bytes::new());
         }
-        // Ids and statuses have no characters that JSON would escape.
+        // Formatting the JSON by hand is safe, because ids and statuses contain no characters that need escaping.
         let body = format!(r#"{{"id":"{id}","status":"{}"}}"#, recorded.status.as_str());
         (Some(HeaderValue::from_static("application/json")), body.into())
     });
@@ -141,7 +142,8 @@ pub(crate) fn method_not_allowed(allow: &HeaderValue) -> Response {
     response
 }
 
-/// The body's compression is not supported. Sent before the body is read, with the supported codings (RFC 7694).
+/// Builds the 415 response for an unsupported `Content-Encoding`. It lists the supported encodings (RFC 7694), and is
+/// sent before the body is read.
 pub(crate) fn unknown_coding() -> Response {
     let mut response = plain(StatusCode::UNSUPPORTED_MEDIA_TYPE, "unsupported content encoding");
     response.headers_mut().insert(header::ACCEPT_ENCODING, HeaderValue::from_static(Coding::ACCEPTED));
@@ -180,12 +182,13 @@ pub(crate) fn in_a_circle() -> Response {
     response
 }
 
-/// The request is not durable, so the provider has to send it again.
+/// Builds the 503 response for a request that could not be stored durably, so that the provider retries.
 pub(crate) fn not_durable(_: NotDurable) -> Response {
     retry_later()
 }
 
-/// The gateway could not verify or store the request, so the provider has to send it again.
+/// Builds a 503 response that asks the provider to retry. Used when the gateway is temporarily unable to verify or
+/// store a request.
 pub(crate) fn retry_later() -> Response {
     let mut response = plain(StatusCode::SERVICE_UNAVAILABLE, "try again later");
     response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static("5"));

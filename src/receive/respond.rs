@@ -19,14 +19,15 @@ use crate::sealing::DataKeys;
 use crate::store::answers as store;
 use crate::telemetry;
 
-/// The time reserved for the response to reach the provider is `MARGIN` or 1/`PART` of the provider's deadline,
-/// whichever is longer.
+/// The gateway responds before the provider's timeout, to allow for network latency. The safety margin is `MARGIN` or
+/// the timeout divided by `PART`, whichever is longer.
 const MARGIN: Duration = Duration::from_millis(500);
 const PART: u32 = 6;
 
-/// Pause between two queries while any request waits.
+/// The interval at which the database is polled for handlers' responses while requests are waiting.
 const LOOK: Duration = Duration::from_millis(50);
-/// The shorter pause that applies when a new request starts waiting, because its answer may already exist.
+/// The shorter polling delay that is used when a new request starts waiting, because its response may already be
+/// stored.
 const LOOK_SOON: Duration = Duration::from_millis(10);
 
 /// Waits for the handler's answer to this event. Returns `None` if no handler answers in time. The body was freed after
@@ -43,12 +44,14 @@ pub(super) async fn await_answer(answers: &Answers, call: &Call<'_>, recorded: &
     }
 }
 
-/// How long a handler's answer may take, from the arrival of the request's head, if the provider waits for `deadline`.
+/// Returns how long to wait for a handler's response, given the provider's timeout `deadline`. The time counts from
+/// when the request's headers arrived.
 pub(super) fn within(deadline: Duration) -> Duration {
     deadline.saturating_sub(MARGIN.max(deadline / PART))
 }
 
-/// Queries for answers that other processes recorded, while any request here waits.
+/// Polls the database for responses from handlers that ran in other processes. Polls only while a request in this
+/// process is waiting.
 pub(crate) async fn look_out(answers: Arc<Answers>, keys: Arc<DataKeys>, pool: PgPool) {
     loop {
         answers.one_more().await;
@@ -59,7 +62,8 @@ pub(crate) async fn look_out(answers: Arc<Answers>, keys: Arc<DataKeys>, pool: P
             }
             match query_answers(&pool, &keys, &wanted).await {
                 Ok(found) => found.into_iter().for_each(|(key, told)| answers.tell(key, told.map(Arc::new))),
-                // Waiting requests have a deadline, after which they get the usual response.
+                // A failed poll is only logged. At worst, the waiting requests time out and get the source's default
+                // response.
                 Err(error) => tracing::debug!(%error, "answers.look_failed"),
             }
             tokio::select! {

@@ -1,4 +1,5 @@
-//! The live secrets of a source: configured ones, and those that were paired in a handshake.
+//! The secrets that a source currently accepts: those in the configuration, and those that the provider sent in a
+//! handshake.
 
 use std::sync::{Arc, PoisonError, RwLock};
 
@@ -18,9 +19,9 @@ pub(crate) struct LiveSecrets {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Live {
     secrets: Vec<Secret>,
-    /// The number that deliveries store for each secret.
+    /// Each secret's number, which is stored with a delivery to show which secret verified it.
     numbers: Vec<i16>,
-    /// The mark under which the last use of each secret is stored.
+    /// Each secret's id in the table of last-use times.
     marks: Vec<i32>,
 }
 
@@ -70,12 +71,13 @@ impl Live {
         self.numbers.get(place).copied().unwrap_or(i16::MAX)
     }
 
-    /// The mark of the secret at this index. `None` for requests that are verified without a secret.
+    /// Returns the id under which the last use of the secret at index `place` is stored. Returns `None` if the request
+    /// was verified without a secret.
     pub(super) fn mark(&self, place: usize) -> Option<i32> {
         self.marks.get(place).copied()
     }
 
-    /// The marks of all secrets.
+    /// Returns the ids under which the secrets' last-use times are stored.
     pub(super) fn marks(&self) -> &[i32] {
         &self.marks
     }

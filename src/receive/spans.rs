@@ -41,7 +41,7 @@ impl Spans {
         Self(tracer.and_then(|tracer| Open::new(tracer, arrival, request.map(|head| head.elapsed())).map(Box::new)))
     }
 
-    /// Ends the span of the recording.
+    /// Ends the span that covers storing the delivery, and sets the span's outcome.
     pub(crate) fn recorded(&mut self, result: &Result<Recorded, NotDurable>) {
         let Some(open) = &mut self.0 else { return };
         match result {

@@ -2,16 +2,17 @@
 
 use crate::sqlstate::Refusal;
 
-/// The kind of an error, which decides the next step.
+/// The category of a database error, which determines how a failed write is handled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Trouble {
-    /// A row can't be stored: find it, and store the others.
+    /// The database rejected a row. The writer isolates that row and stores the rest of the batch.
     BadData,
     /// The partition for this day is missing: create it.
     NoPartition,
     /// A lock timeout, a deadlock or a serialization failure: try again.
     Contention,
-    /// The connection, the server or its resources failed: try again with the same ids.
+    /// The connection failed, or the server is down or out of resources. The write is retried with the same delivery
+    /// ids.
     Unreachable,
 }
 

@@ -31,10 +31,10 @@ pub(crate) fn mark(secret: &Secret) -> i32 {
     i32::from_be_bytes([1, hash[0], hash[1], hash[2]])
 }
 
-/// The time of each secret's last use, keyed by source and mark.
+/// The time of each secret's last use, keyed by the source's name and the secret's id (see `mark`).
 type Noted = HashMap<(Arc<str>, i32), DateTime<Utc>>;
 
-/// The uses that are not stored yet.
+/// Buffers the secrets' last-use times until they are written to the database.
 #[derive(Debug, Default)]
 pub(crate) struct Uses {
     noted: Mutex<Noted>,
@@ -52,7 +52,7 @@ impl Uses {
         *last = at.max(*last);
     }
 
-    /// Stores the uses since the last call. After an error, the next call tries again.
+    /// Writes the buffered last-use times to the database. If the write fails, the next call retries them.
     pub(crate) async fn store(&self, pool: &PgPool) -> sqlx::Result<()> {
         let taken = std::mem::take(&mut *self.noted());
         if taken.is_empty() {

@@ -39,15 +39,15 @@ pub(crate) struct Source {
     pub(crate) methods: Vec<&'static str>,
     pub(crate) allow: HeaderValue,
     pub(crate) acknowledgement: Acknowledgement,
-    /// How long an answering handler may take, from the arrival of the request's head.
+    /// How long a request waits for a handler's response, counted from when the request's headers arrived.
     pub(crate) respond_within: Duration,
     pub(crate) refusal: Acknowledgement,
-    /// The action if signed content was received before under another id.
+    /// How to treat a possible replay attack: a request whose signed content was already received under another id.
     pub(crate) guard: Guard,
     pub(crate) handshakes: Paced,
     /// The rate limit for authentic requests. Forged ones don't count, so they can't use up the provider's share.
     pub(crate) deliveries: Option<Paced>,
-    /// The rate limit for each sender, which counts all its requests.
+    /// The rate limit per client address. It counts all requests, including those that fail verification.
     pub(crate) peers: Option<PacedPeers>,
     /// Limits the rate at which this process quarantines the source's refused requests. `None` if the source does not
     /// use the quarantine.
@@ -58,7 +58,8 @@ pub(crate) struct Source {
     pub(super) url_key: Option<config::Secret>,
     allow_from: Vec<Network>,
     opening: Opening,
-    /// The names of the secrets. In a source for commands, each name is the tenant of the caller who uses that secret.
+    /// The names of the source's secrets. With `provider = "api"`, each secret is a caller's token, and its name
+    /// identifies that caller.
     callers: Vec<String>,
 }
 
@@ -69,7 +70,8 @@ pub(crate) enum Accepted {
         verified: Verified,
         /// The stored number of the secret that verified the request.
         secret: i16,
-        /// Identifies the secret when its last use is noted (`uses.rs`). `None` if there is no such secret.
+        /// The id under which the secret's last use is stored (see `uses.rs`). `None` if the request was verified
+        /// without a secret.
         mark: Option<i32>,
     },
     Handshake(Reply),
@@ -82,9 +84,9 @@ pub(crate) enum NotAccepted {
     Refused(Reject),
     /// The request is authentic and uses an HTTP method reserved for handshakes, but is not a handshake.
     NoEvent,
-    /// Not verified: a public key is unavailable now.
+    /// The request could not be verified, because the provider's public key is temporarily unavailable.
     KeyUnavailable,
-    /// Not verified: too many large bodies are waiting to be decompressed.
+    /// The request could not be verified, because too many large bodies are waiting to be decompressed.
     NotOpened,
 }
 
@@ -134,7 +136,8 @@ impl Source {
         let mut provider = source.provider;
         if provider.takes_commands() {
             methods.extend(["GET", "HEAD"]);
-            // Skip the generic id check. Commands validate their idempotency key separately, with a specific error.
+            // Don't require an event id during verification. A command's idempotency key is validated later, which
+            // gives the caller a more specific error.
             provider.delivery_id = &[];
         }
         let subpaths = source.subpaths || provider.takes_commands();
@@ -171,7 +174,7 @@ impl Source {
         }
     }
 
-    /// The tenant whose token has this number.
+    /// Returns the name of the caller that authenticated with the secret at index `secret`.
     pub(crate) fn caller(&self, secret: i16) -> &str {
         usize::try_from(secret).ok().and_then(|place| self.callers.get(place)).map_or("", String::as_str)
     }
@@ -187,7 +190,7 @@ impl Source {
         self.allow_from.is_empty() || (*is_sender && self.allow_from.iter().any(|network| network.contains(*client)))
     }
 
-    /// Verifies the request with the live secrets, and fetches the public keys that this needs.
+    /// Verifies the request against the source's current secrets, fetching the provider's public keys if needed.
     pub(crate) async fn judge(
         &self,
         request: &Request<'_>,
@@ -227,8 +230,8 @@ fn may_be_outdated(reject: Reject) -> bool {
     matches!(reject, Reject::KeyUnknown | Reject::KeyUnusable | Reject::KeyExpired)
 }
 
-/// Fetches newer versions of the keys that a request was checked with. Returns whether there were any, or an error if
-/// that can't be determined now.
+/// Refetches the public keys that failed to verify a request. Returns whether newer keys were obtained, or an error if
+/// the keys can't be refetched now.
 async fn renew(
     store: &Arc<KeyStore>,
     asked: &mut [(KeyRequest, Arc<[u8]>)],

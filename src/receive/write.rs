@@ -1,4 +1,5 @@
-//! Runs **T1** for a batch from `record.rs`: plans the jobs, writes the rows, and handles database errors.
+//! Records a batch of requests from `record.rs` in one transaction (**T1**): decides which jobs to create, writes the
+//! rows, and handles database errors.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, PoisonError, RwLock};
@@ -75,8 +76,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Opens every pooled connection and prepares T1's statement on it, so that the first requests after startup are
-    /// not delayed.
+    /// Opens every pooled connection and prepares the insert statement on each, so that the first requests after
+    /// startup are not delayed.
     pub(crate) async fn warm(&self) {
         // Run concurrently. Sequential calls would get the same connection from the pool every time.
         let connections = 0..self.pool.options().get_max_connections();
@@ -140,7 +141,8 @@ impl Writer {
         all.for_each(|pending| pending.answer(Err(NotDurable::Failed)));
     }
 
-    /// Runs T1. If the registry has changed meanwhile, reloads the plan and runs T1 again.
+    /// Writes one batch of requests. If the cached registry turns out to be outdated, reloads it and writes the batch
+    /// again.
     async fn once(&self, pending: &mut Vec<Pending>, tries: Tries) -> sqlx::Result<Written> {
         loop {
             let mut conn = if tries.again { self.serving().await? } else { acquire(&self.pool).await? };
@@ -189,8 +191,8 @@ impl Writer {
         acquire(&self.pool).await
     }
 
-    /// Answers new arrivals at once. Possible duplicates are looked up in the background while the next batch is
-    /// written.
+    /// Responds at once to the requests that were recorded as new. Possible duplicates are checked in the background
+    /// while the next batch is written.
     fn answer(self: &Arc<Self>, batch: Vec<Pending>, written: &Written) {
         let plan = self.plan();
         let new = New::of(written);
@@ -244,7 +246,8 @@ fn count_filtered(arrival: &Arrival, source: &PlannedSource, plan: &Plan, writte
     }
 }
 
-/// Counts events whose signed content was received before under another id, and logs how to run those that are parked.
+/// Counts possible replay attacks: events whose signed content was already received under another id. If such an event
+/// was withheld from handlers, logs how an operator can run it.
 fn note_repeats(batch: &[Pending], repeats: &[Repeat]) {
     if repeats.is_empty() {
         return;
@@ -275,7 +278,7 @@ fn note_repeats(batch: &[Pending], repeats: &[Repeat]) {
     }
 }
 
-/// The rows that T1 wrote, by delivery.
+/// A summary of what one write transaction stored, grouped by delivery.
 struct New {
     /// Deliveries that were stored, including those without events.
     deliveries: HashSet<Uuid>,
@@ -307,7 +310,7 @@ impl New {
     }
 }
 
-/// The remedies already tried for a batch.
+/// The recovery steps that were already tried after a batch failed to be written.
 #[derive(Debug, Clone, Copy, Default)]
 struct Tries {
     again: bool,

@@ -12,7 +12,7 @@ use crate::store::storable;
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct ArrivedEvent {
     pub(super) key: [u8; 16],
-    /// The receipt's key before schema 0012, if it differs from the current key.
+    /// The deduplication key as it was computed before migration 0012, if it differs from the current key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) former_key: Option<[u8; 16]>,
     pub(super) fingerprint: [u8; 16],
@@ -23,7 +23,7 @@ pub(super) struct ArrivedEvent {
     pub(super) readable_id: Option<String>,
     pub(super) readable_type: Option<String>,
     pub(super) readable_key: Option<String>,
-    /// The action if the event's content was received before under another id.
+    /// How to treat this event if its signed content was already received under another id.
     #[serde(default)]
     pub(super) guard: Guard,
     /// Whether the unsigned event type contradicts the signed body.
@@ -39,8 +39,8 @@ impl ArrivedEvent {
         let readable = |text: &Option<String>| text.as_deref().map(|text| storable(text, READABLE));
         let index = i32::try_from(event.index).unwrap_or(i32::MAX);
         Self {
-            // If the provider sends no event id, the receipt's key is derived from the delivery id. Duplicates are then
-            // not detected, but a retried T1 still finds the receipt that it wrote.
+            // If the provider sends no event id, derive the deduplication key from the delivery id. Resent events then
+            // go undetected, but a retried write transaction still recognises its own earlier commit.
             key: match (&event.dedup_key, id_names) {
                 (Some(key), IdNames::Event(_)) => receipt_key(key),
                 (Some(key), IdNames::Object) => object_key(key, &event.fingerprint),

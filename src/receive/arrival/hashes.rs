@@ -4,13 +4,14 @@ use sha2::{Digest, Sha256};
 
 use crate::store::{LaneKey, storable};
 
-/// The longest readable copy of an id, type or key, in bytes. Lookups use the hashes, which cover the full values.
+/// The maximum stored length of an event's id, type or ordering key, in bytes. Lookups use hashes, which cover the full
+/// values.
 pub(super) const READABLE: usize = 512;
 
 /// The readable name of the lane for events without an ordering key.
 pub(crate) const NO_KEY: &str = "(no key)";
 
-/// A receipt's key: the hash of the dedup key.
+/// Hashes an event's deduplication key into the fixed-size key under which its receipt is stored.
 pub(crate) fn receipt_key(dedup_key: &str) -> [u8; 16] {
     short_hash(&[b"id", dedup_key.as_bytes()])
 }

@@ -20,7 +20,8 @@ use crate::sealing::{DataKeys, KeyId, Sealed};
 const VERSION: u8 = 1;
 const SEALED: u8 = 2;
 
-/// The arrival's metadata in a log entry. Omits values that `Entry` has, or that the `Plan` provides later.
+/// A request's metadata as stored in the intake log. It omits the values that `Entry` already holds, and those that are
+/// later looked up in the registry.
 #[derive(Serialize, Deserialize)]
 struct Facts<'a> {
     id: Uuid,
@@ -33,7 +34,7 @@ struct Facts<'a> {
 }
 
 impl Arrival {
-    /// The arrival as an entry for the intake log.
+    /// Serializes this request as an entry for the intake log.
     pub(crate) fn to_entry(&self, keys: &DataKeys) -> Entry {
         let facts = Facts {
             id: self.id,
@@ -44,7 +45,7 @@ impl Arrival {
             content_type: self.content_type.as_deref().map(Cow::from),
             events: self.events.as_slice().into(),
         };
-        // The facts are numbers and text, so serializing them can't fail.
+        // `Facts` contains only numbers and text, so serializing it can't fail.
         let facts = serde_json::to_vec(&facts).unwrap_or_default();
         let mut bytes = BytesMut::with_capacity(9 + facts.len() + self.headers.len() + self.body.len());
         bytes.put_u8(VERSION);
@@ -60,9 +61,9 @@ impl Arrival {
         Entry { source: self.source.clone(), received_at: self.received_at, bytes }
     }
 
-    /// Rebuilds an arrival from the intake log. The log contains only verified requests, so a `Kept` counts as proof of
-    /// verification. `provider` is the source's provider, if the source is still configured. The error says why the
-    /// entry can't be read.
+    /// Rebuilds a request from an entry of the intake log, or explains why the entry can't be read. The request is not
+    /// verified again, because only verified requests are written to the log. `provider` is the source's provider, if
+    /// the source is still configured.
     pub(crate) fn from_log(kept: &Kept, provider: Option<Provider>, keys: &DataKeys) -> Result<Self, String> {
         let Entry { source, received_at, bytes } = kept.entry();
         let mut rest = opened(bytes, &name(source), keys)?;
@@ -98,7 +99,8 @@ impl Arrival {
     }
 }
 
-/// The name that a sealed entry is bound to, so that it can't be opened as anything else.
+/// Returns the label that is authenticated with an encrypted log entry. The label prevents the ciphertext from being
+/// decrypted in any other context.
 fn name(source: &str) -> String {
     format!("{source}/intake")
 }

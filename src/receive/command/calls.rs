@@ -14,11 +14,11 @@ use crate::receive::patience::{answered, give_back};
 use crate::store::calls::{self, Called};
 use crate::telemetry::outage;
 
-/// The maximum number of calls that wait for a commit. Further calls are not stored.
+/// The capacity of the queue of call records that wait to be stored. If the queue is full, new records are dropped.
 const QUEUE: usize = 1024;
 /// The maximum number of calls in one commit.
 const TOGETHER: usize = 250;
-/// How long a request waits until its call is stored.
+/// The longest time for which a response is delayed while the record of its request is stored.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 /// Passes calls to the task that stores them.

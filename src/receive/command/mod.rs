@@ -48,7 +48,7 @@ use state::{CommandStatus, Found};
 const WAITERS: usize = 32;
 /// The maximum number of connections used to query the state of commands. The rest of the pool is left for recording.
 const LOOKS: usize = 1;
-/// How long a request waits for one of the `LOOKS` connections.
+/// How long a request waits for a database connection on which to query a command's state.
 const TURN: Duration = Duration::from_secs(2);
 /// The longest name of a task or a step, in bytes.
 const LONGEST_NAME: usize = 255;
@@ -60,7 +60,7 @@ pub(crate) struct Command {
     pub(crate) fingerprint: [u8; 16],
 }
 
-/// The state that all sources for commands share.
+/// The state that is shared by all sources with `provider = "api"`.
 #[derive(Debug)]
 pub(crate) struct Commands {
     writer: Arc<Writer>,
@@ -76,7 +76,8 @@ impl Commands {
         Self { writer, calls, looks: Semaphore::new(LOOKS), waiters: Semaphore::new(WAITERS) }
     }
 
-    /// Reads the state of a command. Polls for up to `wait`, until every handler has finished or needs a person.
+    /// Reads the state of a command. Polls for up to `wait`, until every handler has either finished or is waiting for
+    /// an operator.
     async fn poll_state(&self, source: &str, pointer: &Pointer, wait: Duration) -> Result<Found, Problem> {
         let mut patience = contract::Patience::new(wait, &self.waiters);
         loop {
@@ -182,7 +183,8 @@ pub(super) async fn post(ingest: &Ingest, call: &Call<'_>, body: Bytes, memory: 
     let mut response = accepted(&recorded);
     let wait = contract::preferred_wait(&call.parts.headers).min(call.source.respond_within);
     if !wait.is_zero()
-        // The command is recorded. If its state can't be read now, the caller asks for it later.
+        // Ignore a failure to read the command's state. The command is already recorded, and the caller can query its
+        // state later.
         && let Ok(Found::Known(standing)) = commands.poll_state(&call.source.name, &pointer, wait).await
         && standing.is_settled()
     {

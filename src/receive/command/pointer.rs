@@ -15,7 +15,7 @@ const LONGEST: usize = 200;
 /// The identity of a command within its source.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Pointer {
-    /// The caller.
+    /// The name of the caller that sent the command.
     pub(crate) tenant: String,
     /// The path after the source's name. Empty if there is none.
     pub(crate) operation: String,
@@ -46,7 +46,7 @@ pub(super) fn behind<'t>(target: &'t str, source: &str) -> &'t str {
     behind.strip_prefix('/').and_then(|rest| rest.strip_prefix(KEY_REMOVED)).unwrap_or(behind)
 }
 
-/// The operation that a request is posted to.
+/// Validates the part of a POST request's path that follows the source's name, and returns it as the operation's name.
 pub(super) fn operation(behind: &str) -> Result<&str, Problem> {
     let Some(operation) = behind.strip_prefix('/') else { return Ok("") };
     let is_segment = |segment: &str| !segment.is_empty() && segment.bytes().all(is_plain);
@@ -59,7 +59,7 @@ pub(super) fn operation(behind: &str) -> Result<&str, Problem> {
     Ok(operation)
 }
 
-/// The operation and the key that a request asks for.
+/// Parses the operation and the idempotency key from the path of a status request.
 pub(super) fn asked(behind: &str) -> Result<(&str, String), Problem> {
     let Some((before, segment)) = behind.rsplit_once('/').filter(|(_, segment)| !segment.is_empty()) else {
         return Err(Problem::OperationInvalid("the path must end in the key: /in/SOURCE/OPERATION/KEY"));

@@ -15,9 +15,9 @@ use crate::store::search::Stamp;
 /// The result of looking up a command.
 #[derive(Debug)]
 pub(super) enum Found {
-    /// No such command was received, or its receipt is deleted.
+    /// The command was never received, or its deduplication record has expired.
     Unknown,
-    /// The command has ended and its delivery was deleted. Only its receipt is left.
+    /// The command has finished and its stored request was deleted. Only its deduplication record remains.
     Gone,
     Known(CommandStatus),
 }
@@ -31,15 +31,15 @@ pub(super) struct CommandStatus {
 }
 
 impl CommandStatus {
-    /// The command's overall state: the first state in the list below that any handler is in. A command without a
-    /// handler needs a person's attention.
+    /// Returns the command's overall state: the first entry of `states` that applies to any of its handlers. A command
+    /// without a handler is reported as `held`, because it needs an operator's attention.
     pub(super) fn state(&self) -> &'static str {
         let states = ["pending", "held", "uncertain", "failed", "completed"];
         let is_in = |state: &&str| self.works.iter().any(|work| work.state == *state);
         states.into_iter().find(is_in).unwrap_or("held")
     }
 
-    /// Whether every handler has finished or needs a person.
+    /// Whether every handler has either finished or is waiting for an operator.
     pub(super) fn is_settled(&self) -> bool {
         self.state() != "pending"
     }
@@ -49,7 +49,7 @@ impl CommandStatus {
         let results = self.works.iter().map(Shown::of).collect();
         let state = self.state();
         let command = Command { id: self.delivery, operation, key, state, received_at: self.received_at, results };
-        // Text and numbers can always be written as JSON.
+        // Serialization can't fail, because the value contains only text and numbers.
         serde_json::to_string(&command).unwrap_or_default()
     }
 }

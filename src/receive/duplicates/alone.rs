@@ -1,7 +1,8 @@
-//! Settles arrivals that have a conflict or an expired receipt, each in a transaction of its own.
+//! Handles requests that reuse an event id with a different body, or whose receipt has expired. Each request gets its
+//! own transaction.
 //!
-//! Within one arrival, locks are taken in the order dead → lanes → conflicts → jobs. Two arrivals in one transaction would break
-//! that order and could deadlock.
+//! A request locks rows in the tables `dead`, `lanes`, `conflicts` and `jobs`, in that order. Two requests in one
+//! transaction would break that order and could deadlock.
 
 use std::sync::Arc;
 
@@ -22,10 +23,11 @@ use crate::store::record::{NewJob, NewReceipt};
 use crate::store::{copies, dead, deliveries, lanes, receipts, replays, waiting};
 use crate::telemetry::{self, outage};
 
-/// If one key has had more different bodies than this, the key is probably not a delivery id, and the warnings become rarer.
+/// Conflict warnings are logged less often once a deduplication key has arrived with more than this many different
+/// bodies. Such a key probably does not identify a single delivery.
 const BODIES_ALARMING: i64 = 3;
 
-/// Looks the arrival's events up and answers it.
+/// Compares one request's events with the stored receipts, and responds to the sender.
 pub(super) async fn settle(writer: &Arc<Writer>, mut pending: Pending) {
     let plan = writer.plan();
     pending.arrival.apply_conditions(&plan);
@@ -33,7 +35,7 @@ pub(super) async fn settle(writer: &Arc<Writer>, mut pending: Pending) {
         return pending.answer(Err(NotDurable::Unstorable));
     };
     let parts = Parts { writer, plan: &plan, source, arrival: &pending.arrival };
-    // A failed transaction left nothing behind, so any error is retried once.
+    // Retry once after any error. This is safe, because a failed transaction is rolled back.
     let mut outcome = look_up(acquire(&writer.pool).await, &parts).await;
     if outcome.is_err() {
         outcome = look_up(writer.serving().await, &parts).await;
@@ -59,7 +61,7 @@ struct Parts<'a> {
     arrival: &'a Arrival,
 }
 
-/// The outcome for an arrival that is not entirely new.
+/// The outcome for a request in which at least one event was received before.
 enum Settled {
     Recorded(Recorded, Work),
     /// A receipt had expired and is deleted now, so the arrival has to be recorded as new.
@@ -80,7 +82,8 @@ async fn look_up(conn: sqlx::Result<PoolConnection<Postgres>>, parts: &Parts<'_>
 /// Records the duplicate or conflict, and requeues the affected dead jobs, in one transaction.
 async fn transact(conn: &mut PgConnection, parts: &Parts<'_>) -> sqlx::Result<Settled> {
     let mut wanted: Vec<NewReceipt> = parts.arrival.receipts(parts.source).collect();
-    // All transactions note conflicts in the order of their keys, so that two with the same keys can't deadlock.
+    // Sort by key, so that two transactions that record the same conflicts lock rows in the same order and can't
+    // deadlock.
     wanted.sort_by_key(|event| event.key);
     let mut tx = begin_on(&parts.writer.pool, conn).await?;
     let existing = receipts::find(&mut tx, wanted.iter()).await?;
@@ -98,7 +101,8 @@ async fn transact(conn: &mut PgConnection, parts: &Parts<'_>) -> sqlx::Result<Se
     lanes::lock(&mut tx, &copied, &released.iter().collect::<Vec<_>>()).await?;
 
     let mut found = known.own(parts.arrival);
-    // Released jobs are ready to run, unless the same conflicting body was received before.
+    // Wake the workers if the conflicting events get jobs. If the same conflicting body was received before, there may
+    // be nothing new to run.
     let mut work = Work(!released.is_empty());
     for (event, receipt) in known.conflicts {
         found = found.max(Some(conflict(&mut tx, event, receipt, parts).await?));

@@ -1,4 +1,4 @@
-//! Compares an arrival's events with the receipts that exist. This module does no I/O.
+//! Compares a request's events with the stored deduplication records (receipts). This module does no I/O.
 
 use chrono::TimeDelta;
 use uuid::Uuid;
@@ -16,7 +16,8 @@ use crate::store::record::NewReceipt;
 /// A delivery's id, and the index of one of its events.
 pub(super) type EventId = (Uuid, i32);
 
-/// The result for one event. Variants are in ascending priority: a request with several events reports the highest.
+/// The deduplication result for one event. The variants are in ascending order of priority, and a request with several
+/// events reports the highest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Found {
     Copy(EventId),
@@ -26,12 +27,13 @@ pub(super) enum Found {
 }
 
 impl Found {
-    /// The result for a duplicate, given its effect `act` on the event's jobs.
+    /// Returns the result for a duplicate event. `act` says what the duplicate did to the original event's jobs.
     pub(super) fn copy(event: EventId, act: Act) -> Self {
         if act == Act::Requeued { Self::Requeued(event) } else { Self::Copy(event) }
     }
 
-    /// The outcome to report. `found` is `None` for an empty batch that an earlier try stored, which counts as new.
+    /// Builds the outcome that is reported to the sender. `found` is `None` if the request has no events and an earlier
+    /// write attempt already stored it. Such a request is reported as new.
     pub(super) fn recorded(found: Option<Self>, arrival: &Arrival, source: &PlannedSource, plan: &Plan) -> Recorded {
         let ((delivery, event), status) = match found.unwrap_or(Self::New((arrival.id, 0))) {
             Self::New(id) => (id, arrival.status(source, plan)),
@@ -49,7 +51,8 @@ pub(super) struct Known<'a> {
     /// Whether this arrival wrote any of the receipts itself. That happens if an earlier commit's confirmation was
     /// lost, or if a batch mixes new and known events.
     pub(super) own: bool,
-    /// The receipts of the duplicated events, each once. Sorted by delivery and event, which is the jobs' lock order.
+    /// The receipts of the events that this request duplicates, without repetitions. They are sorted by delivery and
+    /// event, because jobs must be locked in that order.
     pub(super) copies: Vec<&'a Receipt>,
     pub(super) conflicts: Vec<(&'a NewReceipt, &'a Receipt)>,
     /// A receipt that has expired.

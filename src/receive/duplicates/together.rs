@@ -23,20 +23,21 @@ use crate::telemetry::{self, outage};
 pub(super) enum Step {
     /// Records duplicates whose jobs need no change. Never waits for a lock.
     Note,
-    /// Queues dead jobs again and makes waiting jobs due.
+    /// Requeues the duplicated events' dead jobs, and cuts short the retry delays of their waiting jobs.
     Revive,
 }
 
-/// The outcome for one arrival after a step.
+/// The outcome for one request after its batch of duplicates was processed.
 enum Settled {
     Recorded(Recorded),
-    /// The arrival duplicates events whose jobs are dead or waiting.
+    /// The request duplicates events whose jobs are dead or waiting for a retry, so it needs `Step::Revive`.
     ToRevive,
     /// The arrival needs its own transaction, for example because of a conflict or an expired receipt.
     Alone,
 }
 
-/// Answers the arrivals that this step can settle, and queues the rest for another step.
+/// Runs `step` for a batch of duplicate requests. Responds to those that need no further work, and queues the rest for
+/// another transaction.
 pub(super) async fn settle(writer: &Writer, mut arrivals: Vec<Pending>, step: Step) {
     if arrivals.is_empty() {
         return;
@@ -53,7 +54,7 @@ pub(super) async fn settle(writer: &Writer, mut arrivals: Vec<Pending>, step: St
         return writer.duplicates.queue().alone.extend(arrivals);
     }
     if outcome.is_err() {
-        // A failed transaction left nothing behind, so any error is retried once.
+        // Retry once after any error. This is safe, because a failed transaction is rolled back.
         arrivals.retain(|pending| !pending.is_given_up());
         outcome = batch.look_up(writer.serving().await, &arrivals).await;
     }
@@ -112,7 +113,8 @@ impl Batch<'_> {
         let unsettled = match step {
             Step::Note => copies::note(&mut tx, &came, writer.gateway).await?,
             Step::Revive => {
-                // Repeating a command only asks for its state. Its dead jobs stay dead until a person retries them.
+                // Unlike a resent webhook, a resent command does not requeue dead jobs. They stay dead until an
+                // operator retries them.
                 let revives = |copy: &Copy| !arrivals[copy.arrival as usize].arrival.is_command();
                 revive(&mut tx, came.iter_mut().filter(|copy| revives(copy)).collect()).await?;
                 copies::insert_all(&mut tx, &came, writer.gateway).await?;

@@ -16,7 +16,8 @@ const BATCH: usize = 256;
 /// The queue of entries waiting to be appended.
 #[derive(Debug)]
 pub(super) struct Appender {
-    // The channel has no limit. The memory budget for bodies limits the entries in it.
+    // An unbounded channel is safe here, because the memory budget for request bodies limits how many entries can be
+    // queued.
     queue: mpsc::UnboundedSender<Waiting>,
 }
 
@@ -38,7 +39,8 @@ impl Appender {
         Self { queue }
     }
 
-    /// Appends an entry, whose space was reserved before. Returns whether it became durable in time.
+    /// Appends an entry to the intake log, and returns whether the entry became durable before the timeout. The caller
+    /// must have reserved space for the entry.
     pub(super) async fn append(&self, entry: Entry, memory: Memory, within: Duration) -> bool {
         let (durable, told) = oneshot::channel();
         let queued = self.queue.send(Waiting { entry, durable, _memory: memory });
@@ -59,7 +61,7 @@ async fn run(log: Arc<dyn Log>, held: Arc<Held>, appended: Arc<Notify>, mut queu
             }
         }
         for Waiting { durable, .. } in taken.drain(..) {
-            // The sender may have disconnected. The entry stays in the log.
+            // Sending the result fails if the client has disconnected. Its entry stays in the log anyway.
             let _ = durable.send(outcome.is_ok());
         }
     }

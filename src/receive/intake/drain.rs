@@ -1,4 +1,4 @@
-//! Empties the log: T1 records all entries, in order, as soon as the database accepts writes.
+//! Moves requests from the intake log into the database, in order, as soon as the database accepts writes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::receive::write::Writer;
 use crate::store::{erase, erasures, partitions};
 use crate::telemetry::outage;
 
-/// Pause between two checks whether the database, or the disk, is back.
+/// The interval between checks of whether the database or the disk has recovered.
 const PAUSE: Duration = Duration::from_millis(500);
 /// Pause between two attempts to delete recorded entries from the log.
 const RETRY: Duration = Duration::from_secs(30);
@@ -38,7 +38,7 @@ pub(super) struct Drain {
     pub(super) batch: (usize, usize),
 }
 
-/// The result of T1 for one entry.
+/// The result of writing one log entry to the database.
 enum EntryOutcome {
     Recorded,
     /// The database will refuse this entry every time.
@@ -47,7 +47,8 @@ enum EntryOutcome {
 }
 
 impl Drain {
-    /// Runs until dropped. An interrupted step is repeated after the next start.
+    /// Moves log entries into the database until the future is dropped. Interrupted work is repeated when the gateway
+    /// next starts.
     pub(super) async fn run(self) {
         // Entries up to this position are already in the database but could not be deleted from the log. On a full
         // disk, even deleting fails.
@@ -60,7 +61,8 @@ impl Drain {
                 Ok(kept) => {
                     let done;
                     (after, done) = self.record(kept, after).await;
-                    // A slow database may time out on large batches and still manage small ones.
+                    // Halve the batch size if nothing was recorded, and double it otherwise. A slow database may time
+                    // out on large batches but still accept small ones.
                     entries = if done == 0 { entries / 2 } else { entries * 2 }.clamp(1, most);
                 }
                 Err(error) => {
@@ -78,7 +80,7 @@ impl Drain {
         {
             return None;
         }
-        // An earlier attempt to delete failed, so it is repeated from time to time.
+        // If recorded entries could not be deleted from the log, wake up after `RETRY` to try again.
         let again = after.map_or(Duration::MAX, |_| RETRY);
         let _ = tokio::time::timeout(again, self.appended.notified()).await;
         after
@@ -92,7 +94,7 @@ impl Drain {
             self.held.show_age(self.writer.clock.now());
         }
         let said = self.write(&kept).await;
-        // The first failed entry and all later entries are retried. T1 detects any that are already recorded.
+        // Retry from the first failed entry onwards. Deduplication skips any later entries that were already recorded.
         let done = said.iter().position(|said| matches!(said, EntryOutcome::NotNow)).unwrap_or(kept.len());
         if said.iter().any(|said| matches!(said, EntryOutcome::Recorded)) {
             self.held.database_is_back();
@@ -108,7 +110,7 @@ impl Drain {
         (after, done)
     }
 
-    /// Runs T1 for a batch whose entries may have been recorded before.
+    /// Writes a batch of log entries to the database. This is safe even if some of them were recorded before.
     async fn write(&self, kept: &[Kept]) -> Vec<EntryOutcome> {
         let mut pending = Vec::with_capacity(kept.len());
         let mut told: Vec<Result<oneshot::Receiver<_>, String>> = Vec::with_capacity(kept.len());
@@ -134,8 +136,8 @@ impl Drain {
                 Err(why) => EntryOutcome::Never(why),
             });
         }
-        // If the erasures can't be updated, the entries stay in the log and are retried. T1 then detects that they are
-        // already recorded.
+        // Erasure orders must also cover the deliveries that were just recorded. If the orders can't be updated, keep
+        // the entries in the log and retry. Deduplication prevents them from being recorded twice.
         if said.iter().any(|said| matches!(said, EntryOutcome::Recorded)) && !self.rescan_erasures(&ids).await {
             said.iter_mut()
                 .filter(|said| matches!(said, EntryOutcome::Recorded))
@@ -158,8 +160,8 @@ impl Drain {
         told.is_ok()
     }
 
-    /// Whether an erasure covers this entry's source and time. Nothing else is known about an entry that can't be
-    /// recorded.
+    /// Whether an operator's erasure order covers an entry that the database refused. Only the source and arrival time
+    /// are compared, because nothing else is known about such an entry.
     async fn is_erased(&self, Entry { source, received_at, .. }: &Entry) -> bool {
         let asked = answered(async {
             erase::covers_time(&mut *single(&self.writer.pool).await?, source, partitions::first_id_at(*received_at))
@@ -200,8 +202,8 @@ impl Drain {
             }
         }
         let (through, set_aside) = (done.last()?.position, apart.len() as u64);
-        // After a failed delete, postpone deleting until all entries are recorded, unless some must be set aside. Each
-        // failure may force a scan of the whole log.
+        // A failed delete may force a scan of the whole log. After a failure, therefore, postpone deleting until all
+        // entries are recorded, unless refused entries must be set aside now.
         let forgotten = after.is_none() || set_aside > 0;
         let forgotten = forgotten
             && match self.log.forget(through, apart).await {
@@ -220,7 +222,8 @@ impl Drain {
         (!forgotten).then_some(through)
     }
 
-    /// Waits until the database responds to a simple query. Retrying T1 instead would log errors throughout an outage.
+    /// Waits until the database responds to a simple query. Retrying the write instead would log errors throughout an
+    /// outage.
     async fn wait_for_database(&self) {
         loop {
             tokio::time::sleep(PAUSE).await;

@@ -21,14 +21,15 @@ use super::log::{Apart, Contents, Entry, Kept, Log, LogError, Position};
 /// read their payloads.
 const HEADS: TableDefinition<u64, (&str, i64, u64)> = TableDefinition::new("heads");
 const BYTES: TableDefinition<u64, &[u8]> = TableDefinition::new("bytes");
-/// Entries that the database refuses: source, time of receipt, reason, bytes.
+/// Entries that the database permanently refused. Each value holds the source, the arrival time, the reason and the
+/// entry's bytes.
 const APART: TableDefinition<u64, (&str, i64, &str, &[u8])> = TableDefinition::new("apart");
 
 const FILE: &str = "intake.redb";
 /// The size of redb's cache. It is small, since each entry is read only once.
 const CACHE: usize = 8 << 20;
 
-/// The log in a folder.
+/// An intake log that is stored in a local directory.
 #[derive(Debug, Clone)]
 pub(crate) struct Local {
     store: Arc<Mutex<Store>>,
@@ -37,7 +38,7 @@ pub(crate) struct Local {
 #[derive(Debug)]
 struct Store {
     folder: PathBuf,
-    /// `None` after an error: redb then requires the file to be reopened.
+    /// The open redb file. It is `None` after an error, because redb then requires the file to be reopened.
     database: Option<Database>,
     /// The position of the next entry. Positions are never reused, even if all entries were deleted. Otherwise a reader
     /// that resumes after an old position would miss new entries.
@@ -64,9 +65,10 @@ pub(crate) enum Unopened {
 type Outcome<T> = Result<T, redb::Error>;
 
 impl Local {
-    /// Opens the log in a folder, or creates it. Entries that were set aside are appended again, to be retried.
+    /// Opens or creates the intake log in `folder`. Entries that the database refused earlier are queued for another
+    /// try.
     pub(crate) fn open(folder: &Path) -> Result<Self, Unopened> {
-        // Only this user may read payloads.
+        // The log contains payloads, so make the folder accessible only to its owner.
         fs::DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(Unopened::Folder)?;
         let mut store = Store { folder: folder.to_owned(), database: None, next: 0, refused: None };
         match store.database() {
@@ -75,7 +77,7 @@ impl Local {
             Err(redb::Error::Io(error)) => return Err(Unopened::Folder(error)),
             Err(error) => return Err(Unopened::Store(error.into())),
         }
-        // On a full disk this fails, which must not keep the gateway from starting.
+        // Requeuing refused entries fails on a full disk, but the gateway must still start.
         if let Err(error) = store.put_back() {
             tracing::warn!(%error, "intake.still_aside: deliveries that were set aside are tried again at the next start");
             store.database = None;
@@ -129,9 +131,10 @@ impl Store {
         if self.database.is_none() {
             let file = self.folder.join(FILE);
             let database = Database::builder().set_cache_size(CACHE).create(&file)?;
-            // An existing file must be readable on a full disk, so nothing is written to it here.
+            // Create the tables only in a new file. Opening an existing file must not write, so that it works on a full
+            // disk.
             if database.begin_read()?.list_tables()?.next().is_none() {
-                // The folder may have been created by somebody else, with access for other users.
+                // Restrict access to the file too, because an existing folder may be readable by other users.
                 fs::set_permissions(file, Permissions::from_mode(0o600))?;
                 let tx = database.begin_write()?;
                 tx.open_table(HEADS)?;
@@ -197,7 +200,8 @@ impl Store {
     }
 
     fn forget(&mut self, Position(through): Position, apart: &[Apart]) -> Outcome<()> {
-        // After a restart only the file knows the last position, and `begin_anew` may remove the file.
+        // Remember the next position in memory. After a restart it is known only from the file, which `begin_anew` may
+        // remove.
         self.next = self.next.max(through + 1);
         let tx = self.database()?.begin_write()?;
         {
@@ -301,14 +305,15 @@ mod tests {
         assert_eq!(log.read(None, (10, 1000)).await.unwrap().len(), 1);
     }
 
-    /// The senders of these entries got a 503, and the entries are no longer counted.
+    /// Entries left by a failed append must never be read, because their senders got a 503. The next append removes
+    /// them.
     #[tokio::test]
     async fn what_a_failed_append_left_is_read_by_nobody_and_gone_with_the_next() {
         let folder = tempfile::tempdir().unwrap();
         let log = Local::open(folder.path()).unwrap();
         log.append(vec![entry()]).await.unwrap();
         log.append(vec![entry(), entry()]).await.unwrap();
-        // As if the append had succeeded but its confirmation was lost.
+        // Simulate an append that reported failure although it reached the disk.
         log.store.lock().unwrap().refused = Some(1);
         assert_eq!(log.read(None, (10, 1000)).await.unwrap().len(), 1);
         log.append(vec![entry()]).await.unwrap();

@@ -23,12 +23,13 @@ pub(crate) trait Log: fmt::Debug + Send + Sync {
     /// first entry is returned even if it exceeds the byte limit.
     fn read(&self, after: Option<Position>, limit: (usize, usize)) -> BoxFuture<'_, Result<Vec<Kept>, LogError>>;
 
-    /// Removes all entries up to and including `through` from the queue. The entries in `apart` are set aside instead
-    /// of deleted. After a failure nothing is set aside, and deleted entries may reappear after a restart.
+    /// Removes all entries up to and including `through` from the queue. The entries listed in `apart` are moved to
+    /// separate storage for refused entries. If this call fails, nothing is moved, and deleted entries may reappear
+    /// after a restart.
     fn forget(&self, through: Position, apart: Vec<Apart>) -> BoxFuture<'_, Result<(), LogError>>;
 }
 
-/// The contents of a log, by source.
+/// A summary of the entries in the intake log, grouped by source.
 #[derive(Debug, Default)]
 pub(crate) struct Contents {
     pub(crate) sources: BTreeMap<Arc<str>, Part>,
@@ -47,7 +48,8 @@ pub(crate) struct Part {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Position(pub(super) u64);
 
-/// An entry to append. Its source and time may appear in log lines, but its bytes must not.
+/// A serialized request to append to the intake log. Its source and time may appear in diagnostic output, but its bytes
+/// must not.
 #[derive(Clone)]
 pub(crate) struct Entry {
     pub(crate) source: Arc<str>,
@@ -76,7 +78,7 @@ pub(crate) struct Apart {
     pub(super) why: String,
 }
 
-/// Leaves out the payload.
+/// Omits the payload from debug output, because it may contain secrets.
 impl fmt::Debug for Entry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { source, received_at, bytes } = self;
@@ -84,7 +86,7 @@ impl fmt::Debug for Entry {
     }
 }
 
-/// An error of the log.
+/// An error from reading or writing the intake log.
 #[derive(Debug, thiserror::Error)]
 #[error(transparent)]
 pub(crate) struct LogError(pub(super) Box<dyn std::error::Error + Send + Sync>);

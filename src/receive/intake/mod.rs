@@ -1,14 +1,14 @@
 //! The **intake log**: a durable queue for requests that arrive while the database is unavailable.
 //!
 //! A response with the status `spooled` guarantees that the request is durable in the log. When the database is back,
-//! T1 records the request under the delivery id from that response. Some providers never retry, so without the log a
+//! the request is recorded under the delivery id from that response. Some providers never retry, so without the log a
 //! 503 would lose their events.
 //!
 //! Order: if request A was answered before request B began, A is recorded first. So while the log has entries of a
 //! source, all new requests for that source go through the log too.
 //!
-//! Every step is idempotent: if T1 finds a receipt with the entry's delivery id, the entry is already recorded. So it
-//! is harmless if a commit's confirmation is lost, or if the process crashes before deleting a recorded entry.
+//! Recording is idempotent: a receipt with the entry's delivery id shows that the entry is already recorded. So it is
+//! harmless if a commit's confirmation is lost, or if the process crashes before deleting a recorded entry.
 
 mod append;
 mod drain;
@@ -100,12 +100,13 @@ impl Intake {
         Ok(Self { recorder, spool: Some(Spool { appender, held, writer, settings, _end }) })
     }
 
-    /// The log's counts, if there is a log.
+    /// Returns the intake log's entry counters, or `None` if no log is configured.
     pub(crate) fn held(&self) -> Option<Arc<Held>> {
         self.spool.as_ref().map(|spool| Arc::clone(&spool.held))
     }
 
-    /// Records a request in the database, or refuses it. For senders that must know at once whether their key was used before.
+    /// Records a request in the database, without falling back to the intake log. Used when the sender must learn at
+    /// once whether its idempotency key was used before.
     pub(crate) async fn record_or_refuse(&self, arrival: Box<Arrival>, memory: Memory) -> Result<Recorded, NotDurable> {
         self.recorder.record(arrival, memory).await
     }
@@ -127,8 +128,8 @@ impl Intake {
         if asks {
             return self.recorder.record(arrival, memory).await;
         }
-        // The recorder may still commit the arrival after this clone went to the log. T1 then detects that the log
-        // entry is already recorded.
+        // Keep a copy for the intake log, in case the database write times out. If that write commits after all, the
+        // copy is later recognised as already recorded.
         let (kept, its_memory) = (arrival.clone(), Arc::clone(&memory));
         let why = tokio::select! {
             outcome = self.recorder.record(arrival, memory) => match outcome {

@@ -18,8 +18,8 @@ use crate::telemetry;
 /// may require a scan of the whole log.
 const REST: Duration = Duration::from_secs(5);
 
-/// The log's entry counts. An entry is counted from before its append until it is recorded, so that no later request of
-/// its source can overtake it.
+/// Counts the entries in the intake log. An entry is counted from just before it is appended until it is in the
+/// database. This keeps later requests for the same source from bypassing the log and overtaking the entry.
 #[derive(Debug)]
 pub struct Held {
     state: Mutex<State>,
@@ -46,7 +46,7 @@ struct State {
 pub(super) enum Why {
     /// The database could not be reached or did not record the request.
     Away,
-    /// Earlier requests of its source are in the log, or the recorder is full.
+    /// The request must queue behind earlier requests for its source, or the database write queue is full.
     Order,
 }
 
@@ -60,7 +60,7 @@ pub(crate) struct Look {
     pub(crate) bytes: u64,
     pub(crate) limit: u64,
     pub(crate) oldest: Option<Stamp>,
-    /// Entries that the database refuses as they are.
+    /// The number of entries that the database permanently refused.
     pub(crate) set_aside: u64,
     pub(crate) sources: BTreeMap<String, Part>,
 }
@@ -82,7 +82,7 @@ impl Held {
         Self { state, away: watch::Sender::new(false), limit }
     }
 
-    /// Whether a request of this source goes through the log.
+    /// Whether new requests for this source must be written to the intake log instead of the database.
     pub(super) fn diverts(&self, source: &str) -> bool {
         // Release `away` before calling `self.lock()`. Writers lock in the opposite order, which could deadlock.
         let away = *self.away.borrow();
@@ -95,7 +95,8 @@ impl Held {
         let _ = self.away.subscribe().wait_for(|away| *away).await;
     }
 
-    /// Counts an entry before it is appended. `false` if the log is full, or an append has just failed.
+    /// Reserves space for an entry before it is appended. Returns `false` if the log is full, or if an append failed
+    /// recently.
     pub(super) fn reserve(&self, entry: &Entry, why: Why) -> bool {
         let mut state = self.lock();
         let is_resting = state.failed.is_some_and(|failed| failed.elapsed() < REST);
@@ -118,7 +119,7 @@ impl Held {
         self.release(entries);
     }
 
-    /// Stops counting entries: they were recorded, set aside, or never appended.
+    /// Releases the space reserved for entries that were recorded, permanently refused or never appended.
     pub(super) fn release<'e>(&self, entries: impl IntoIterator<Item = &'e Entry>) {
         let mut state = self.lock();
         for entry in entries {
@@ -154,18 +155,18 @@ impl Held {
         metrics::gauge!(telemetry::INTAKE_SET_ASIDE).set(state.apart as f64);
     }
 
-    /// Sets the time of receipt of the log's first entry.
+    /// Stores the arrival time of the oldest entry in the log.
     pub(super) fn first_is(&self, received_at: DateTime<Utc>) {
         self.lock().oldest = Some(received_at);
     }
 
-    /// Updates the metric for the age of the first entry.
+    /// Updates the metric for the age of the oldest entry in the log.
     pub(super) fn show_age(&self, now: DateTime<Utc>) {
         let age = self.lock().oldest.and_then(|oldest| (now - oldest).to_std().ok()).unwrap_or_default();
         metrics::gauge!(telemetry::INTAKE_OLDEST_SECONDS).set(age.as_secs_f64());
     }
 
-    /// The current state.
+    /// Returns a snapshot of the intake log's state for operators.
     pub(crate) fn look(&self) -> Look {
         let database_away = *self.away.borrow();
         let state = self.lock();

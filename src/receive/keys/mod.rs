@@ -30,11 +30,11 @@ use shelf::{Flight, Found, Newer, Shelf};
 /// The maximum number of concurrent fetches. Any sender can trigger a fetch by naming a key on a provider's host.
 const AT_ONCE: usize = 16;
 
-/// A key is unavailable now. That is not the sender's fault.
+/// The error for a public key that is temporarily unavailable. The request that needs the key may still be valid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Unavailable;
 
-/// The keys this process has fetched.
+/// Fetches and caches providers' public keys.
 #[derive(Debug)]
 pub(crate) struct KeyStore {
     outbound: Outbound,
@@ -47,13 +47,15 @@ impl KeyStore {
         Arc::new(Self { outbound, shelf: Mutex::default(), slots: Arc::new(Semaphore::new(AT_ONCE)) })
     }
 
-    /// The answer to a key request, from the cache or from its host.
+    /// Returns the key server's response to `request`, from the cache if possible.
     pub(crate) async fn get(self: &Arc<Self>, request: &KeyRequest) -> Result<Arc<[u8]>, Unavailable> {
         self.obtain(Wanted::of(request)).await
     }
 
-    /// Refreshes `known`, a cached answer that lacks the key for a request received at `since`. Returns `None` if
-    /// `known` is current. Fetches at most once a minute, since anybody can name a key that does not exist.
+    /// Refetches a provider's keys, because the cached response `known` lacks the key that a webhook names. `since` is
+    /// the webhook's arrival time. Returns `None` if `known` is up to date.
+    ///
+    /// Fetches at most once a minute, because any sender can name a key that does not exist.
     pub(crate) async fn renew(
         self: &Arc<Self>,
         request: &KeyRequest,
@@ -74,7 +76,7 @@ impl KeyStore {
         flight.await.map(Some)
     }
 
-    /// Fetches a URL once, only for its effect on the host.
+    /// Requests a URL, such as a subscription's confirmation link, and discards the response.
     pub(crate) async fn visit(&self, url: &str) -> Result<(), Failure> {
         let _slot = self.slots.try_acquire().map_err(|_| Failure::Busy)?;
         self.outbound.fetch(&Wanted::visit(url)).await.map(drop)

@@ -15,14 +15,14 @@ use crate::outbound::Resolver;
 
 /// The timeout for a whole fetch, from the DNS lookup to the last byte. The webhook's sender waits during the fetch.
 const TIMEOUT: Duration = Duration::from_secs(3);
-/// The longest time that an outdated key is still used while its host fails.
+/// The longest time for which a stale key is still used while the key server is failing.
 const STALE: Duration = Duration::from_secs(24 * 3600);
 /// The maximum size of a response, in bytes. Published keys and certificates are a few kB.
 const LARGEST: usize = 256 * 1024;
 
-/// A request to a key's host.
+/// An HTTP request to a provider's key server.
 pub(super) struct Wanted {
-    /// The cache key for the answer.
+    /// The key under which the response is cached.
     pub(super) id: String,
     method: Method,
     url: String,
@@ -33,11 +33,12 @@ pub(super) struct Wanted {
     keep_for: Duration,
 }
 
-/// A fetched answer.
+/// A key server's response, with its cache lifetimes.
 pub(super) struct Fetched {
     pub(super) bytes: Vec<u8>,
     pub(super) fresh_for: Duration,
-    /// Longer than `fresh_for`, so that a new copy can be fetched while this one is still in use.
+    /// How long the response may be used. This exceeds `fresh_for`, so that a stale response can be served while it is
+    /// being refreshed.
     pub(super) usable_for: Duration,
 }
 
@@ -56,7 +57,7 @@ pub(crate) enum Failure {
     /// The status was not 200.
     #[error("the host answered {0}")]
     Status(StatusCode),
-    /// The answer is larger than any key.
+    /// The response exceeds the size limit for keys.
     #[error("the answer is too large")]
     TooLarge,
     /// The limit of simultaneous fetches is reached.
@@ -67,9 +68,9 @@ pub(crate) enum Failure {
 /// Lets tests replace the internet with a local server.
 #[derive(Debug, Clone)]
 pub(crate) struct Seam {
-    /// Every name resolves to this address.
+    /// The test server's address, to which every host name resolves.
     pub(crate) at: SocketAddr,
-    /// The root certificate of that server, as PEM.
+    /// The test server's root certificate, in PEM format.
     pub(crate) root: Vec<u8>,
 }
 
@@ -106,8 +107,8 @@ impl Outbound {
             .referer(false)
             .user_agent(concat!("hookgate/", env!("CARGO_PKG_VERSION")))
             .pool_max_idle_per_host(1)
-            // Another crate in the user's program may enable these features of reqwest. Decompression would then bypass the size
-            // limit.
+            // Disable automatic decompression, which would bypass the response size limit. Another crate in the user's
+            // program may have enabled these reqwest features.
             .no_gzip()
             .no_brotli()
             .no_zstd()

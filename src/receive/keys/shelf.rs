@@ -22,33 +22,33 @@ const RENEWED: Duration = Duration::from_secs(60);
 /// A fetch under way, which any number of requests can await.
 pub(super) type Flight = Shared<BoxFuture<'static, Result<Arc<[u8]>, Unavailable>>>;
 
-/// The cache's state for an id.
+/// The result of looking up a key in the cache.
 #[derive(Debug)]
 pub(super) enum Found {
-    /// Use these bytes.
+    /// The key is cached and still fresh.
     Fresh(Arc<[u8]>),
-    /// Use these bytes. If `refresh` is set, also fetch them again in the background.
+    /// The cached key is stale but usable. If `refresh` is set, the caller should refetch the key in the background.
     Stale { bytes: Arc<[u8]>, refresh: bool },
-    /// Wait for this fetch.
+    /// The key is already being fetched, and the caller should await that fetch.
     Awaited(Flight),
-    /// A fetch has just failed.
+    /// A fetch failed recently, and it is too early to retry.
     Failed,
     /// Nothing usable is cached, so fetch the key.
     Nothing,
 }
 
-/// The next step when a cached answer lacks the key that a request names.
+/// The action to take when a request names a key that is not in the cached key set.
 #[derive(Debug)]
 pub(super) enum Newer {
-    /// Use this newer answer.
+    /// A newer key set is already in the cache.
     There(Arc<[u8]>),
-    /// Wait for this fetch.
+    /// The keys are already being refetched, and the caller should await that fetch.
     Awaited(Flight),
     /// Fetch the keys again.
     Due,
-    /// Too early to fetch again. The key may have been published meanwhile.
+    /// The key may have been published since the last fetch, but the rate limit does not allow another fetch yet.
     NotYet,
-    /// The answer was fetched after the request was received, so the key is not published.
+    /// The key does not exist: it is missing from a key set that was fetched after the request arrived.
     Nothing,
 }
 
@@ -121,8 +121,8 @@ impl Shelf {
         self.0.contains_key(id) || self.evict_if_full(|entry| entry.kept.is_none())
     }
 
-    /// If a group has `ROOM` entries, evicts its least recently used entry that has no fetch in progress. Returns
-    /// whether the group has room now.
+    /// Makes room among the entries that `is_in_group` selects. If there are `ROOM` of them, evicts the least recently
+    /// used entry that has no fetch in progress. Returns whether there is room now.
     fn evict_if_full(&mut self, is_in_group: fn(&Entry) -> bool) -> bool {
         if self.0.values().filter(|entry| is_in_group(entry)).count() < ROOM {
             return true;
@@ -150,7 +150,8 @@ impl Shelf {
         now: Instant,
     ) -> Result<Arc<[u8]>, Unavailable> {
         if fetched.is_some() && self.0.get(id).is_some_and(|entry| entry.kept.is_none()) {
-            // A key can always be evicted, because far fewer than `ROOM` fetches run at once.
+            // Eviction always succeeds here. It skips only keys that are being fetched, and far fewer than `ROOM`
+            // fetches run at once.
             self.evict_if_full(|entry| entry.kept.is_some());
         }
         let entry = self.0.get_mut(id).ok_or(Unavailable)?;
