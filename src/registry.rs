@@ -28,7 +28,7 @@ pub(crate) struct Plan {
     subscriptions: HashMap<i32, Vec<Arc<Subscription>>>,
 }
 
-/// A source's row.
+/// A source's settings, as stored in the database's registry.
 #[derive(Debug, Clone)]
 pub(crate) struct PlannedSource {
     pub(crate) id: i32,
@@ -46,12 +46,12 @@ pub(crate) struct Subscription {
     pub(crate) weight: u16,
     /// Whether the handler gets one job per request, even if the request is a batch of events.
     pub(crate) whole: bool,
-    /// Only the newest version of an ordering key needs to be handled.
+    /// Whether the handler has `order = "latest"`, and so needs only the newest event for each ordering key.
     pub(crate) latest: bool,
     /// The locations of the ordering key and version, if the handler overrides those of the source.
     pub(crate) placement: Option<Placement>,
     pub(crate) routing: Routing,
-    /// The parsed `routing.when`. `None`: no event is filtered out.
+    /// The handler's filter conditions, parsed from `routing.when`. `None` if the handler has no conditions.
     pub(crate) filter: Option<Filter>,
     active: bool,
     patterns: Vec<Pattern>,
@@ -79,7 +79,7 @@ impl Plan {
                 filter: row.routing.0.when.as_ref().map(Filter::stored),
                 routing: row.routing.0,
                 active: row.active,
-                // A pattern that only a newer release understands matches nothing here.
+                // Skip event patterns that can't be parsed. A newer hookgate release may have written them.
                 patterns: row.patterns.iter().filter_map(|p| p.parse().ok()).collect(),
             }));
         }
@@ -121,8 +121,10 @@ pub(crate) async fn load(pool: &PgPool) -> sqlx::Result<Plan> {
     store::snapshot(&mut conn).await.map(Plan::from_snapshot)
 }
 
-/// Declares this process's sources and handlers. Rows with a higher `release` stay as they are, and nothing is removed.
-/// Transaction: the declaration and the new generation commit together.
+/// Registers this process's sources and handlers in the database. Never removes rows, and never overwrites rows that
+/// were declared with a higher `release`.
+///
+/// Transaction: the changes commit together with the registry's new generation number.
 pub(crate) async fn declare(
     pool: &PgPool,
     sources: &[SourceRow],
@@ -157,7 +159,7 @@ pub(crate) async fn declare_on(
         .map(|pair| (pair.source, pair.handler))
         .unzip();
     changed |= store::subscribe(&mut *tx, &matched_sources, &matched_handlers).await?;
-    // A new subscription is paused if its source, its handler or everything is paused.
+    // Apply existing pauses to new subscriptions. A pause can cover a source, a handler, or all jobs.
     pauses::resolve(&mut *tx).await?;
     if changed {
         store::raise(tx).await?;
@@ -191,7 +193,8 @@ mod tests {
     use super::*;
     use crate::deliver::model::postgres::database;
 
-    /// Overlapping recording transactions must not starve a new gateway's declaration.
+    /// A gateway that registers its handlers must get the registry's lock, even if overlapping ingest transactions hold
+    /// it continuously.
     #[tokio::test]
     async fn who_wants_to_change_the_registry_waits_for_those_before_him_only() {
         let pool = database().await.pool().await;
@@ -213,7 +216,7 @@ mod tests {
             async move {
                 let mut recording = begin(&pool).await.unwrap();
                 store::hold(&mut recording).await.unwrap();
-                // Keeps its lock until the task is aborted.
+                // Keep the transaction open, and its lock held, until the test aborts this task.
                 std::future::pending::<()>().await;
             }
         });

@@ -23,17 +23,18 @@ pub(crate) struct Placement {
     pub(crate) version: Vec<Locate>,
 }
 
-/// A stored request, to search for ordering keys and versions.
+/// The parts of a stored request from which ordering keys and versions are extracted.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Received<'a> {
     pub(crate) target: &'a str,
-    /// Encoded by [`headers::encode`].
+    /// The request's headers, as encoded by [`headers::encode`].
     pub(crate) headers: &'a [u8],
     pub(crate) body: &'a [u8],
 }
 
 impl Received<'_> {
-    /// The ordering key and version of each event, for each of the placements. Values that can't be found are left out.
+    /// Extracts each event's ordering key and version, once for each set of locations in `placements`. Values that
+    /// can't be found are left out.
     pub(crate) fn place(
         &self,
         provider: &Provider,
@@ -44,7 +45,7 @@ impl Received<'_> {
             return Vec::new();
         }
         let headers = headers::decode(self.headers);
-        // No location depends on the method.
+        // Any HTTP method works here, because ordering keys and versions don't depend on the method.
         let request = Request { method: "POST", url: self.target, headers: &headers, body: self.body };
         let places: Vec<Places<'_>> = placements
             .iter()
