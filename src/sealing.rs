@@ -23,7 +23,7 @@ pub use data_keys::DataKeys;
 pub(crate) use sealed_payload::{SealedRequest, StoredAnswer, TooLarge, missing_key, sealed_text};
 
 const NONCE: usize = 24;
-/// The bytes that sealing adds: nonce and tag.
+/// The number of bytes that encryption adds: the nonce and the authentication tag.
 const OVERHEAD: usize = NONCE + 16;
 
 /// Identifies a key.
@@ -39,7 +39,8 @@ impl Cipher {
         XChaCha20Poly1305::new_from_slice(key).ok().map(Self)
     }
 
-    /// Encrypts `plain` for this row. Returns `None` if the input exceeds the cipher's limit of 256 GB.
+    /// Encrypts `plain`, with `row` as the associated data. Returns `None` if the input exceeds the cipher's limit of
+    /// 256 GB.
     pub(crate) fn seal(&self, plain: &[u8], row: &str) -> Option<Vec<u8>> {
         let nonce = XNonce::generate();
         let mut sealed = Vec::with_capacity(plain.len() + OVERHEAD);
@@ -85,7 +86,7 @@ impl fmt::Debug for SealingKey {
     }
 }
 
-/// The text is not a sealing key.
+/// The error for a sealing key that is not 32 bytes in base64.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("it is not the base64 of 32 bytes: make one with `openssl rand -base64 32`")]
 pub(crate) struct NoKey;
@@ -126,7 +127,7 @@ impl SealingKeys {
         Self { newest, older }
     }
 
-    /// Whether there is a key to seal with.
+    /// Whether a key is configured for encrypting new secrets.
     pub(crate) fn can_seal(&self) -> bool {
         self.newest.is_some()
     }
@@ -136,7 +137,7 @@ impl SealingKeys {
         self.newest.as_ref().map(|key| &key.sessions)
     }
 
-    /// Whether this key is the newest, an older or an unknown one.
+    /// Classifies a key id as the current sealing key, an older configured key, or an unknown key.
     pub(crate) fn standing(&self, key: &[u8]) -> &'static str {
         let is = |known: &SealingKey| known.id == key;
         match (self.newest.as_ref().is_some_and(is), self.older.iter().any(is)) {
@@ -146,7 +147,8 @@ impl SealingKeys {
         }
     }
 
-    /// Seals a secret for one row. Returns `None` if there is no key.
+    /// Encrypts a secret so that it can be decrypted only for the database row that `row` names. Returns `None` if no
+    /// sealing key is configured.
     pub(crate) fn seal(&self, secret: &Secret, row: &str) -> Option<Sealed> {
         self.seal_bytes(secret.expose(), row)
     }
@@ -167,7 +169,7 @@ impl SealingKeys {
         known.ok_or_else(unknown)?.cipher.open(sealed, row)
     }
 
-    /// Seals a secret again, with the newest key.
+    /// Re-encrypts a stored secret with the newest sealing key.
     pub(crate) fn reseal(&self, key: &[u8], sealed: &[u8], row: &str) -> Result<Sealed, Unopened> {
         self.seal(&self.open(key, sealed, row)?, row).ok_or(Unopened::Altered)
     }

@@ -33,7 +33,7 @@ impl DataKey {
     }
 }
 
-/// The data keys that this process knows.
+/// This process's cache of the keys that encrypt payloads.
 #[derive(Default)]
 pub struct DataKeys {
     sealing: SealingKeys,
@@ -55,12 +55,12 @@ impl DataKeys {
         Self { sealing, seals, ..Self::default() }
     }
 
-    /// Whether new payloads are sealed.
+    /// Whether new payloads are encrypted.
     pub(crate) fn seals(&self) -> bool {
         self.seals
     }
 
-    /// Makes a new data key, sealed so that it can be stored.
+    /// Generates a new data key, and returns it encrypted for storage.
     pub(crate) fn make(&self) -> Result<Sealed, Unopened> {
         let key = Secret::new(Key::generate().to_vec()).map_err(|_| Unopened::Altered)?;
         self.sealing.seal(&key, ROW).ok_or(Unopened::Altered)
@@ -82,18 +82,18 @@ impl DataKeys {
         Ok(())
     }
 
-    /// The key that payloads are sealed with, as it is stored.
+    /// Returns the database row of the data key that encrypts new payloads.
     pub(crate) fn in_use(&self) -> Option<DataKey> {
         self.current.read().unwrap_or_else(PoisonError::into_inner).as_ref().map(|(row, _)| row.clone())
     }
 
-    /// The cipher for sealing, and its key's number. Returns `None` if payloads are not sealed.
+    /// Returns the number and cipher of the data key for new payloads, or `None` if payload encryption is off.
     pub(crate) fn current(&self) -> Option<(i32, Cipher)> {
         let current = self.current.read().unwrap_or_else(PoisonError::into_inner);
         current.as_ref().map(|(row, cipher)| (row.number, cipher.clone()))
     }
 
-    /// The cipher of this key number, if this process knows it.
+    /// Returns the cipher for the data key with this number, if the key is cached.
     pub(crate) fn known(&self, number: i32) -> Option<Cipher> {
         self.known.read().unwrap_or_else(PoisonError::into_inner).get(&number).cloned()
     }

@@ -12,7 +12,7 @@ use crate::answers::AnswerKey;
 const LONGEST_TEXT: usize = 3000;
 const TEXT: &str = "sealed:";
 
-/// A sealed request, as its row stores it.
+/// An encrypted request, in the form in which it is stored.
 #[derive(Debug, Clone)]
 pub(crate) struct SealedRequest {
     pub(crate) data_key: i32,
@@ -35,7 +35,7 @@ pub(crate) struct StoredAnswer {
 pub(crate) struct TooLarge;
 
 impl DataKeys {
-    /// Returns `None` if payloads are not sealed.
+    /// Encrypts a request's target, headers and body. Returns `None` if payload encryption is off.
     pub(crate) fn seal_request(
         &self,
         id: Uuid,
@@ -77,7 +77,7 @@ impl DataKeys {
         Ok((Some(number), format!("\"{}\"", BASE64_STANDARD.encode(sealed))))
     }
 
-    /// Seals a handler's error text, because it may quote the event.
+    /// Encrypts a handler's error text, because the text may quote the payload.
     pub(crate) fn seal_text(&self, delivery: Uuid, text: &str) -> String {
         let Some((number, cipher)) = self.current() else { return text.to_owned() };
         let text = &text[..text.floor_char_boundary(LONGEST_TEXT)];
@@ -87,7 +87,7 @@ impl DataKeys {
 }
 
 impl Cipher {
-    /// Returns the target, headers and body.
+    /// Decrypts a stored request, and returns its target, headers and body.
     pub(crate) fn open_request(
         &self,
         id: Uuid,
@@ -100,7 +100,7 @@ impl Cipher {
         Ok((target, headers.to_vec(), self.open(body, &format!("{id}/body"))?))
     }
 
-    /// Returns the headers and body.
+    /// Decrypts a handler's stored response, and returns its headers and body.
     pub(crate) fn open_answer(
         &self,
         key: AnswerKey,
@@ -136,7 +136,7 @@ fn answer_row(AnswerKey { delivery, event, subscription }: AnswerKey, part: &str
     format!("{delivery}/{event}/{subscription}/answer/{part}")
 }
 
-/// The reason, if a row could not be read because its sealing key is not configured.
+/// If `error` was caused by a sealing key that is not configured, returns the underlying decryption error.
 pub(crate) fn missing_key(error: &sqlx::Error) -> Option<&Unopened> {
     match error {
         sqlx::Error::Configuration(why) => why.downcast_ref(),
