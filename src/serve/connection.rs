@@ -54,7 +54,7 @@ impl Connections {
         stop: CancellationToken,
     ) -> Self {
         let mut http = auto::Builder::new(TokioExecutor::new());
-        // hyper's own timeout for the head is off, because it would also apply to idle connections.
+        // Disable hyper's timeout for reading headers, because it would also close idle connections.
         http.http1().timer(TokioTimer::new()).header_read_timeout(None);
         http.http1().max_headers(MOST_HEADERS).max_buf_size(settings.max_head);
         // Some senders close their half of the connection after the request, and wait for the answer.
@@ -79,7 +79,7 @@ impl Connections {
         }
     }
 
-    /// Answers requests until the client disconnects, is disconnected, or the gateway stops.
+    /// Serves requests on one connection until either side closes the connection or the gateway stops.
     pub(super) async fn converse(self: Arc<Self>, stream: TcpStream, peer: SocketAddr, place: Place) {
         let progress = Arc::new(Progress::new());
         let close = self.stop.child_token();
@@ -147,7 +147,7 @@ impl Connections {
         }
     }
 
-    /// Passes a request to the router, unless the request is ambiguous.
+    /// Passes a request to the router, unless `refuse` rejects its headers.
     fn respond(
         &self,
         peer: SocketAddr,
@@ -181,7 +181,8 @@ impl Connections {
         }
     }
 
-    /// Refuses a request that a proxy in front of hookgate may have read differently.
+    /// Returns an error status if the request's headers are too large, or if a proxy in front of hookgate could have
+    /// parsed the request differently (request smuggling).
     fn refuse(&self, head: &Framing, request: &Request<Incoming>) -> Option<StatusCode> {
         let headers = request.headers();
         let mut codings = headers.get_all(header::TRANSFER_ENCODING).iter();
@@ -193,7 +194,8 @@ impl Connections {
             cut_off("ambiguous");
             return Some(StatusCode::BAD_REQUEST);
         }
-        // hyper checks the size only before it reads more, so a head that arrived in one piece may exceed the limit.
+        // Enforce the header size limit again. hyper checks it only between reads, so it misses oversized headers that
+        // arrive in a single read.
         (head.size() > self.max_head).then_some(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE)
     }
 }

@@ -24,7 +24,7 @@ pub(super) struct Places {
 struct Inner {
     taken: usize,
     of_peer: HashMap<Peer, usize>,
-    /// Connections without a request, in the order in which they began to wait.
+    /// The idle connections, with the longest idle first.
     waiting: BTreeMap<u64, Waiting>,
     next: u64,
 }

@@ -1,17 +1,17 @@
 //! Detects response body data among outgoing HTTP/2 frames. Control frames such as pings must not count as activity,
 //! because idle clients receive them too.
 
-/// The size of a frame's head: three bytes for the payload's length, one for the type, one for flags and four for the stream (RFC
-/// 9113 section 4.1).
+/// The size of an HTTP/2 frame header: three bytes for the payload's length, one for the type, one for flags and four
+/// for the stream id (RFC 9113 section 4.1).
 const HEAD: usize = 9;
 const DATA: u8 = 0;
 
-/// The position in the stream of sent frames.
+/// The state of the parser that tracks outgoing HTTP/2 frames.
 #[derive(Debug, Default)]
 pub(super) struct Frames {
     head: [u8; HEAD],
     filled: usize,
-    /// The bytes left of the current payload.
+    /// The number of bytes that remain in the current frame's payload.
     left: usize,
 }
 

@@ -4,7 +4,7 @@
 //! request (request smuggling). hyper handles this safely: it follows `Transfer-Encoding`, removes `Content-Length` and
 //! closes the connection. To refuse such requests instead, hookgate must inspect the raw headers before hyper does.
 
-/// The length of the longest header name that matters, with its colon.
+/// The length of the longest header name that this parser looks for, including the colon.
 const LONGEST: usize = "transfer-encoding:".len();
 
 /// The parser state for an HTTP/1 request line and headers, which may arrive in several pieces.
@@ -13,7 +13,7 @@ pub(super) struct Framing {
     /// The beginning of the current line, in lower case.
     line: [u8; LONGEST],
     filled: usize,
-    /// The beginning of the first line.
+    /// The first bytes of the request line, in lower case.
     first: [u8; LONGEST],
     begun: bool,
     ended: bool,
@@ -47,7 +47,7 @@ impl Framing {
         self.length |= line.starts_with(b"content-length:");
         self.encoding |= line.starts_with(b"transfer-encoding:");
         self.http2 |= !self.begun && line == b"pri * http/2.0";
-        // Empty lines before a request are ignored.
+        // An empty line ends the headers, unless it comes before the request line.
         self.ended = self.begun && line.is_empty();
         if !self.begun {
             self.first[..line.len()].copy_from_slice(line);
@@ -56,18 +56,19 @@ impl Framing {
         self.filled = 0;
     }
 
-    /// Whether the bytes are not a head but the preface of an HTTP/2 connection.
+    /// Whether the connection began with the HTTP/2 preface instead of an HTTP/1 request.
     pub(super) fn is_http2(&self) -> bool {
         self.http2
     }
 
-    /// The size of the head in bytes.
+    /// The size of the request line and headers, in bytes.
     pub(super) fn size(&self) -> usize {
         self.size
     }
 
-    /// Whether the body's length is ambiguous. Also true for a chunked request whose head was not inspected from its
-    /// first line. That happens only with pipelining, which legitimate senders never use for a POST.
+    /// Whether the body's length is ambiguous, because a chunked request also has `Content-Length`. A chunked request
+    /// also counts as ambiguous if this parser missed part of its headers. That happens only with pipelining, which
+    /// legitimate senders never use for a POST.
     pub(super) fn is_in_doubt(&self, method: &str, chunked: bool) -> bool {
         chunked && (self.length || !self.ended || !self.begins_with(method))
     }

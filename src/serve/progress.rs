@@ -1,4 +1,4 @@
-//! Tracks what a connection is doing, from the bytes on it and from its requests.
+//! Tracks a connection's state by observing its reads, writes and requests. The state determines which timeout applies.
 
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,13 +19,13 @@ pub(super) enum Phase {
     /// Waiting for a request's headers. This phase starts when the client connects, and again at the first byte of each
     /// later HTTP/1 request.
     Head,
-    /// This many requests are being answered.
+    /// The connection is serving the given number of requests.
     Busy(usize),
     /// No request is expected or being answered.
     Idle,
 }
 
-/// The progress of one connection.
+/// Tracks whether a connection is reading headers, serving requests or idle.
 #[derive(Debug)]
 pub(super) struct Progress {
     phase: watch::Sender<Phase>,
@@ -39,7 +39,7 @@ pub(super) struct Progress {
 #[derive(Debug)]
 pub(super) struct Begun {
     progress: Arc<Progress>,
-    /// The request's head as received. Empty on HTTP/2, where the body's length is never ambiguous.
+    /// The result of inspecting the raw HTTP/1 headers. Empty on HTTP/2, where the body's length is never ambiguous.
     pub(super) head: Framing,
 }
 
@@ -57,7 +57,7 @@ impl Progress {
         self.phase.subscribe()
     }
 
-    /// Processes received bytes.
+    /// Updates the connection's state with bytes that were read from the client.
     pub(super) fn heard(&self, bytes: &[u8]) {
         let phase = *self.phase.borrow();
         if matches!(phase, Phase::Busy(_)) {
@@ -70,8 +70,8 @@ impl Progress {
         }
     }
 
-    /// Processes sent bytes, which restart the idle timeout: a long response may still be in transfer after its request is done.
-    /// On HTTP/2 only response bodies count, since idle clients also get pings.
+    /// Restarts the idle timeout when bytes are sent, because a long response may still be in transit after its handler
+    /// has returned. On HTTP/2 only response bodies count, since idle clients also receive pings.
     pub(super) fn said(&self, bytes: &[u8]) {
         let is_http2 = self.framing.lock().unwrap_or_else(PoisonError::into_inner).is_http2();
         if !is_http2 || self.frames.lock().unwrap_or_else(PoisonError::into_inner).follow(bytes) {
@@ -103,7 +103,7 @@ impl Begun {
         Followed { body, progress: Arc::clone(&self.progress) }
     }
 
-    /// Whether the rest of the body has not been read yet.
+    /// Whether part of the request's body is still unread.
     pub(super) fn leaves_unread(&self) -> bool {
         self.progress.unread.load(Ordering::Relaxed)
     }

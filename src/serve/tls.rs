@@ -12,7 +12,8 @@ use tokio_rustls::TlsAcceptor;
 use crate::Error;
 use crate::config::ServerTls;
 
-/// Pause between two checks of the files. Reading them is cheap, and a renewed certificate is not urgent.
+/// How often the certificate files are checked for changes. Reading them is cheap, and a short delay after a renewal is
+/// harmless.
 const BETWEEN_LOOKS: Duration = Duration::from_secs(2);
 
 /// The certificate and TLS settings of a listener.

@@ -19,9 +19,9 @@ pub(super) struct Wire<S> {
     progress: Arc<Progress>,
     /// How long a client may be inactive.
     patience: Duration,
-    /// The timeout that runs while the client accepts no data.
+    /// The write timeout. It runs while writes are blocked because the client is not reading.
     stuck: Option<Pin<Box<Sleep>>>,
-    /// The timeout that runs after the last response was sent.
+    /// Limits how long incoming data is still read and discarded after the last response was sent.
     lingering: Option<Pin<Box<Sleep>>>,
 }
 
@@ -30,7 +30,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         Self { io, progress, patience, stuck: None, lingering: None }
     }
 
-    /// Records how many of these bytes the client has accepted, and starts the timeout if it accepts none.
+    /// Records the bytes that a write sent. If the write is blocked, starts the write timeout.
     fn track_write<'b>(
         &mut self,
         cx: &mut Context<'_>,
