@@ -33,7 +33,7 @@ impl Order<'_> {
         let name = self.meant.name();
         let is_of = |breaker: &&String| breaker.rsplit_once('#').is_some_and(|(_, forward)| forward == name);
         let mut names: BTreeSet<String> = self.forwards.iter().filter(is_of).cloned().collect();
-        // The name may also be a dependency's, so include that breaker too.
+        // A dependency of a Rust handler may have the same name. Include that dependency's breaker too.
         if names.is_empty() || breakers::beginning_with(tx, name).await?.iter().any(|known| known == name) {
             names.insert(name.to_owned());
         }
@@ -74,8 +74,8 @@ pub(crate) async fn open(pool: &PgPool, order: Order<'_>, length: Duration) -> s
     Ok(Opened { names, until })
 }
 
-/// Closes the breakers that have a row, and returns their names. Transaction: the rows and the audit line commit
-/// together.
+/// Closes the selected circuit breakers that exist in the database, and returns their names. Transaction: the changes
+/// and the audit record commit together.
 pub(crate) async fn close(pool: &PgPool, order: Order<'_>) -> sqlx::Result<BTreeSet<String>> {
     let mut tx = begin(pool).await?;
     let (mut closed, mut was) = (BTreeSet::new(), State::Closed);

@@ -22,7 +22,7 @@ pub(crate) struct Chosen {
     pub(crate) run: Option<i32>,
     pub(crate) handler: Option<String>,
     pub(crate) source: Option<String>,
-    /// Also cancel running jobs. Their results are refused.
+    /// Whether to cancel running jobs too. Any result that they later report is discarded.
     pub(crate) running: bool,
 }
 
@@ -36,12 +36,13 @@ impl Chosen {
 /// The actor and the reason of a cancellation.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Order<'a> {
-    /// The text stored with each job.
+    /// The explanation that is stored with each cancelled job.
     pub(super) text: &'a str,
     pub(super) actor: &'a str,
     /// The operator's request, for the audit trail.
     pub(super) asked: &'a Value,
-    /// If set, cancellation stops as soon as this handler is no longer retired. Its remaining jobs are then kept.
+    /// The retired handler whose jobs are being cancelled, if any. If that handler is reactivated, cancellation stops
+    /// and its remaining jobs are kept.
     pub(super) retired: Option<&'a str>,
 }
 
@@ -102,7 +103,8 @@ async fn select(pool: &PgPool, chosen: &Chosen) -> Result<Selection, SteerError>
     Ok(Selection { subscriptions, delivery, event, run, running })
 }
 
-/// Selects the next jobs to cancel, without locking them. The transaction only scopes the planner settings.
+/// Selects the next jobs to cancel, without locking them. A transaction is needed only to keep the planner settings
+/// local to this query.
 async fn pick(pool: &PgPool, wanted: &Selection, after: JobKey) -> sqlx::Result<Vec<Picked>> {
     let mut tx = begin(pool).await?;
     session::plan_by_index(&mut tx).await?;

@@ -28,16 +28,16 @@ use crate::store::search::replayable::{self, Range};
 use crate::store::{LaneKey, compensations, deliveries, legal_holds, refusals, registry};
 use crate::telemetry::outage;
 
-/// The delay between rounds of work while an erasure is running. Otherwise the delay is `IDLE`.
+/// The background task pauses for `TICK` between rounds while an erasure is running, and for `IDLE` otherwise.
 const TICK: Duration = Duration::from_millis(50);
 const IDLE: Duration = Duration::from_secs(1);
 /// The timeout for one round over all running erasures.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Deliveries per transaction. Their rows are locked for some milliseconds.
+/// The number of deliveries erased per transaction. Their rows stay locked for a few milliseconds.
 const BATCH: i64 = 100;
 /// The maximum number of deliveries that one search examines.
 const EXAMINED: i64 = 5_000;
-/// The total time limit for counting the deliveries of a preview.
+/// The time limit for counting the deliveries that an erasure would affect.
 const COUNTING: Duration = Duration::from_secs(20);
 
 /// The preview of an erasure.
@@ -46,7 +46,8 @@ const COUNTING: Duration = Duration::from_secs(20);
 pub(crate) struct Plan {
     /// The number of deliveries to erase.
     pub(crate) deliveries: i64,
-    /// Deliveries that are left alone because of unfinished jobs. With `unfinished`, the deliveries whose jobs are cancelled.
+    /// The number of deliveries with unfinished jobs. They are skipped, unless the request sets `unfinished` to cancel
+    /// those jobs.
     pub(crate) unfinished: i64,
     /// Deliveries that are left alone because of a legal hold.
     pub(crate) held: i64,
@@ -55,7 +56,7 @@ pub(crate) struct Plan {
     pub(crate) newest: Option<Stamp>,
 }
 
-/// Counts the deliveries of an erasure. Returns `None` if there are too many to count in time.
+/// Counts the deliveries that an erasure would affect. Returns `None` if there are too many to count in time.
 pub(crate) async fn plan(conn: &mut PgConnection, scope: &Scope, unfinished: bool) -> sqlx::Result<Option<Plan>> {
     let (started, mut range, mut plan) = (Instant::now(), scope.range(), Plan::default());
     loop {
@@ -162,7 +163,8 @@ async fn cancel_jobs(pool: &PgPool, covered: &[Covered], actor: &str) -> sqlx::R
     for id in busy.into_iter().filter(|id| !undoable.contains(id)) {
         let jobs = Chosen { delivery: Some(id), ..Chosen::default() };
         let cancelled = cancel(pool, &jobs, Some("the delivery is erased"), actor, false).await;
-        // Only database errors are possible, because no handler or source is named.
+        // Other errors can't occur here: they concern an unknown handler or source, and this call selects jobs only by
+        // delivery.
         if let Err(SteerError::Database(error)) = cancelled {
             return Err(error);
         }
@@ -170,7 +172,7 @@ async fn cancel_jobs(pool: &PgPool, covered: &[Covered], actor: &str) -> sqlx::R
     Ok(())
 }
 
-/// Transaction: the cursor, the erased content and the progress commit together.
+/// Erases one batch of deliveries. The same transaction advances the erasure's cursor and updates its progress.
 async fn step(pool: &PgPool, keys: &DataKeys, due: &Due, to: Uuid, ids: &[Uuid]) -> sqlx::Result<()> {
     let mut tx = begin(pool).await?;
     legal_holds::keep_out(&mut tx).await?;
@@ -208,7 +210,7 @@ async fn undoing(conn: &mut PgConnection, ids: &[Uuid]) -> sqlx::Result<Vec<(Uui
     content::recorded(conn, OUTBOX, &of, &keys).await
 }
 
-/// The lanes that were named after the ordering keys of these deliveries.
+/// Finds the lanes whose names contain the ordering keys of the deliveries being erased.
 async fn lanes(
     conn: &mut PgConnection,
     keys: &DataKeys,

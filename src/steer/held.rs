@@ -13,9 +13,9 @@ use crate::store::cancel::{self, Epitaph};
 use crate::store::compensations;
 use crate::store::holds::{self as store, Hold};
 
-/// The name under which the gateway itself rejects jobs.
+/// The actor name that is recorded when the gateway itself rejects a job.
 const GATEWAY: &str = "hookgate";
-/// The most expired holds that one check rejects.
+/// The maximum number of jobs that one check rejects for missing their approval deadline.
 const A_LOOK: i64 = 100;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -111,7 +111,8 @@ pub(crate) async fn expire(pool: &PgPool) -> sqlx::Result<()> {
     Ok(())
 }
 
-/// Returns false if the job is not held any more, or somebody else decided.
+/// Applies an approval or rejection to a held job. Returns false if the job is no longer held, or another decision came
+/// first.
 async fn carry_out(
     tx: &mut PgConnection,
     hold: &Hold,
