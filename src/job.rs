@@ -42,10 +42,10 @@ pub(crate) enum Outcome {
     Ok,
     /// The handler failed, and a retry may succeed.
     Failed {
-        /// The wait the handler or the destination asked for.
+        /// The retry delay that the handler or the destination requested.
         retry_after: Option<Duration>,
     },
-    /// The handler said that no retry can help.
+    /// The handler returned a permanent error, so the job is not retried.
     Permanent,
     /// The payload does not decode into the type the handler takes.
     Undecodable,
@@ -59,15 +59,15 @@ pub(crate) enum Outcome {
         /// The maximum delay. The job runs sooner if another job in its lane finishes.
         wait: Duration,
     },
-    /// The handler can't run for now: its breaker is open, or a forward's destination answered 429. This does not count
-    /// towards the retry limit.
+    /// The job is postponed, because a forward's destination responded with 429 or the handler's circuit breaker is
+    /// open. This does not count towards the retry limit.
     Deferred {
         /// How long to wait.
         wait: Duration,
     },
     /// A person has to decide whether the job runs. This does not count towards the retry limit.
     Held {
-        /// Whether this attempt may have had effects. If not, it is not counted.
+        /// Whether this attempt may have had side effects. An attempt without side effects is not counted.
         tried: bool,
         /// Whether this attempt sent a request and got no response, or an ambiguous response.
         unanswered: bool,
@@ -77,7 +77,7 @@ pub(crate) enum Outcome {
     Escaped,
 }
 
-/// The limits that a job's handler sets.
+/// A handler's rules for retrying its jobs and giving up on them.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Policy {
     /// The job is dead after this many failures. With [`UNBOUNDED`], only `give_up_after` limits the retries.
@@ -92,7 +92,7 @@ pub(crate) struct Policy {
     pub(crate) retry: Vec<Duration>,
     /// How long a job is retried, counted from its first failure. With `None`, only `attempts` limits the retries.
     pub(crate) give_up_after: Option<Duration>,
-    /// How a lane behaves while its head fails.
+    /// Determines what happens to the later jobs in a lane when the first job fails.
     pub(crate) on_failure: OnFailure,
     /// How long a failing job may block its lane, with `on_failure = "block"`.
     pub(crate) block_for: Duration,
@@ -100,8 +100,9 @@ pub(crate) struct Policy {
     pub(crate) rescues: u32,
     /// The maximum total time for which a job may be snoozed.
     pub(crate) snooze_limit: Duration,
-    /// Whether `give_up_after` also applies to deferrals. True for forwards: a destination may answer 429 for ever.
-    /// False for functions: a dependency's breaker keeps probing, and the deferred jobs run once it closes.
+    /// Whether `give_up_after` also limits how long a job can be deferred. This is true for forwards, because a
+    /// destination may respond with 429 for ever. It is false for Rust handlers, whose deferred jobs run once the
+    /// dependency's circuit breaker closes.
     pub(crate) ends_deferral: bool,
     /// How long a held job waits for approval before it is rejected. `None` means no limit.
     pub(crate) hold_for: Option<Duration>,
@@ -126,14 +127,14 @@ impl Default for Policy {
     }
 }
 
-/// The job's history when its attempt ends.
+/// The facts about a job's earlier attempts that are needed to decide its next state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct History {
     /// Failures before this attempt.
     pub(crate) failures: u32,
     /// Time for which the job was snoozed before this attempt.
     pub(crate) snoozed: Duration,
-    /// How long this job has been its lane's failing head; `None` before its first failure or outside a lane.
+    /// How long this job's failures have blocked its lane. `None` if the job has not failed yet, or is not in a lane.
     pub(crate) blocking: Option<Duration>,
     /// Time since the job first failed, or `None` if the job has not failed since it was queued.
     pub(crate) failing: Option<Duration>,
@@ -153,7 +154,7 @@ pub(crate) enum Death {
         /// The `give_up_after` that applied.
         after: Duration,
     },
-    /// The handler said that no retry can help.
+    /// The handler returned a permanent error, so the job was not retried.
     Permanent,
     /// Workers crashed too often while running the job.
     Poison,
@@ -192,8 +193,8 @@ impl Death {
     }
 }
 
-/// The delay of a held job: practically for ever. Workers skip the job's lane until a person's decision resets the
-/// delay.
+/// The delay of a job that waits for approval, long enough never to elapse. Workers skip the job's lane until an
+/// approval or rejection resets the delay.
 pub(crate) const HELD: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 
 /// The minimum snooze. Zero-length snoozes would never reach the limit, so the job would run in a busy loop.
@@ -202,40 +203,40 @@ const SHORTEST_SNOOZE: Duration = Duration::from_secs(1);
 /// The next state of a job whose attempt ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Transition {
-    /// running → done.
+    /// The job has finished successfully.
     Done,
-    /// running → waiting. If the job is in a lane, the lane waits too.
+    /// The job waits for a retry. Later jobs in the same lane wait too.
     Retry {
         /// The delay before the retry.
         wait: Duration,
     },
-    /// running → waiting. The job leaves its lane and is marked as out of order. The lane continues.
+    /// The job leaves its lane to wait for a retry, and is marked as out of order. Later jobs in the lane continue.
     RetryOutside {
         /// The delay before the retry.
         wait: Duration,
     },
-    /// running → waiting. The job has no retry delay, but its lane halts until an operator resumes the lane.
+    /// The job is requeued without a delay, but no job in its lane runs until an operator resumes the lane.
     Halt,
-    /// running → waiting. The job keeps its position in the lane, but is skipped until it is due.
+    /// The job is snoozed. It keeps its position in the lane, but is skipped until it is due.
     StepAside {
         /// The delay before the job is due again.
         wait: Duration,
     },
-    /// running → waiting, without counting a failure. If the job is in a lane, the lane waits too.
+    /// The job is postponed without counting a failure. Later jobs in the same lane wait too.
     Defer {
         /// The delay before the job is due again.
         wait: Duration,
         /// Whether this deferral starts the `give_up_after` timer. A running timer is not restarted.
         ends: bool,
     },
-    /// running → held. If the job is in a lane, the lane waits too.
+    /// The job waits for a person's approval. Later jobs in the same lane wait too.
     Hold {
-        /// How long a person has to decide.
+        /// How long the job waits for approval before it is rejected.
         expires_in: Option<Duration>,
-        /// Whether the attempt counts.
+        /// Whether the attempt is counted, because it may have had side effects.
         tried: bool,
     },
-    /// running → dead.
+    /// The job is marked dead and is not retried.
     Dead(Death),
 }
 
@@ -266,12 +267,12 @@ pub(crate) fn decide(outcome: &Outcome, history: History, policy: &Policy, jitte
     }
 }
 
-/// The next step of a lane in which an attempt ended.
+/// How a lane proceeds after an attempt of one of its jobs has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LaneStep {
     /// The next job may start.
     GoesOn,
-    /// The lane waits for its head's retry.
+    /// The lane waits until its first job is retried.
     Waits(Duration),
     /// The lane waits for its newest job's retry. If an even newer job arrives, that job starts at once.
     WaitsUnlessNewer(Duration),
@@ -294,7 +295,8 @@ pub(crate) fn decide_lane(transition: Transition, latest: bool, on_failure: OnFa
     }
 }
 
-/// Decides what happens to a job whose worker vanished: ready again, or dead as poison.
+/// Decides what happens to a job whose worker crashed. The job is requeued, or marked dead as `poison` after too many
+/// crashes.
 pub(crate) fn decide_rescue(rescues_before: u32, policy_rescues: u32) -> Result<(), Death> {
     if rescues_before + 1 >= policy_rescues { Err(Death::Poison) } else { Ok(()) }
 }
@@ -352,7 +354,7 @@ fn backoff(failures: u32, policy: &Policy, jitter: f64) -> Duration {
 }
 
 impl Transition {
-    /// The state that the job goes to, as named in the table above.
+    /// Returns the name of the job's new state, as used in the table at the top of this file.
     pub(crate) fn to(self) -> &'static str {
         match self {
             Self::Done => "done",

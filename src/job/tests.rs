@@ -156,7 +156,7 @@ fn a_longer_wait_asked_for_is_honoured_up_to_the_cap() {
 fn a_list_of_waits_is_kept_to_and_its_last_one_repeats() {
     let policy = Policy { retry: vec![secs(5), secs(60), secs(36_000)], attempts: 6, ..Policy::default() };
     let after = |failures, jitter| decide(&failed(), History { failures, ..Default::default() }, &policy, jitter);
-    // Listed waits may be hours longer than the back-off's cap.
+    // Explicitly listed retry delays are not limited by `backoff_cap`.
     let waits = [5, 60, 36_000, 36_000, 36_000].map(|wait| Transition::Retry { wait: secs(wait) });
     assert_eq!([0, 1, 2, 3, 4].map(|failures| after(failures, 0.0)), waits);
     assert_eq!(after(5, 0.0), Transition::Dead(Death::Exhausted));
