@@ -45,7 +45,7 @@ pub(crate) fn decode(mut bytes: &[u8]) -> Headers {
     headers
 }
 
-/// [`encode`] for the headers of a response.
+/// Encodes the headers of a response, in the same format as [`encode`].
 pub(crate) fn encode_map(headers: &HeaderMap) -> Vec<u8> {
     encode(&headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())).collect())
 }

@@ -37,7 +37,8 @@ fn read_counter<'h>(header: &str, headers: impl IntoIterator<Item = (&'h str, &'
     said.filter_map(|(_, value)| std::str::from_utf8(value).ok()?.trim().parse().ok()).max().unwrap_or(0)
 }
 
-/// Logs that there is a loop: at once, and then at most once a minute.
+/// A rate-limited log message about events that are looping. It is logged on the first detection, and then at most once
+/// a minute.
 #[derive(Debug, Default)]
 pub(crate) struct Alarm(Mutex<Option<Instant>>);
 

@@ -35,7 +35,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const A_TURN: i64 = 200;
 const BYTES_A_TURN: i64 = 4 << 20;
 
-/// Records messages until dropped.
+/// Turns outbox messages into deliveries, until the future is dropped.
 pub(crate) async fn run(pool: PgPool, data_keys: Arc<DataKeys>, wake: Arc<Wake>, tracer: Option<Tracer>) {
     let relay = Relay { pool, data_keys, wake, tracer };
     let mut plan = None;
@@ -74,7 +74,8 @@ impl Relay {
             None => self.plan().await?,
         };
         let turn = self.record(&planned).await?;
-        // Keep the plan for the next batch. If the registry has changed (`None`), drop the plan to force a reload.
+        // Cache the registry snapshot for the next batch. If `turn` is `None`, the registry has changed, so discard the
+        // snapshot to force a reload.
         if turn.is_some() {
             *plan = Some(planned);
         }

@@ -23,7 +23,7 @@ pub(crate) enum Refusal {
     Canceled,
     /// No partition exists for the row.
     NoPartition,
-    /// A character that the database's encoding lacks.
+    /// A value contains a character that the database's encoding can't represent.
     Character,
     /// An invalid value or a violated constraint. The server's text quotes the value.
     Value,
@@ -39,14 +39,14 @@ pub(crate) enum Refusal {
     NoTable,
     /// The database role lacks a required privilege.
     NoRight,
-    /// Another error in the statement.
+    /// The statement is invalid for some other reason, such as a syntax error.
     Statement,
     /// Any other SQLSTATE.
     Other,
 }
 
 impl Refusal {
-    /// Returns `None` if the error does not come from the server.
+    /// Classifies an error by its SQLSTATE. Returns `None` if the error did not come from Postgres.
     pub(crate) fn of(error: &sqlx::Error) -> Option<Self> {
         let refusal = error.as_database_error()?;
         Some(match &*refusal.code().unwrap_or_default() {
@@ -58,7 +58,7 @@ impl Refusal {
 
     fn of_code(code: &str) -> Self {
         match code {
-            // 22P05 is also the code for a NUL in JSON.
+            // Postgres also reports a NUL character in JSON as 22P05 (untranslatable_character).
             "22021" | "22P05" => Self::Character,
             "25006" => Self::ReadOnly,
             "26000" | "42P05" => Self::OtherSession,
@@ -93,7 +93,7 @@ impl Refusal {
             || matches!(self, Self::NoPartition | Self::OtherSession | Self::NoTable | Self::NoRight | Self::Statement)
     }
 
-    /// Whether the values in the statement are at fault.
+    /// Whether the error was caused by a value that was passed to the statement.
     pub(crate) fn is_of_the_value(self) -> bool {
         matches!(self, Self::Character | Self::Value | Self::TooLarge)
     }
