@@ -43,7 +43,7 @@ enum Step {
     /// The lane is in the wanted state already.
     Nothing,
     Pause,
-    /// Pause when the current claim ends.
+    /// Pause the lane when the worker that has claimed it releases it.
     PauseLater,
     PauseNotAfterAll,
     Resume,
@@ -87,8 +87,8 @@ fn decide(act: Act, standing: &LockedLane) -> Result<Step, LaneError> {
     })
 }
 
-/// Executes a command, and returns how many jobs left the lane. Transaction: the lane, its jobs and the audit line
-/// commit together.
+/// Executes an operator's command on a lane, and returns how many jobs were removed from the lane. Transaction: the
+/// changes to the lane and its jobs commit together with the audit record.
 pub(crate) async fn act(pool: &PgPool, lane: &LaneKey, act: Act, actor: &str) -> Result<i64, LaneError> {
     let mut tx = begin(pool).await?;
     let standing = lane_acts::lock(&mut tx, lane).await?.ok_or(LaneError::NotFound)?;

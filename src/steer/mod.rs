@@ -51,7 +51,7 @@ pub(crate) enum SteerError {
     Database(#[from] sqlx::Error),
 }
 
-/// Refuses unknown names, and a handler that was never subscribed to the source.
+/// Returns an error if the handler or the source is unknown, or if the handler was never subscribed to the source.
 async fn must_exist(conn: &mut PgConnection, handler: Option<&str>, source: Option<&str>) -> Result<(), SteerError> {
     let (is_handler, is_source) =
         registry::known(&mut *conn, handler.unwrap_or_default(), source.unwrap_or_default()).await?;

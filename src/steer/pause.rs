@@ -32,7 +32,8 @@ pub(crate) async fn pause(
     set_paused(pool, scope, Some(reason), actor).await
 }
 
-/// Ends the pause of a scope. Wider and narrower pauses stay in force. Transaction: as for [`pause`].
+/// Removes the pause with exactly this scope. Other pauses still apply, even if their scopes overlap it. Transaction:
+/// the same as in [`pause`].
 pub(crate) async fn resume(pool: &PgPool, scope: Scope<'_>, actor: &str) -> Result<Paused, SteerError> {
     set_paused(pool, scope, None, actor).await
 }

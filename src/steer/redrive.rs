@@ -66,7 +66,8 @@ pub(crate) async fn redrive(
         return Ok(done);
     }
     let mut after = FIRST;
-    // Only batches that move a job count. Each call starts at the first job, so it must get past those that stay.
+    // Only batches that move a job count towards the limit. Every call scans from the first job, so jobs that can't be
+    // moved could otherwise use up the limit each time.
     let mut batches = 0;
     while batches < BATCHES {
         let picked = pick(pool, &subscriptions, after, BATCH).await?;
@@ -97,7 +98,8 @@ pub(crate) async fn redrive(
     Ok(done)
 }
 
-/// Selects the next jobs to hand over, without locking them. The transaction only scopes the planner settings.
+/// Selects the next jobs to move, without locking them. The transaction is only needed to keep the planner settings
+/// local to this query.
 async fn pick(pool: &PgPool, subscriptions: &[i32], after: JobKey, limit: i64) -> sqlx::Result<Vec<Movable>> {
     let mut tx = begin(pool).await?;
     session::plan_by_index(&mut tx).await?;
@@ -144,7 +146,7 @@ struct Batch<'a> {
 struct Move<'a> {
     job: &'a Movable,
     delivery: &'a Locked,
-    /// Loaded only if the new handler sets its own `ordering_key` or `version`.
+    /// The stored request. It is loaded only if the new handler sets its own `ordering_key` or `version`.
     stored: Option<&'a Stored>,
     subscription: &'a SubscriptionRow,
     events: Vec<i32>,

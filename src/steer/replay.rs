@@ -33,7 +33,7 @@ use crate::store::replays::{self, Standing};
 use crate::store::{commands, session};
 use crate::telemetry;
 
-/// An operator's request.
+/// The options of an operator's request to replay a delivery.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Request {
     /// The handlers to run. `None` selects all of the source's handlers that subscribe to the event.
@@ -42,7 +42,7 @@ pub(crate) struct Request {
     pub(crate) force: bool,
 }
 
-/// The work that a bulk replay does.
+/// Selects which kinds of job a bulk replay runs.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Only {
@@ -50,9 +50,9 @@ pub(crate) enum Only {
     Failed,
     /// Dead jobs are queued again, and waiting jobs become due.
     Unfinished,
-    /// Handlers that never got the event get it.
+    /// Jobs are created for handlers that never received the event.
     Unhandled,
-    /// All of these.
+    /// Combines `Failed`, `Unfinished` and `Unhandled`.
     #[default]
     All,
 }
@@ -60,15 +60,15 @@ pub(crate) enum Only {
 /// The result of a replay: handler names, grouped by the action taken.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct Replayed {
-    /// The number of the replay, if finished jobs run again.
+    /// The replay's run number. It is set only if finished jobs run again.
     pub(crate) run: Option<i32>,
     /// The handlers that got a new job, either for a first run or for a forced rerun.
     pub(crate) queued: Vec<String>,
-    /// Dead jobs that were queued again.
+    /// The handlers whose dead jobs were requeued.
     pub(crate) redriven: Vec<String>,
-    /// Waiting jobs that became due at once.
+    /// The handlers whose waiting jobs can now run immediately.
     pub(crate) hastened: Vec<String>,
-    /// Handlers that were left alone, and why.
+    /// The handlers that the replay skipped, each with the reason.
     pub(crate) skipped: Vec<(String, &'static str)>,
 }
 
@@ -89,8 +89,8 @@ pub(crate) enum ReplayError {
 /// `force`, or if the request names the handler.
 const FILTERED: &str = "filtered: its condition did not match; name the handler to run it anyway";
 
-/// The reason shown when a replay skips a handler because another handler already received the command. The two may be
-/// the same handler, renamed.
+/// The reason shown when a replay skips a handler because another handler already received the command. The handler may
+/// only have been renamed, so running it could execute the command twice.
 const TAKEN: &str = "another handler had this command; name the handler to run it under a new idempotency key";
 
 /// A handler's work on one event, or on several events of a delivery if they share a job.
@@ -241,7 +241,7 @@ fn choose<'a>(
     Ok(on_source.iter().copied().filter(|s| names.contains(&s.handler)).collect())
 }
 
-/// Type, ordering key and version of an event.
+/// Returns the type, ordering key and version of one event in a delivery.
 pub(super) fn facts(locked: &Locked, event: i32) -> (Option<String>, Option<String>, Option<i64>) {
     let Some(element) = locked.batch.as_ref().and_then(|batch| batch.get(event as usize)) else {
         return (locked.event_type.clone(), locked.ordering_key.clone(), locked.version);
@@ -250,8 +250,8 @@ pub(super) fn facts(locked: &Locked, event: i32) -> (Option<String>, Option<Stri
     (text("type"), text("key"), element.get("version").and_then(serde_json::Value::as_i64))
 }
 
-/// A subscription's job for an event of a stored delivery. Its ordering key and version are found in the same way as when
-/// the event was recorded.
+/// Builds the job that runs a subscription's handler on an event of a stored delivery. The ordering key and version are
+/// extracted in the same way as when the event first arrived.
 pub(super) fn job(stored: Option<&Stored>, locked: &Locked, event: i32, subscription: &SubscriptionRow) -> NewJob {
     let (_, key, version) = facts(locked, event);
     let placed = stored.zip(subscription.routing.placement()).map(|(stored, placement)| {

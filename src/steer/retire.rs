@@ -12,7 +12,7 @@ use crate::store::compensations;
 use crate::store::registry;
 use crate::store::unserved;
 
-/// The result of a retirement.
+/// The result of retiring a handler.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Retired {
     /// `false` if the handler was already retired.

@@ -81,7 +81,7 @@ pub(super) async fn apply(
                 done.queued.push(handler);
             }
             Act::Repeat { seq } => {
-                // The forced jobs of one delivery share a run number.
+                // When a forced replay reruns several jobs of one delivery, they all get the same run number.
                 let run = match numbered {
                     Some((delivery, run)) if delivery == job.delivery => run,
                     _ => {
@@ -107,8 +107,8 @@ pub(super) async fn apply(
     let hastened = waiting::hasten(&mut *tx, &events, Some(&Vec::from_iter(subscriptions)), asking).await?;
     for (job, handler) in unfinished {
         let key = (job.delivery, job.event, job.subscription);
-        // If a job awaits approval because an attempt may have taken effect, replaying its single delivery approves the
-        // job. A bulk replay approves nothing.
+        // A job may be waiting for approval because an earlier attempt may have taken effect. Replaying that one
+        // delivery counts as approval, but a bulk replay does not.
         let approved = bulk.is_none() && held::approve_tried(&mut *tx, key, actor).await?;
         if hastened.contains(&key) || approved {
             done.hastened.push(handler);

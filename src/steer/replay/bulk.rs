@@ -31,7 +31,8 @@ const IDLE: Duration = Duration::from_secs(1);
 const PATIENCE: Duration = Duration::from_secs(60);
 /// The maximum number of deliveries per replay and round, so that a large replay does not starve the others.
 const A_TURN: i64 = 1_000;
-/// The most events per transaction. Their lanes stay locked until the commit, which delays new events in those lanes.
+/// The maximum number of events replayed per transaction. Their lanes stay locked until the commit, which delays new
+/// events in those lanes.
 const A_BATCH: i32 = 50;
 /// The maximum number of deliveries that one search examines.
 const EXAMINED: i64 = 5_000;
@@ -52,7 +53,7 @@ pub(crate) struct Filter {
     /// The end of the range (exclusive), as a time or a delivery id.
     pub(crate) before: Option<String>,
     pub(crate) ordering_key: Option<String>,
-    /// 1 to 1,000 delivery ids.
+    /// Selects deliveries by id. The list must have 1 to 1,000 entries.
     #[serde(deserialize_with = "ids")]
     pub(crate) ids: Option<Vec<Uuid>>,
 }
@@ -65,7 +66,8 @@ fn ids<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Vec<Uuid>>, D::Erro
     Option::<Vec<String>>::deserialize(input)?.map(|ids| ids.into_iter().map(id).collect()).transpose()
 }
 
-/// The selection to replay. Two requests with equal values count as the same request.
+/// Describes which deliveries and jobs a bulk replay covers. Two replay requests are duplicates if these values are
+/// equal.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Wanted {
     pub(crate) filter: Filter,
@@ -74,7 +76,7 @@ pub(crate) struct Wanted {
     pub(crate) force: bool,
 }
 
-/// A name in the request that does not exist, and the field that contains it.
+/// An unknown source or handler name in a replay request, and the field that contains it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Unknown {
     pub(crate) field: &'static str,
@@ -91,11 +93,12 @@ impl Wanted {
         self.handlers.clone().or_else(|| Some(vec![self.filter.handler.clone()?]))
     }
 
-    /// The states of a handler's work that this request replays. The rules match those for a single delivery.
+    /// Returns the job states that this bulk replay acts on. The rules are the same as for replaying a single delivery.
     fn replayed(&self) -> Vec<&'static str> {
         let names = self.handlers().is_some();
         let filtered = (names || self.force).then_some("filtered");
-        // A conflicting delivery may be forged or repeated, so replay it only if the filter selects it by state or id.
+        // A conflict (same event id, different body) may be forged or a duplicate. Replay it only if the filter
+        // explicitly selects it by state or id.
         let asks = self.filter.state.as_deref() == Some("conflict") || self.filter.ids.is_some();
         let taken = names.then_some("taken");
         let missing = ["unhandled"].into_iter().chain(taken).chain(filtered).chain(asks.then_some("conflict"));
@@ -107,7 +110,7 @@ impl Wanted {
         }
     }
 
-    /// Returns the first name in the request that does not exist.
+    /// Returns the first unknown source or handler name in the request.
     pub(crate) async fn unknown(&self, conn: &mut PgConnection) -> sqlx::Result<Option<Unknown>> {
         let snapshot = registry::snapshot(&mut *conn).await?;
         let unknown = |field, name: &String| Some(Unknown { field, name: name.clone() });
@@ -230,7 +233,8 @@ pub(crate) async fn act(pool: &PgPool, id: i64, act: Act, actor: &str) -> sqlx::
     }))
 }
 
-/// Carries out the running replays until dropped. Every gateway does this, so a replay continues after a crash.
+/// Processes active bulk replays until the future is dropped. Every gateway runs this loop, so a replay continues if
+/// one gateway crashes.
 pub(crate) async fn run(pool: PgPool, keys: Arc<DataKeys>, wake: Arc<Wake>) {
     loop {
         let turn = answered(PATIENCE, advance_all(&pool, &keys, &wake)).await;

@@ -1,4 +1,5 @@
-//! Counts what a bulk replay would do, without doing it. The plan for one delivery is in `steer/replay.rs`.
+//! Previews a bulk replay: counts the deliveries that it would cover, without changing anything. The rules for
+//! replaying a single delivery are in `steer/replay.rs`.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -23,12 +24,13 @@ const A_STATEMENT: i64 = 5_000;
 pub(crate) struct Plan {
     /// The number of deliveries to replay.
     pub(crate) deliveries: i64,
-    /// When the first and the last of them were received.
+    /// When the oldest and the newest of the deliveries to replay were received.
     pub(crate) oldest: Option<Stamp>,
     pub(crate) newest: Option<Stamp>,
-    /// The number of selected deliveries that are done, summed over all handlers. Only `force` runs them again.
+    /// The number of selected deliveries that were already processed, counted once per handler. They run again only
+    /// with `force`.
     pub(crate) done: i64,
-    /// How long queueing takes at this rate.
+    /// The estimated time to queue all the deliveries at the requested rate.
     pub(crate) seconds: i64,
     pub(crate) handlers: Vec<Part>,
 }
@@ -40,11 +42,11 @@ pub(crate) struct Part {
     pub(crate) handler: String,
     pub(crate) state: String,
     pub(crate) deliveries: i64,
-    /// Whether the replay runs them.
+    /// Whether the replay would run the handler for these deliveries.
     pub(crate) replayed: bool,
 }
 
-/// Counts the deliveries of a replay. Returns `None` if there are too many to count in time.
+/// Counts the deliveries that a bulk replay would cover. Returns `None` if counting times out.
 pub(crate) async fn plan(
     conn: &mut PgConnection,
     wanted: &Wanted,
