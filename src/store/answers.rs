@@ -1,5 +1,5 @@
-//! `answers`: the responses that handlers gave to the original requests. They are kept as long as the delivery, so that
-//! repeated deliveries get the same answer.
+//! Queries for the table `answers`, which stores the responses that handlers gave to senders. A response is kept as
+//! long as its delivery, so that a duplicate request gets the same response.
 
 use std::time::Duration;
 
@@ -43,7 +43,8 @@ pub(crate) async fn insert(
     Ok(done.rows_affected() == 1)
 }
 
-/// An answer that callers can stop waiting for, because it is either stored or will not arrive in time.
+/// A row returned by `decided`. It says that a handler's response is either stored or will not arrive in time, so the
+/// caller can stop waiting.
 #[derive(Debug, FromRow)]
 pub(super) struct Decided {
     delivery: Uuid,

@@ -11,18 +11,18 @@ pub(super) const UNCLEAR: &str = "(a.outcome in ('lost', 'timeout', 'panic', 'he
       or a.outcome = 'cancelled' and a.worker is not null
       or a.outcome in ('failed', 'permanent') and (a.status not between 300 and 499 or a.status in (302, 303, 408)) is true)";
 
-/// Whether the attempt `a` of a forward failed without an answer. The row does not say whether the request was sent.
+/// SQL condition: the forward attempt `a` failed without a response. The request may or may not have been sent.
 pub(super) const UNANSWERED: &str = "(a.outcome in ('failed', 'permanent') and a.status is null)";
 
 /// A job's attempts since its last approval, or all of them if nobody approved it.
 #[derive(Debug, Clone, Copy, Default, FromRow)]
 pub(crate) struct Earlier {
     pub(crate) is_approved: bool,
-    /// The number of these attempts.
+    /// The number of attempts recorded since the job's last approval, if any.
     pub(crate) logged: i64,
-    /// Whether any of them is [`UNCLEAR`].
+    /// Whether any of the attempts may have taken effect (see [`UNCLEAR`]).
     pub(crate) is_unclear: bool,
-    /// Seconds since the last [`UNCLEAR`] or [`UNANSWERED`] attempt ended.
+    /// Seconds since the end of the last attempt whose effect is unknown ([`UNCLEAR`] or [`UNANSWERED`]).
     pub(crate) doubtful_ago: Option<f64>,
 }
 

@@ -1,4 +1,4 @@
-//! `audit`: what operators did.
+//! Writes to the table `audit`, the log of operators' actions.
 
 use sqlx::PgConnection;
 

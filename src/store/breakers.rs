@@ -30,7 +30,8 @@ impl State {
     }
 }
 
-/// The claim that is allowed to probe the destination, and the deadline after which the probe counts as lost.
+/// A trial call that tests whether a destination has recovered. Only the claim with the token `by` may make the call,
+/// and the probe counts as lost after `until`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Probe {
     pub(crate) by: Token,
@@ -43,7 +44,7 @@ pub(crate) struct Breaker {
     pub(crate) state: State,
     /// The number of consecutive failures while the breaker is closed.
     pub(crate) failures: u32,
-    /// Time of the first of these failures.
+    /// The time of the first failure counted in `failures`.
     pub(crate) counting_since: Option<DateTime<Utc>>,
     /// How often the breaker opened since it was last closed.
     pub(crate) openings: u32,
@@ -112,7 +113,7 @@ pub(crate) async fn beginning_with(conn: &mut PgConnection, start: &str) -> sqlx
         .await
 }
 
-/// Locks a breaker. Inserts a closed one if it has no row yet.
+/// Locks a circuit breaker's row. If the row is missing, it is created in the closed state.
 pub(crate) async fn lock(conn: &mut PgConnection, name: &str) -> sqlx::Result<Named> {
     let query = format!(
         "insert into hookgate.breakers (name, state) values ($1, 'closed')
@@ -130,7 +131,8 @@ pub(crate) async fn lock_known(conn: &mut PgConnection, name: &str) -> sqlx::Res
     Ok(row.map(Named::from))
 }
 
-/// Locks the given breakers, except those that another session has locked: that session may start the breaker's probe.
+/// Locks the given circuit breakers. Skips any that another session has locked, because that session may be starting
+/// the breaker's probe.
 pub(crate) async fn lock_free(conn: &mut PgConnection, names: &[&str]) -> sqlx::Result<Vec<Named>> {
     let query = format!(
         "select {COLUMNS} from hookgate.breakers where name = any($1) order by name for no key update skip locked"
@@ -180,9 +182,9 @@ pub(crate) async fn forget_unused(conn: &mut PgConnection, since: Duration) -> s
     Ok(done.rows_affected())
 }
 
-/// Deletes the breakers of these forwards' former destinations, which are those not in `current`. Keeps breakers with
-/// no recorded failures, such as those opened by an operator. Never waits for a lock: locked rows are left for
-/// [`forget_unused`] to delete.
+/// Deletes the circuit breakers of destinations that these forwards no longer use, meaning those not in `current`.
+/// Keeps breakers with no recorded failures, such as those opened by an operator. Skips locked rows, which
+/// [`forget_unused`] deletes later.
 pub(crate) async fn forget_former(conn: &mut PgConnection, forwards: &[&str], current: &[&str]) -> sqlx::Result<()> {
     sqlx::query(
         "delete from hookgate.breakers where name in (

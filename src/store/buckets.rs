@@ -4,7 +4,7 @@
 use chrono::{DateTime, Utc};
 use sqlx::{FromRow, PgConnection};
 
-/// A bucket as it was last written, and the database's time now.
+/// The stored state of a token bucket, with the current database time.
 #[derive(Debug, Clone, PartialEq, FromRow)]
 pub(crate) struct Row {
     pub(crate) handler: String,
@@ -40,7 +40,7 @@ pub(crate) async fn lock(conn: &mut PgConnection, handlers: &[&str], full: &[f64
     Ok(rows)
 }
 
-/// Writes back the tokens that are left in locked buckets.
+/// Stores the remaining number of tokens for each bucket. The caller must have locked the buckets.
 pub(crate) async fn leave(conn: &mut PgConnection, left: &[(&str, f64, DateTime<Utc>)]) -> sqlx::Result<()> {
     let handlers: Vec<&str> = left.iter().map(|(handler, ..)| *handler).collect();
     let tokens: Vec<f64> = left.iter().map(|(_, tokens, _)| *tokens).collect();

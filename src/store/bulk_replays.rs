@@ -49,7 +49,8 @@ pub(crate) struct NewBulkReplay<'a> {
     pub(crate) last: Uuid,
 }
 
-/// Stores a bulk replay. Returns `None` if its key is taken, or an identical replay is running or paused.
+/// Stores a bulk replay. Returns `None` if its idempotency key was already used, or an identical replay is running or
+/// paused.
 pub(crate) async fn insert(conn: &mut PgConnection, new: &NewBulkReplay<'_>) -> sqlx::Result<Option<BulkReplay>> {
     let sql = format!(
         "insert into hookgate.bulk_replays (asked_by, reason, request, key, rate, expected, cursor, last)
@@ -68,7 +69,8 @@ pub(crate) async fn insert(conn: &mut PgConnection, new: &NewBulkReplay<'_>) -> 
         .await
 }
 
-/// The bulk replay with this key or, if there is none, the running or paused replay with an identical request.
+/// Returns the bulk replay with this idempotency key. If there is none, returns a running or paused replay with an
+/// identical request.
 pub(crate) async fn same(
     conn: &mut PgConnection,
     key: Option<&str>,
@@ -135,8 +137,8 @@ pub(crate) async fn running(conn: &mut PgConnection) -> sqlx::Result<Vec<Due>> {
     .await
 }
 
-/// Moves the cursor from `from` to `to`, past `count` deliveries that the same transaction replays. Returns `false` if the
-/// replay does not run any more, or another gateway moved the cursor.
+/// Advances a bulk replay's cursor from `from` to `to`. The caller replays the `count` deliveries in between in the
+/// same transaction. Returns `false` if the replay is no longer running, or another gateway moved the cursor.
 pub(crate) async fn advance(
     conn: &mut PgConnection,
     id: i64,
@@ -175,7 +177,7 @@ pub(crate) async fn pass(conn: &mut PgConnection, id: i64, from: Uuid, to: Optio
     Ok(())
 }
 
-/// Adds queued, redriven and hastened jobs to the progress.
+/// Increases a bulk replay's `queued`, `redriven` and `hastened` counters by the three numbers in `jobs`.
 pub(crate) async fn tally(conn: &mut PgConnection, id: i64, jobs: [usize; 3]) -> sqlx::Result<()> {
     let [queued, redriven, hastened] = jobs.map(|jobs| jobs as i64);
     sqlx::query(

@@ -1,4 +1,5 @@
-//! `calls`: a log of the requests from your own services and agents that state which task they belong to.
+//! Queries for the table `calls`. It logs requests from the user's own services and agents, if a request names the task
+//! that it belongs to.
 
 use chrono::{DateTime, Utc};
 use sqlx::PgConnection;

@@ -40,7 +40,7 @@ impl Picked {
     }
 }
 
-/// Sorts before every job's key.
+/// A key that sorts before all real job keys. Pagination starts from it.
 pub(crate) const FIRST: JobKey = JobKey { delivery: Uuid::nil(), event: i32::MIN, subscription: 0, run: 0 };
 
 /// Returns the selected jobs after `after`, oldest delivery first. Paging this way scans the primary key only once.
@@ -77,7 +77,7 @@ pub(crate) async fn pick(
     .await
 }
 
-/// Counts the selected jobs: those that would be cancelled, and those that are running.
+/// Returns how many of the selected jobs would be cancelled, and how many are running.
 pub(crate) async fn count(conn: &mut PgConnection, wanted: &Selection) -> sqlx::Result<(i64, i64)> {
     let (first, last) = wanted.deliveries();
     sqlx::query_as(

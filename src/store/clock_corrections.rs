@@ -20,7 +20,8 @@ pub(crate) const CORRECTIONS: [&str; 6] = [
        from (select name, greatest(opened_at, closed_at, counting_since) - now() as ahead from hookgate.breakers
               where greatest(opened_at, closed_at, counting_since) > now() order by name for no key update) w
       where b.name = w.name",
-    // A ready job can't be due in the future. A waiting job's delay counts from its last start or its first failure.
+    // Correct the due times of jobs. A ready job must be due by now. For a waiting job, the time of its last start or
+    // first failure shows how far the clock was ahead.
     "update hookgate.jobs j
         set due = case when w.ahead > '0' then j.due - w.ahead else now() end,
             snoozed_until = case when w.ahead > '0' then j.snoozed_until - w.ahead else j.snoozed_until end,
@@ -44,7 +45,7 @@ pub(crate) const CORRECTIONS: [&str; 6] = [
       where l.lane = w.lane",
 ];
 
-/// Makes one of the corrections. Returns how many rows it changed.
+/// Runs one statement from `CORRECTIONS`, and returns how many rows it changed.
 pub(crate) async fn put_right(conn: &mut PgConnection, correction: &'static str) -> sqlx::Result<u64> {
     Ok(sqlx::query(correction).execute(conn).await?.rows_affected())
 }

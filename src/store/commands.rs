@@ -11,11 +11,11 @@ use super::{data_keys, durable_steps};
 use crate::answers::Answer;
 use crate::sealing::DataKeys;
 
-/// A handler's work on a command.
+/// The progress and result of one handler for a command.
 #[derive(Debug)]
 pub(crate) struct Work {
     pub(crate) handler: String,
-    /// `pending`, `held`, `uncertain`, `completed` or `failed`.
+    /// The job's state: `pending`, `held`, `uncertain`, `completed` or `failed`.
     pub(crate) state: String,
     /// Why the job is dead.
     pub(crate) reason: Option<String>,

@@ -1,6 +1,7 @@
-//! `compensations`: the messages that undo a job's durable steps. They are published if the job dies or is rejected.
+//! Queries for the table `compensations`, which stores the messages that undo a job's durable steps. The messages are
+//! published if the job is marked dead or rejected.
 //!
-//! A row with an empty topic has no message. It only records that its job relies on a shared step.
+//! A row with an empty topic has no message. It only records that its job relies on a step shared with other jobs.
 
 use sqlx::PgConnection;
 use uuid::Uuid;
@@ -24,7 +25,8 @@ pub(crate) async fn is_taken(conn: &mut PgConnection, handler: &str, topic: &str
     .await
 }
 
-/// Counts the steps that this handler may still have to undo: those of unfinished jobs, and queued compensations.
+/// Counts the durable steps that this handler may still have to undo. The count includes steps of unfinished jobs, and
+/// steps whose undo message is already queued.
 pub(crate) async fn awaited(conn: &mut PgConnection, handler: &str) -> sqlx::Result<i64> {
     sqlx::query_scalar(
         "select (select count(*) from hookgate.compensations c
@@ -42,7 +44,7 @@ pub(crate) async fn awaited(conn: &mut PgConnection, handler: &str) -> sqlx::Res
     .await
 }
 
-/// Returns the given deliveries that have an unfinished job with a step that may have to be undone.
+/// Filters `deliveries` to those with an unfinished job whose durable steps may still have to be undone.
 pub(crate) async fn unfinished(conn: &mut PgConnection, deliveries: &[Uuid]) -> sqlx::Result<Vec<Uuid>> {
     sqlx::query_scalar(
         "select distinct c.delivery from hookgate.compensations c

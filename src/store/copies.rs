@@ -1,18 +1,18 @@
-//! `copies`: one row for each repeated arrival of an event that was recorded before.
+//! Queries for the table `copies`, which has one row for each duplicate of an event that the gateway received.
 
 use std::collections::HashSet;
 
 use sqlx::PgConnection;
 use uuid::Uuid;
 
-/// The effect of a repeated arrival.
+/// The action taken when a duplicate of an event arrived.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Act {
-    /// Only this row was written.
+    /// The duplicate was recorded, and no job was changed.
     Noted,
     /// A dead job went back into the queue.
     Requeued,
-    /// A waiting job became due at once.
+    /// A waiting job's delay was cut short, so that it can run now.
     Hastened,
 }
 
@@ -52,7 +52,7 @@ pub(crate) async fn insert(
 /// A duplicate of an event that is already recorded.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Copy {
-    /// The arrival's number in its transaction.
+    /// The index of this event in the batch that is being written.
     pub(crate) arrival: i32,
     /// The original event: its delivery id and its index within that delivery.
     pub(crate) event: (Uuid, i32),
@@ -113,7 +113,8 @@ pub(crate) async fn note(conn: &mut PgConnection, came: &[Copy], gateway: Uuid) 
     Ok(unsettled.into_iter().collect())
 }
 
-/// Records each duplicate with its effect. As in [`insert`], a duplicate of a purged delivery is not stored.
+/// Records each duplicate and the action taken for it. As in [`insert`], nothing is stored if the original delivery was
+/// purged.
 pub(crate) async fn insert_all(conn: &mut PgConnection, came: &[Copy], gateway: Uuid) -> sqlx::Result<()> {
     let (deliveries, events): (Vec<Uuid>, Vec<i32>) = came.iter().map(|copy| copy.event).unzip();
     let acts: Vec<&str> = came.iter().map(|copy| copy.act.as_str()).collect();

@@ -1,4 +1,5 @@
-//! `data_keys`: the keys that payloads are sealed with. The keys themselves are sealed too.
+//! Queries for the table `data_keys`, which stores the keys that encrypt payloads. These keys are themselves stored
+//! encrypted.
 
 use std::time::Duration;
 
@@ -53,15 +54,15 @@ pub(crate) async fn insert(conn: &mut PgConnection, key: &Sealed) -> sqlx::Resul
         .bind(&key.bytes)
         .fetch_optional(&mut *conn)
         .await?;
-        // No row means that the key number is already in use, so retry with the next number. After a failover, the
-        // sequence can repeat the number of a restored key.
+        // If nothing was inserted, the key number is already in use, so retry with the next number. This can happen
+        // after a failover, when the sequence returns the number of a key that was restored.
         if let Some(row) = inserted {
             return Ok(row);
         }
     }
 }
 
-/// Inserts a key again under its old number, if it is missing.
+/// Restores a data key under its original number, if the key is missing from the database.
 pub(crate) async fn put_back(conn: &mut PgConnection, row: &DataKey) -> sqlx::Result<()> {
     sqlx::query(
         "insert into hookgate.data_keys (number, key_id, sealed) overriding system value values ($1, $2, $3)
@@ -86,7 +87,7 @@ pub(crate) async fn replace(conn: &mut PgConnection, number: i32, key: &Sealed) 
     Ok(())
 }
 
-/// Deletes data keys. Everything sealed with them becomes unreadable.
+/// Deletes data keys. All data encrypted with them becomes unreadable.
 pub(crate) async fn forget(conn: &mut PgConnection, numbers: &[i32]) -> sqlx::Result<()> {
     sqlx::query("delete from hookgate.data_keys where number = any($1)").bind(numbers).execute(conn).await?;
     Ok(())

@@ -1,4 +1,4 @@
-//! `deliveries`: the requests, as received.
+//! Queries for the table `deliveries`, which stores each request as it was received.
 
 use std::fmt;
 
@@ -11,7 +11,7 @@ use super::{data_keys, partitions};
 use crate::sealing::{DataKeys, SealedRequest};
 use crate::sqlstate::Refusal;
 
-/// A stored request with the values read from it. Its `Debug` hides the payload.
+/// A stored request, with extracted values such as its event type. The `Debug` output omits the payload.
 #[derive(Clone, FromRow)]
 pub(crate) struct Stored {
     pub(crate) id: Uuid,
@@ -115,8 +115,8 @@ pub(crate) async fn size(conn: &mut PgConnection, id: Uuid, retention: &str) -> 
     }
 }
 
-/// Whether the error says that `table` does not exist, which means that its day was purged. An error about any other
-/// missing table does not count.
+/// Whether the error says that the daily partition `table` does not exist, which means that it was purged. Returns
+/// `false` if the missing table is a different one.
 fn is_missing_table(table: &str, error: &sqlx::Error) -> bool {
     Refusal::of(error) == Some(Refusal::NoTable)
         && error.as_database_error().is_some_and(|refusal| refusal.message().contains(table))
@@ -199,7 +199,8 @@ pub(crate) struct Locked {
     pub(crate) batch: Option<serde_json::Value>,
     /// Which events of a batch belong to this delivery; `None` means all.
     pub(crate) own: Option<Vec<i32>>,
-    /// The subscriptions whose condition filtered an event out. For a batch, `batch` says which event.
+    /// The subscriptions whose filter condition rejected an event. If the delivery has several events, the `batch`
+    /// field records which of them were rejected.
     pub(crate) filtered: Option<Vec<i32>>,
     /// When an operator erased the content. No job can run for an erased delivery.
     pub(crate) erased_at: Option<DateTime<Utc>>,

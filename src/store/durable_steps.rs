@@ -1,5 +1,5 @@
-//! `durable_steps`: the calls that handlers make to other systems, with their results. Each function is one statement that
-//! commits by itself.
+//! Queries for the table `durable_steps`, which records handlers' calls to external systems and their results. Each
+//! function runs one statement in autocommit mode.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use uuid::Uuid;
 use super::data_keys;
 use crate::sealing::DataKeys;
 
-/// A call that a job wants to make.
+/// Identifies an external call (a durable step) that a job is about to make.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Wanted<'a> {
     /// The idempotency key of the call.
@@ -20,12 +20,12 @@ pub(crate) struct Wanted<'a> {
     pub(crate) name: &'a str,
 }
 
-/// A call that may be made now.
+/// An external call that the job has reserved and may now make.
 #[derive(Debug, Clone, Copy, PartialEq, FromRow)]
 pub(crate) struct Begun {
     /// How many times the call has been started, including this time.
     pub(crate) starts: i32,
-    /// Seconds since the first start.
+    /// Seconds since the call was first started.
     pub(crate) age: f64,
 }
 
@@ -106,7 +106,7 @@ pub(crate) async fn finish(conn: &mut PgConnection, keys: &DataKeys, key: Uuid, 
     Ok(done.rows_affected() == 1)
 }
 
-/// Resets the age of an unfinished call that is known to have had no effect.
+/// Resets the start time of an unfinished external call, once its earlier tries are known to have had no effect.
 pub(crate) async fn start_over(conn: &mut PgConnection, key: Uuid) -> sqlx::Result<()> {
     sqlx::query("update hookgate.durable_steps set started_at = clock_timestamp() where key = $1 and ended_at is null")
         .bind(key)
@@ -127,7 +127,8 @@ pub(crate) async fn release(conn: &mut PgConnection, key: Uuid, owner: Uuid) -> 
     Ok(())
 }
 
-/// The idempotency keys of the jobs that began a call for these deliveries, unless the call was undone.
+/// Returns the idempotency keys of the jobs that started a durable step for these deliveries. Steps that were undone
+/// are ignored.
 pub(crate) async fn owners(conn: &mut PgConnection, deliveries: &[Uuid]) -> sqlx::Result<Vec<Uuid>> {
     sqlx::query_scalar(
         "select distinct owner from hookgate.durable_steps where delivery = any($1) and undone_at is null",

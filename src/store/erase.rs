@@ -13,7 +13,7 @@ use super::scope::{Scope, bound, covers, given, is_held};
 use super::search::Stamp;
 use super::search::replayable::{Range, oldest_first};
 
-/// A delivery that an erasure covers.
+/// A delivery that matches an erasure's filter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, FromRow)]
 pub(crate) struct Covered {
     pub(crate) id: Uuid,
@@ -150,7 +150,8 @@ pub(crate) async fn erase(conn: &mut PgConnection, ids: &[Uuid], lanes: &[LaneKe
     .bind(ids)
     .execute(&mut *conn)
     .await?;
-    // Delete all stored API answers: they may quote ordering keys and errors, and can't be traced to a delivery.
+    // Delete all cached API responses. They may contain erased ordering keys or error messages, and there is no way to
+    // tell which delivery a response refers to.
     super::request_keys::forget_answers(conn, std::time::Duration::ZERO).await?;
     // A lane's label shows its ordering key. Keep the label while the lane has pending jobs for other events. The label
     // is cleared when those events are erased.
@@ -183,7 +184,8 @@ pub(crate) async fn refusals(
     bound!(sqlx::query_scalar(AssertSqlSafe(sql)), scope).bind(after).bind(limit).fetch_all(conn).await
 }
 
-/// Deletes the messages in the scope that are not deliveries yet. `outbox` is the name of the source for messages.
+/// Deletes the outbox messages that match `scope` and have not been turned into deliveries yet. `outbox` is the source
+/// name that published messages use.
 pub(crate) async fn messages(conn: &mut PgConnection, scope: &Scope, outbox: &str) -> sqlx::Result<u64> {
     let sql = format!(
         "delete from hookgate.outbox
@@ -202,7 +204,8 @@ pub(crate) async fn messages(conn: &mut PgConnection, scope: &Scope, outbox: &st
     Ok(bound!(sqlx::query(AssertSqlSafe(sql)), scope).bind(outbox).execute(conn).await?.rows_affected())
 }
 
-/// Whether an erasure covers requests to this source at this time, whatever their event type and ordering key.
+/// Whether an erasure covers all requests that this source received at the time encoded in the id `first`. Erasures
+/// that filter by event type or ordering key do not count.
 pub(crate) async fn covers_time(conn: &mut PgConnection, source: &str, first: Uuid) -> sqlx::Result<bool> {
     let sql = format!(
         "select exists (select from (select id as source, $2::uuid as id, null::text as event_type, null::text as ordering_key,

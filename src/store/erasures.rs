@@ -64,7 +64,7 @@ pub(crate) async fn insert(conn: &mut PgConnection, scope: &Scope, new: &NewEras
         .await
 }
 
-/// The running erasure for this request.
+/// Returns the running erasure that was started with an identical request, if there is one.
 pub(crate) async fn same(conn: &mut PgConnection, request: &Value) -> sqlx::Result<Option<Erasure>> {
     let sql =
         format!("select {COLUMNS} from hookgate.erasures where state = 'running' and request = $1 order by id limit 1");
@@ -151,7 +151,7 @@ pub(crate) async fn tally(conn: &mut PgConnection, id: i64, done: Progress) -> s
     Ok(())
 }
 
-/// Adds deleted refused requests to the counts.
+/// Adds `refusals` to the erasure's count of refused requests that it has deleted.
 pub(crate) async fn tally_refusals(conn: &mut PgConnection, id: i64, refusals: u64) -> sqlx::Result<()> {
     sqlx::query("update hookgate.erasures set refusals = refusals + $2 where id = $1")
         .bind(id)
@@ -174,7 +174,8 @@ pub(crate) async fn finish(conn: &mut PgConnection, id: i64, cursor: Uuid) -> sq
     Ok(())
 }
 
-/// Rewinds erasures to cover the deliveries from `first` to `last`, which were recorded long after they were received.
+/// Moves erasures' cursors back so that they also scan the deliveries from `first` to `last`. These deliveries were
+/// stored long after they were received, so an erasure may have missed them.
 pub(crate) async fn look_again(conn: &mut PgConnection, first: Uuid, last: Uuid) -> sqlx::Result<()> {
     sqlx::query(
         "update hookgate.erasures
@@ -207,7 +208,7 @@ pub(crate) async fn look_for_late(conn: &mut PgConnection) -> sqlx::Result<()> {
     Ok(())
 }
 
-/// Deletes erasures that ended longer ago than `age`. Their filters may name a person.
+/// Deletes the records of erasures that ended more than `age` ago, because their filters may contain personal data.
 pub(crate) async fn purge(conn: &mut PgConnection, age: Duration) -> sqlx::Result<()> {
     sqlx::query("delete from hookgate.erasures where ended_at < clock_timestamp() - make_interval(secs => $1)")
         .bind(age.as_secs_f64())

@@ -11,7 +11,7 @@ use uuid::Uuid;
 use super::partitions::{first_id, name};
 use super::scope::is_held;
 
-/// How a day's table is connected to its parent.
+/// Whether a daily partition is attached to its parent table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Hold {
     /// The table is a partition of its parent.
@@ -53,7 +53,8 @@ impl Day {
         (first_id(self.day), self.day.succ_opt().map_or(Uuid::max(), first_id))
     }
 
-    /// How this day's table is connected to `parent`, or `None` if there is no such table.
+    /// Returns whether this day's partition of `parent` is attached, being detached or detached. Returns `None` if the
+    /// table does not exist.
     pub(crate) async fn hold(&self, conn: &mut PgConnection, parent: &str) -> sqlx::Result<Option<Hold>> {
         let found: Option<(bool, bool)> = sqlx::query_as(
             "select i.inhrelid is not null, coalesce(i.inhdetachpending, false)
@@ -100,7 +101,8 @@ impl Day {
         .await
     }
 
-    /// Detaches the table. Must run outside a transaction. Waits only for sessions that use this day.
+    /// Detaches this day's partition from `parent`. Must run outside a transaction. Waits only for sessions that use
+    /// this partition.
     pub(crate) async fn detach(&self, conn: &mut PgConnection, parent: &str, hold: Hold) -> sqlx::Result<()> {
         let how = match hold {
             Hold::Attached => "concurrently",

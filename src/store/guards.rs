@@ -1,4 +1,5 @@
-//! Deletes old rows about handlers' effects: results of steps, business keys, compensations and approvals.
+//! Deletes expired rows that track handlers' side effects: results of durable steps, business keys, compensations and
+//! approvals.
 
 use sqlx::{AssertSqlSafe, PgConnection};
 use uuid::Uuid;
@@ -6,8 +7,8 @@ use uuid::Uuid;
 /// The tables to purge. In each, the column `delivery` names the newest delivery that needs the row.
 pub(crate) const TABLES: [&str; 4] = ["durable_steps", "once", "compensations", "holds"];
 
-/// Deletes up to `limit` rows of one of [`TABLES`] whose delivery is older than `end`, and returns how many. Rows of unfinished
-/// jobs stay, however old they are. So do rows whose delivery is kept by a legal hold.
+/// Deletes up to `limit` rows whose delivery is older than `end`, and returns how many. `table` must be one of
+/// [`TABLES`]. A row is kept if its job is unfinished or its delivery is under a legal hold.
 pub(crate) async fn purge(conn: &mut PgConnection, table: &'static str, end: Uuid, limit: i64) -> sqlx::Result<u64> {
     // Keep compensations while their step exists. A newer delivery may share the step, and the compensation rows show
     // which jobs still rely on the step.

@@ -60,7 +60,8 @@ fn token_text(token: Token) -> String {
     format!("{}:{}", token.worker, token.n)
 }
 
-/// Postgres reads zero as "no limit" and refuses values above an `int`.
+/// Formats a timeout for Postgres. The value is clamped, because Postgres treats zero as "no limit" and rejects values
+/// above `i32::MAX`.
 fn milliseconds(limit: Duration) -> String {
     limit.as_millis().clamp(1, i32::MAX as u128).to_string()
 }

@@ -7,7 +7,7 @@ use uuid::Uuid;
 use super::JobKey;
 use super::attempts::{UNANSWERED, UNCLEAR};
 
-/// A job that may be handed over: queued, or dead for any reason.
+/// A queued or dead job that may be moved to another handler.
 #[derive(Debug, Clone, PartialEq, Eq, FromRow)]
 pub(crate) struct Movable {
     pub(crate) delivery: Uuid,
@@ -36,7 +36,7 @@ impl Movable {
         JobKey { delivery: self.delivery, event: self.event, subscription: self.subscription, run: self.run }
     }
 
-    /// The events of this job.
+    /// Returns the indexes, within the delivery, of the events that this job processes.
     pub(crate) fn events(&self) -> Vec<i32> {
         self.elements.clone().unwrap_or_else(|| vec![self.event])
     }
@@ -103,7 +103,7 @@ async fn fetch_page(
         .await
 }
 
-/// Returns two counts: the jobs that may be handed over, and the running jobs, which can't be.
+/// Returns the number of jobs that can be moved to another handler, and the number that can't because they are running.
 pub(crate) async fn count(conn: &mut PgConnection, subscriptions: &[i32]) -> sqlx::Result<(i64, i64)> {
     sqlx::query_as(
         "select (select count(*) from hookgate.jobs where subscription = any($1) and state <> 'running')
@@ -218,8 +218,8 @@ pub(crate) async fn hand_over(
     .await
 }
 
-/// Continues the attempt count when a subscription gets back a job that it once handed over. The count moves from the
-/// old row in `dead`, if there is one, to the new job.
+/// Preserves a job's attempt count when the job is moved back to a handler that had it before. The count is taken from
+/// the job's old row in `dead`, if there is one.
 pub(crate) async fn take_back(conn: &mut PgConnection, key: JobKey) -> sqlx::Result<()> {
     sqlx::query(
         "with left_here as (

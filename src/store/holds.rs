@@ -41,7 +41,7 @@ pub(crate) async fn open(
     Ok(())
 }
 
-/// Seconds since the job was approved. `None` unless its latest hold was approved.
+/// Returns the seconds since the job was approved, or `None` if its latest approval request was not granted.
 pub(crate) async fn approved(conn: &mut PgConnection, key: JobKey) -> sqlx::Result<Option<f64>> {
     let last: Option<Option<f64>> = sqlx::query_scalar(
         "select case decision when 'approved' then extract(epoch from clock_timestamp() - decided_at) end::float8
@@ -57,7 +57,7 @@ pub(crate) async fn approved(conn: &mut PgConnection, key: JobKey) -> sqlx::Resu
     Ok(last.flatten())
 }
 
-/// A hold and its job.
+/// An approval request (a hold), and the job that it is for.
 #[derive(Debug, Clone, PartialEq, FromRow)]
 pub(crate) struct Hold {
     pub(crate) id: i64,
@@ -70,7 +70,7 @@ pub(crate) struct Hold {
     pub(crate) decided_by: Option<String>,
 }
 
-/// Reads holds with their jobs.
+/// SQL that selects approval requests together with their jobs.
 const HOLDS: &str = "select o.id, o.delivery, o.event, o.subscription, o.run, h.name as handler, j.lane, o.decision, o.decided_by
       from hookgate.holds o
       join hookgate.subscriptions u on u.id = o.subscription
@@ -82,7 +82,8 @@ pub(crate) async fn find(conn: &mut PgConnection, id: i64) -> sqlx::Result<Optio
     sqlx::query_as(AssertSqlSafe(sql)).bind(id).fetch_optional(conn).await
 }
 
-/// The undecided holds for this event and subscription that exist because an attempt may have had an effect.
+/// Returns the pending approval requests for this event and subscription. Only includes those that were opened because
+/// an earlier attempt may have taken effect.
 pub(crate) async fn tried(
     conn: &mut PgConnection,
     delivery: Uuid,

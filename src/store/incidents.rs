@@ -6,7 +6,7 @@ use sqlx::{FromRow, PgConnection};
 
 use crate::config::OUTBOX;
 
-/// A problem that was noticed.
+/// An operational problem that the gateway detected.
 #[derive(Debug, Clone, PartialEq, FromRow)]
 pub(crate) struct Found {
     pub(crate) kind: String,
@@ -168,8 +168,8 @@ pub(crate) async fn reported(conn: &mut PgConnection, id: i64) -> sqlx::Result<(
     Ok(())
 }
 
-/// Stores when each source received its last event, and its longest gap between events. The stored gap decays over a
-/// month, so that one outage does not count for ever.
+/// Stores when each source received its last event, and its longest gap between events. The stored gap shrinks over a
+/// month, so that a single outage does not permanently make long gaps look normal.
 pub(crate) async fn hear(conn: &mut PgConnection, heard: &[Heard]) -> sqlx::Result<()> {
     let (names, times): (Vec<&str>, Vec<DateTime<Utc>>) =
         heard.iter().filter_map(|one| Some((one.source.as_str(), one.at?))).unzip();

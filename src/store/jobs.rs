@@ -21,7 +21,7 @@ pub(crate) struct Job {
     pub(crate) retention: String,
     pub(crate) lane: Option<Vec<u8>>,
     pub(crate) seq: Option<i64>,
-    /// The events of this job, if its handler takes whole batches. `event` is the first of them.
+    /// The indexes of this job's events, if its handler processes a whole batch at once. `event` holds the first index.
     pub(crate) elements: Option<Vec<i32>>,
     pub(crate) due: DateTime<Utc>,
     pub(crate) attempt: i32,
@@ -127,7 +127,7 @@ pub(crate) struct Lost {
     pub(crate) lane: Option<Vec<u8>>,
     pub(crate) rescues: i32,
     pub(crate) claim: Option<i64>,
-    /// Whether its handler is a forward, which runs our code and not the user's.
+    /// Whether the job's handler is a forward, which runs no user code.
     pub(crate) forwarded: bool,
 }
 
@@ -137,7 +137,7 @@ impl Lost {
     }
 }
 
-/// Reads jobs that lost their worker.
+/// SQL that selects the columns of `Lost`. Callers append a `where` clause to find the jobs whose worker is gone.
 const LOST: &str = "select j.delivery, j.event, j.subscription, j.run, j.lane, j.rescues, j.claim,
            (select h.kind = 'forward' from hookgate.subscriptions s join hookgate.handlers h on h.id = s.handler
              where s.id = j.subscription) as forwarded

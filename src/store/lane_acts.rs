@@ -43,7 +43,7 @@ pub(crate) async fn pause(conn: &mut PgConnection, lane: &LaneKey) -> sqlx::Resu
     Ok(())
 }
 
-/// Sets whether the lane pauses when its claim ends. The running job finishes first.
+/// Sets whether the lane should be paused once its worker releases it. The running job is not interrupted.
 pub(crate) async fn set_pausing(conn: &mut PgConnection, lane: &LaneKey, pausing: bool) -> sqlx::Result<()> {
     sqlx::query("update hookgate.lanes set pausing = $2 where lane = $1")
         .bind(lane.as_slice())
@@ -53,7 +53,7 @@ pub(crate) async fn set_pausing(conn: &mut PgConnection, lane: &LaneKey, pausing
     Ok(())
 }
 
-/// Resumes the lane. It is due at once if jobs are pending.
+/// Resumes the lane. If the lane has pending jobs, a worker can claim it immediately.
 pub(crate) async fn resume(conn: &mut PgConnection, lane: &LaneKey) -> sqlx::Result<()> {
     sqlx::query(
         "update hookgate.lanes

@@ -19,10 +19,10 @@ pub(crate) struct ClaimedLane {
     pub(crate) subscription: i32,
     /// Whether only the lane's newest event needs to be handled (`ordering = latest`).
     pub(crate) latest: bool,
-    /// Set if the handler changed to `order = "latest"` while jobs were queued. Each job up to this sequence number
-    /// still runs.
+    /// Set if the handler switched to `order = "latest"` while jobs were queued. Jobs up to this sequence number all
+    /// run, instead of being skipped in favour of the newest.
     pub(crate) in_order_to: Option<i64>,
-    /// Whether the lane's jobs are sorted by the provider's version before they start.
+    /// Whether the lane's jobs run in order of their events' versions, instead of in arrival order.
     pub(crate) sorted: bool,
 }
 
@@ -124,7 +124,7 @@ pub(crate) async fn purge_idle(
     Ok(done.rows_affected())
 }
 
-/// A lane whose counter differed from its number of jobs.
+/// A lane whose `pending` counter was corrected because it did not match the actual number of jobs.
 #[derive(Debug, Clone, PartialEq, Eq, FromRow)]
 pub(crate) struct Repaired {
     pub(crate) subscription: i32,

@@ -53,7 +53,7 @@ pub(crate) async fn insert(
     bound!(sqlx::query_as(AssertSqlSafe(sql)), scope).bind(made_by).bind(reason).bind(filter).fetch_one(conn).await
 }
 
-/// The first of these deliveries that is not stored.
+/// Returns the first id in `ids` for which no delivery exists.
 pub(crate) async fn missing(conn: &mut PgConnection, ids: &[Uuid]) -> sqlx::Result<Option<Uuid>> {
     sqlx::query_scalar(
         "select n.id from unnest($1::uuid[]) as n(id)

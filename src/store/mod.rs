@@ -71,7 +71,7 @@ pub(crate) struct Token {
     pub(crate) n: i64,
 }
 
-/// Names one job.
+/// The primary key of a job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, FromRow)]
 pub(crate) struct JobKey {
     pub(crate) delivery: Uuid,
@@ -88,7 +88,7 @@ pub(crate) type LaneKey = [u8; 16];
 pub(crate) enum Held {
     /// A whole lane: its jobs run one after another.
     Lane(LaneKey),
-    /// A job outside lanes.
+    /// A single job that does not belong to a lane.
     Job(JobKey),
 }
 

@@ -1,5 +1,5 @@
-//! Picks the next job of lanes in which only the newest version counts, and sorts lanes that run in the provider's
-//! order.
+//! Orders a lane's jobs by event version. Picks the next job for handlers that only need the newest version, and sorts
+//! the queue for handlers that process events in version order.
 //!
 //! A job is newer than another if its (version, seq) pair is greater. If either job has no version, only `seq` is
 //! compared, so the later arrival is newer. The caller must have locked the lanes, so that no job is added or removed
@@ -98,8 +98,8 @@ pub(crate) async fn take(conn: &mut PgConnection, lanes: &[LaneKey]) -> sqlx::Re
     .await
 }
 
-/// At most this many jobs of a lane are sorted at a time. Sorting is for events that arrive close together, not for a
-/// backlog.
+/// The maximum number of jobs in a lane that are sorted at a time. Sorting is meant to fix the order of events that
+/// arrive close together, so it need not cover a whole backlog.
 const SORTED: i64 = 500;
 
 /// Reorders the jobs of these lanes by version. Jobs with equal versions stay in order of arrival and are marked as

@@ -1,4 +1,5 @@
-//! `once`: the business keys that handlers have processed.
+//! Queries for the table `once`. It records the business keys (such as order numbers) that handlers have processed, so
+//! that each is processed only once.
 
 use sqlx::PgConnection;
 use uuid::Uuid;

@@ -15,11 +15,12 @@ pub(crate) struct Message {
     pub(crate) ordering_key: Option<String>,
     /// The payload as JSON text.
     pub(crate) payload: String,
-    /// The operation id: the caller's key, or the id of the delivery that started the chain.
+    /// The id of the operation that led to this message: the original caller's key, or else the id of the original
+    /// delivery.
     pub(crate) operation: String,
     /// The number of gateways that the original event passed through.
     pub(crate) hops: i32,
-    /// The length of the chain of messages, up to and including this one.
+    /// This message's position in a chain of messages, where each is published by a handler of the previous one.
     pub(crate) depth: i32,
 }
 
@@ -51,7 +52,7 @@ pub(crate) async fn add(conn: &mut PgConnection, keys: &DataKeys, message: &Mess
     Ok(())
 }
 
-/// Whether there is any message.
+/// Whether the outbox contains any messages.
 pub(crate) async fn has_some(conn: &mut PgConnection) -> sqlx::Result<bool> {
     sqlx::query_scalar("select exists (select from hookgate.outbox)").fetch_one(conn).await
 }

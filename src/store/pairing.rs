@@ -8,7 +8,8 @@ use sqlx::{FromRow, PgConnection};
 
 use crate::sealing::Sealed;
 
-/// The number of a source's first paired secret. Configured secrets have smaller numbers.
+/// Secrets received in a pairing handshake are numbered from this value. Lower numbers identify secrets from the
+/// configuration.
 pub(crate) const FIRST: i16 = 100;
 
 /// The state of a pairing window when a handshake arrives.
@@ -57,7 +58,8 @@ pub(crate) async fn lock(conn: &mut PgConnection, source: &str) -> sqlx::Result<
     .await
 }
 
-/// The number for the source's next secret. The caller has locked the window, so nobody else gets the same number.
+/// Returns the number to assign to the source's next paired secret. The caller must have locked the pairing window, so
+/// that two handshakes can't get the same number.
 pub(crate) async fn next_number(conn: &mut PgConnection, source: i32) -> sqlx::Result<i16> {
     sqlx::query_scalar(
         "select (coalesce(max(number), $2 - 1) + 1)::smallint from hookgate.paired_secrets where source = $1",

@@ -10,7 +10,7 @@ use uuid::Uuid;
 /// The partitioned tables, each with its column for the delivery id.
 const PARENTS: [(&str, &str); 3] = [("deliveries", "id"), ("copies", "delivery"), ("attempts", "delivery")];
 
-/// Retention classes. Each is a LIST partition.
+/// The names of the retention classes. Each class has its own Postgres LIST partition.
 pub(crate) const CLASSES: [&str; 3] = ["short", "standard", "long"];
 
 /// The smallest UUIDv7 of a day.
@@ -48,7 +48,7 @@ pub(crate) async fn missing(conn: &mut PgConnection, from: NaiveDate, to: NaiveD
         .collect())
 }
 
-/// The name of a day's table.
+/// Returns the name of the partition of `parent` for this retention class and day.
 pub(crate) fn name(parent: &str, class: &str, day: NaiveDate) -> String {
     format!("{parent}_{class}_{}", day.format("%Y%m%d"))
 }
@@ -60,7 +60,8 @@ pub(crate) fn of(parent: &str, class: &str, delivery: Uuid) -> Option<String> {
     Some(name(parent, class, stamped_at(delivery)?.date_naive()))
 }
 
-/// All partitions of a day. If somebody dropped one of them, the day counts as missing.
+/// Returns the names of all partitions that must exist for a day. If any of them was dropped, `missing` reports the
+/// day.
 fn names(day: NaiveDate) -> impl Iterator<Item = String> {
     PARENTS.iter().flat_map(move |(parent, _)| CLASSES.iter().map(move |class| name(parent, class, day)))
 }

@@ -17,7 +17,8 @@ pub(crate) enum Scope<'a> {
 }
 
 impl Scope<'_> {
-    /// The table row that stores the pause; `$1` is the handler's name, `$2` the source's.
+    /// Returns the part of an UPDATE statement that selects the row storing this pause. `$1` is the handler's name and
+    /// `$2` is the source's name.
     fn row(self) -> &'static str {
         match self {
             Self::All => "hookgate.registry p set {} where $1::text is null and $2::text is null",
@@ -108,7 +109,7 @@ pub(crate) async fn subscriptions(conn: &mut PgConnection) -> sqlx::Result<Vec<i
 #[derive(Debug, Clone, PartialEq, Serialize, FromRow, JsonSchema)]
 #[schemars(rename = "Pause")]
 pub(crate) struct PauseRow {
-    /// `all`, `source`, `handler` or `subscription`.
+    /// The kind of pause: `all`, `source`, `handler` or `subscription`.
     pub(crate) scope: String,
     pub(crate) source: Option<String>,
     pub(crate) handler: Option<String>,

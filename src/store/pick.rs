@@ -1,4 +1,5 @@
-//! Selects the lanes and jobs for a claim: one statement over `lanes` and `jobs`, for all handlers at once.
+//! Selects the lanes and jobs that a worker should claim next. A single statement searches `lanes` and `jobs` for all
+//! handlers.
 
 use chrono::{DateTime, Utc};
 use sqlx::{FromRow, PgConnection};
@@ -13,7 +14,7 @@ pub(crate) struct Queue {
     pub(crate) subscription: i32,
     /// The priority class: 0 for first attempts, 1 for retries and 2 for replays.
     pub(crate) class: i16,
-    /// Whether this queue holds lanes, or jobs outside lanes.
+    /// `true` if this is a queue of lanes, `false` if it is a queue of jobs that have no lane.
     pub(crate) in_lanes: bool,
 }
 
@@ -28,14 +29,15 @@ pub(crate) struct Grab {
 #[derive(Debug)]
 pub(crate) struct Group<'a> {
     pub(crate) places: i64,
-    /// Skips jobs outside lanes that were rescued this many times or more.
+    /// A job without a lane is skipped if it has been recovered from this many worker crashes or more.
     pub(crate) rescues_below: i32,
-    /// Up to this many slots are offered first to live jobs that became due in the last ten seconds.
+    /// The maximum number of slots in which new jobs may run ahead of a backlog. A job is new if its first attempt
+    /// became due in the last ten seconds.
     pub(crate) fresh: i64,
     pub(crate) grabs: &'a [Grab],
 }
 
-/// A lane, or a job outside lanes, that is locked for this transaction's claim.
+/// A lane or a single job that this transaction has locked in order to claim it.
 #[derive(Debug, FromRow)]
 pub(crate) struct Picked {
     subscription: i32,
@@ -80,7 +82,8 @@ pub(crate) async fn pick(
     from: impl Fn(Queue) -> Option<DateTime<Utc>>,
 ) -> sqlx::Result<Vec<Picked>> {
     let (mut places, mut rescues_below, mut first, mut last) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
-    // Each queue with its limit and the due time to start from. `None` starts ten seconds ago.
+    // Collect the queues to search, each with its limit and the earliest due time to consider. `None` means ten seconds
+    // ago.
     let mut grabs: Vec<(Grab, Option<DateTime<Utc>>)> = Vec::new();
     for group in groups {
         places.push(group.places);
@@ -143,8 +146,11 @@ pub(crate) async fn pick(
 }
 
 /// Cuts short the retry delay of one job, so that a circuit breaker can use the job as its probe now. Returns whether
-/// such a job was found. The job's failure count is reduced by one, so that the extra attempt does not use up a retry.
-/// That ends once the job has failed for [`GIVE_UP_AFTER`], or a job that always fails could be the probe for ever.
+/// such a job was found.
+///
+/// The job's failure count is reduced by one, so that the extra attempt does not use up a retry. The count is no longer
+/// reduced once the job has been failing for [`GIVE_UP_AFTER`]. Otherwise a job that always fails could remain the
+/// probe forever.
 pub(crate) async fn hasten_one(conn: &mut PgConnection, subscriptions: &[i32]) -> sqlx::Result<bool> {
     sqlx::query_scalar(
         "with unpaused as (
@@ -189,7 +195,7 @@ mod tests {
     #[tokio::test]
     async fn a_job_that_was_committed_a_moment_late_is_found_before_the_mark() {
         let pool = database().await.pool().await;
-        // Within a transaction, `now()` does not move.
+        // Use a single transaction, so that `now()` returns the same time in every statement.
         let mut tx = pool.begin().await.unwrap();
         let (subscription, mark): (i32, DateTime<Utc>) = sqlx::query_as(
             "with source as (

@@ -16,13 +16,14 @@ pub(crate) struct Leased {
     /// The claim number. Together with the worker's id, it forms the claim token.
     pub(crate) claim: i64,
     pub(crate) started_at: DateTime<Utc>,
-    /// This field and the next two are as in [`super::lanes::ClaimedLane`].
+    /// `latest`, `in_order_to` and `sorted` are the lane's ordering options. See [`super::lanes::ClaimedLane`].
     pub(crate) latest: bool,
     pub(crate) in_order_to: Option<i64>,
     pub(crate) sorted: bool,
 }
 
-/// Reads the jobs in `held` that run under a claim of worker $1.
+/// SQL that selects the running jobs claimed by worker $1. The caller must define a CTE named `held` that lists the
+/// keys of the candidate jobs.
 const LEASED: &str = "
     select j.delivery, j.event, j.subscription, j.run, j.retention, j.lane, j.seq, j.elements, j.due, j.attempt, j.failures,
            j.rescues, j.snoozed_ms, (extract(epoch from clock_timestamp() - j.failing_since) * 1000)::bigint as failing_ms,

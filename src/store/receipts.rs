@@ -1,4 +1,5 @@
-//! `receipts` and `conflicts`: the event recorded under each dedup key, and other bodies that came with the same key.
+//! Queries for deduplication. The table `receipts` maps each dedup key to the event first recorded with it. The table
+//! `conflicts` lists different bodies that arrived with the same key.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -8,7 +9,7 @@ use uuid::Uuid;
 
 use super::record::NewReceipt;
 
-/// An existing receipt: the event that was recorded under this key.
+/// A deduplication record. It identifies the event that was first stored with this dedup key.
 #[derive(Debug, Clone, PartialEq, Eq, FromRow)]
 pub(crate) struct Receipt {
     pub(crate) source: i32,
@@ -28,10 +29,10 @@ impl Receipt {
 /// Receipts by source and key.
 pub(crate) type Receipts = HashMap<(i32, [u8; 16]), Receipt>;
 
-/// The receipts of these keys. Keys without a receipt are left out.
+/// Looks up the receipts for these dedup keys. Keys without a receipt are omitted.
 ///
-/// Run this as a separate statement after T1. If a concurrent transaction inserted the same key first, that
-/// transaction's row is not visible in T1's snapshot.
+/// Run this as a separate statement after the insert (T1). If a concurrent transaction inserted the same key first, its
+/// row is not visible in the insert's snapshot.
 pub(crate) async fn find(conn: &mut PgConnection, wanted: impl Iterator<Item = &NewReceipt>) -> sqlx::Result<Receipts> {
     let (sources, keys): (Vec<i32>, Vec<[u8; 16]>) = wanted.map(|r| (r.source, r.key)).unzip();
     let found: Vec<Receipt> = sqlx::query_as(
@@ -100,7 +101,7 @@ pub(crate) async fn expire(
     Ok(())
 }
 
-/// The delivery that was recorded under this key.
+/// Returns the id of the delivery that was recorded with this dedup key, if any.
 pub(crate) async fn delivery(conn: &mut PgConnection, source: i32, key: &[u8; 16]) -> sqlx::Result<Option<Uuid>> {
     sqlx::query_scalar("select delivery from hookgate.receipts where source = $1 and key = $2")
         .bind(source)
@@ -143,7 +144,7 @@ pub(crate) async fn purge(conn: &mut PgConnection, pages: Range<i64>, end: Uuid)
     Ok(gone.unsigned_abs())
 }
 
-/// Whether a conflicting body is new under its key.
+/// Whether a conflicting body has been seen before with the same dedup key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ConflictNote {
     /// This body is new for this dedup key. `bodies` counts the key's conflicting bodies so far, capped at 1,025.

@@ -29,7 +29,7 @@ pub(crate) struct Batch<'a> {
     job: JobColumns,
     /// The receipts that may already exist under a legacy dedup key.
     rekeyed: Vec<NewReceipt>,
-    /// The total size of headers and bodies, the longest columns.
+    /// The total size in bytes of the batch's headers and bodies. It is used to preallocate the parameter buffer.
     bytes: usize,
 }
 
@@ -68,7 +68,8 @@ struct DeliveryColumns<'a> {
     events: Vec<i32>,
     batch: Vec<Option<&'a serde_json::Value>>,
     no_dedup: Vec<bool>,
-    /// Each array is passed as text, because Postgres unnests nested arrays completely.
+    /// The subscriptions that filtered out each delivery's events. Each list is passed as text, because `unnest` would
+    /// flatten a nested array.
     filtered: Vec<Option<String>>,
     data_key: Vec<Option<i32>>,
 }
@@ -106,9 +107,10 @@ pub(crate) struct NewDelivery<'a> {
     pub(crate) events: i32,
     pub(crate) batch: Option<&'a serde_json::Value>,
     pub(crate) no_dedup: bool,
-    /// The subscriptions whose condition filtered an event out. For a batch, `batch` says which event.
+    /// The subscriptions whose filter condition rejected an event. If the delivery has several events, the `batch`
+    /// field records which of them were rejected.
     pub(crate) filtered: Option<Vec<i32>>,
-    /// The data key that `headers` and `body` are sealed with.
+    /// The number of the data key that encrypts `headers` and `body`, if they are encrypted.
     pub(crate) data_key: Option<i32>,
 }
 
@@ -117,7 +119,7 @@ pub(crate) struct NewDelivery<'a> {
 pub(crate) struct NewReceipt {
     pub(crate) source: i32,
     pub(crate) key: [u8; 16],
-    /// See [`super::receipts::carry_over`].
+    /// The dedup key that older releases used for this event. See [`super::receipts::carry_over`].
     pub(crate) former_key: Option<[u8; 16]>,
     pub(crate) delivery: Uuid,
     pub(crate) event: i32,
@@ -134,7 +136,7 @@ pub(crate) struct NewJob {
     pub(crate) event: i32,
     pub(crate) subscription: i32,
     pub(crate) retention: String,
-    /// The lane and its readable name.
+    /// The key and display label of the job's lane, if it has one.
     pub(crate) lane: Option<(LaneKey, String)>,
     pub(crate) version: Option<i64>,
     /// The job's events, if the handler processes whole batches. For such a handler, T1 creates one job per delivery
@@ -142,7 +144,7 @@ pub(crate) struct NewJob {
     pub(crate) elements: Option<Vec<i32>>,
     /// How long an idle lane waits before it starts this job.
     pub(crate) wait_ms: i32,
-    /// Whether a new job makes its lane due at once even while the lane waits for a retry.
+    /// Whether adding this job lets its lane run immediately, even if the lane is waiting to retry an earlier job.
     pub(crate) eager: bool,
 }
 
@@ -198,14 +200,14 @@ impl<'a> Batch<'a> {
     }
 }
 
-/// The result of T1.
+/// The result of writing a batch of deliveries to the database (T1).
 #[derive(Debug)]
 pub(crate) struct Written {
     /// The registry's current generation. If the batch was planned for a different generation, nothing was written.
     pub(crate) generation: i64,
     /// The events that are new, as (delivery, event). The rest were recorded before.
     pub(crate) new: Vec<(Uuid, i32)>,
-    /// The deliveries that have a row now: those with a new event, and empty batches.
+    /// The ids of the deliveries that were inserted. A delivery is inserted if it has a new event, or no events at all.
     pub(crate) stored: Vec<Uuid>,
     /// The events whose signed content came before under another id, or whose type contradicts their body.
     pub(crate) repeats: Vec<Repeat>,
@@ -213,7 +215,7 @@ pub(crate) struct Written {
     pub(crate) at: DateTime<Utc>,
 }
 
-/// [`RECORD`] with the check for repeated content.
+/// A variant of the [`RECORD`] statement that also detects content already received with a different event id.
 static RECORD_LOOKING: LazyLock<String> = LazyLock::new(|| repeats::looking(RECORD));
 
 const RECORD: &str = r"
@@ -331,7 +333,8 @@ fn array(numbers: &[i32]) -> String {
     format!("{{{}}}", numbers.iter().map(i32::to_string).collect::<Vec<_>>().join(","))
 }
 
-/// Records a batch if the registry is still at `generation`. Otherwise records nothing.
+/// Writes a batch of deliveries. Writes nothing if the registry has changed since `generation`, because the batch's
+/// jobs were planned for that version.
 pub(crate) async fn record(conn: &mut PgConnection, generation: i64, batch: &Batch<'_>) -> sqlx::Result<Written> {
     super::receipts::carry_over(&mut *conn, &batch.rekeyed).await?;
     let (item, delivery, job) = (&batch.item, &batch.delivery, &batch.job);

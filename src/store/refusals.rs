@@ -12,7 +12,7 @@ use super::scope::is_held;
 use crate::config::Retention;
 use crate::sealing::{DataKeys, SealedRequest};
 
-/// A refused request to keep. The payload is sealed if `data_key` is set.
+/// A refused request to store for operators. The payload is encrypted if `data_key` is set.
 pub(crate) struct NewRefusal {
     pub(crate) id: Uuid,
     pub(crate) received_at: DateTime<Utc>,
@@ -168,13 +168,13 @@ pub(crate) async fn load(conn: &mut PgConnection, keys: &DataKeys, id: Uuid) -> 
     Ok(Some(refusal))
 }
 
-/// Deletes requests that were released.
+/// Deletes these refused requests from the quarantine.
 pub(crate) async fn delete(conn: &mut PgConnection, ids: &[Uuid]) -> sqlx::Result<()> {
     sqlx::query("delete from hookgate.refusals where id = any($1)").bind(ids).execute(conn).await?;
     Ok(())
 }
 
-/// Stores why requests are still refused.
+/// Updates the stored reason of quarantined requests that were checked again and are still refused.
 pub(crate) async fn refuse_again(conn: &mut PgConnection, refused: &[(Uuid, &str)]) -> sqlx::Result<()> {
     let (ids, reasons): (Vec<Uuid>, Vec<&str>) = refused.iter().copied().unzip();
     sqlx::query(

@@ -1,11 +1,11 @@
-//! `registry`, `sources`, `handlers`, `subscriptions`: configuration as rows, and a generation number that rises with
-//! each change.
+//! Queries for the registry: the configuration stored in the tables `sources`, `handlers` and `subscriptions`. The
+//! table `registry` holds a version number, the generation, which increases with each change.
 
 use serde::{Deserialize, Serialize};
 use sqlx::types::Json;
 use sqlx::{FromRow, PgConnection};
 
-/// A source as its gateway declares it.
+/// The settings of a source that a gateway writes to the table `sources`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct SourceRow {
     pub(crate) name: String,
@@ -16,7 +16,7 @@ pub(crate) struct SourceRow {
     pub(crate) weight: i16,
 }
 
-/// A handler as its worker declares it.
+/// The settings of a handler that a worker writes to the table `handlers`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct HandlerRow {
     pub(crate) name: String,
@@ -45,8 +45,8 @@ pub(crate) struct Routing {
     /// job as dead may not run this handler.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) halts: bool,
-    /// The conditions that must all hold, as configured. Not parsed here: a condition that only a newer release
-    /// understands must not make the other options unreadable.
+    /// The filter conditions that an event must all meet. They are kept as raw JSON, so that an unknown condition from
+    /// a newer release does not prevent the other options from being parsed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) when: Option<serde_json::Value>,
     /// Whether the handler's responses are sent to the provider.
@@ -58,7 +58,7 @@ fn is_zero(ms: &i32) -> bool {
     *ms == 0
 }
 
-/// A subscription, as T1 needs it for planning and workers for claiming.
+/// A subscription's settings, which are used to create jobs for new events and to claim those jobs.
 #[derive(Debug, Clone, PartialEq, Eq, FromRow)]
 pub(crate) struct SubscriptionRow {
     pub(crate) id: i32,
@@ -85,8 +85,8 @@ pub(crate) async fn lock(conn: &mut PgConnection) -> sqlx::Result<i64> {
     sqlx::query_scalar("select generation from hookgate.registry for update").fetch_one(conn).await
 }
 
-/// Increments the generation. After the commit, a T1 that was planned for the old generation writes nothing, and its
-/// batch is planned again.
+/// Increments the registry's generation. After the commit, any batch of deliveries prepared for the old generation is
+/// not written, and its jobs are planned again.
 pub(crate) async fn raise(conn: &mut PgConnection) -> sqlx::Result<()> {
     sqlx::query("update hookgate.registry set generation = generation + 1").execute(conn).await?;
     Ok(())
@@ -215,7 +215,7 @@ async fn keep_queued_order(conn: &mut PgConnection) -> sqlx::Result<()> {
     Ok(())
 }
 
-/// The registry at one generation.
+/// A consistent copy of the sources and subscriptions at one version (generation) of the registry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Snapshot {
     pub(crate) generation: i64,

@@ -1,18 +1,19 @@
-//! `contents`: detects signed content that comes again under another delivery id, for providers that don't sign the id.
+//! Detects signed content that is received again with a different id, using the table `contents`. This matters for
+//! providers that don't sign the id.
 //!
-//! The check is part of T1's statement, so a repeat is detected before any job is created for it. The check also
-//! withholds events whose unsigned type contradicts their signed body. Batches that need neither test use a cheaper
-//! statement.
+//! The check is part of the statement that records deliveries (T1), so a repeat is detected before any job is created
+//! for it. The check also withholds events whose unsigned type contradicts their signed body. Batches that need neither
+//! test use a cheaper statement.
 
 use serde::{Deserialize, Serialize};
 use sqlx::Row;
 use sqlx::postgres::PgRow;
 use uuid::Uuid;
 
-/// The policy for signed content that came before under another id.
+/// The action to take when a request's signed content was already received with a different id.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Guard {
-    /// No check: the id is signed too, or there is none.
+    /// Don't check for repeated content, because the provider either signs the event id or sends no id.
     #[default]
     Off,
     /// Link the delivery to the original delivery, and run the handlers as usual.
@@ -97,7 +98,7 @@ const LOOK: [(&str, &str); 5] = [
     ),
 ];
 
-/// Adds the check for repeated content to T1's statement.
+/// Adds the check for repeated content to the SQL statement that records deliveries (T1).
 pub(super) fn looking(statement: &str) -> String {
     LOOK.iter().fold(statement.to_owned(), |statement, (mark, look)| statement.replace(mark, look))
 }

@@ -26,7 +26,7 @@ pub(crate) struct Standing {
     pub(crate) subscription: i32,
     /// The event index in the job's key. For a job with several events, this is the first of them.
     pub(crate) job: i32,
-    /// If several states apply, the one listed first in [`WorkState`] is used.
+    /// The job's state. If rows exist for several states, the state declared first in [`WorkState`] wins.
     #[sqlx(rename = "standing")]
     pub(crate) state: WorkState,
     /// The job's position in its lane, if it had a lane.
@@ -57,7 +57,7 @@ pub(crate) async fn standings(conn: &mut PgConnection, deliveries: &[Uuid]) -> s
     .await
 }
 
-/// Stores the replay. Returns its number, which is the `run` of its jobs.
+/// Records a replay and returns its number. The replay's jobs store that number in their `run` column.
 pub(crate) async fn insert(
     conn: &mut PgConnection,
     asked_by: &str,
@@ -76,7 +76,7 @@ pub(crate) async fn insert(
     .await
 }
 
-/// A replay that ran finished handlers again.
+/// The record of a replay that reran jobs that had already finished.
 #[derive(Debug, Clone, PartialEq, Eq, FromRow)]
 pub(crate) struct ReplayRow {
     pub(crate) run: i32,
@@ -108,7 +108,7 @@ pub(crate) struct Queued<'a> {
 }
 
 impl<'a> Queued<'a> {
-    /// A job that never ran.
+    /// Prepares `job` to be queued for its first run, at the end of its lane.
     pub(crate) fn first(job: &'a NewJob) -> Self {
         Self { job, run: 0, seq: None }
     }

@@ -1,4 +1,4 @@
-//! `request_keys`: the `Idempotency-Key`s of operators' requests, with their answers.
+//! Queries for the table `request_keys`, which stores the `Idempotency-Key` and the response of operator API requests.
 
 use std::time::Duration;
 
@@ -62,7 +62,7 @@ pub(crate) async fn finish(
     Ok(())
 }
 
-/// Frees the key of a request that changed nothing.
+/// Releases the idempotency key of a request that changed nothing, so that the key can be used again.
 pub(crate) async fn free(conn: &mut PgConnection, id: Uuid) -> sqlx::Result<()> {
     sqlx::query("delete from hookgate.request_keys where id = $1").bind(id).execute(conn).await?;
     Ok(())

@@ -5,7 +5,7 @@ use uuid::Uuid;
 
 use super::search::replayable::{Range, takes};
 
-/// A filter with names translated into ids. `None` matches everything.
+/// A filter on deliveries, with the source's name resolved to its id. A field that is `None` matches any value.
 #[derive(Debug, Clone, PartialEq, Eq, FromRow)]
 pub(crate) struct Scope {
     pub(crate) source: Option<i32>,

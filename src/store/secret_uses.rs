@@ -6,7 +6,7 @@ use sqlx::{FromRow, PgConnection};
 
 use super::search::Stamp;
 
-/// A use of a source's secret.
+/// A record that one of a source's secrets verified a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Use {
     pub(crate) source: String,
@@ -34,7 +34,7 @@ pub(crate) async fn note(conn: &mut PgConnection, uses: &[Use]) -> sqlx::Result<
     Ok(())
 }
 
-/// A secret's last use. For a paired secret there is a row even if it was never used.
+/// When a secret last verified a request. A secret from a pairing handshake has a row even if it was never used.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, FromRow)]
 pub(crate) struct UseRow {
     pub(crate) source: String,

@@ -53,8 +53,9 @@ pub(crate) async fn notify(pool: &PgPool, channel: &str) -> sqlx::Result<()> {
     Ok(())
 }
 
-/// True if the server accepts writes and the session has no open transaction. In the simple query protocol, the two
-/// times are equal only during a transaction's first message.
+/// SQL that returns true if the server accepts writes and the session has no open transaction. An open transaction is
+/// detected by comparing timestamps: in the simple query protocol, `transaction_timestamp()` equals
+/// `statement_timestamp()` only in a transaction's first message.
 /// <https://www.postgresql.org/docs/current/functions-datetime.html#FUNCTIONS-DATETIME-CURRENT>
 const IS_USABLE: &str =
     "select current_setting('transaction_read_only') = 'off' and transaction_timestamp() = statement_timestamp()";

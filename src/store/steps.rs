@@ -34,18 +34,18 @@ fn without(statement: &str, mark: &str) -> String {
     statement.split(mark).step_by(2).collect()
 }
 
-/// The next step of one claim.
+/// An update to a claimed job or lane, such as starting a job, storing its result or returning it to the queue.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Step {
     pub(crate) held: Held,
     pub(crate) token: Token,
     /// The job that was started under this claim, and its result.
     pub(crate) job: Option<(JobKey, Fate)>,
-    /// The attempt's row, or `None` if the job never ran.
+    /// The row to insert into `attempts`, or `None` if the job never ran.
     pub(crate) attempt: Option<Attempt>,
     /// If set, the claim on the lane is released. The value says when the lane may be claimed again.
     pub(crate) release: Option<Release>,
-    /// The version that was handled, if the lane keeps a version mark.
+    /// The version of the event that was just processed. Set only if the lane tracks its newest processed version.
     pub(crate) mark: Option<Mark>,
     /// The lane's next job, which this step starts.
     pub(crate) next: Option<(JobKey, Rank)>,
@@ -74,8 +74,8 @@ pub(crate) enum Waiting {
     InPlace(Duration),
     /// The job leaves its lane to wait for a retry, so that later jobs can run.
     Outside(Duration),
-    /// The job keeps its position and waits for something it needs, without counting a failure. If `ends` is set, the
-    /// wait counts toward the time limit after which the job is given up.
+    /// The job keeps its position and is postponed by `wait`, without counting a failure. If `ends` is true, the wait
+    /// counts towards the job's time limit for retries.
     Deferred { wait: Duration, ends: bool },
     /// The job is snoozed. It keeps its position, but later jobs may run meanwhile. No failure is counted.
     Aside(Duration),
@@ -98,7 +98,7 @@ pub(crate) enum Ending {
     Timeout,
     Panic,
     Snoozed,
-    /// The job is held until a person decides.
+    /// The job waits for a person to approve or reject it.
     Held,
     Lost,
 }
@@ -118,7 +118,7 @@ impl Ending {
     }
 }
 
-/// The part of an attempt's row that the job's row does not contain.
+/// The details of an attempt to store in `attempts`. The remaining columns are copied from the job's row.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Attempt {
     pub(crate) ending: Ending,
@@ -138,13 +138,14 @@ impl Attempt {
 /// When a released lane may be claimed again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Release {
-    /// At once, if jobs are pending.
+    /// The lane can be claimed immediately, if it has pending jobs.
     Now,
-    /// After this delay, when the retry of the lane's first job is due.
+    /// The lane can be claimed after this delay, when its first job is due for a retry.
     After(Duration),
-    /// After this delay if the lane has only one job. Otherwise at once, because another job may have a newer version.
+    /// If the lane has only one job, it can be claimed after this delay. Otherwise it can be claimed immediately,
+    /// because another job may have a newer version.
     AfterUnlessMore(Duration),
-    /// Only after an operator acts.
+    /// The lane can't be claimed until an operator resumes it.
     Halted,
 }
 
@@ -159,22 +160,22 @@ pub(crate) struct Mark {
     pub(crate) must_raise: bool,
 }
 
-/// Why a job of a lane may start.
+/// The rule by which a job was chosen to run next in its lane.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Rank {
     /// The job is the first in its lane.
     First,
     /// The job has the newest version in its lane, regardless of its position.
     Newest {
-        /// There was another job with the same version.
+        /// Whether another job had the same version.
         ambiguous: bool,
     },
 }
 
-/// The result of a step that was taken.
+/// The result of successfully applying a `Step` to a claimed job or lane.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Moved {
-    /// An operator paused the lane, so its claim has ended.
+    /// Whether the worker's claim ended because an operator paused the lane.
     pub(crate) paused: bool,
     /// The next job, if it started. It does not start if it was removed, or if an earlier job was requeued ahead of it.
     pub(crate) started: Option<Started>,

@@ -5,7 +5,8 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 use sqlx::{FromRow, PgConnection};
 
-/// A handler may lack a worker for this long, as in a rolling deploy or after a crash, before it is reported.
+/// How long a handler may have no worker before this is reported. Short gaps are normal during a rolling deploy or
+/// after a crash.
 pub(crate) const TOLERATED: Duration = Duration::from_secs(60);
 
 /// Records when each handler was first found without a live worker. Writes only the rows that change.

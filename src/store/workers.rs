@@ -67,9 +67,9 @@ pub(crate) async fn leave(conn: &mut PgConnection, id: Uuid) -> sqlx::Result<()>
 /// A claim by an external (pull) worker.
 #[derive(Debug, Clone)]
 pub(crate) struct Lease {
-    /// The worker's id in this token is derived from the handler and from the claim id that the worker chose.
+    /// The claim's token. Its `worker` id is derived from the handler and from the `claim` field.
     pub(crate) token: Token,
-    /// The id that the worker chose.
+    /// The claim's id, as chosen by the external worker.
     pub(crate) claim: String,
     pub(crate) handler: String,
     pub(crate) length: Duration,
@@ -91,7 +91,7 @@ pub(crate) async fn lend(conn: &mut PgConnection, lease: &Lease) -> sqlx::Result
     Ok(done.rows_affected() == 1)
 }
 
-/// The end of a claim's lease, if it has one.
+/// Returns when an external worker's lease expires, or `None` if there is no such lease.
 pub(crate) async fn leased_until(conn: &mut PgConnection, id: Uuid) -> sqlx::Result<Option<DateTime<Utc>>> {
     let until = sqlx::query_scalar("select leased_until from hookgate.workers where id = $1");
     Ok(until.bind(id).fetch_optional(conn).await?.flatten())

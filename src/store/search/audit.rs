@@ -8,7 +8,7 @@ use sqlx::{FromRow, PgConnection};
 
 use super::Stamp;
 
-/// A change by an operator.
+/// An audit log entry, which records one change made by an operator.
 #[derive(Debug, Clone, PartialEq, Serialize, FromRow, JsonSchema)]
 #[schemars(rename = "AuditEntry")]
 pub(crate) struct AuditRow {
@@ -34,7 +34,7 @@ pub(crate) struct Filter {
 }
 
 impl Filter {
-    /// Whether no filter is set. In that case, only the last page of results can be short.
+    /// Whether no filter is set. Every entry then matches, so all pages of results except the last are full.
     pub(crate) fn is_open(&self) -> bool {
         *self == Self::default()
     }

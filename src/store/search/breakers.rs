@@ -1,4 +1,4 @@
-//! Circuit breakers, as operators see them.
+//! Lists circuit breakers for the operator API.
 
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -11,7 +11,8 @@ use super::Stamp;
 #[schemars(rename = "Breaker")]
 pub(crate) struct BreakerRow {
     pub(crate) name: String,
-    /// `closed`, `open`, or `half_open` while one claim probes the destination.
+    /// The breaker's state: `closed`, `open` or `half_open`. While it is half open, one worker tests whether the
+    /// destination has recovered.
     pub(crate) state: String,
     /// The number of consecutive failures. Counting stops when the breaker opens.
     pub(crate) failures: i32,

@@ -1,4 +1,4 @@
-//! Declared sources and handlers, and the workers that run them.
+//! Lists the registered sources, handlers and workers for the operator API.
 
 use std::time::Duration;
 
@@ -30,9 +30,9 @@ pub(crate) struct SourceRow {
     pub(crate) paused_at: Option<Stamp>,
     pub(crate) paused_by: Option<String>,
     pub(crate) paused_reason: Option<String>,
-    /// The number of secrets that came in a handshake and are still accepted.
+    /// The number of valid secrets that the source received through pairing handshakes.
     pub(crate) paired_secrets: i64,
-    /// When the newest of these secrets came.
+    /// When the source received its newest valid secret through a pairing handshake.
     pub(crate) paired_at: Option<Stamp>,
     /// When the source's pairing window closes. Null if the source is not accepting a new secret.
     pub(crate) pairing_until: Option<Stamp>,
@@ -72,7 +72,7 @@ pub(crate) struct HandlerRow {
     pub(crate) from: String,
     pub(crate) events: Vec<String>,
     pub(crate) order: String,
-    /// The handler's conditions, as configured.
+    /// The filter conditions that an event must meet to reach this handler, as written in the configuration.
     pub(crate) when: serde_json::Value,
     /// Whether the handler's responses are sent to the provider.
     pub(crate) respond: bool,
@@ -89,7 +89,7 @@ pub(crate) struct HandlerRow {
     /// The number of workers that run this handler and sent a heartbeat within their lease. If zero, the handler's jobs
     /// wait.
     pub(crate) live_workers: i64,
-    /// Set if no live worker has had this handler for a minute.
+    /// Set if no live worker has been available to run this handler for at least a minute.
     #[schemars(with = "Option<Unserved>")]
     pub(crate) handler_unserved: Option<Json<Unserved>>,
 }
@@ -99,7 +99,7 @@ pub(crate) struct HandlerRow {
 pub(crate) struct Unserved {
     #[schemars(with = "Stamp")]
     pub(crate) since: DateTime<Utc>,
-    /// Unfinished jobs of this handler.
+    /// The number of this handler's unfinished jobs.
     pub(crate) jobs: i64,
 }
 

@@ -20,7 +20,8 @@ pub(crate) struct Summary {
     pub(crate) source: String,
     pub(crate) provider: String,
     pub(crate) tenant: Option<String>,
-    /// `dead`, `pending`, `done`, `conflict`, `filtered` or `unhandled`: the first of these that applies.
+    /// The delivery's state: `dead`, `pending`, `done`, `conflict`, `filtered` or `unhandled`. If several apply, the
+    /// first in this list is used.
     pub(crate) state: String,
     /// Whether an unfinished job has had a failed attempt. `false` if the jobs are only waiting to start.
     pub(crate) retrying: bool,
@@ -59,7 +60,8 @@ pub(crate) struct Filter {
     pub(crate) event: Option<String>,
     pub(crate) state: Option<&'static str>,
     pub(crate) provider_id: Option<String>,
-    /// The provider's id, the ordering key, a part of the event type, or text in a body.
+    /// Text to search for. It can match the provider's event id, the ordering key, part of the event type, or part of
+    /// the body.
     pub(crate) search: Option<String>,
     /// Selects deliveries that may belong to this operation. All outbox messages match, because SQL can't read the
     /// operation id from their headers, which may be encrypted.
@@ -70,7 +72,7 @@ pub(crate) struct Filter {
 }
 
 impl Filter {
-    /// Whether no filter is set. In that case, only the last page of results can be short.
+    /// Whether no filter is set. Every delivery then matches, so all pages of results except the last are full.
     pub(crate) fn is_open(&self) -> bool {
         *self == Self::default()
     }
@@ -99,7 +101,8 @@ const RETRYING: &str = "exists (select from hookgate.jobs x where x.delivery = d
 /// SQL condition: a job of the delivery `d` awaits approval.
 const HELD: &str = "exists (select from hookgate.jobs x where x.delivery = d.id and x.state = 'held')";
 
-/// Matches the event type. It also searches `batch`, because `event_type` holds only the first event's type.
+/// SQL condition: an event type of the delivery `d` matches the pattern $5. `event_type` holds only the first event's
+/// type, so `batch` is searched too.
 const EVENT_LIKE: &str = "(d.event_type like $5
     or exists (select from jsonb_array_elements(d.batch) e where e ->> 'type' like $5))";
 
@@ -110,8 +113,8 @@ const SEARCHED: &str = "($11 in (d.provider_id, d.ordering_key) or lower(d.event
                 where $11 in (e ->> 'id', e ->> 'key') or lower(e ->> 'type') like $12)
     or (d.data_key is null and octet_length(d.body) <= 65536 and position(convert_to($11, 'UTF8') in d.body) > 0))";
 
-/// `octet_length` reads the size from the TOAST pointer, without fetching the body. Sealing adds 40 bytes for nonce and
-/// tag.
+/// The SQL columns of a `Summary`. The body size is cheap to get, because `octet_length` reads it from the TOAST
+/// pointer. An encrypted body is stored with 40 extra bytes, for the nonce and tag.
 const SUMMARY: &str =
     "d.id, s.name as source, s.provider, s.tenant, v.state, v.retrying, v.held, d.received_at, d.recorded_at, d.event_type,
     d.provider_id, d.ordering_key, d.version, d.events,
@@ -144,7 +147,7 @@ pub(crate) async fn nth_newest(conn: &mut PgConnection, range: Range, rows: i64)
     sqlx::query_scalar(AssertSqlSafe(sql)).bind(range.from).bind(range.below).bind(rows).fetch_optional(conn).await
 }
 
-/// The newest `limit` matches among the newest `examined` deliveries of the range.
+/// Scans the newest `examined` deliveries in the range, and returns up to `limit` that match the filter, newest first.
 pub(crate) async fn list(
     conn: &mut PgConnection,
     range: Range,
@@ -228,8 +231,8 @@ pub(crate) async fn among(
         .await
 }
 
-/// Finds deliveries by hookgate's id (`own`), or by a provider's id (its receipt `key`) in any source's receipts and
-/// conflicts. Takes one primary key lookup per source and table.
+/// Finds the deliveries that an id may refer to. `own` is the id read as a hookgate delivery id. `key` is the dedup key
+/// of a provider's event id, and is looked up by primary key in each source's receipts and conflicts.
 pub(crate) async fn meant_by(conn: &mut PgConnection, own: Option<Uuid>, key: &[u8; 16]) -> sqlx::Result<Vec<Uuid>> {
     sqlx::query_scalar(
         "select id from hookgate.deliveries where id = $1
@@ -256,7 +259,7 @@ pub(crate) struct Detail {
     pub(crate) deduplicated: bool,
 }
 
-/// Returns `None` if the delivery is unknown or purged.
+/// Returns a delivery's metadata, or `None` if the delivery is unknown or was purged.
 pub(crate) async fn detail(conn: &mut PgConnection, id: Uuid) -> sqlx::Result<Option<Detail>> {
     let sql = format!(
         "select {SUMMARY}, d.method, d.secret, not d.no_dedup as deduplicated
@@ -273,7 +276,7 @@ pub(crate) async fn exists(conn: &mut PgConnection, id: Uuid) -> sqlx::Result<bo
     sqlx::query_scalar("select exists (select from hookgate.deliveries where id = $1)").bind(id).fetch_one(conn).await
 }
 
-/// A repeated arrival of one of the delivery's events.
+/// A record that a duplicate of one of the delivery's events was received.
 #[derive(Debug, Clone, PartialEq, Serialize, FromRow, JsonSchema)]
 #[schemars(rename = "Copy")]
 pub(crate) struct CopyRow {

@@ -16,7 +16,7 @@ use crate::store::{JobKey, data_keys};
 pub(crate) struct JobRow {
     pub(crate) handler: String,
     pub(crate) event: i32,
-    /// 0 for live jobs; replays have higher numbers.
+    /// The run number: 0 for the original job, and higher for a rerun by a replay.
     pub(crate) run: i32,
     /// `ready`, `running`, `waiting`, `dead`, `done`, `filtered` (the event did not meet the handler's conditions), or
     /// the outcome of the job's last attempt.
@@ -38,7 +38,7 @@ pub(crate) struct JobRow {
     pub(crate) stopped: Option<String>,
     pub(crate) seq: Option<i64>,
     pub(crate) out_of_order: bool,
-    /// There was another job with the same version, so only their order of arrival says which is newer.
+    /// Whether another job had the same event version, so that arrival order had to decide which is newer.
     pub(crate) ambiguous: bool,
     /// Why the job is dead.
     pub(crate) reason: Option<String>,
@@ -183,8 +183,7 @@ pub(crate) async fn attempts(
     Ok(attempts)
 }
 
-/// A handler's response to the original request. Only the size of its body is shown, because the body is for the
-/// sender.
+/// The response that a handler gave to the request's sender. Operators see only the size of the body, not its content.
 #[derive(Debug, Clone, PartialEq, Serialize, FromRow, JsonSchema)]
 #[schemars(rename = "Answer")]
 pub(crate) struct AnswerRow {
@@ -213,7 +212,7 @@ pub(crate) async fn answers(conn: &mut PgConnection, delivery: Uuid, limit: i64)
     .await
 }
 
-/// A dead job, as listed over all deliveries.
+/// An entry in the list of all dead jobs.
 #[derive(Debug, Clone, PartialEq, Serialize, FromRow, JsonSchema)]
 #[schemars(rename = "DeadJob")]
 pub(crate) struct DeadRow {

@@ -17,7 +17,7 @@ pub(crate) struct HoldRow {
     pub(crate) id: i64,
     pub(crate) delivery: Uuid,
     pub(crate) event: i32,
-    /// 0 for live jobs; replays have higher numbers.
+    /// The run number: 0 for the original job, and higher for a rerun by a replay.
     pub(crate) run: i32,
     pub(crate) source: String,
     pub(crate) handler: String,
@@ -27,7 +27,8 @@ pub(crate) struct HoldRow {
     pub(crate) state: String,
     pub(crate) held_at: Stamp,
     pub(crate) expires_at: Option<Stamp>,
-    /// The reason for the hold, if an attempt may have taken effect. Null if the job has not run yet.
+    /// Why the job needs approval after an attempt that may have taken effect. Null if the job is waiting for approval
+    /// of its first run.
     pub(crate) why: Option<String>,
     pub(crate) decided_at: Option<Stamp>,
     pub(crate) decided_by: Option<String>,
@@ -75,7 +76,7 @@ pub(crate) async fn list(
     Ok(rows)
 }
 
-/// A hold in the history of a delivery.
+/// An approval request and its decision, as shown in a delivery's history.
 #[derive(Debug, Clone, PartialEq, FromRow)]
 pub(crate) struct DecisionRow {
     pub(crate) handler: String,
@@ -88,7 +89,7 @@ pub(crate) struct DecisionRow {
     pub(crate) reason: Option<String>,
 }
 
-/// The first `limit` holds of a delivery.
+/// Returns the first `limit` approval requests for a delivery's jobs.
 pub(crate) async fn of(conn: &mut PgConnection, delivery: Uuid, limit: i64) -> sqlx::Result<Vec<DecisionRow>> {
     sqlx::query_as(
         "select h.name as handler, o.event, o.run, o.held_at, o.decision, o.decided_at, o.decided_by, o.reason

@@ -33,7 +33,7 @@ pub(crate) struct QueuedRow {
     pub(crate) event: i32,
     #[serde(skip)]
     pub(crate) subscription: i32,
-    /// 0 for live jobs; replays have higher numbers.
+    /// The run number: 0 for the original job, and higher for a rerun by a replay.
     pub(crate) run: i32,
     pub(crate) source: String,
     pub(crate) handler: String,

@@ -32,13 +32,14 @@ pub(crate) struct LaneRow {
     pub(crate) next_try: Option<Stamp>,
     pub(crate) failing_since: Option<Stamp>,
     pub(crate) blocked_seconds: Option<f64>,
-    /// The error of the job's last attempt. May be sealed.
+    /// The error message of the last attempt of the lane's next job. The stored text may be encrypted.
     pub(crate) error: Option<String>,
     /// The number of dead jobs from this lane.
     pub(crate) gaps: i64,
     /// The number of jobs that were moved out of the lane to be retried separately.
     pub(crate) outside: i64,
-    /// The delivery of a dead job that is newer than everything handled so far.
+    /// The delivery id of a dead job whose event is newer than any that the lane has processed. If set, the newest
+    /// version was never applied.
     pub(crate) unapplied: Option<Uuid>,
 }
 
@@ -51,7 +52,7 @@ pub(crate) struct Filter {
     pub(crate) key: Option<String>,
 }
 
-/// The states that a filter accepts. `blocked` and `unapplied` are derived.
+/// The states by which lanes can be filtered. `blocked` and `unapplied` are computed by the query rather than stored.
 pub(crate) const STATES: [&str; 7] = ["ready", "blocked", "claimed", "halted", "paused", "idle", "unapplied"];
 
 /// Returns SQL that selects up to $2 candidate lanes for the filter's state, in key order after the key $1.
@@ -70,7 +71,7 @@ fn examined(filter: &Filter) -> String {
     }
 }
 
-/// The columns of one row; `l` is the table `lanes`.
+/// The SQL select list for a `LaneRow`. `l` is the alias of the table `lanes`.
 const SELECT: &str = "
     select l.lane, l.label as key, h.name as handler, s.name as source, u.ordering as \"order\", v.state, l.pausing,
            l.pending, l.due, l.version, j.delivery, j.event, j.run, j.attempt, j.failures,

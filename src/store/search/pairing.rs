@@ -1,4 +1,4 @@
-//! A source's pairing window and its paired secrets, without their values.
+//! Reads a source's pairing window and the metadata of its paired secrets. The secrets' values are never read.
 
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -32,7 +32,7 @@ pub(crate) async fn window(conn: &mut PgConnection, source: &str) -> sqlx::Resul
     .await
 }
 
-/// A paired secret, without its value.
+/// The metadata of a secret that a provider sent in a pairing handshake. The secret itself is not included.
 #[derive(Debug, Clone, PartialEq, Serialize, FromRow, JsonSchema)]
 #[schemars(rename = "PairedSecretRow")]
 pub(crate) struct SecretRow {
@@ -46,7 +46,7 @@ pub(crate) struct SecretRow {
     pub(crate) forgotten_at: Option<Stamp>,
 }
 
-/// The source's paired secrets, newest first, including forgotten ones.
+/// Lists the source's paired secrets, newest first, including those that were deleted.
 pub(crate) async fn secrets(conn: &mut PgConnection, source: &str) -> sqlx::Result<Vec<SecretRow>> {
     sqlx::query_as(
         "select p.number, p.key_id, p.paired_at, p.opened_by, p.forgotten_at

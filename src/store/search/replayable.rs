@@ -9,7 +9,7 @@ use uuid::Uuid;
 use super::Stamp;
 use crate::store::partitions::CLASSES;
 
-/// The deliveries of a bulk replay, and the work that is to be done on them.
+/// The criteria by which a bulk replay selects deliveries and jobs, with names resolved to ids.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Chosen {
     pub(crate) source: Option<i32>,
@@ -20,13 +20,14 @@ pub(crate) struct Chosen {
     pub(crate) states: Option<Vec<&'static str>>,
     /// If set, only these subscriptions' jobs are considered when a delivery's state is compared with `states`.
     pub(crate) of: Option<Vec<i32>>,
-    /// The event types that the replay's handlers take: subscription, source and LIKE pattern.
+    /// The event types that the replay's handlers subscribe to, as tuples of (subscription id, source id, LIKE
+    /// pattern).
     pub(crate) takes: Vec<(i32, i32, String)>,
     /// A handler's work on a delivery is replayed if it is in one of these states.
     pub(crate) replayed: Vec<&'static str>,
 }
 
-/// The ids after `after`, up to and including `last`.
+/// A range of delivery ids, from `after` (exclusive) to `last` (inclusive).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Range {
     pub(crate) after: Uuid,
@@ -173,12 +174,12 @@ const COLUMNS: &str =
 /// A row of the result of `count`. It covers either one subscription and state, or the total.
 #[derive(Debug, Clone, PartialEq, FromRow)]
 pub(crate) struct Count {
-    /// `None` in the row for all handlers together.
+    /// The subscription that this row counts, or `None` if the row is the total for all handlers.
     pub(crate) subscription: Option<i32>,
     pub(crate) state: Option<String>,
     /// The number of matching deliveries.
     pub(crate) deliveries: i64,
-    /// How many of these deliveries the replay runs.
+    /// How many of the matching deliveries would be replayed.
     pub(crate) replayed: i64,
     pub(crate) oldest: Option<Stamp>,
     pub(crate) newest: Option<Stamp>,

@@ -1,4 +1,4 @@
-//! The calls of a task, with the state of the deliveries that they created.
+//! Lists the requests that a service or agent sent for one task, with the state of each resulting delivery.
 
 use schemars::JsonSchema;
 use serde::Serialize;

@@ -10,20 +10,20 @@ use sqlx::{FromRow, PgConnection};
 use super::Stamp;
 use super::deliveries::Range;
 
-/// A source's traffic in one time step.
+/// The traffic that a source received in one time interval.
 #[derive(Debug, Clone, PartialEq, Serialize, FromRow, JsonSchema)]
 #[schemars(rename = "Received")]
 pub(crate) struct ReceivedRow {
-    /// When the step began.
+    /// The start of the interval.
     pub(crate) at: Stamp,
     pub(crate) source: String,
     pub(crate) deliveries: i64,
-    /// Repeated arrivals of events of these deliveries.
+    /// The number of duplicates received for this interval's deliveries.
     pub(crate) copies: i64,
     pub(crate) newest: Stamp,
 }
 
-/// Counts the deliveries of the range for each source, in time steps of `seconds`.
+/// Counts the deliveries in the range, grouped by source and by time intervals that are `seconds` long.
 pub(crate) async fn received(conn: &mut PgConnection, range: Range, seconds: f64) -> sqlx::Result<Vec<ReceivedRow>> {
     sqlx::query_as(
         "select date_bin($3 * interval '1 second', d.received_at, timestamptz 'epoch') as at, s.name as source,
@@ -43,11 +43,11 @@ pub(crate) async fn received(conn: &mut PgConnection, range: Range, seconds: f64
     .await
 }
 
-/// A handler's activity in one time step.
+/// The number of attempts that a handler made in one time interval.
 #[derive(Debug, Clone, PartialEq, Serialize, FromRow, JsonSchema)]
 #[schemars(rename = "Handled")]
 pub(crate) struct HandledRow {
-    /// When the step began.
+    /// The start of the interval.
     pub(crate) at: Stamp,
     pub(crate) handler: String,
     /// Attempts that succeeded.
