@@ -23,7 +23,7 @@ use crate::Error;
 /// The format of log lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Format {
-    /// Text for people.
+    /// Human-readable text.
     Text,
     /// Each line is a JSON object.
     Json,
@@ -32,7 +32,7 @@ pub enum Format {
 /// Why logs or metrics can't be set up.
 #[derive(Debug, thiserror::Error)]
 pub enum TelemetryError {
-    /// The filter does not parse.
+    /// The log filter in `log.level` is invalid.
     #[error(
         "log.level {filter:?} is invalid; write a level (error, warn, info, debug, trace) or a list such as \
          \"info,hookgate=debug\""
@@ -105,7 +105,7 @@ fn install() -> Result<PrometheusHandle, TelemetryError> {
     Ok(handle)
 }
 
-/// Bucket limits that separate fast acknowledgements from slow ones, and a normal handler run from a stuck one.
+/// Histogram buckets for durations, in seconds. They cover the range from a fast acknowledgement to a stuck handler.
 const SECONDS: [f64; 14] = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0];
 const BATCH: [f64; 8] = [1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0];
 
@@ -119,22 +119,22 @@ fn builder() -> Result<PrometheusBuilder, BuildError> {
 pub const REQUESTS: &str = "hookgate_requests_total";
 /// Requests refused. Labels: `source`, `reason`.
 pub const REFUSALS: &str = "hookgate_refusals_total";
-/// Refused requests of known sources, by whether the quarantine keeps them. Labels: `source`, `outcome` (`kept`,
-/// `rate`, `queue`, `too_large` or `failed`).
+/// Refused requests to configured sources. Labels: `source`, `outcome`. The outcome is `kept` if the request was stored
+/// in the quarantine, or else the reason why not: `rate`, `queue`, `too_large` or `failed`.
 pub const QUARANTINED: &str = "hookgate_quarantined_total";
 /// Connections that the gateway closed or refused. Label: `reason`.
 pub const CONNECTIONS_CUT: &str = "hookgate_connections_cut_total";
-/// Handshakes. Labels: `source`, `outcome`.
+/// Handshake requests, which providers send to verify an endpoint. Labels: `source`, `outcome`.
 pub const HANDSHAKES: &str = "hookgate_handshakes_total";
 /// Fetches of providers' keys. Label: `outcome`.
 pub const KEY_FETCHES: &str = "hookgate_key_fetches_total";
-/// Time from a request's headers to its answer. Label: `source`.
+/// Time from receiving a request's headers to responding. Label: `source`.
 pub const ACK_SECONDS: &str = "hookgate_ack_seconds";
-/// Deliveries per commit.
+/// The number of deliveries written in each database transaction.
 pub const RECORD_BATCH_SIZE: &str = "hookgate_record_batch_size";
 /// Duration of one recording transaction, including the commit.
 pub const RECORD_SECONDS: &str = "hookgate_record_seconds";
-/// Requests that wait for the recorder.
+/// The number of requests waiting to be written to the database.
 pub const RECORDER_QUEUE: &str = "hookgate_recorder_queue";
 /// Recording transactions that failed. Label `class`: the first two characters of the SQLSTATE, or `connection`.
 pub const RECORD_FAILURES: &str = "hookgate_record_failures_total";
@@ -146,7 +146,7 @@ pub const INTAKE_BYTES: &str = "hookgate_intake_bytes";
 pub const INTAKE_OLDEST_SECONDS: &str = "hookgate_intake_oldest_seconds";
 /// Deliveries of the intake log that were set aside because the database rejects them.
 pub const INTAKE_SET_ASIDE: &str = "hookgate_intake_set_aside";
-/// Events that a handler did not get because of its condition. Label: `handler`.
+/// Events that were not passed to a handler because they did not match its filter condition. Label: `handler`.
 pub const FILTERED: &str = "hookgate_filtered_total";
 /// Requests that waited for their handler's answer. Labels: `source`, `outcome`. The outcome is `answered`, `nothing`
 /// (the handler failed or gave no answer), `late`, `full` (too many requests were waiting) or `stopping`.
@@ -166,7 +166,8 @@ pub const ATTEMPT_SECONDS: &str = "hookgate_attempt_seconds";
 pub const DELIVERED_SECONDS: &str = "hookgate_delivered_seconds";
 /// Results refused because the worker had lost its claim.
 pub const FENCED: &str = "hookgate_fenced_total";
-/// Results that the database kept refusing. Their jobs run again. Label: `handler`.
+/// Job results that could not be stored because the database repeatedly rejected them. The jobs run again. Label:
+/// `handler`.
 pub const SETTLES_REFUSED: &str = "hookgate_settles_refused_total";
 /// Jobs taken back from workers whose heartbeats had stopped.
 pub const RESCUED: &str = "hookgate_rescued_total";
@@ -174,7 +175,7 @@ pub const RESCUED: &str = "hookgate_rescued_total";
 pub const LANES_REPAIRED: &str = "hookgate_lanes_repaired_total";
 /// Attempts whose result was stored, but whose row in the attempt log could not be written.
 pub const ATTEMPT_LOG_FAILURES: &str = "hookgate_attempt_log_failures_total";
-/// Claims that failed.
+/// The number of times that a worker's transaction to claim jobs failed.
 pub const CLAIM_FAILURES: &str = "hookgate_claim_failures_total";
 /// Jobs requeued by an operator. Label `how`: `queued`, `redriven`, `hastened`, `redriven_to` (another handler).
 pub const REPLAYED: &str = "hookgate_replayed_total";
@@ -188,13 +189,13 @@ pub const UNSERVED_JOBS: &str = "hookgate_unserved_jobs";
 pub const JOBS: &str = "hookgate_jobs";
 /// How long the first due job has waited. Label: `handler`.
 pub const OVERDUE_SECONDS: &str = "hookgate_overdue_seconds";
-/// How long this process has finished no job although some were due. 0 while jobs finish.
+/// How long this process has been stalled, meaning that jobs are due but none finishes. Zero if there is no stall.
 pub const STANDSTILL_SECONDS: &str = "hookgate_standstill_seconds";
 /// Lanes that are not idle. Label: `state`.
 pub const LANES: &str = "hookgate_lanes";
 /// Dead jobs. Label: `handler`.
 pub const DEAD: &str = "hookgate_dead";
-/// Breakers of destinations and dependencies that ever failed. Label: `state`.
+/// The number of circuit breakers. A destination or dependency gets a breaker when it first fails. Label: `state`.
 pub const BREAKERS: &str = "hookgate_breakers";
 /// How long the oldest open transaction has kept the server from removing dead rows.
 pub const OLDEST_SNAPSHOT_SECONDS: &str = "hookgate_oldest_snapshot_seconds";

@@ -1,7 +1,8 @@
-//! Logs a repeated failure as one outage: a line when it begins, one a minute while it lasts, and one when it is over.
+//! Groups repeated failures into one outage in the log. A line is logged when the outage begins, once a minute while it
+//! lasts, and when it ends.
 //!
 //! While the database is unreachable, every claim, heartbeat, gauge update and request fails. Logging each failure
-//! would bury the important line. It could also fill the disk, when a lack of space may be what stopped the database.
+//! would hide the important line. It could also fill the disk, and a full disk may be why the database stopped.
 //! Individual failures are logged at level `debug`.
 
 use std::collections::BTreeMap;
@@ -18,8 +19,8 @@ const SUMMARY: Duration = Duration::from_secs(60);
 /// because a server that refuses writes still answers reads.
 const QUIET: Duration = Duration::from_secs(5);
 
-/// The name of the step that opens handlers' transactions. A pool timeout there can mean that handlers hold every
-/// connection. In other steps, a pool timeout counts as a database outage.
+/// The name of the operation that opens a handler's transaction. A pool timeout in this operation may just mean that
+/// handlers are using every connection. In other operations, it counts as a database outage.
 const LENT: &str = "transaction";
 
 /// The current outages. They are global because all gateways in a process share one log.
@@ -27,7 +28,7 @@ static OUTAGES: Mutex<Outages> = Mutex::new(Outages(BTreeMap::new()));
 /// Whether there is any outage. Requests read this flag without taking the lock.
 static TROUBLED: AtomicBool = AtomicBool::new(false);
 
-/// Records the outcome of a recurring step, to detect when an outage begins or ends.
+/// Records the outcome of the recurring database operation named `step`, to detect when an outage begins or ends.
 pub(crate) fn noted<T>(step: &'static str, outcome: &sqlx::Result<T>) {
     match outcome {
         Ok(_) => went_well(step),
@@ -35,7 +36,8 @@ pub(crate) fn noted<T>(step: &'static str, outcome: &sqlx::Result<T>) {
     }
 }
 
-/// Notes that a step failed, and logs it if an outage begins or a summary is due.
+/// Records that the operation named `step` failed. Logs an outage if this is its first failure, or if its periodic
+/// summary is due.
 pub(crate) fn failed(step: &'static str, error: &sqlx::Error) {
     let said = without_rows(error);
     tracing::debug!(step, error = said, "step.failed");
@@ -81,14 +83,14 @@ fn locked() -> MutexGuard<'static, Outages> {
     OUTAGES.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Why a step fails.
+/// The cause of a failed database operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Cause {
     /// The server is unreachable, read-only or out of resources. All steps that fail for this cause share one outage.
     Database,
-    /// The step's pool had no free connection, and nothing else shows that the database is unreachable.
+    /// The connection pool had no free connection for the named operation, but the database is not known to be down.
     Connections(&'static str),
-    /// The step itself fails, for instance because of a missing permission or a changed table.
+    /// Only the named operation fails, for example because of a missing permission or a changed table.
     Step(&'static str),
 }
 
@@ -141,7 +143,7 @@ struct Outages(BTreeMap<Cause, Outage>);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Outage {
     began: Instant,
-    /// The last failure.
+    /// The time of the most recent failure.
     last: Instant,
     told: Instant,
     failures: u64,
@@ -153,7 +155,7 @@ impl Outage {
     }
 }
 
-/// Changes of an outage that are logged.
+/// The kind of log line to write about an outage.
 #[derive(Debug, PartialEq, Eq)]
 enum News {
     Begins,
@@ -162,7 +164,7 @@ enum News {
 
 impl Outages {
     fn failed(&mut self, cause: Cause, now: Instant) -> Option<News> {
-        // While the database is unreachable, the pools have no connections either.
+        // During a database outage, a pool timeout is only a symptom, so count it as part of that outage.
         let is_known_away = self.0.contains_key(&Cause::Database);
         let cause = if is_known_away && matches!(cause, Cause::Connections(_)) { Cause::Database } else { cause };
         let Some(outage) = self.0.get_mut(&cause) else {
@@ -200,7 +202,7 @@ mod tests {
         for second in 0..180 {
             let now = began + second * SECOND;
             lines.extend(outages.failed(Cause::Database, now).map(|_| second));
-            // A read-only standby still answers reads.
+            // A successful read must not end the outage, because a read-only standby still answers reads.
             assert_eq!(outages.went_well("clock", now), []);
         }
         assert_eq!(lines, [0, 60, 120]);

@@ -26,7 +26,7 @@ pub(crate) const TRACEPARENT: &str = "traceparent";
 
 /// The maximum number of spans queued for the collector. When the queue is full, new spans are dropped.
 const QUEUE: usize = 16 * 1024;
-/// The longest time that a stopping gateway waits for the collector.
+/// How long the gateway waits at shutdown for queued spans to be sent to the collector.
 const FAREWELL: Duration = Duration::from_secs(2);
 
 /// The ids of a span, as a `traceparent` header passes them on: <https://www.w3.org/TR/trace-context/>.
@@ -59,14 +59,14 @@ impl SpanContext {
         self.is_sampled
     }
 
-    /// A new span of the same trace.
+    /// Creates the context of a child span, with the same trace id and a new span id.
     pub(crate) fn child(self) -> Self {
         // Zero is not a valid span id.
         Self { span_id: rand::random::<u64>().max(1), ..self }
     }
 }
 
-/// The value of a `traceparent` header.
+/// Formats the context as the value of a `traceparent` header.
 impl fmt::Display for SpanContext {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "00-{:032x}-{:016x}-{:02x}", self.trace_id, self.span_id, u8::from(self.is_sampled))
@@ -82,20 +82,21 @@ pub(crate) struct Span {
     pub(crate) name: String,
     pub(crate) kind: Kind,
     pub(crate) started: SystemTime,
-    /// Contains only configured names, hookgate's own ids and fixed labels, never a value that a sender chose.
+    /// The span's attributes. They contain only configured names, hookgate's own ids and fixed labels, never values
+    /// from a request.
     pub(crate) attributes: Vec<Value>,
     /// A fixed label that says why the work failed.
     pub(crate) error: Option<&'static str>,
 }
 
-/// The role of a span, with OpenTelemetry's number for it.
+/// OpenTelemetry's `SpanKind`. The discriminants are the numbers that OTLP uses.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Kind {
-    /// Answers a request.
+    /// The span covers the handling of an incoming request.
     Server = 2,
-    /// Sends a request.
+    /// The span covers an outgoing request.
     Client = 3,
-    /// Creates work for later.
+    /// The span queues work to be processed later.
     Producer = 4,
     /// Processes work that a `Producer` span created.
     Consumer = 5,
@@ -106,7 +107,7 @@ pub(crate) fn attribute(key: &str, value: impl fmt::Display) -> Value {
     json!({ "key": key, "value": { "stringValue": value.to_string() } })
 }
 
-/// An attribute that is a number.
+/// Builds an OTLP span attribute with an integer value.
 pub(crate) fn number(key: &str, value: impl Into<i64>) -> Value {
     // Protobuf's JSON writes 64-bit numbers as text.
     json!({ "key": key, "value": { "intValue": value.into().to_string() } })
@@ -114,7 +115,8 @@ pub(crate) fn number(key: &str, value: impl Into<i64>) -> Value {
 
 enum Item {
     Span(Box<Span>, SystemTime),
-    /// The sender is dropped once all earlier spans are sent, which wakes the caller of `flush`.
+    /// A flush request. The channel's sender is dropped once all earlier spans are exported, which wakes the caller of
+    /// `flush`.
     Flush(oneshot::Sender<()>),
 }
 
@@ -128,7 +130,7 @@ pub(crate) struct Tracer {
 }
 
 impl Tracer {
-    /// The tracer, and the task that sends its spans. `None` if nothing is to be traced.
+    /// Creates a tracer and the background task that exports its spans. Returns `None` if tracing is not configured.
     pub(crate) fn new(traces: &Traces, resolver: Resolver) -> Option<(Self, impl Future<Output = ()> + use<>)> {
         let collector = otlp::Collector::of(traces, resolver)?;
         let (queue, spans) = mpsc::channel(QUEUE);
@@ -137,7 +139,8 @@ impl Tracer {
         Some((tracer, collector.run(spans, lost)))
     }
 
-    /// The span that records a delivery. `sender` is the span that the request names in its `traceparent`.
+    /// Returns the context of the span in which a delivery is stored. `sender` is the context from the request's
+    /// `traceparent` header, if any.
     pub(crate) fn recorded(&self, delivery: Uuid, sender: Option<SpanContext>) -> SpanContext {
         let id = delivery.as_u128();
         let (trace_id, is_sampled) = match sender {
@@ -153,7 +156,7 @@ impl Tracer {
         f64::from(id as u32) < self.sample * 2f64.powi(32)
     }
 
-    /// Queues a span that ends now.
+    /// Ends a span and, if its trace is sampled, queues it for export.
     pub(crate) fn end(&self, span: Span) {
         if span.context.is_sampled
             && let Err(mpsc::error::TrySendError::Full(_)) =

@@ -46,7 +46,7 @@ pub(super) struct Collector {
 }
 
 impl Collector {
-    /// Returns `None` if no collector is configured.
+    /// Creates the collector's client from the `traces` settings. Returns `None` if no collector is configured.
     pub(super) fn of(traces: &Traces, resolver: Resolver) -> Option<Self> {
         let mut url = traces.otlp.clone()?;
         url.set_path(&format!("{}/v1/traces", url.path().trim_end_matches('/')));
