@@ -63,7 +63,7 @@ pub struct Event {
     attempt: u32,
 }
 
-/// An event of a source, with a JSON payload.
+/// Creates a test event with the given source, event type and JSON payload.
 pub fn event(source: &str, event_type: &str, payload: serde_json::Value) -> Event {
     Event {
         delivery: Delivery {
@@ -90,20 +90,20 @@ pub fn event(source: &str, event_type: &str, payload: serde_json::Value) -> Even
 }
 
 impl Event {
-    /// Replaces the payload with these bytes, for forms, broken JSON and the like.
+    /// Replaces the payload with raw bytes, for example to test form data or invalid JSON.
     pub fn body(mut self, content_type: &str, body: impl Into<Bytes>) -> Self {
         self.delivery.content_type = Some(content_type.to_owned());
         self.delivery.body = body.into();
         self
     }
 
-    /// Adds a header of the request.
+    /// Adds an HTTP header to the event's request.
     pub fn header(mut self, name: HeaderName, value: HeaderValue) -> Self {
         self.delivery.headers.append(name, value);
         self
     }
 
-    /// Puts the event in a lane, at a position.
+    /// Sets the event's ordering key and its sequence number in that key's lane.
     pub fn in_lane(mut self, ordering_key: &str, sequence: i64) -> Self {
         self.delivery.ordering_key = Some(ordering_key.to_owned());
         self.delivery.sequence = Some(sequence);
@@ -122,7 +122,7 @@ impl Event {
         self
     }
 
-    /// Gives the handler a state value: the one that `Builder::state` gives in production, or a fake.
+    /// Provides shared state to the handler, as `Builder::state` does in production. The value can be real or a fake.
     pub fn state<T: Send + Sync + 'static>(mut self, value: T) -> Self {
         self.state.insert(value);
         self
@@ -143,7 +143,7 @@ pub fn with_names(builder: Builder, lead: impl Fn(&str) -> Vec<IpAddr> + Send + 
     builder.names(Names(Arc::new(lead)))
 }
 
-/// How a run ended.
+/// The result of running a handler in a test.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Report {
@@ -163,11 +163,11 @@ pub struct Report {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Message {
-    /// The topic.
+    /// The topic that the message was published to.
     pub topic: String,
     /// The ordering key.
     pub key: Option<String>,
-    /// The payload.
+    /// The message's JSON payload.
     pub payload: serde_json::Value,
 }
 
@@ -175,11 +175,11 @@ pub struct Message {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Answer {
-    /// The status.
+    /// The HTTP status code.
     pub status: u16,
-    /// The body's type.
+    /// The value of the `Content-Type` header.
     pub content_type: String,
-    /// The body.
+    /// The response body.
     pub body: Bytes,
 }
 
@@ -248,8 +248,8 @@ pub async fn run_and_inspect<T>(
     let Some(mut transaction) = cx.into_transaction() else {
         unreachable!("a context keeps the transaction it was made with");
     };
-    // Check for an escaped transaction only if the handler succeeded. After a failed statement Postgres would refuse
-    // this query, and a real worker rolls back a failed handler's transaction anyway.
+    // Check whether the handler committed or rolled back the transaction itself. Skip this if the handler failed:
+    // Postgres refuses queries after a failed statement, and a real worker would roll back anyway.
     if report.outcome == Outcome::Ok && !handler_tx::is_marked(&mut transaction, token).await? {
         report.outcome = Outcome::Escaped;
         report.error = Some("the handler ended the transaction that was lent to it".to_owned());

@@ -12,10 +12,10 @@ pub enum Outcome {
     Ok,
     /// The handler failed, and a retry may succeed.
     Failed {
-        /// The wait the handler or the destination asked for.
+        /// The retry delay that the handler or the destination requested, if any.
         retry_after: Option<Duration>,
     },
-    /// The handler said that no retry can help.
+    /// The handler returned a permanent error, so the job would not be retried.
     Permanent,
     /// The payload does not decode into the type the handler takes.
     Undecodable,
@@ -32,7 +32,7 @@ pub enum Outcome {
     /// The handler can't run now: its circuit breaker is open, or a forward's destination returned 429. This does not
     /// count towards the attempt limit.
     Deferred {
-        /// How long to wait.
+        /// The delay before the job runs again.
         wait: Duration,
     },
     /// The handler committed or rolled back the job's transaction itself, so its writes can't commit atomically with
@@ -52,7 +52,8 @@ impl Outcome {
             job::Outcome::Snoozed { wait } => Self::Snoozed { wait },
             job::Outcome::Deferred { wait } => Self::Deferred { wait },
             job::Outcome::Escaped => Self::Escaped,
-            // Only a retry can be held, and a test runs one attempt.
+            // This case should not occur: only a retry can end up waiting for approval, and a test runs a single
+            // attempt.
             job::Outcome::Held { .. } => Self::Deferred { wait: HELD },
         }
     }

@@ -31,7 +31,7 @@ impl Tables {
         let names = names.into_iter().filter(|(_, in_schema)| !in_schema.as_deref().is_some_and(is_own));
         let mut tables = BTreeMap::new();
         for (name, _) in names {
-            // Postgres has quoted the name where that is necessary.
+            // It is safe to interpolate `name`, because Postgres has already quoted it as an identifier.
             let rows: Vec<Value> = sqlx::query_scalar(AssertSqlSafe(format!("select to_jsonb(t) from {name} t")))
                 .fetch_all(&mut *conn)
                 .await?;
@@ -41,7 +41,8 @@ impl Tables {
         Ok(Self(tables))
     }
 
-    /// The columns that two runs filled differently, though they left the same number of rows.
+    /// Finds the columns whose values differ between two runs. Only tables with the same row count in both runs are
+    /// compared.
     pub(super) fn volatile(&self, other: &Self) -> Volatile {
         let mut volatile = BTreeSet::new();
         for (name, rows) in &self.0 {
@@ -70,14 +71,14 @@ impl Tables {
     }
 }
 
-/// Whether hookgate made the table of this name in its schema.
+/// Whether `name` is one of hookgate's own tables, rather than a user's table in the same schema.
 fn is_own(name: &str) -> bool {
     let mut made = OWN.lines().filter_map(|line| line.strip_prefix("table ")?.split(' ').next());
     name == "migrations" || made.any(|own| own == name)
 }
 
 impl Volatile {
-    /// The rows without volatile columns, as sorted texts.
+    /// Formats rows as sorted strings for comparison, omitting the columns that differ even between identical runs.
     fn stable(&self, table: &str, rows: &[Map<String, Value>]) -> Vec<String> {
         let is_stable = |column: &String| !self.0.contains(&(table.to_owned(), column.clone()));
         let stable = |row: &Map<String, Value>| -> Value {

@@ -1,4 +1,5 @@
-//! Crashes a handler at each boundary between its effects, and compares the result with a clean run's.
+//! Crash testing for handlers. Simulates a crash before and after each side effect, and compares the final state with
+//! that of a run without crashes.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -26,7 +27,7 @@ const STALL: Duration = Duration::from_secs(10);
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum Torn {
-    /// The handler fails although nothing crashed.
+    /// The handler failed in an attempt where no crash was simulated.
     #[error("the handler fails {when}: {error}")]
     Fails {
         /// The scenario in which the handler failed.
@@ -34,15 +35,15 @@ pub enum Torn {
         /// The handler's error.
         error: String,
     },
-    /// The effects differ from those of one clean run.
+    /// The handler's side effects differ from those of a single run without crashes.
     #[error("{when}: {difference}")]
     Differs {
-        /// The scenario that the handler was put through.
+        /// The scenario in which the side effects differed.
         when: String,
-        /// The first difference.
+        /// A description of the first difference from a run without crashes.
         difference: String,
     },
-    /// The database refused a statement of the test itself.
+    /// A query made by the test harness, not by the handler, failed.
     #[error("the database can't be used for the test")]
     Database(#[from] sqlx::Error),
 }
@@ -107,7 +108,8 @@ pub async fn torture(handler: &Handler, event: Event, pool: &PgPool) -> Result<u
         if let Some(effects) = victim.rivalled(number, &volatile, &when).await? {
             compare(when, &effects)?;
         }
-        // Stop here: at later boundaries, the rival would block on the stalled transaction's locks.
+        // Don't test stalls at later points. The stalled attempt would have an open transaction, and the second attempt
+        // would block on its locks.
         if boundary == "before the transaction" {
             break;
         }
@@ -117,14 +119,14 @@ pub async fn torture(handler: &Handler, event: Event, pool: &PgPool) -> Result<u
     Ok(clean.reached.len())
 }
 
-/// The effects of some runs of one event.
+/// The side effects of running a handler on one event, once or repeatedly.
 struct Effects {
     tables: Tables,
     /// The id, topic and payload of each published message.
     messages: BTreeSet<(Uuid, String, String)>,
     calls: BTreeSet<(String, Uuid)>,
     reached: Vec<String>,
-    /// A step whose call took effect twice.
+    /// The name of a durable step whose external call took effect twice, if any.
     repeated: Option<String>,
     /// Whether the job is waiting for a person's approval. Incomplete effects are then expected, and do not fail the
     /// test.
@@ -164,7 +166,8 @@ struct Victim<'a> {
 }
 
 impl Victim<'_> {
-    /// Runs the event until it is done, `times` times, and rolls everything back.
+    /// Runs the handler on the event to completion, `times` times. Returns the side effects, and rolls back the
+    /// database changes.
     async fn effects(&self, rehearsal: Rehearsal, times: i32, when: &str) -> Result<Effects, Torn> {
         self.effects_from(1, &Arc::new(rehearsal), times, when).await
     }
@@ -207,7 +210,7 @@ impl Victim<'_> {
         Tables::read(&mut *self.pool.acquire().await?).await
     }
 
-    /// As [`Self::effects`], beginning with the attempt `first`.
+    /// Like [`Self::effects`], but numbers the attempts from `first`.
     async fn effects_from(
         &self,
         first: u32,
@@ -232,8 +235,8 @@ impl Victim<'_> {
         })
     }
 
-    /// Runs a job's attempts, each in a savepoint that stands in for the job's transaction. Also returns whether the
-    /// job is held.
+    /// Runs a job's attempts, using a savepoint in place of each attempt's transaction. The returned flag says whether
+    /// the job ended up waiting for approval.
     async fn until_done(
         &self,
         rehearsal: &Arc<Rehearsal>,
