@@ -60,13 +60,13 @@ impl Wake {
     }
 }
 
-/// Sends this process's pokes to other processes with NOTIFY, so that their workers need not wait for the next poll.
-/// Uses the operator pool, because running handlers may occupy every connection in the worker pool.
+/// Relays this process's wake-up signals to other processes with NOTIFY, so that their workers need not wait for the
+/// next poll. Uses the operator pool, because running handlers may occupy every connection in the worker pool.
 pub(crate) async fn announce(operators: PgPool, wake: Arc<Wake>) {
     loop {
         wake.outward.notified().await;
         while let Err(error) = answered(PATIENCE, session::notify(&operators, CHANNEL)).await {
-            // The poll finds the work anyway.
+            // A failed notification is harmless, because workers also poll for jobs.
             tracing::debug!(%error, "wake.notify_failed");
             tokio::time::sleep(RETRY).await;
         }
@@ -77,7 +77,7 @@ pub(crate) async fn announce(operators: PgPool, wake: Arc<Wake>) {
 /// Wakes the local worker when another process announces work. Reconnects by itself.
 pub(crate) async fn listen(pools: Pools, wake: Arc<Wake>) {
     loop {
-        // While the listener is down, the poll finds the work.
+        // If the listener fails, no jobs are missed, because workers also poll for them.
         outage::noted("listen", &receive_notifications(&pools, &wake).await);
         tokio::time::sleep(RETRY).await;
     }
