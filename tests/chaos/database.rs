@@ -1,4 +1,4 @@
-//! The soak's own Postgres, with durable writes, and the faults that can be caused in it.
+//! Runs a dedicated Postgres server with durable writes for the soak test, and injects faults into it.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -15,7 +15,7 @@ use crate::support::postgres::TestDatabase;
 
 const NAME: &str = "soak";
 
-/// A server with fsync on, and the database in it.
+/// The soak test's database, on a Postgres server that has fsync enabled.
 #[derive(Debug)]
 pub(crate) struct Database {
     options: Options,
@@ -26,11 +26,11 @@ pub(crate) struct Database {
 /// How the server is stopped.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Stop {
-    /// Like a restart by an operator: sessions are cut off, and a checkpoint is written.
+    /// A clean shutdown, which disconnects all sessions and writes a checkpoint.
     Fast,
-    /// Without a checkpoint, so the server recovers when it starts.
+    /// A shutdown without a checkpoint, so the server runs crash recovery when it restarts.
     Immediate,
-    /// Like a kill by the out-of-memory killer.
+    /// Kills the server with SIGKILL, as the out-of-memory killer would.
     Kill,
 }
 
@@ -86,7 +86,8 @@ impl Database {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
         tokio::time::sleep(away).await;
-        // The old handle only holds a lock that says "in use"; the new one takes it over.
+        // Replacing the old handle is safe. It only holds a lock that marks the server as in use, and the new handle
+        // takes over that lock.
         *server = Some(Embedded::start(&self.options).await.expect("start Postgres again"));
     }
 
@@ -95,7 +96,8 @@ impl Database {
     pub(crate) async fn freeze(&self, held: Duration) {
         let first = postmaster(self.server.lock().await.as_ref().expect("a server"));
         kill_process(first, Signal::STOP).expect("stop Postgres");
-        // The server is suspended and starts no new processes. A process that ended meanwhile needs no signal.
+        // The postmaster is suspended, so it can't start new children after this list is made. Errors from signalling
+        // are ignored, because a child may have exited.
         let others = children(first);
         let all = |signal| others.iter().for_each(|pid| _ = kill_process(*pid, signal));
         all(Signal::STOP);
@@ -104,7 +106,7 @@ impl Database {
         kill_process(first, Signal::CONT).expect("let Postgres go on");
     }
 
-    /// Ends every session of the gateways.
+    /// Terminates all of the gateways' database sessions.
     pub(crate) async fn terminate_backends(&self) {
         let sql = "select pg_terminate_backend(pid) from pg_stat_activity where application_name like 'hookgate%'";
         self.execute(sql).await.expect("terminate");
@@ -164,7 +166,7 @@ fn children(parent: Pid) -> Vec<Pid> {
     children.filter_map(pid).collect()
 }
 
-/// Whether the process still runs. A dead process that was not waited for has no command line.
+/// Whether the process is still running. A zombie process is detected by its empty command line.
 fn is_there(pid: Pid) -> bool {
     std::fs::read(format!("/proc/{}/cmdline", pid.as_raw_nonzero())).is_ok_and(|line| !line.is_empty())
 }

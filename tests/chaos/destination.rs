@@ -17,7 +17,7 @@ use crate::events::{Object, Received};
 /// The requests that arrived for one event.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Arrivals {
-    /// Complete requests.
+    /// The number of requests that were received in full.
     pub(crate) requests: u64,
     /// Requests that were answered with a 2xx.
     pub(crate) accepted: u64,
@@ -27,7 +27,7 @@ pub(crate) struct Arrivals {
     pub(crate) ids: BTreeSet<String>,
 }
 
-/// A server on a port of its own. It runs until the program ends.
+/// The HTTP server that receives forwarded events. It has its own port, and runs until the program exits.
 #[derive(Debug)]
 pub(crate) struct Destination {
     addr: SocketAddr,
@@ -39,7 +39,7 @@ struct Shared {
     calm: AtomicBool,
     dice: Mutex<StdRng>,
     arrived: Mutex<HashMap<String, Arrivals>>,
-    /// The numbers of each key's events, in the order in which they were answered with a 2xx.
+    /// For each ordering key, the events' sequence numbers in the order in which they got a 2xx response.
     accepted: Mutex<HashMap<String, Vec<u64>>>,
 }
 
@@ -67,12 +67,12 @@ impl Destination {
         self.shared.calm.store(true, Ordering::Relaxed);
     }
 
-    /// Everything that arrived, by event.
+    /// Returns a summary of the requests received for each event.
     pub(crate) fn arrived(&self) -> HashMap<String, Arrivals> {
         self.shared.arrived.lock().expect("no panic").clone()
     }
 
-    /// The numbers of each key's events, in the order in which they were accepted.
+    /// Returns, for each ordering key, the events' sequence numbers in the order in which they got a 2xx response.
     pub(crate) fn accepted(&self) -> HashMap<String, Vec<u64>> {
         self.shared.accepted.lock().expect("no panic").clone()
     }
@@ -84,7 +84,7 @@ async fn accept(listener: TcpListener, shared: Arc<Shared>) {
     }
 }
 
-/// Answers the requests of one connection. Written by hand, because no HTTP server disconnects on purpose.
+/// Serves one connection. This uses raw TCP instead of an HTTP library, so that it can break the connection on purpose.
 async fn serve_connection(mut socket: TcpStream, shared: Arc<Shared>) -> Option<()> {
     let mut buffered = Vec::new();
     loop {

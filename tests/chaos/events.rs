@@ -1,5 +1,5 @@
-//! The events that are sent. There are five kinds, each for another handler. Each event is about an object, and the
-//! events of an object are numbered.
+//! The events that the soak test sends. There are five kinds, each with its own handler. Every event belongs to an
+//! object, and has a sequence number among that object's events.
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -10,13 +10,13 @@ use crate::support::gateway::Signed;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Kind {
-    /// A Rust handler in lanes.
+    /// For a Rust handler that processes each object's events in order.
     Ordered,
-    /// The same, but its lanes continue without an event that fails.
+    /// Like `Ordered`, but if an event fails, later events in its lane run without waiting.
     Skipping,
-    /// The same, but its lanes halt at a failure until the operator resumes them.
+    /// Like `Ordered`, but a failure halts the lane until the operator resumes it.
     Halting,
-    /// A Rust handler without order.
+    /// For a Rust handler that processes events in any order.
     Loose,
     /// An HTTP forward.
     Forwarded,
@@ -34,7 +34,7 @@ impl Kind {
     }
 }
 
-/// An event: the `n`th about its key.
+/// A test event. `key` identifies an object, and `n` is the event's sequence number for that object.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Event {
     pub(crate) kind: Kind,
@@ -47,7 +47,7 @@ impl Event {
         format!("evt_{}_{}", self.key, self.n)
     }
 
-    /// The event as a request that Stripe would send now.
+    /// Builds a Stripe webhook request for this event, signed with the current time.
     pub(crate) fn signed(&self) -> Signed {
         let (kind, object) = (format!("{}.changed", self.kind.name()), json!({"id": self.key, "n": self.n}));
         let event = json!({"id": self.id(), "type": kind, "created": 1_700_000_000, "data": {"object": object}});

@@ -1,5 +1,6 @@
-//! Random faults, drawn from a seed. A gateway is killed, suspended or asked to end. The database restarts, crashes,
-//! ends sessions, runs out of connections, or refuses writes. The operator pauses a handler or lanes.
+//! Injects faults chosen by a seeded random generator. A gateway is killed, suspended or shut down. The database
+//! restarts, crashes, terminates sessions, runs out of connections, or refuses writes. The operator pauses a handler or
+//! lanes.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -41,7 +42,8 @@ impl Faults {
         }
     }
 
-    /// Draws every kind of fault once in each round, in random order, so that a short run has each of them.
+    /// Picks the next kind of fault at random. No kind repeats until all have been used, so even a short run covers
+    /// every kind.
     fn draw(&mut self) -> u32 {
         if self.drawn.is_empty() {
             self.drawn = (0..12).collect();
@@ -67,7 +69,8 @@ impl Faults {
                 }
                 "SIGKILL to both gateways at once"
             }
-            // The lease is four seconds: the first pause is longer, the second one shorter.
+            // A worker's lease is four seconds. Fault 3 suspends the gateway for longer than that, and fault 4 for
+            // less.
             3 => self.pause(gateway, 4_500, 8_000, "SIGSTOP of a gateway beyond its lease").await,
             4 => self.pause(gateway, 200, 3_500, "SIGSTOP of a gateway within its lease").await,
             5 => {

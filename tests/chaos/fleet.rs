@@ -104,7 +104,7 @@ impl Fleet {
             gateway.ingest = None;
         }
         if let Some(child) = &gateway.child {
-            // The process may have ended by itself.
+            // Ignore errors, because the process may already have exited.
             let _ = kill_process(Pid::from_child(child), signal);
         }
     }
@@ -134,8 +134,9 @@ impl Fleet {
     }
 }
 
-/// Timeouts are short, so that a minute covers many leases. The rescue limit is too high for the faults to reach. These
-/// are environment variables because they override the tests' configuration file.
+/// Settings for the gateways under test. The lease is short, so that it can expire many times in a minute. The rescue
+/// limit is high, so that injected crashes never mark a job as dead. Environment variables are used because they
+/// override the tests' configuration file.
 const ENVIRONMENT: [(&str, &str); 4] = [
     ("HOOKGATE__WORKER__LEASE", "4s"),
     ("HOOKGATE__WORKER__HEARTBEAT", "1s"),
@@ -143,7 +144,8 @@ const ENVIRONMENT: [(&str, &str); 4] = [
     ("HOOKGATE__LOG__LEVEL", "info,hookgate::telemetry::outage=debug"),
 ];
 
-/// The configuration of the forward. It ends in the forward's section, so more options of it may follow.
+/// Returns the TOML configuration of the forward. The text ends inside the `[[forward]]` section, so callers can append
+/// more options.
 pub(crate) fn configuration(destination: &str) -> String {
     format!(
         r#"
@@ -193,7 +195,7 @@ fn supervise(gateway: &Mutex<Gateway>, ledger: &Ledger) {
             let mut gateway = gateway.lock().expect("no panic");
             (gateway.ingest, gateway.operator) = ready.unzip();
         }
-        // The output closes when the process ends.
+        // Wait for the process to exit, by reading its output to the end.
         lines.for_each(drop);
         let mut gateway = gateway.lock().expect("no panic");
         gateway.ingest = None;

@@ -1,4 +1,5 @@
-//! A gateway process with Rust handlers, which write rows as their effects, and fail now and then.
+//! The gateway process that the soak test runs. Its Rust handlers insert a row for each event, and sometimes fail on
+//! purpose.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -63,8 +64,8 @@ async fn book_loose(event: Received, cx: &mut Context) -> Result<(), HandlerErro
     book(Kind::Loose, event, cx).await
 }
 
-/// Writes one effect, in the transaction that completes its job. The table has no unique key, so a repeated effect
-/// would show.
+/// Inserts a row for the event into `effect`, in the job's transaction. The table has no unique key, so an event that
+/// is processed twice leaves two rows.
 async fn book(kind: Kind, event: Received, cx: &mut Context) -> Result<(), HandlerError> {
     maybe_fail("before").await?;
     let (attempt, sequence) = (cx.attempt() as i32, cx.delivery().sequence());
@@ -80,7 +81,7 @@ async fn book(kind: Kind, event: Received, cx: &mut Context) -> Result<(), Handl
     maybe_fail("after").await
 }
 
-/// Mostly does nothing. Sometimes it is slow, fails, panics, or hangs until the timeout.
+/// Injects an occasional random fault into a handler: a delay, an error, a panic, or a hang until the timeout.
 async fn maybe_fail(at: &str) -> Result<(), HandlerError> {
     let drawn = rand::rng().random_range(0..1000);
     match drawn {

@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 
 use crate::Profile;
 
-/// Counts by section and name, in alphabetical order, and the longest time without an acknowledgement.
+/// The statistics of a test run: counters sorted by section and name, and the longest time in which no webhook was
+/// acknowledged.
 #[derive(Debug, Default)]
 pub(crate) struct Ledger {
     counts: Mutex<BTreeMap<(&'static str, String), u64>>,
@@ -31,7 +32,7 @@ impl Ledger {
         *self.counts.lock().expect("no panic").entry((section, name.into())).or_default() += n;
     }
 
-    /// Records a violation.
+    /// Records that the gateway violated one of the guarantees under test.
     pub(crate) fn complain(&self, of: String) {
         self.complaints.lock().expect("no panic").push(of);
     }
@@ -40,7 +41,7 @@ impl Ledger {
         self.complaints.lock().expect("no panic").clone()
     }
 
-    /// Notes an acknowledgement, and the time since the one before.
+    /// Records that a webhook was acknowledged, to track the longest gap between acknowledgements.
     pub(crate) fn acknowledged(&self) {
         let mut outage = self.outage.lock().expect("no panic");
         let now = Instant::now();
@@ -53,7 +54,8 @@ impl Ledger {
         *self.took.lock().expect("no panic") = time;
     }
 
-    /// Counts the messages in the gateways' logs that report events without a row in the database.
+    /// Counts selected messages in the gateways' logs. They report incidents, such as refused results, that leave no
+    /// row in the database.
     pub(crate) fn read_logs(&self, logs: Vec<PathBuf>) {
         const TOLD: [(&str, &str); 8] = [
             ("attempt.fenced", "results of workers taken for dead, refused"),
@@ -73,7 +75,7 @@ impl Ledger {
         }
     }
 
-    /// The soak's ledger as lines of a Markdown table.
+    /// Formats the soak test's statistics as a Markdown table.
     pub(crate) fn render(&self, profile: Profile) -> String {
         let took = self.took.lock().expect("no panic").as_secs();
         self.add("run", "seed", profile.seed);

@@ -69,7 +69,7 @@ impl Profile {
             },
             None => Self {
                 lasts: Duration::from_secs(30),
-                // Runs that check a change should not differ from each other.
+                // Default to a fixed seed, so that runs before and after a code change are comparable.
                 seed: seed.unwrap_or(1),
                 events_a_second: 50.0,
                 between_faults: Duration::from_secs(1),
@@ -82,7 +82,8 @@ fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let wanted = match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["gateway", file] => return gateway::run(file),
-        // `cargo test NAME` and other test runners call every test program with their arguments.
+        // `cargo test NAME` and other test runners pass their arguments to every test binary, so accept `--list` and
+        // name filters.
         ["--list", ..] => return ExitCode::SUCCESS,
         [named, ..] if !named.starts_with('-') => named.to_owned(),
         _ => String::new(),

@@ -1,4 +1,4 @@
-//! The operator: pauses and resumes handlers and lanes, and resumes lanes that a failure halted.
+//! Simulates an operator who pauses and resumes handlers and lanes, and resumes lanes that a failure halted.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,9 +9,9 @@ use crate::fleet::{Fleet, GATEWAYS};
 use crate::ledger::Ledger;
 use crate::support::gateway::client;
 
-/// Delay before the operator looks again, or repeats a request that was not answered.
+/// The delay before the simulated operator polls again, or retries a request that got no response.
 const REST: Duration = Duration::from_millis(200);
-/// How long a gateway has to answer: it may be suspended.
+/// The timeout for an operator API request. A gateway that the test has suspended does not respond.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
@@ -62,8 +62,8 @@ impl Operator {
         lanes.iter().filter_map(|lane| Some(lane["id"].as_str()?.to_owned())).collect()
     }
 
-    /// Sends a request to one gateway after another until one answers. A 409 is an answer, too: a lane that halted
-    /// meanwhile can't be paused.
+    /// Sends an operator API request to each gateway in turn until one responds. A 409 is accepted too, because pausing
+    /// a lane that has just halted returns that status.
     async fn ask(&self, what: &str, body: Option<Value>) -> Value {
         for n in 0.. {
             if let Some(operator) = self.fleet.operator(n % GATEWAYS) {

@@ -21,10 +21,12 @@ use crate::ledger::Ledger;
 use crate::verdict;
 
 const KEYS: u64 = 25;
-/// Longer than providers wait, so that late answers differ from missing ones.
+/// The request timeout. It is longer than real providers' timeouts, so that the test can tell a late response from no
+/// response.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// How long events are sent, and for how long the database is away in the middle of that time.
+/// The settings of a database outage test. Events are sent for the duration `lasts`, and in the middle the database is
+/// down for the duration `away`.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Drill {
     lasts: Duration,
@@ -47,7 +49,7 @@ impl Drill {
         Self { lasts, away: lasts.mul_f64(0.3), events_a_second: 50.0 }
     }
 
-    /// Runs the drill without and with the intake log. Returns the violations.
+    /// Runs the outage test twice, first without and then with the intake log. Returns a message for each failed check.
     pub(crate) async fn run(self, folder: &Path) -> Vec<String> {
         let mut complaints = Vec::new();
         for with_log in [false, true] {
@@ -106,7 +108,7 @@ impl Sent {
     }
 }
 
-/// Sends the events of a key at an even pace, each after the answer to the one before.
+/// Sends the events for one ordering key at a steady rate. Waits for each response before sending the next event.
 async fn send(fleet: Arc<Fleet>, key: u64, drill: Drill, began: Instant) -> Vec<Sent> {
     let mut pace = tokio::time::interval(Duration::from_secs_f64(KEYS as f64 / drill.events_a_second));
     let mut sent = Vec::new();
@@ -139,8 +141,8 @@ fn judge(sent: &[Sent], destination: &Destination, with_log: bool, ledger: &Ledg
     ledger.add("answered", "the slowest, in ms", slowest.as_millis() as u64);
     let arrived = destination.accepted();
     for (key, due) in due {
-        // An event may be committed although its sender got a 503. It is then processed, but nothing is promised for
-        // it.
+        // An event may be stored and processed even though its sender got a 503. The delivery guarantees only cover
+        // acknowledged events, so count the two groups separately.
         let got = arrived.get(key).map_or(&[][..], Vec::as_slice);
         let (promised, others): (Vec<u64>, Vec<u64>) = got.iter().partition(|n| due.contains(n));
         ledger.add("processed", "once, in the order sent", promised.len() as u64);

@@ -1,6 +1,6 @@
-//! The provider. It sends events to both gateways at a steady rate, repeats those that were not acknowledged, and sends
-//! some twice. The events of a key are sent one after another, each once the one before was acknowledged. They must be
-//! processed in that order.
+//! Simulates a webhook provider. It sends events to both gateways at a steady rate, retries unacknowledged events, and
+//! sends some events twice. For each ordering key, an event is sent only after the previous one was acknowledged, so
+//! the gateways must process them in that order.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -19,12 +19,12 @@ use crate::ledger::Ledger;
 const KEYS: usize = 48;
 /// How long a provider waits for an answer.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// Longer than any outage in this test. An event that is not acknowledged by then is a violation.
+/// The test fails if an event is not acknowledged within this time, which is longer than any injected outage.
 const GIVES_UP: Duration = Duration::from_secs(300);
 /// The share of events that are sent again although they were acknowledged.
 const TWICE: f64 = 0.05;
 
-/// A running provider.
+/// A handle to the tasks that simulate the webhook provider.
 #[derive(Debug)]
 pub(crate) struct Sender {
     stop: CancellationToken,
@@ -47,7 +47,7 @@ impl Sender {
         Self { stop, drawing, keys }
     }
 
-    /// Stops drawing new events, waits until all are acknowledged, and returns them.
+    /// Stops generating events, waits until all are acknowledged, and returns them.
     pub(crate) async fn finish(self) -> Vec<Event> {
         self.stop.cancel();
         self.drawing.await.expect("no panic");
@@ -55,7 +55,8 @@ impl Sender {
     }
 }
 
-/// Draws events at an even pace, whatever the answers are: a provider does not slow down for a slow receiver.
+/// Generates events at a steady rate regardless of the responses, because a real provider does not slow down for a slow
+/// receiver.
 async fn draw(profile: Profile, queues: Vec<UnboundedSender<Event>>, stop: CancellationToken) {
     let mut dice = StdRng::seed_from_u64(profile.seed ^ 0xe7e275);
     let mut counts = [0; KEYS];
@@ -72,7 +73,7 @@ async fn draw(profile: Profile, queues: Vec<UnboundedSender<Event>>, stop: Cance
             5..8 => Kind::Loose,
             _ => Kind::Forwarded,
         };
-        // A few keys get most of the events.
+        // Take the smaller of two random numbers, so that some keys get many more events than others.
         let at = dice.random_range(0..KEYS).min(dice.random_range(0..KEYS));
         counts[at] += 1;
         let _ = queues[at].send(Event { kind, key: format!("k{at}"), n: counts[at] });
@@ -93,7 +94,7 @@ async fn send_all(mut line: Line, mut events: UnboundedReceiver<Event>) -> Vec<E
         line.ledger.count("sent", format!("events, {}", event.kind.name()));
         if line.dice.random_bool(TWICE) {
             line.ledger.count("sent", "events sent twice");
-            // Half of the copies race with the first try, the others come later.
+            // Send half of the duplicates at the same time as the original, and the rest up to ten seconds later.
             let after = if line.dice.random_bool(0.5) { 0 } else { line.dice.random_range(0..10_000) };
             again.spawn(send_again(line.copy(), event.clone(), Duration::from_millis(after)));
         }

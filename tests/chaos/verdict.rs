@@ -116,7 +116,7 @@ pub(crate) async fn left_behind(database: &Database) -> Vec<String> {
     }
 }
 
-/// Checks that every acknowledged event of a Rust handler has exactly one effect, and that there are no others.
+/// Checks that the table `effect` has exactly one row for each acknowledged event of a Rust handler, and no other rows.
 async fn effects(pool: &PgPool, events: &[Event], ledger: &Ledger, complaints: &mut Vec<String>) {
     let counted = rows::<(String, String, i64)>(pool, "select kind, event, count(*) from effect group by 1, 2").await;
     let mut counted: HashMap<(String, String), i64> =
@@ -132,7 +132,8 @@ async fn effects(pool: &PgPool, events: &[Event], ledger: &Ledger, complaints: &
         .extend(counted.keys().map(|(kind, event)| format!("an effect of {event} for {kind}, which was not sent")));
 }
 
-/// Checks that the numbers of each key rise, both in the order of the effects and by the lane's own sequence.
+/// Checks that each key's events were processed in order. Both the sender's event numbers and the lane's sequence
+/// numbers must increase.
 async fn order(pool: &PgPool, kind: Kind, events: &[Event], complaints: &mut Vec<String>) {
     let sql = format!("select key, n, sequence from effect where kind = '{}' order by id", kind.name());
     let mut last: HashMap<String, (i64, i64)> = HashMap::new();
@@ -151,7 +152,8 @@ async fn order(pool: &PgPool, kind: Kind, events: &[Event], complaints: &mut Vec
     }
 }
 
-/// Checks that the destination accepted every acknowledged event, and that all tries of an event had the same key.
+/// Checks that the destination accepted every acknowledged event, and that all attempts for an event used the same
+/// idempotency key.
 fn forwards(destination: &Destination, events: &[Event], ledger: &Ledger, complaints: &mut Vec<String>) {
     let mut arrived = destination.arrived();
     for event in events.iter().filter(|event| event.kind == Kind::Forwarded) {
