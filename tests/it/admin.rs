@@ -1,4 +1,4 @@
-//! The operator API, in process, over a database with rows of every kind.
+//! Tests the operator API by calling its router in-process, against a database filled with sample rows of every kind.
 
 mod access;
 mod dashboard;
@@ -24,14 +24,14 @@ use sha2::{Digest, Sha256};
 use sqlx::PgPool;
 use tower::ServiceExt;
 
-/// An operator listener's router and the database under it.
+/// A test fixture with the operator API's router and its database.
 struct Api {
     operator: Arc<Operator>,
     router: Router,
     pool: PgPool,
 }
 
-/// An answer with its whole body.
+/// An HTTP response whose body has been read into memory.
 struct Answer {
     status: StatusCode,
     headers: HeaderMap,
@@ -51,7 +51,7 @@ impl Answer {
         self.headers.get(name).map_or("", |value| value.to_str().expect("a text header"))
     }
 
-    /// The problem's name. Fails if the answer is not a problem document.
+    /// Returns the error type named in an `application/problem+json` response. Panics on any other response.
     fn problem(&self) -> String {
         assert_eq!(self.header("content-type"), "application/problem+json", "{}", self.text());
         let json = self.json();
@@ -114,7 +114,7 @@ impl Api {
         answer.json()
     }
 
-    /// The ids on the page.
+    /// Fetches a list from `target`, and returns the ids of the items on that page.
     async fn ids(&self, target: &str) -> Vec<String> {
         ids(&self.read(target).await)
     }
@@ -133,7 +133,7 @@ fn token(name: &str, role: Role) -> OperatorToken {
     OperatorToken { name: name.to_owned(), role, secret: format!("{name}-secret").into() }
 }
 
-/// Computes receipt keys for these tests. The gateway computes its own in another way.
+/// Hashes an event id into a dedup key for these tests. The result differs from the key that a real gateway computes.
 fn receipt_key(id: &str) -> [u8; 16] {
     let mut key = [0; 16];
     key.copy_from_slice(&Sha256::digest(id)[..16]);

@@ -13,11 +13,11 @@ struct Guarded {
     method: String,
     path: String,
     role: String,
-    /// The status that the lowest sufficient role gets for a request without a body.
+    /// The expected status when a caller with the minimum required role sends a request without a body.
     granted: StatusCode,
 }
 
-/// Every route that needs a token, as the table of routes has them.
+/// Lists every route that requires a token, according to the OpenAPI document.
 fn guarded(delivery: Uuid) -> Vec<Guarded> {
     let paths = hookgate::admin::openapi()["paths"].as_object().expect("paths");
     let routes = paths.iter().flat_map(|(path, methods)| {
@@ -26,7 +26,8 @@ fn guarded(delivery: Uuid) -> Vec<Guarded> {
     });
     let routes = routes.filter_map(|(method, path, role)| Some((method, path, role.as_str()?.to_owned())));
     let granted = |method: &str, path: &str| match (method, path) {
-        // The lane, the handler or the refusal does not exist, or there is no intake log.
+        // These routes refer to something that the test does not create: a lane, a handler, a refused request or an
+        // intake log.
         (
             _,
             "/api/v1/lanes/{id}"
@@ -35,12 +36,12 @@ fn guarded(delivery: Uuid) -> Vec<Guarded> {
             | "/api/v1/refusals/{id}"
             | "/api/v1/intake",
         ) => StatusCode::NOT_FOUND,
-        // The path expects a replay's number, not a UUID.
+        // These routes expect a numeric id, but the test passes a UUID.
         ("GET", "/api/v1/replays/{id}" | "/api/v1/erasures/{id}") => StatusCode::BAD_REQUEST,
         ("GET", _) => StatusCode::OK,
         (_, "/api/v1/deliveries/{id}/replay") => StatusCode::ACCEPTED,
         (_, "/api/v1/reload") => StatusCode::OK,
-        // The request has no body, so it does not say what to change.
+        // The remaining routes require a body, and the test sends none.
         _ => StatusCode::BAD_REQUEST,
     };
     let filled = |path: &str| {
