@@ -17,7 +17,8 @@ use tempfile::TempDir;
 use super::support::gateway::{self, GITHUB_SECRET};
 use super::support::postgres::{TestDatabase, Watchdog, database, fresh_folder};
 
-/// The binary in a folder of its own, without variables of the developer's environment that could change the result.
+/// Builds a command that runs `hookgate` in `folder`. Unsets the developer's environment variables that could change
+/// the result.
 fn hookgate(folder: &Path) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_hookgate"));
     command.current_dir(folder).env_remove("HOOKGATE_CONFIG").env_remove("HOOKGATE_TOKEN");

@@ -1,4 +1,4 @@
-//! The gateway uses the database's time, even if it records nothing for a while and so does not learn that time.
+//! Tests that the gateway follows the database's clock even while idle, when no writes report the database's time.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::support::postgres::{TestDatabase, database};
 use crate::support::puppet::puppet;
 use crate::support::work::execute;
 
-/// Functions that hide the database's clock from later sessions. Their time can be set to any distance from it.
+/// SQL that replaces Postgres' time functions in new sessions, so that a test can shift the database's clock.
 const CLOCK: &str = "
     create schema shadow;
     create table shadow.clock (ahead interval not null);
@@ -21,7 +21,7 @@ const CLOCK: &str = "
     create function shadow.now() returns timestamptz language sql stable
         as 'select pg_catalog.now() + ahead from shadow.clock'";
 
-/// Columns get their default times from the same functions.
+/// SQL that makes column defaults use the fake time functions from `CLOCK`.
 const DEFAULTS: &str = "
     do $$
     declare
@@ -63,7 +63,7 @@ async fn after_a_sleep_fresh_signatures_are_good_again_though_nothing_was_record
     gateway.shutdown().await;
 }
 
-/// The clock was wrong by more than any retry delay, in either direction.
+/// Shifts the database's clock ten days forward or back, which exceeds any retry delay, and then corrects it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_clock_that_was_wrong_and_is_set_right_keeps_no_work_waiting_and_no_gateway_unready() {
     for ahead in ["10 days", "-10 days"] {

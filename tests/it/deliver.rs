@@ -1,4 +1,4 @@
-//! Delivery as operators see it: retries and dead jobs, lanes that wait or continue, claims, shutdown, lost commits.
+//! Tests job execution: retries, dead jobs, ordering, claims, shutdown and lost commits.
 
 mod claims;
 mod crowded;

@@ -1,4 +1,4 @@
-//! The embedded Postgres, run for real by the user who runs the tests.
+//! Tests the embedded Postgres by starting real servers as the current user.
 
 mod crash;
 
@@ -219,7 +219,7 @@ fn signal(which: &str, pid: i32) -> bool {
     Command::new("kill").args([which, "--", &pid.to_string()]).status().expect("kill").success()
 }
 
-/// Whether the process runs. A zombie that its parent has not reaped yet has ended.
+/// Returns whether the process is running. A zombie counts as not running.
 fn is_running(pid: i32) -> bool {
     let ended = fs::read(Path::new("/proc").join(pid.to_string()).join("cmdline")).is_ok_and(|words| words.is_empty());
     !ended && signal("-0", pid)

@@ -37,7 +37,7 @@ pub(crate) async fn get(gateway: &Running, path: &str) -> Value {
     call(gateway, path, None).await.1
 }
 
-/// Erases, and returns the erasure when it is done.
+/// Starts an erasure, waits for it to finish, and returns its API representation.
 pub(crate) async fn erase(gateway: &Running, asked: Value) -> Value {
     let (status, started) = post(gateway, "erasures", asked).await;
     assert_eq!(status, StatusCode::ACCEPTED, "{started}");
@@ -52,7 +52,8 @@ async fn deliver(gateway: &Running, id: &str, key: &str) -> String {
     answer.id().to_owned()
 }
 
-/// Leaves the event's text wherever a handler can: in a step's name and result, a message, an answer and an error.
+/// Copies personal data to every place that a handler can store it: a step's name and result, a message, a response and
+/// an error.
 async fn leak_payload(raw: Raw, cx: &mut Context) -> Result<(), HandlerError> {
     let text = String::from_utf8_lossy(&raw.0).into_owned();
     let said: String = cx.step(format!("greet {MARK}"), async move |_| Ok(text)).await?;
@@ -65,7 +66,8 @@ async fn hopeless(raw: Raw, _: &mut Context) -> Result<(), HandlerError> {
     Err(HandlerError::because(String::from_utf8_lossy(&raw.0).into_owned()).permanent())
 }
 
-/// Each column that can hold a piece of a request must be emptied: this fails if a new one is forgotten.
+/// Searches all tables for the erased content, so the test fails if a new column stores request data that erasure
+/// misses.
 #[tokio::test]
 async fn nothing_of_an_erased_request_is_left_in_any_table() {
     for seal in [false, true] {
@@ -124,7 +126,8 @@ async fn nothing_of_an_erased_request_is_left_in_any_table() {
         assert_eq!(tables_with(&pool, MARK).await, Vec::<String>::new());
         assert_eq!(counts().await, there, "ids, times and outcomes stay");
 
-        // The provider sends it again: a duplicate, whose dead job is not revived and whose content is not stored.
+        // If the provider resends the erased event, it counts as a duplicate. Its dead job is not requeued, and its
+        // content is not stored again.
         let again = request("evt_1").send(to).await;
         assert!([200, 202].contains(&again.status), "{}", again.text);
         eventually("the copy is noted", 1, async || count(&pool, "copies").await).await;
@@ -158,7 +161,8 @@ async fn undone(raw: Raw, cx: &mut Context) -> Result<(), HandlerError> {
     Err(HandlerError::because("hopeless").permanent())
 }
 
-/// Causes the job to be held, with the step's name in the reason.
+/// Fails a step that can't be retried safely, so the job waits for approval. The recorded reason contains the step's
+/// name.
 async fn unsure(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
     cx.step(format!("greet {MARK}"), async |_| Err::<(), _>(HandlerError::because("no answer")))
         .key_ttl(Duration::ZERO)
@@ -228,7 +232,7 @@ async fn unfinished_work_is_left_alone_unless_it_is_asked_for() {
 async fn messages_that_wait_are_unfinished_work_too() {
     let (database, pool) = database_with_effects().await;
     let gateway = start(&database, "", vec![puppet(on("@outbox", &["*"]).name("reads")).0]).await;
-    // Messages wait as long as they can't be recorded.
+    // Keep the messages in the outbox with a trigger that prevents recording them as deliveries.
     execute(
         &pool,
         &format!(
@@ -286,7 +290,7 @@ async fn a_webhook_recorded_right_after_an_erasure_is_erased_too() {
                 last = (select id from hookgate.deliveries order by id desc limit 1)",
     )
     .await;
-    // Each process runs this check at startup and then once a minute.
+    // Start another gateway to trigger the recheck of recent erasures, which runs at startup and then once a minute.
     let other = start(&database, "", Vec::new()).await;
     eventually("they are erased", 3, async || count(&pool, "deliveries where erased_at is not null").await).await;
     eventually("it is done", 1, async || count(&pool, "erasures where state = 'done'").await).await;
@@ -308,7 +312,7 @@ async fn the_lanes_of_a_retired_handler_lose_their_names() {
     gateway.shutdown().await;
 }
 
-/// Makes deliveries of today with this text in their bodies.
+/// Inserts the given number of recent deliveries, each with `MARK` as its body.
 async fn many(pool: &sqlx::PgPool, deliveries: i64) {
     execute(
         pool,
@@ -329,7 +333,7 @@ async fn a_gateway_killed_in_the_middle_leaves_the_rest_to_the_next() {
     let (database, pool) = database_with_ledger().await;
     let mut killed = Ledger::start(&database);
     many(&pool, DELIVERIES).await;
-    // A gateway that only starts the erasure.
+    // This gateway has only the `operator` role, so it accepts the erasure request but does not carry it out.
     let mut operator = config(&database, "");
     operator.server.roles = [ProcessRole::Operator].into();
     let operator = start_with(operator, Vec::new()).await;

@@ -1,5 +1,5 @@
-//! The examples do what they say, the tests that the docs name exist, and the mutants fit the code. The crash tests run
-//! the example `ledger`.
+//! Checks that the examples work, that tests named in the docs exist, and that the mutation patches still apply. The
+//! `ledger` example is covered by the crash tests.
 
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -45,7 +45,8 @@ fn every_test_that_a_page_names_is_there() {
     assert!(named > 90, "{named}");
 }
 
-/// `tests/mutants/run` takes minutes and runs rarely, so an outdated mutant would go unnoticed.
+/// Checks that each mutation patch still applies. The full `tests/mutants/run` takes minutes, and runs too rarely to
+/// catch outdated patches.
 #[test]
 fn every_mutant_fits_the_code_as_it_is() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));

@@ -22,7 +22,7 @@ async fn nothing_is_recorded(pool: &sqlx::PgPool) -> sqlx::Transaction<'static, 
     lock
 }
 
-/// CASES S07.
+/// Two gateways that store the same events in opposite order must not deadlock (CASES S07).
 #[tokio::test(flavor = "multi_thread")]
 async fn batches_of_the_same_events_and_keys_in_opposite_order_never_deadlock() {
     let (database, pool) = database_with_effects().await;
@@ -143,13 +143,15 @@ async fn gateways_an_hour_ahead_and_behind_take_fresh_signatures_and_keep_their_
     for n in 0..20 {
         assert_eq!(booked(&pool, &format!("p{n}")).await, 1, "p{n}");
     }
-    // By a wrong clock, a lease would have expired at once.
+    // Every job succeeds on its first attempt. If leases used the gateways' skewed clocks, they would expire
+    // immediately and cause retries.
     assert!(attempts(&pool).await.iter().all(|(attempt, outcome)| (*attempt, outcome.as_str()) == (1, "ok")));
     let stamped = "select count(*) from hookgate.deliveries where abs(extract(epoch from received_at - now())) > 300";
     assert_eq!(number(&pool, stamped).await, 0, "stamped in the database's time");
 }
 
-/// If the refused event were written later, it could end up behind a newer one.
+/// A request that is refused while waiting in the write queue must not be stored later, or it could be ordered after a
+/// newer event.
 #[tokio::test]
 async fn what_was_refused_before_its_turn_came_leaves_no_trace() {
     let (database, pool) = database_with_effects().await;
@@ -161,7 +163,7 @@ async fn what_was_refused_before_its_turn_came_leaves_no_trace() {
     let lock = nothing_is_recorded(&pool).await;
     assert_eq!((send("evt_written").await, send("evt_waiting").await), (503, 503));
     lock.rollback().await.expect("unlock");
-    // There is only one writer, so it has already taken all earlier requests.
+    // There is only one writer, so once this request succeeds, all earlier requests have left the write queue.
     eventually("it records again", 202, async || send("evt_next").await).await;
     let of = |id: &str| format!("select count(*) from hookgate.deliveries where provider_id = '{id}'");
     assert_eq!((number(&pool, &of("evt_next")).await, number(&pool, &of("evt_waiting")).await), (1, 0));
@@ -179,7 +181,8 @@ async fn a_look_that_fails_is_not_repeated_at_once() {
     execute(&pool, "alter table hookgate.lanes rename to away").await;
     let (before, began) = (failures(), number(&pool, spoke).await);
     eventually("three seconds of it", true, async || number(&pool, spoke).await > began + 3000).await;
-    // Other tests of this process may add a few; a busy loop adds hundreds.
+    // Other tests in this process may add a few failures to the counter, but retrying without backoff would add
+    // hundreds.
     let failed = failures() - before;
     assert!((1..30).contains(&failed), "{failed} looks failed in three seconds");
     execute(&pool, "alter table hookgate.away rename to lanes").await;

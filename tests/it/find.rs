@@ -1,4 +1,5 @@
-//! Finding deliveries: by a value in their JSON, in their history, as a file, and on a developer's machine.
+//! Tests searching deliveries by JSON value, showing a delivery's history, and the `export`, `tail` and `listen`
+//! commands.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
@@ -26,7 +27,7 @@ async fn get(running: &Running, path: &str, query: &[(&str, &str)]) -> (u16, Val
     (answer.status().as_u16(), answer.json().await.expect("JSON"))
 }
 
-/// The provider's ids of the deliveries found, and whether there may be more.
+/// Searches deliveries. Returns the provider's event id for each match, and whether there may be more results.
 async fn found(running: &Running, query: &[(&str, &str)]) -> (Vec<String>, bool) {
     let (status, page) = get(running, "deliveries", query).await;
     assert_eq!(status, 200, "{page}");
@@ -155,7 +156,7 @@ async fn a_developers_program_gets_what_comes_signed_for_it_and_no_handler_notic
     assert!(first.body.windows(5).any(|part| part == b"evt_1"));
     assert_eq!(first.header("x-shop").as_deref(), Some("7"));
 
-    // A source with this secret accepts the signature.
+    // Check the signature by sending the request to a source that has the same secret.
     let mut again =
         client().post(format!("http://{}/in/stripe", gateway.ingest_addr().unwrap())).body(first.body.clone());
     again = again.header("stripe-signature", first.header("stripe-signature").expect("a signature"));

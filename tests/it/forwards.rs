@@ -1,4 +1,4 @@
-//! Forwards on the wire: how hookgate connects, what it sends once or twice, and what a destination can do wrong.
+//! Tests the network behaviour of forwards: connecting, resending requests, and handling faulty destinations.
 
 mod authentication;
 mod early;
@@ -12,7 +12,8 @@ mod wire;
 
 use sqlx::PgPool;
 
-/// A forward named `app` of everything from the source `stripe`, that retries at once. `more` are lines of its table.
+/// Returns TOML for a forward named `app` that sends all `stripe` events and retries immediately. `more` holds extra
+/// settings.
 fn forward(to: &str, more: &str) -> String {
     format!(
         "[[forward]]\nname = 'app'\nfrom = 'stripe'\nevents = ['*']\nto = '{to}'\nsign = 'none'\n\

@@ -1,4 +1,4 @@
-//! Handlers against a real database, through what `hookgate::testing` gives users.
+//! Tests handlers against a real database, using the public `hookgate::testing` API.
 
 use std::time::Duration;
 

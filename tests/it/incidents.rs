@@ -1,4 +1,5 @@
-//! The gateway's own events: one for each problem, sent to handlers that ask for them, and none about those handlers.
+//! Tests the alert events that the gateway emits about its own problems. Each problem produces one event for subscribed
+//! handlers, and failures of those handlers produce no further alerts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -70,7 +71,7 @@ async fn a_handler_that_does_not_name_the_source_gets_none_and_then_nothing_is_w
     let gateway = start(&database, &shop(WRONG, ""), vec![witness(on("*", &["*"]).name("all")).0]).await;
     refuse(&gateway, &pool, &TEN).await;
     gateway.shutdown().await;
-    // Now there are handlers for these events, and the same problem is reported.
+    // Once a handler subscribes to alert events, the same problem is reported.
     let (all, mut runs) = witness(on("*", &["*"]).name("all"));
     let (named, mut told) = witness(on("hookgate", &["refusals.*"]).name("named"));
     assert_eq!((count(&pool, "incidents").await, count(&pool, "sources where name = 'hookgate'").await), (0, 0));
@@ -104,7 +105,7 @@ async fn a_reader_that_dies_starts_no_chain() {
 async fn each_problem_is_found() {
     let database = database().await;
     let pool = database.pool().await;
-    // A handler without a worker, with a job that waits.
+    // Set up a queued job whose handler has no running worker.
     let (billing, _calls) = puppet(on("stripe", &["*"]).name("billing"));
     let gateway = start(&database, "", vec![billing]).await;
     let to = gateway.ingest_addr().expect("listens");
@@ -136,13 +137,14 @@ async fn each_problem_is_found() {
         "two hours are no silence for the other"
     );
 
-    // An event ends the silence. The length of that silence becomes the source's usual gap.
+    // Send an event to the silent source. The gateway then records the length of the silence as the source's usual gap
+    // between events.
     assert_eq!(Signed::github("1", "push", "{}").send(gateway.ingest_addr().expect("listens")).await.status, 202);
     eventually("the gap is known", 1, async || count(&pool, "arrivals where gap > 17000").await).await;
     gateway.shutdown().await;
 }
 
-/// The alert forwards of the manual, and the environment variables that they name.
+/// Returns the example alert forwards from `docs/OPERATIONS.md`, and the environment variables that they need.
 fn documented_forwards() -> (&'static str, BTreeMap<String, String>) {
     let docs = include_str!("../../docs/OPERATIONS.md");
     let section = docs.split("### Being told of problems").nth(1).expect("the section");

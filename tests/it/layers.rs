@@ -26,7 +26,7 @@ fn read(file: &Path) -> (String, Vec<String>) {
     for line in source.lines().filter(|line| !line.trim_start().starts_with("//")) {
         let declared = line.split_once("mod ").filter(|(before, _)| before.is_empty() || before.starts_with("pub"));
         match declared.map(|(_, name)| name) {
-            // The tests of a file are its last item.
+            // Stop at the inline test module, which is always the last item in a file.
             Some(name) if is_test && name.ends_with('{') => break,
             Some(name) if !is_test => children.extend(name.strip_suffix(';').map(str::to_owned)),
             _ => {}
@@ -64,8 +64,8 @@ fn imports(code: &str) -> BTreeSet<String> {
     names
 }
 
-/// Calls `visit` with the file and code of a module and of all modules inside it. `depth` is the number of `super::`
-/// that lead out of it.
+/// Calls `seen` with the path and source of a module and of each submodule. `depth` is the number of `super::` segments
+/// needed to reach the crate root.
 fn visit(folder: &Path, name: &str, depth: usize, seen: &mut impl FnMut(PathBuf, String)) {
     let inside = folder.join(name);
     let file = [inside.with_extension("rs"), inside.join("mod.rs")].into_iter().find(|file| file.exists());
@@ -92,7 +92,7 @@ fn every_module_imports_only_modules_of_lower_layers() {
         };
         visit(&root().join("src"), module, 1, &mut |file, code| {
             for import in imports(&code) {
-                // The types that `lib.rs` exports are imported from there too.
+                // If the import is a re-export from `lib.rs`, attribute it to the module that defines it.
                 let exports = library.split("pub use ").skip(1).filter_map(|export| export.split_once(';'));
                 let words = |text: &str| text.split(|c: char| !c.is_alphanumeric()).any(|word| word == import);
                 let exported = exports.map(|(export, _)| export).find(|export| words(export));

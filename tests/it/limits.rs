@@ -1,4 +1,5 @@
-//! Limits for starting jobs: rates over all gateways, shares of a handler's places, and breakers.
+//! Tests the limits on starting jobs: rate limits across gateways, fair sharing of a handler's concurrency, and circuit
+//! breakers.
 
 mod backlog;
 mod breakers;

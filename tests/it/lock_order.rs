@@ -28,8 +28,8 @@ async fn waiting(pool: &PgPool) -> usize {
     jobs(pool).await.iter().filter(|job| job.state == "waiting").count()
 }
 
-/// Holds a lane, as a worker or ingest does, until `act` waits for it. Then every other row that the holder may need
-/// must be free.
+/// Locks a lane's row, as a worker or ingest would, until `act` blocks on it. Then checks that `act` has locked no row
+/// that the lock holder might need next.
 async fn while_held<T: Send + 'static>(
     pool: &PgPool,
     lane: &str,
@@ -74,8 +74,7 @@ async fn a_redelivery_of_waiting_and_dead_work_locks_their_lanes_in_order() {
     let (database, pool) = database_with_effects().await;
     let (gateway, mut one, mut other) = two_handlers(&database).await;
     let to = gateway.ingest_addr().unwrap();
-    // A lane's key is a hash. Among a few objects, there is one for which the dead job's lane sorts after the waiting
-    // job's.
+    // Lanes are sorted by a hash, so try object ids until the dead job's lane sorts after the waiting job's lane.
     let mut n = 0;
     let signed = loop {
         n += 1;

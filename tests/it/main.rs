@@ -1,6 +1,6 @@
 //! All tests against real Postgres, HTTP and processes are one binary, because linking takes most of the time.
 
-// A test fails by panicking.
+// `unwrap` is fine in tests, where a panic just fails the test.
 #![allow(clippy::unwrap_used)]
 
 mod admin;

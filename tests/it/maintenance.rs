@@ -1,4 +1,4 @@
-//! Expired data is deleted, data that is still needed stays, and other work does not wait.
+//! Tests that maintenance deletes expired data, keeps data that is still needed, and does not block other work.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use crate::support::work::{execute, let_time_pass, number};
 
 const PARENTS: [&str; 3] = ["deliveries", "copies", "attempts"];
 
-/// A day that has expired in every retention class.
+/// Returns a date in January 2025, which is old enough to be past every retention period.
 pub(crate) fn day(of_month: u32) -> NaiveDate {
     NaiveDate::from_ymd_opt(2025, 1, of_month).unwrap()
 }
@@ -67,7 +67,7 @@ fn table(parent: &str, class: &str, day: NaiveDate) -> String {
     format!("{parent}_{class}_{}", day.format("%Y%m%d"))
 }
 
-/// The number of tables that are left of a day.
+/// Counts the partitions that still exist for this retention class and day.
 pub(crate) async fn tables(pool: &PgPool, class: &str, day: NaiveDate) -> i64 {
     let like = format!("%_{class}_{}", day.format("%Y%m%d"));
     number(
@@ -92,7 +92,8 @@ async fn unfinished(pool: &PgPool, class: &str, delivery: Uuid) {
     .await;
 }
 
-/// A gateway whose maintenance begins at once. It has one connection for that, so a step that needs two would fail.
+/// Starts a gateway, which runs maintenance immediately. Maintenance gets a single connection, so the test fails if any
+/// step needs two.
 pub(crate) async fn maintained(database: &TestDatabase) -> hookgate::Running {
     let mut config = config(database, "");
     config.database.operator_connections = 1;
@@ -124,7 +125,7 @@ async fn a_day_that_unfinished_work_points_into_stays_until_the_work_is_done() {
     unfinished(&pool, "short", kept).await;
     old_day(&pool, "short", day(2)).await;
     let gateway = maintained(&database).await;
-    // The oldest day is handled first. So when the second is gone, the first has been checked.
+    // Partitions are dropped oldest first, so once day 2 is gone, maintenance has already checked day 1.
     eventually("the other day is gone", 0, async || tables(&pool, "short", day(2)).await).await;
     assert_eq!(tables(&pool, "short", day(1)).await, 3);
     assert_eq!(count(&pool, &format!("deliveries where id = '{kept}'")).await, 1);
@@ -136,7 +137,8 @@ async fn a_day_that_unfinished_work_points_into_stays_until_the_work_is_done() {
     gateway.shutdown().await;
 }
 
-/// If a forward was removed from the file but not retired, each day that has jobs of it is kept.
+/// A forward that is removed from the configuration but not retired leaves jobs that keep old partitions from being
+/// dropped. A single warning must name the forward.
 #[tokio::test(flavor = "multi_thread")]
 async fn days_that_a_handler_keeps_are_one_warning_that_names_it() {
     let database = database().await;
@@ -158,7 +160,8 @@ async fn days_that_a_handler_keeps_are_one_warning_that_names_it() {
 async fn what_was_broken_off_half_way_is_finished() {
     let database = database().await;
     let pool = database.pool().await;
-    // Two days were detached but not dropped. The second one has got a job since.
+    // Simulate two daily partitions that were detached but not dropped. A job for the second partition was created
+    // after the detach.
     old_day(&pool, "short", day(1)).await;
     let kept = old_day(&pool, "short", day(2)).await;
     for day in [day(1), day(2)] {
@@ -167,7 +170,7 @@ async fn what_was_broken_off_half_way_is_finished() {
         execute(&pool, &detach).await;
     }
     unfinished(&pool, "short", kept).await;
-    // The detaching of this day was interrupted, because a reader blocked it.
+    // Leave this partition half-detached, by blocking the detach with a reader and then interrupting it.
     old_day(&pool, "short", day(3)).await;
     let pending = table("deliveries", "short", day(3));
     let mut reader = pool.begin().await.unwrap();
@@ -286,7 +289,7 @@ async fn days_are_made_three_ahead_while_somebody_records() {
     for (parent, class) in PARENTS.iter().flat_map(|parent| classes.map(|class| (parent, class))) {
         execute(&pool, &format!("drop table if exists hookgate.{}", table(parent, class, last))).await;
     }
-    // The locks that a recorder holds until its commit.
+    // Take the same table locks as an open transaction that is storing webhooks.
     let mut recorder = pool.begin().await.unwrap();
     let held = "lock table hookgate.deliveries, hookgate.copies, hookgate.attempts in row exclusive mode";
     recorder.execute(held).await.unwrap();

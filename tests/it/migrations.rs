@@ -1,4 +1,4 @@
-//! The schema that all migrations make together. It is committed as text, so that a review shows what a migration
+//! Compares the fully migrated schema with a committed text snapshot, so that reviewers can see what each migration
 //! changes.
 
 use std::path::Path;

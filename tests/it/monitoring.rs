@@ -1,4 +1,4 @@
-//! The files in `deploy/`: their alerts and panels ask for metrics that a gateway really has.
+//! Tests that the alerts and dashboard panels in `deploy/` use only metrics that the gateway exports.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -45,7 +45,7 @@ fn panels() -> Vec<String> {
 struct Use {
     metric: String,
     labels: BTreeSet<String>,
-    /// The values that it selects by, except those of the dashboard's variables.
+    /// The label values that the query filters on, excluding dashboard variables.
     values: Vec<String>,
 }
 
@@ -123,7 +123,7 @@ async fn metrics_after_trouble() -> String {
     }
     gateway.shutdown().await;
 
-    // No worker runs the next event's jobs.
+    // Start gateways without the worker role, so that the next event's jobs stay queued.
     let with_role = |role| {
         let mut config = config(&database, "");
         config.server.roles = [role].into();
@@ -133,7 +133,8 @@ async fn metrics_after_trouble() -> String {
     Signed::github("4", "push", "{}").send(receiver.ingest_addr().unwrap()).await;
     receiver.shutdown().await;
     execute(&pool, "update hookgate.handlers set unserved_since = now() - interval '1 hour'").await;
-    // Each gateway reads the database's figures when it starts. The second one can't.
+    // Each gateway collects metrics from the database at startup. Renaming a table makes that fail for the second
+    // gateway.
     let operator = start_with(with_role(ProcessRole::Operator), Vec::new()).await;
     metrics_with("hookgate_unserved_jobs", operator.operator_addr().unwrap()).await;
     operator.shutdown().await;
@@ -203,7 +204,8 @@ fn prometheus_accepts_the_rules_the_queries_and_the_configuration() {
     let folder = tempfile::tempdir().unwrap();
     let queries = folder.path().join("panels.yml");
     let rule = |query: &String| json!({ "record": "panel", "expr": query.replace("$__rate_interval", "5m") });
-    // JSON is YAML. Each rule is in a group of its own, since two of a group must not be equal.
+    // Write the rules as JSON, which is valid YAML. Give each rule its own group, because a group must not contain
+    // duplicate rules.
     let groups: Vec<Value> = panels()
         .iter()
         .enumerate()

@@ -57,7 +57,7 @@ impl Server {
             .expect("start nats-server")
     }
 
-    /// Kills it, and starts it again on the same port and data.
+    /// Kills the server and restarts it with the same port and data folder.
     fn restart(&mut self) {
         self.child.kill().expect("kill it");
         self.child.wait().expect("its end");
@@ -194,7 +194,8 @@ async fn the_dispatcher_publishes_the_same_event_twice() {
     gateway.shutdown().await;
 }
 
-/// As `examples/consumers` does: the effect is committed together with the message's id.
+/// Consumes a message idempotently, like `examples/consumers`: the side effect and the message id are committed in one
+/// transaction.
 async fn consume(pool: &sqlx::PgPool, headers: &str) {
     let id = headers.lines().find_map(|line| line.strip_prefix("webhook-id: ")).expect("an id");
     let mut tx = pool.begin().await.unwrap();
@@ -218,7 +219,7 @@ async fn it_republishes_after_the_nats_window_one_effect() {
     deliver(&gateway, "evt_1", "in_1").await;
     eventually("it is stored", 1, async || server.count().await).await;
     eventually("it is done", 0, async || unfinished(&pool).await).await;
-    // The server forgets ids some time after its window.
+    // Keep resending, because NATS may remember a message id for a while after the deduplication window ends.
     eventually("it is stored again", true, async || {
         tokio::time::sleep(window * 2).await;
         send_again(&gateway, &pool).await;
@@ -249,7 +250,7 @@ async fn events_of_a_key_are_stored_in_order_though_the_server_restarts() {
         deliver(&gateway, &format!("evt_{n:02}"), &format!("in_{}", n % 2)).await;
     }
     eventually("all is done", 0, async || {
-        // A message in the outbox has no job yet.
+        // Count the outbox too, because messages that are still there have no jobs yet.
         number(&pool, "select (select count(*) from hookgate.jobs) + (select count(*) from hookgate.outbox)").await
     })
     .await;

@@ -1,6 +1,7 @@
-//! Behind PgBouncer in transaction mode, each transaction may use another session. All promises must hold. CASES S06.
+//! Tests that hookgate's guarantees hold behind PgBouncer in transaction mode, where each transaction may use a
+//! different session (CASES S06).
 //!
-//! If PgBouncer is not installed, these tests print that and pass.
+//! If PgBouncer is not installed, these tests print a notice and pass.
 
 mod policies;
 
@@ -158,7 +159,7 @@ async fn the_work_of_a_worker_that_vanished_is_rescued_and_its_result_refused() 
         Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
         let held = calls.next().await;
         held.book().await;
-        // Simulates a worker that was rescued meanwhile.
+        // Assign the claims to a nonexistent worker, so that crash recovery requeues the job while it is still running.
         let stranger = "worker = '00000000-0000-4000-8000-000000000001'";
         execute(&pool, &format!("update hookgate.lanes set {stranger} where worker is not null")).await;
         execute(&pool, &format!("update hookgate.jobs set {stranger} where worker is not null")).await;
@@ -180,7 +181,7 @@ async fn the_work_of_a_worker_that_vanished_is_rescued_and_its_result_refused() 
 async fn operators_are_answered_and_maintenance_keeps_the_days() {
     let (database, pool) = database_with_effects().await;
     let Some(through) = before(&database) else { return };
-    // An expired day, and a future day whose partitions are missing.
+    // Give maintenance two tasks: an expired partition to drop, and a future day whose partitions are missing.
     execute(
         &pool,
         "create table hookgate.copies_short_20250101 partition of hookgate.copies_short

@@ -18,7 +18,7 @@ name = "agent"
 from = "stripe"
 retry = ["10ms", "10ms"]
 "#;
-/// Leases that a test ends with [`age_leases`].
+/// Configures a pull handler with a short lease, which tests expire by calling [`age_leases`].
 const SHORT: &str = r#"
 [[pull]]
 name = "agent"
@@ -28,7 +28,7 @@ timeout = "20s"
 const READER: &str = "a-token-that-reads";
 const WORKER: &str = "a-token-that-works";
 
-/// A gateway that soon takes workers for dead.
+/// Starts a gateway with a short `worker.lease`, so that it quickly detects dead workers.
 async fn start_short(database: &TestDatabase) -> Running {
     let mut config = config(database, SHORT);
     config.worker.lease = SHORT_LEASE;
@@ -46,7 +46,7 @@ async fn deliver(gateway: &Running, id: &str, object: &str) {
     assert_eq!(sent.outcome(), "accepted");
 }
 
-/// A request of a worker: the status, and the answer.
+/// Calls the pull API as a worker would. Returns the HTTP status and the JSON response.
 async fn ask(gateway: &Running, what: &str, body: Value) -> (u16, Value) {
     ask_as("", gateway, what, body, 0).await
 }
@@ -66,14 +66,14 @@ async fn claim(gateway: &Running, id: &str, max: u32) -> Vec<Value> {
     answer["jobs"].as_array().expect("jobs").clone()
 }
 
-/// Claims until there is a job.
+/// Claims a job, waiting up to 20 seconds for one to become available.
 async fn next(gateway: &Running, id: &str) -> Value {
     let (status, answer) = ask_as("", gateway, "pull/agent/claim", json!({ "claim": id }), 20).await;
     assert_eq!(status, 200, "{answer}");
     answer["jobs"][0].clone()
 }
 
-/// A report about a job: its status.
+/// Reports a job's result to the endpoint `what`, such as `ack` or `nack`. Returns the HTTP status.
 async fn report(gateway: &Running, what: &str, claim: &str, job: &Value, more: Value) -> u16 {
     let mut body = json!({ "claim": claim, "job": job["job"] });
     body.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
@@ -97,7 +97,7 @@ async fn a_claim_is_repeated_after_a_lost_answer() {
     let first = claim(&gateway, "one", 2).await;
     assert_eq!(first.len(), 2);
     assert_eq!(claim(&gateway, "one", 2).await, first, "the same jobs, under the same names");
-    // The second try may come while the first is still on its way.
+    // A retried claim may arrive while the original is still in flight. Both must return the same jobs.
     let (once, again) = tokio::join!(claim(&gateway, "two", 2), claim(&gateway, "two", 2));
     assert_eq!((once.len(), &once), (2, &again));
     let last = claim(&gateway, "three", 9).await;
@@ -106,7 +106,7 @@ async fn a_claim_is_repeated_after_a_lost_answer() {
     objects.sort();
     assert_eq!(objects, ["in_0", "in_1", "in_2", "in_3", "in_4"], "nobody has another's job");
 
-    // The answer to a report may be lost, too.
+    // Repeating an `ack` must succeed, because the worker may have missed the first response.
     for _ in 0..2 {
         assert_eq!(report(&gateway, "ack", "one", &first[0], json!({})).await, 200);
     }
@@ -121,7 +121,7 @@ async fn a_claim_is_repeated_after_a_lost_answer() {
         "an id is for one claim"
     );
 
-    // Any gateway takes the reports, also one that started later.
+    // Any gateway accepts a job's result, even a gateway that started after the job was claimed.
     gateway.shutdown().await;
     let gateway = start(&database, AGENT, Vec::new()).await;
     assert_eq!(claim(&gateway, "two", 2).await, once);
@@ -140,7 +140,7 @@ async fn a_job_that_cannot_be_read_keeps_no_other_from_its_worker() {
     for n in 1..=3 {
         deliver(&gateway, &format!("evt_{n}"), &format!("in_{n}")).await;
     }
-    // It is sealed with a key that this gateway does not have.
+    // Mark the second event as encrypted with a key that this gateway does not have.
     execute(
         &pool,
         "insert into hookgate.data_keys (number, key_id, sealed) overriding system value values (99, '\\x0102030405060708', '\\x00');
@@ -196,7 +196,7 @@ async fn a_worker_keeps_its_job_if_the_lease_ended_while_no_gateway_ran() {
     gateway.shutdown().await;
     execute(&pool, "update hookgate.workers set leased_until = now() - interval '1 minute'").await;
     let gateway = start(&database, AGENT, Vec::new()).await;
-    // A second gateway has looked for silent workers when it has started.
+    // Start a second gateway, because startup triggers a check for dead workers.
     let other = start(&database, AGENT, Vec::new()).await;
     assert_eq!(report(&gateway, "ack", "one", &job, json!({})).await, 200);
     assert_eq!(attempts(&pool).await, tried(&["ok"]));
@@ -342,7 +342,8 @@ secrets = [{{ name = "planner", literal = "{READER}" }}]
     gateway.shutdown().await;
 }
 
-/// Otherwise a job that crashes its worker would make all jobs of its lease poison.
+/// Jobs that are one crash away from being marked `poison` each get their own lease. Otherwise the job that crashes the
+/// worker would get the others marked too.
 #[tokio::test(flavor = "multi_thread")]
 async fn jobs_that_are_one_crash_away_from_poison_do_not_share_a_lease() {
     let database = database().await;

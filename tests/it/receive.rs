@@ -164,7 +164,8 @@ async fn header_names_are_read_in_any_case() {
     gateway.shutdown().await;
 }
 
-/// CASES B03.
+/// Unauthenticated senders that announce large bodies but never send them must not use up the memory for other requests
+/// (CASES B03).
 #[tokio::test(flavor = "multi_thread")]
 async fn strangers_who_only_promise_bytes_cost_nobody_an_answer() {
     let database = database().await;
@@ -178,8 +179,8 @@ async fn strangers_who_only_promise_bytes_cost_nobody_an_answer() {
         let mut stranger = TcpStream::connect(to).await.expect("connect");
         let promise = "POST /in/stripe HTTP/1.1\r\nhost: x\r\nexpect: 100-continue\r\ncontent-length: 32768\r\n\r\n";
         stranger.write_all(promise.as_bytes()).await.expect("send");
-        // The gateway sends this line when it starts to wait for the body. If it had no memory left, it would send
-        // another status.
+        // `100 Continue` shows that the gateway is waiting for the body. If its memory limit were reached, it would
+        // send an error status.
         let mut answer = [0; 21];
         stranger.read_exact(&mut answer).await.expect("an answer");
         assert_eq!(String::from_utf8_lossy(&answer), "HTTP/1.1 100 Continue");

@@ -1,5 +1,5 @@
-//! The database cost of T1 for one delivery and one handler. The test counts rows, index entries and bytes, so that an
-//! additional index or row is noticed here and not in production.
+//! Measures the database cost of storing one delivery for one handler. The test counts rows, index entries and WAL
+//! bytes to catch regressions such as an extra index.
 
 use hookgate::{Order, on};
 use sqlx::{AssertSqlSafe, PgPool};
@@ -11,8 +11,8 @@ use crate::support::witness::witness;
 
 const TUPLES: i64 = 4;
 const INDEX_ENTRIES: i64 = 6;
-/// A delivery writes about 2.3 kB. A whole page image for each delivery, or a second copy of the body, would be far
-/// more than this.
+/// The WAL budget per delivery, which normally needs about 2.3 kB. A full-page image per delivery, or a second copy of
+/// the body, would exceed the budget.
 const WAL_BYTES: i64 = 4096;
 
 /// The rows that were written to the tables of our schema and to their TOAST tables.
@@ -102,13 +102,13 @@ fn document(event: usize, invoice: usize) -> Signed {
     Signed::stripe(body)
 }
 
-/// The cost of one delivery. Deliveries are sent one by one, so that none shares a commit. If `known`, their lanes
-/// exist already.
+/// Measures the rows, index entries and WAL bytes written per delivery. Deliveries are sent sequentially, so each has
+/// its own commit. If `known` is true, their lanes already exist.
 async fn cost(order: Order, known: bool) -> (Written, i64) {
     const SENT: usize = 50;
     let (server, watchdog, database) = server_of_its_own().await;
     let pool = database.pool().await;
-    // The handler is declared, but no process runs it, so only T1 writes.
+    // Register the handler but run no worker, so that only the writes for storing webhooks are measured.
     let (handler, _) = witness(on("stripe", &["*"]).name("bill").order(order));
     start(&database, "", vec![handler]).await.shutdown().await;
     let gateway = start_receiving(&database, "").await;

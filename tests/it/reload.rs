@@ -43,7 +43,7 @@ impl Reloaded {
         *self.text.lock().expect("no panic") = toml(&self.database, more);
     }
 
-    /// Replaces a part of the text.
+    /// Replaces `was` with `now` in the configuration text.
     fn edit(&self, was: &str, now: &str) {
         let mut text = self.text.lock().expect("no panic");
         assert!(text.contains(was), "{was}");
@@ -188,7 +188,7 @@ async fn a_refused_configuration_changes_nothing_and_is_explained_as_by_check() 
     assert_eq!((status, &problem["detail"]), (StatusCode::CONFLICT, &json!(sentence)));
     assert_eq!(problem["problems"], json!([{"severity": "error", "sentence": sentence}]));
 
-    // Each setting is valid, but not together with the other one.
+    // Make the configuration contradictory, using settings that are each valid on their own.
     gateway.edit("strpie", "stripe");
     gateway.edit("[worker]", "[retention]\nreceipts = '2d'\n[worker]");
     let contradiction = check(&gateway.text.lock().unwrap()).expect("loads").refuse_contradictions().unwrap_err();
@@ -260,7 +260,7 @@ async fn each_secret_says_when_it_last_verified_a_request_also_after_a_restart()
         .await;
     gateway.running.shutdown().await;
 
-    // The old secret is the first one now, and is still recognised as the same secret.
+    // Removing the secret `new` moves `old` to index 0. Its usage record must move with it.
     let changed = shop.replace("{ name = 'new', literal = 'the new one' }, ", "");
     let again = crate::support::gateway::start(&database, &changed, Vec::new()).await;
     assert_eq!(uses(&again).await, [(json!(0), json!("old"), true), (json!(1), Value::Null, false)]);

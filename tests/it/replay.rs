@@ -1,4 +1,5 @@
-//! An operator's replay runs unfinished work. It runs finished work again only by force, and two clicks make one run.
+//! Tests replaying a delivery. A replay runs unfinished jobs, and reruns finished jobs only with `force`. Duplicate
+//! replay requests cause a single run.
 
 use hookgate::{HandlerError, Order, Running, on};
 use serde_json::{Value, json};
@@ -24,7 +25,7 @@ async fn deliver(gateway: &Running, id: &str, key: &str) -> String {
     answer.id().to_owned()
 }
 
-/// CASES F01.
+/// Without `force`, a replay runs only the handlers that have not succeeded (CASES F01).
 #[tokio::test]
 async fn by_default_only_what_is_not_done_runs() {
     for order in [Order::None, Order::Lane] {
@@ -112,14 +113,14 @@ async fn two_clicks_make_one() {
             |what: &str| [&a, &b, &c].iter().filter(|answer| !answer[what].as_array().unwrap().is_empty()).count();
         assert_eq!((did("redriven"), did("queued")), (1, 0), "{a} {b} {c}");
         let call = calls.next().await;
-        // Clicks once more while the job runs.
+        // Another replay request while the job is running must queue nothing.
         let click = replay(&gateway, &delivery, json!({"force": true})).await;
         assert_eq!((&click["queued"], &click["redriven"]), (&json!([]), &json!([])), "{click}");
         call.succeed();
         eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
         assert_eq!((attempts(&pool).await, calls.has_more()), (tried(&["permanent", "ok"]), false));
 
-        // Several clicks at once on a finished job make one run.
+        // Concurrent replay requests for a finished job must queue only one run.
         let (a, b, c) = tokio::join!(clicks(), clicks(), clicks());
         let queued = [&a, &b, &c].iter().filter(|answer| answer["queued"] == json!(["twice"])).count();
         assert_eq!(queued, 1, "{a} {b} {c}");
@@ -216,7 +217,7 @@ async fn a_replay_by_hand_uses_up_no_automatic_retry() {
             })
             .await;
             assert_eq!(jobs(&pool).await[0].failures, 1, "attempt {attempt}");
-            // Two clicks make one attempt.
+            // Two replay requests in a row must cause only one attempt.
             replay(&gateway, &delivery, json!({})).await;
             replay(&gateway, &delivery, json!({})).await;
             let call = calls.next().await;

@@ -47,7 +47,7 @@ async fn deliver(gateway: &Running, id: &str, key: &str) -> String {
     answer.id().to_owned()
 }
 
-/// Delivers events whose job dies.
+/// Sends an event for each id and fails its job, so that the job is marked dead. Returns the delivery ids.
 async fn deliver_dead(gateway: &Running, calls: &mut Calls, ids: &[&str], key: &str) -> Vec<String> {
     let mut deliveries = Vec::new();
     for id in ids {

@@ -44,8 +44,8 @@ async fn each_role_in_a_process_of_its_own_does_its_part() {
             assert_eq!((answer.status, answer.outcome()), (202, "accepted"), "{}", answer.text);
             eventually("it is booked", 1, async || booked(&pool, &id).await).await;
         }
-        // The listening sessions are ended and must connect again. A notification that is lost meanwhile is left to the
-        // poll, so the test sends further events.
+        // Kill the `LISTEN` sessions to force a reconnect. Notifications are lost until then, so keep sending events
+        // instead of waiting for the next poll.
         execute(
             &pool,
             "select pg_terminate_backend(pid) from pg_stat_activity
@@ -71,7 +71,7 @@ async fn each_role_in_a_process_of_its_own_does_its_part() {
     }
 }
 
-/// The addresses of the gateways that receive now.
+/// The addresses of the gateways that currently accept webhooks.
 type Addresses = Arc<Mutex<Vec<SocketAddr>>>;
 
 /// Sends payments one after another, each until it is acknowledged, as a provider does. Returns how many.
@@ -111,7 +111,7 @@ async fn a_rolling_restart_under_load_loses_and_doubles_nothing() {
         let before = number(&pool, ok).await;
         eventually("work is being done", true, async || number(&pool, ok).await > before + 10).await;
         let (old, new) = (gateway.ingest(), start());
-        // The new gateway gets requests first. The old one is told to stop while it still gets some.
+        // Send traffic to the new gateway first, then stop the old gateway while it is still receiving requests.
         addresses.lock().expect("no panic").push(new.ingest());
         gateway.terminate();
         addresses.lock().expect("no panic").retain(|address| *address != old);
@@ -124,7 +124,8 @@ async fn a_rolling_restart_under_load_loses_and_doubles_nothing() {
     for sender in senders {
         sent += sender.await.expect("no panic") as i64;
     }
-    // A slow machine may take its time, as long as the number falls.
+    // Wait for all jobs to finish. To tolerate slow machines, time out only if the number of unfinished jobs stops
+    // falling.
     while let left @ 1.. = unfinished(&pool).await {
         eventually("fewer are left", true, async || unfinished(&pool).await < left).await;
     }

@@ -1,4 +1,4 @@
-//! Work that a gateway could not finish before its end is not lost.
+//! Tests that jobs that are unfinished at shutdown are not lost.
 
 use std::future::pending;
 use std::sync::Mutex;
@@ -12,7 +12,8 @@ use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start, start_with};
 use crate::support::postgres::database;
 
-/// Reports that it runs, and then ends at once or never.
+/// Returns a handler that sends its attempt number to `told`. It then succeeds if `ends` is true, and otherwise hangs
+/// forever.
 fn credit(told: UnboundedSender<u32>, ends: bool) -> Handler {
     on("stripe", &["invoice.*"]).name("credit").run(move |_: Raw, cx: &mut Context| {
         let _ = told.send(cx.attempt());
@@ -48,7 +49,8 @@ async fn a_gateway_that_is_dropped_takes_no_more_requests() {
     }
 }
 
-/// The first channel reports that the handler runs. The second one says when it may end.
+/// Channels for the `block` handler. It signals its start on the first, and then blocks until the test releases it
+/// through the second.
 struct Block(UnboundedSender<()>, Mutex<std::sync::mpsc::Receiver<()>>);
 
 /// Holds its transaction's connection and blocks its thread, so the runtime can't cancel it.

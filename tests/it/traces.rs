@@ -47,7 +47,7 @@ impl Span {
     }
 }
 
-/// The next spans, by name and attempt.
+/// Waits until the collector has received `count` spans, and returns them keyed by name and attempt number.
 async fn next_spans(collector: &mut Destination, count: usize) -> BTreeMap<String, Span> {
     let mut spans = BTreeMap::new();
     while spans.len() < count {
@@ -122,7 +122,7 @@ async fn the_senders_trace_goes_on_and_its_other_trace_headers_end_here() {
         let event = Signed::stripe_event(id, "invoice.paid", "in_1").with("traceparent", traceparent);
         event.with("tracestate", "a=1").with("baggage", "b=1").send(gateway.ingest_addr().unwrap()).await
     };
-    // The sender does not collect this trace, so hookgate does not either.
+    // The sender marks this trace as unsampled, so hookgate must not export spans for it.
     let unsampled = SENDER.replace("-01", "-00");
     send("evt_1", &unsampled).await;
     let passed_on = app.next().await.header("traceparent").unwrap();
