@@ -1,4 +1,4 @@
-//! The dashboard's files and sessions. `tests/dashboard` tests it in a browser.
+//! Tests the dashboard's static files and sessions. The browser tests are in `tests/dashboard`.
 
 use axum::body::Body;
 use flate2::read::GzDecoder;

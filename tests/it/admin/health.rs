@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 use super::{Api, receipt_key, rows};
 
 impl Api {
-    /// The same database with other settings of the operator API.
+    /// Returns another operator API on the same database, with `change` applied to its settings.
     fn over(&self, change: impl FnOnce(&mut Operator)) -> Self {
         let mut operator = Operator {
             pool: self.pool.clone(),
@@ -36,7 +36,8 @@ impl Api {
         Self { router: router(operator.clone()), operator, pool: self.pool.clone() }
     }
 
-    /// Returns the checks that fail. Verifies that the status agrees.
+    /// Returns the readiness checks that `/readyz` reports as failing. Asserts that the HTTP status matches that
+    /// report.
     async fn failing(&self) -> Vec<String> {
         let answer = self.get("/readyz").await;
         let json = answer.json();

@@ -1,4 +1,4 @@
-//! `/openapi.json`: the description that programs are written against.
+//! Tests `/openapi.json`, the OpenAPI description of the operator API.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -19,7 +19,7 @@ fn operations() -> impl Iterator<Item = (String, &'static str, &'static Value)> 
     })
 }
 
-/// The pages for people. Every other route belongs into `src/admin/route_table.rs`.
+/// The routes that serve web pages. Every other route must be listed in `src/admin/route_table.rs`.
 const PAGES: [&str; 2] = ["/", "/dashboard/{*path}"];
 
 #[test]
@@ -41,7 +41,7 @@ fn every_route_of_the_listener_is_described() {
     }
 }
 
-/// Client generators derive function and type names from these names.
+/// Names in the OpenAPI document must be unique, because client generators turn them into function and type names.
 #[test]
 fn names_are_unique_and_references_lead_somewhere() {
     let ids: Vec<&str> = operations().map(|(.., operation)| operation["operationId"].as_str().unwrap()).collect();

@@ -1,4 +1,4 @@
-//! A change that is sent again with its `Idempotency-Key` is carried out once.
+//! Tests that an operator request takes effect only once if it is resent with the same `Idempotency-Key`.
 
 use axum::body::Body;
 use futures_util::future::join_all;

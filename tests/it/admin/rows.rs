@@ -4,7 +4,7 @@ use chrono::{DateTime, Utc};
 use sqlx::PgPool;
 use uuid::Uuid;
 
-/// The lowest id of this millisecond.
+/// Returns the lowest UUID whose timestamp is the millisecond of `moment`.
 pub(super) fn first_id(moment: DateTime<Utc>) -> Uuid {
     Uuid::from_u128((moment.timestamp_millis() as u128) << 80)
 }

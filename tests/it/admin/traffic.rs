@@ -1,4 +1,4 @@
-//! Counts over time, the backlog, the audit trail, and the search of the dashboard.
+//! Tests the dashboard's queries: counts over time, the backlog, the audit trail and search.
 
 use chrono::{DateTime, TimeDelta, Utc};
 use http::StatusCode;
@@ -10,7 +10,7 @@ use super::{Api, local};
 use crate::deliver::plans;
 use crate::support::work::execute;
 
-/// Inserts a delivery that was received at `at`, by its id and by its column.
+/// Inserts a delivery, and sets both the timestamp in its id and its `received_at` column to `at`.
 async fn received(api: &Api, source: i32, at: DateTime<Utc>, n: u128) -> Uuid {
     let id = Uuid::from_u128(first_id(at).as_u128() + n);
     let id = Delivery { id, ..Delivery::default() }.insert(&api.pool, source).await;
@@ -130,7 +130,7 @@ async fn a_search_finds_ids_objects_and_parts_of_event_types() {
     assert_eq!(api.get("/api/v1/deliveries?search=a&id=b").await.status, StatusCode::BAD_REQUEST);
 }
 
-/// The most rows that a statement of the dashboard may read. The tables have more.
+/// The maximum number of rows that a dashboard query may read. The test's tables are larger, so a full scan exceeds it.
 const MOST_ROWS: f64 = 40_000.0;
 
 fn rows_read(node: &Value) -> f64 {
