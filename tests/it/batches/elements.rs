@@ -19,7 +19,7 @@ const EXACT: &str = r#""big":123456789012345678901234567890 , "price": 0.10,"twi
 const P256: &str = include_str!("../../../providers/tests/keys/p256_1.pem");
 const ADYEN_KEY: &str = "44782DEF547AAA06C910C43932B1EB0C71FC68D9D0C057550C48EC2ACF6BA056";
 
-/// A provider, how it writes its `n`th event, and what hookgate must find in it.
+/// A test case: a provider, a function that builds its `n`th event, and the values that hookgate should extract.
 struct Case {
     batching: Batching,
     element: fn(u32) -> String,
@@ -33,8 +33,8 @@ fn adyen(n: u32) -> String {
     let secret = Secret::new(ADYEN_KEY).unwrap();
     let headers = Headers::new();
     let unsigned = Unsigned { method: "POST", url: "", headers: &headers, body: message.as_bytes(), id: "", now: 0 };
-    // Adyen's platform webhooks have the same MAC in a header, computed over the body. So `sign` can compute it for an
-    // item.
+    // Adyen signs batch items with the same MAC algorithm as the bodies of its platform webhooks. We can therefore call
+    // `sign` and take the item's signature from the resulting header.
     let signed = sign(find("adyen").unwrap(), &unsigned, &secret).unwrap();
     let mac = String::from_utf8(signed.single("hmacsignature").unwrap().unwrap().to_vec()).unwrap();
     assert_eq!(BASE64_STANDARD.decode(&mac).unwrap().len(), 32);

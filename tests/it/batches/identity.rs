@@ -25,7 +25,7 @@ pub(super) fn batch(events: &[Value]) -> Signed {
     Signed::gocardless(json!({ "events": events }).to_string()).to("payments")
 }
 
-/// The unfinished jobs' events, in order.
+/// Returns the event index of each unfinished job of `delivery`, in ascending order.
 async fn queued(pool: &PgPool, delivery: &str) -> Vec<i32> {
     sqlx::query_scalar("select event from hookgate.jobs where delivery::text = $1 order by event")
         .bind(delivery)
@@ -90,7 +90,7 @@ async fn a_body_of_a_key_whose_receipt_expired_is_kept_again() {
     let original = send(r#"{"n": 1}"#).await;
     let conflict = send(r#"{"n": 2}"#).await;
     assert_eq!(conflict.outcome(), "conflict");
-    // An id from the year 2004, so the receipt has expired.
+    // Expire the deduplication records by giving them a delivery id with a timestamp in 2004.
     execute(&pool, "update hookgate.receipts set delivery = '01000000-0000-7000-8000-000000000000'").await;
 
     let renewed = send(r#"{"n": 1}"#).await;

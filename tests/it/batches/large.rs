@@ -14,7 +14,7 @@ use crate::support::work::execute;
 
 const EVENTS: usize = 10_000;
 
-/// Enough for the slowest machine that runs these tests. Providers wait for ten seconds or more.
+/// The response time limit. Providers wait at least this long, and even the slowest test machine can meet it.
 const IN_TIME: Duration = Duration::from_secs(10);
 
 #[tokio::test(flavor = "multi_thread")]
