@@ -1,4 +1,4 @@
-//! `dev` and `serve` in a terminal: what they print, and how they end when it closes.
+//! Tests what `dev` and `serve` print in a terminal, and how they exit when the terminal closes.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader};
@@ -31,14 +31,14 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const HEEDED: &str = "--default-signal=HUP";
 const IGNORED: &str = "--ignore-signal=HUP";
 
-/// A terminal of the test's own. It closes when this is dropped.
+/// A pseudo-terminal that is closed on drop.
 struct Terminal(OwnedFd);
 
 impl Terminal {
     fn open() -> Self {
         let terminal = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).expect("a terminal");
         grantpt(&terminal).and_then(|()| unlockpt(&terminal)).expect("it can be opened");
-        // A program that inherits this end would keep its own terminal open.
+        // If the child process inherited this descriptor, the terminal would stay open after the test closes it.
         fcntl_setfd(&terminal, FdFlags::CLOEXEC).expect("it is not inherited");
         Self(terminal)
     }
@@ -59,7 +59,8 @@ struct Gateway {
 }
 
 impl Gateway {
-    /// `hangup` is [`HEEDED`] or [`IGNORED`]. Without a terminal, it runs as a service does.
+    /// Starts the gateway. `hangup` sets its reaction to SIGHUP: [`HEEDED`] or [`IGNORED`]. If `terminal` is `None`,
+    /// the gateway runs without a terminal, like a system service.
     fn start(database: &TestDatabase, more: &str, hangup: &str, terminal: Option<&Terminal>) -> Self {
         let folder = super::folder();
         std::fs::write(folder.path().join("hookgate.toml"), toml(database, more)).expect("written");
@@ -160,7 +161,8 @@ async fn held(listener: TcpListener) -> TcpStream {
     stream
 }
 
-/// The system and the shell may both send SIGHUP, and later output has no reader.
+/// When the terminal closes, the gateway may get SIGHUP from both the kernel and the shell, and nothing reads its
+/// output any more. It must still shut down gracefully.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_closed_terminal_ends_it_as_ctrl_c_does_and_what_runs_may_finish() {
     let database = database().await;

@@ -1,4 +1,4 @@
-//! `explain`: a captured request is checked with the present configuration.
+//! Tests `hookgate explain`, which checks a captured request against the current configuration.
 
 use std::io::Write;
 use std::process::{Output, Stdio};
@@ -14,7 +14,7 @@ const OLD: &str = "whsec_old_7Qp1";
 const NOW: i64 = 1_764_540_800;
 const PUBLIC_URL: &str = "https://hooks.example.com";
 
-/// A folder with a source for each provider here, all with the secret [`LIVE`].
+/// Creates a folder whose configuration has a source for each tested provider. All sources use the secret [`LIVE`].
 fn configured() -> TempDir {
     let folder = folder();
     let source = |name: &str| format!("[source.{name}]\nprovider = \"{name}\"\nsecrets = [{{ env = \"LIVE\" }}]\n");

@@ -32,7 +32,7 @@ fn a_secret_from_env_is_what_was_written_between_its_quotes() {
     }
 }
 
-/// The secret as the shell has it after the command that `init` prints.
+/// Loads `.env` with the shell command that `init` prints, and returns the value of `STRIPE_SECRET`.
 fn loaded(folder: &Path) -> String {
     let mut shell = std::process::Command::new("sh");
     let shell = shell.args(["-c", "set -a; . ./.env; set +a; printf %s \"$STRIPE_SECRET\""]).current_dir(folder);
@@ -68,7 +68,7 @@ fn a_sender_of_ones_own_is_shown_and_sent_for_by_the_name_of_its_source() {
     assert_eq!(json(&run(folder.path(), "send shop --json")), serde_json::json!([]));
 }
 
-/// The README's commands end with an event that a handler takes.
+/// The README's example forward must match the test event that the README sends.
 #[test]
 fn the_forward_in_the_readme_takes_the_event_that_it_sends() {
     let readme = include_str!("../../../README.md");
