@@ -1,4 +1,4 @@
-//! `examples/agents`: the tool wrappers run against a gateway that loses an answer.
+//! Tests the tool wrappers in `examples/agents` when a response from the gateway is lost.
 
 use std::net::SocketAddr;
 use std::process::Output;
@@ -15,7 +15,7 @@ use crate::support::rows::count;
 use crate::support::skipped::skipped;
 use crate::support::work::{database_with_effects, effects};
 
-/// A proxy to the gateway that loses the answer to the first request.
+/// Starts a proxy to the gateway that drops the response to the first request.
 async fn losing_the_first_answer(gateway: SocketAddr) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -87,7 +87,7 @@ async fn an_agents_tool_looks_after_a_lost_answer_and_has_one_effect() {
         // A restarted task finds the result of its earlier run.
         let again = run(program, to, [&task, "charge it", "charge", &body]).await;
         assert_eq!(serde_json::from_slice::<Value>(&again.stdout).unwrap()["id"], answer["id"]);
-        // The same step can't send another body, and a request needs a step.
+        // Reusing a step name with a different body is an error, and so is an empty step name.
         for (step, body) in [("charge it", "{}"), ("", &*body)] {
             let refused = run(program, to, [&task, step, "charge", body]).await;
             assert!(!refused.status.success() && refused.stdout.is_empty(), "{step}");

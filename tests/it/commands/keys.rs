@@ -54,7 +54,7 @@ async fn two_tenants_with_one_key_never_meet() {
         let seen = Ask::of(to, token).get(location(made)).await;
         assert_eq!((seen.status, seen.json["id"].as_str()), (200, Some(made.id())));
     }
-    // A key belongs to its operation, too.
+    // Idempotency keys are also scoped by operation, so a refund with the same key is a new command.
     let refund = Ask::of(to, ACME).post("/in/payments/refund", "order-7", order("of acme")).await;
     assert_eq!((refund.status, count(&pool, "deliveries").await), (202, 3));
     gateway.shutdown().await;

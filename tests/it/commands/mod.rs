@@ -26,17 +26,17 @@ secrets = [{ name = "acme", literal = "token-of-acme-01" }, { name = "globex", l
 const ACME: &str = "token-of-acme-01";
 const GLOBEX: &str = "token-of-globex-01";
 
-/// A handler of all its commands.
+/// Declares the handler `pay`, which receives all commands of the source `payments`.
 fn pays() -> Named {
     on("payments", &["*"]).name("pay")
 }
 
-/// A body about an order, as `support::puppet` reads it.
+/// Builds a JSON body with the order's id in the field that the test handler `support::puppet` reads.
 fn order(id: &str) -> String {
     json!({"data": {"object": {"id": id}}}).to_string()
 }
 
-/// A request of a caller.
+/// A builder for requests to the gateway, authenticated with a caller's token.
 struct Ask<'a> {
     to: SocketAddr,
     token: &'a str,
@@ -77,7 +77,7 @@ fn location(answer: &Answer) -> &str {
     answer.headers["location"].to_str().expect("text")
 }
 
-/// The last part of a problem's type.
+/// Returns the status of an `application/problem+json` response, and its `type` without the URN prefix.
 fn problem(answer: &Answer) -> (u16, &str) {
     assert_eq!(answer.headers["content-type"], "application/problem+json", "{}", answer.text);
     let kind = answer.json["type"].as_str().and_then(|kind| kind.strip_prefix("urn:hookgate:idempotency:"));

@@ -36,7 +36,7 @@ async fn two_identical_requests_that_race_have_one_effect_and_one_answer() {
     gateway.shutdown().await;
 }
 
-/// An agent that gets no answer sends again at once, and also asks for the state.
+/// Simulates agents that get no response, so they immediately resend the command and also query its state.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hundred_agents_with_one_key_at_two_gateways_have_one_effect_and_leave_the_pool_free() {
     let (database, pool) = database_with_effects().await;

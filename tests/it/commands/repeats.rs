@@ -1,4 +1,4 @@
-//! Forwards of commands to an API that has no idempotency keys. A second try must have no second effect.
+//! Tests forwarding commands to an API without idempotency keys. A retry must not repeat the side effect.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -16,7 +16,7 @@ use crate::support::gateway::{client, start};
 use crate::support::postgres::database;
 use crate::support::work::{deaths, execute, let_time_pass, number};
 
-/// Charges by their number, with the reference that came with each.
+/// The mock API's charges. Maps each charge number to the reference that was sent in its request.
 type Charges = Arc<Mutex<BTreeMap<String, String>>>;
 
 /// An API that makes a charge for each request. It answers the request for the first charge with an error.
@@ -100,7 +100,7 @@ async fn a_lookup_finds_what_the_lost_try_made_and_nothing_is_sent_again() {
     let seen = Ask::of(to, ACME).get("/in/payments/charge/k").await.json;
     assert_eq!(seen["results"][0]["body"], json!({"charge": "ch_1"}), "the lookup's answer is the result");
     assert_eq!(charges.lock().unwrap().len(), 1);
-    // If the API does not know a command, the command is sent.
+    // If the lookup finds no matching charge at the API, the forward sends the command again.
     charges.lock().unwrap().clear();
     Ask::of(to, ACME).post("/in/payments/charge", "other", order("order-8")).await;
     eventually("the first try was lost", 1, async || charges.lock().unwrap().len()).await;
@@ -204,7 +204,7 @@ async fn a_held_command_that_was_never_sent_is_tried_again() {
     gateway.shutdown().await;
 }
 
-/// The command's state. Fails if it is not one of the documented words.
+/// Returns the command's state, or `"none"` if the state is not a documented value.
 pub(super) fn state(command: &Value) -> &'static str {
     let words = ["pending", "held", "uncertain", "completed", "failed"];
     words.into_iter().find(|word| command["state"] == *word).unwrap_or("none")

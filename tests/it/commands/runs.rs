@@ -1,4 +1,4 @@
-//! The list of a task's calls, with the result of each.
+//! Tests listing the commands that an agent's task has sent, with their results.
 
 use std::process::Command;
 

@@ -99,7 +99,7 @@ async fn a_late_retry_gets_its_pointer_while_there_is_a_record_and_runs_anew_aft
     calls.next().await.succeed();
     eventually("it is done", 1, async || count(&pool, "attempts").await).await;
 
-    // Deletes what the retention deletes after `retention.standard`.
+    // Simulate expiry by deleting the rows that are only kept for `retention.standard`.
     execute(&pool, "delete from hookgate.deliveries; delete from hookgate.attempts; delete from hookgate.answers")
         .await;
     let gone = Ask::of(to, ACME).get(location(&first)).await;
@@ -110,7 +110,7 @@ async fn a_late_retry_gets_its_pointer_while_there_is_a_record_and_runs_anew_aft
     assert_eq!(problem(&other), (422, "key-reused"));
     assert!(!calls.has_more());
 
-    // Deletes what the retention deletes after `retention.receipts`.
+    // Simulate the end of `retention.receipts` by deleting the deduplication records.
     execute(&pool, "delete from hookgate.receipts").await;
     assert_eq!(problem(&Ask::of(to, ACME).get(location(&first)).await), (404, "key-unknown"));
     let anew = post().await;

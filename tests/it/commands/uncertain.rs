@@ -1,4 +1,5 @@
-//! After an attempt that may have had its effect, a command is not reported as failed, and nothing repeats the effect.
+//! Tests commands whose attempt may or may not have taken effect. They must not be reported as failed, and the side
+//! effect must not be repeated.
 
 use hookgate::{Context, Handler, HandlerError, Order, Raw, Running, on};
 use serde_json::{Value, json};
@@ -58,7 +59,7 @@ async fn a_later_attempt_that_sent_nothing_does_not_hide_a_lost_one() {
         steer(&gateway, "resume", json!({"all": true})).await;
         until_tried(&pool, &["lost", later, "held"]).await;
         assert!(!api.has_more());
-        // A clear refusal does not use up the approval.
+        // The replay approves a retry. If the API clearly rejects that retry, the next attempt needs no new approval.
         replay(&gateway, &id).await;
         until_tried(&pool, &["lost", later, "held", "failed"]).await;
         let_time_pass(&pool).await;
@@ -114,7 +115,8 @@ async fn a_cancelled_command_is_uncertain_only_if_it_was_running() {
     }
 }
 
-/// Two handlers whose jobs die: `calls` within a step, and `refuses` without one.
+/// Returns two handlers whose jobs end up dead. `calls` fails inside `cx.step`, and `refuses` fails without using a
+/// step.
 fn dying(source: &str) -> Vec<Handler> {
     async fn calls(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
         cx.step("charge", async |_| Err(HandlerError::because("the bank does not answer"))).await
