@@ -1,4 +1,4 @@
-//! A source ends up with the provider it asked for, and a request signed for it is accepted.
+//! Tests that a source uses its configured provider and accepts requests signed in that provider's format.
 
 use hookgate::config::OnConflict;
 use hookgate_providers::{Headers, Request, Unsigned, Verdict, sign, verify};

@@ -11,7 +11,7 @@ fn each_refusal_says_where_and_what_to_write() {
     let source = |line: &str| format!("{STRIPE}{line}\n");
     let to = |url: &str| forward("").replace("http://127.0.0.1:3000/hooks/stripe", url);
     let table: Vec<Refusal> = vec![
-        // Keys.
+        // Errors in configuration keys.
         (
             "[worker]\npoll = \"1s\"\nhearbeat = \"5s\"".into(),
             &[],
@@ -39,7 +39,7 @@ fn each_refusal_says_where_and_what_to_write() {
         ),
         ("[traces]\nsample = 10".into(), &[], "`traces.sample` is 10: write a share from 0 to 1, such as 0.1"),
         ("[traces]\notlp = \"127.0.0.1:4318\"".into(), &[], "`traces.otlp` is not a URL"),
-        // Syntax, types, units.
+        // Invalid syntax, types and units.
         ("[worker]\npoll = ".into(), &[], "hookgate.toml:2: "),
         (
             "[worker]\npoll = 1".into(),
@@ -84,14 +84,14 @@ fn each_refusal_says_where_and_what_to_write() {
             &[("HOOKGATE__FORWARD__BILING__ORDER", "lane")],
             "there is no `forward` named `biling` in the file to override",
         ),
-        // Names.
+        // Invalid names.
         (
             STRIPE.replace("source.stripe", "source.Stripe"),
             &[],
             "hookgate.toml:2: `Stripe` is not a name: use 1 to 64 of a-z, 0-9, _ and -",
         ),
         (forward("").replace("\"billing\"", "\"bill ing\""), &[], "`bill ing` is not a name"),
-        // Sources.
+        // Invalid source settings.
         ("[source.x]\nsecrets = [{ env = \"STRIPE_SECRET\" }]".into(), &[], "the key `provider` is missing here"),
         ("[source.x]\nprovider = \"stripe\"".into(), &[], "hookgate.toml:1: the key `secrets` is missing here"),
         (
@@ -101,7 +101,7 @@ fn each_refusal_says_where_and_what_to_write() {
         ),
         (source("on_conflict = \"drop\""), &[], "unknown value `drop`; known here: park, process"),
         (source("retention = \"forever\""), &[], "unknown value `forever`; known here: short, standard, long"),
-        // Forwards.
+        // Invalid forward settings.
         (
             to("localhost:3000/x"),
             &[],
@@ -139,7 +139,7 @@ fn each_refusal_says_where_and_what_to_write() {
             "`forward.billing.headers.authorization` contains a plaintext credential",
         ),
         (forward("order = \"lanes\""), &[], "unknown value `lanes`; did you mean `lane`?"),
-        // Operator.
+        // Invalid operator API settings.
         (
             "[[operator.token]]\nname = \"a\"\nrole = \"read\"\nsecret = { env = \"SHORT\" }".into(),
             &[("SHORT", "hunter2")],
@@ -160,7 +160,7 @@ fn each_refusal_says_where_and_what_to_write() {
             &[],
             "hookgate.toml:3: unknown value `root`; known here: read, work, operate, admin",
         ),
-        // Database.
+        // Invalid database settings.
         (
             "[database]\nurl = \"mysql://h/db\"".into(),
             &[],
