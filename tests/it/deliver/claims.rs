@@ -23,7 +23,8 @@ async fn a_handler_runs_no_more_at_once_than_its_concurrency_in_lanes_and_outsid
                 .send(gateway.ingest_addr().unwrap())
                 .await;
         }
-        // All jobs of `wide` have started, so the worker has looked since the last event arrived.
+        // Wait until all jobs of the handler `wide` start. This proves that the worker polled after the last event
+        // arrived.
         let mut wide_held = Vec::new();
         for _ in 0..6 {
             wide_held.push(wide_calls.next().await);
@@ -91,7 +92,7 @@ async fn handlers_that_sit_on_every_connection_do_not_make_their_worker_look_dea
     let (handler, mut calls) = puppet(on("stripe", &["*"]).name("greedy").concurrency(8));
     let mut config = config(&database, "");
     config.worker.lease = SHORT_LEASE;
-    // The listener uses one of these connections.
+    // One connection is used for `LISTEN`, which leaves three for handlers.
     config.database.worker_connections = 4;
     let gateway = start_with(config, vec![handler]).await;
     let mut held = Vec::new();
@@ -103,7 +104,7 @@ async fn handlers_that_sit_on_every_connection_do_not_make_their_worker_look_dea
     }
     let spoke = "select (extract(epoch from max(heartbeat_at)) * 1000)::bigint from hookgate.workers";
     let before = number(&pool, spoke).await;
-    // Longer than its lease of two seconds.
+    // Wait until the worker has kept sending heartbeats for longer than its two-second lease.
     eventually("it goes on saying that it lives", true, async || number(&pool, spoke).await > before + 2500).await;
     held.into_iter().for_each(|call| call.succeed());
     eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
@@ -122,7 +123,8 @@ async fn a_claim_whose_worker_is_not_registered_is_taken_back() {
         let gateway = start_with(config, vec![handler]).await;
         Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
         let held = calls.next().await;
-        // Simulates a worker that was suspended between its last heartbeat and its claim, and was rescued meanwhile.
+        // Simulate a claim by an unregistered worker. This happens if a worker freezes, is removed by crash recovery,
+        // and then resumes and claims a job.
         let stranger = "worker = '00000000-0000-4000-8000-000000000001'";
         execute(&pool, &format!("update hookgate.lanes set {stranger} where worker is not null")).await;
         execute(&pool, &format!("update hookgate.jobs set {stranger} where worker is not null")).await;
@@ -173,7 +175,7 @@ async fn a_statement_ends_with_its_job_and_gives_its_connection_back() {
     Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
     for _ in 0..8 {
         let call = calls.next().await;
-        // The statement must end with the handler's timeout.
+        // This query must be cancelled when the handler times out.
         let _ = call.try_execute("select pg_sleep(40)").await;
     }
     eventually("its death", vec!["exhausted".to_owned()], async || deaths(&pool).await).await;

@@ -1,4 +1,4 @@
-//! More jobs run than there are connections. All of them must end, whatever they wait for.
+//! Tests that all jobs finish even when more jobs are running than there are database connections.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::support::gateway::{SHORT_LEASE, Signed, config, start, start_with};
 use crate::support::puppet::puppet;
 use crate::support::work::{database_with_effects, effects, execute, number, unfinished};
 
-/// More than all connections of a gateway with default settings.
+/// The number of concurrent jobs. It exceeds the number of database connections that a gateway has by default.
 const RUNNING: usize = 60;
 const EACH: usize = 3;
 
@@ -41,7 +41,7 @@ async fn handlers_end_however_many_run_at_once() {
         let (handler, mut calls) = puppet(on("stripe", &["*"]).name("many").order(order).concurrency(RUNNING));
         let gateway = start(&database, "", vec![handler]).await;
         backlog(&gateway, &pool, RUNNING).await;
-        // No job ends before all places are taken.
+        // Keep every job running until the handler reaches its concurrency limit.
         let mut running = Vec::new();
         for _ in 0..RUNNING {
             running.push(calls.next().await);
@@ -95,7 +95,7 @@ async fn ordered_forwards_with_default_settings_work_off_a_backlog_beside_handle
     gateway.shutdown().await;
 }
 
-/// A crash interrupts many jobs, and usually none of them caused it.
+/// Jobs that a crash interrupted are retried concurrently, because usually none of them caused the crash.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_crash_interrupted_runs_again_side_by_side() {
     let (database, pool) = database_with_effects().await;
@@ -108,7 +108,7 @@ async fn what_a_crash_interrupted_runs_again_side_by_side() {
         Signed::stripe_event(&format!("evt_{n}"), "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
         held.push(calls.next().await);
     }
-    // Simulates a process that crashed while it ran all of them.
+    // Simulate a crash by assigning all running jobs to a worker that does not exist.
     execute(&pool, "update hookgate.jobs set worker = '00000000-0000-4000-8000-000000000001'").await;
     held.into_iter().for_each(|call| call.succeed());
     let mut again = Vec::new();
@@ -143,7 +143,7 @@ async fn what_just_came_does_not_wait_until_all_that_piled_up_is_done() {
             running.succeed();
             running = calls.next().await;
         }
-        // The three jobs of a lane run one after another.
+        // The limit allows for a claimed lane running all three of its jobs before the new event gets a turn.
         assert!(before <= 7, "{before} jobs of 14 ran before it");
         running.succeed();
         while unfinished(&pool).await > 0 {
@@ -170,7 +170,8 @@ async fn heartbeats_go_on_while_the_operator_pool_is_occupied() {
          create trigger note before update on hookgate.workers for each row execute function note()",
     )
     .await;
-    // The poll for bulk replays waits for this lock on the pool's only connection.
+    // Exhaust the single-connection pool by making its poll for bulk replays block on this lock. Heartbeats must then
+    // use the engine's pool.
     let mut lock = pool.begin().await.unwrap();
     sqlx::raw_sql("lock table hookgate.bulk_replays").execute(&mut *lock).await.unwrap();
     eventually("heartbeats use the engine's pool", true, async || effects(&pool, "hookgate worker").await >= 2).await;

@@ -7,7 +7,7 @@ use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
 use crate::support::work::{database_with_effects, number};
 
-/// A destination that answers with this head and never completes the body. Returns its address.
+/// Starts a server that sends the status line and headers in `head`, but never finishes the body. Returns its address.
 async fn endless(head: &'static str) -> std::net::SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let addr = listener.local_addr().expect("an address");
@@ -23,7 +23,7 @@ async fn endless(head: &'static str) -> std::net::SocketAddr {
     addr
 }
 
-/// Checks what is recorded for the first attempt at such a destination.
+/// Forwards an event to a server that never finishes its response body, and checks the record of the first attempt.
 async fn recorded(head: &'static str, expected: &str) {
     let (database, pool) = database_with_effects().await;
     let to = endless(head).await;

@@ -29,7 +29,8 @@ async fn gateway(database: &TestDatabase, provider: &str, to: &str, more: &str) 
     start_with(config, Vec::new()).await
 }
 
-/// A request that this provider sent at the time `at`. It has an id of its own if the provider sends ids in a header.
+/// Builds a request as `provider` would have signed it at time `at`. If the provider sends ids in a header, the id is
+/// `msg-1`.
 fn sent(provider: &str, mut headers: Headers, body: Vec<u8>, at: i64) -> Signed {
     let provider = find(provider).expect("built in");
     let url = format!("{PUBLIC_URL}/in/sent");
@@ -39,7 +40,7 @@ fn sent(provider: &str, mut headers: Headers, body: Vec<u8>, at: i64) -> Signed 
     Signed { source: "sent", headers, body }
 }
 
-/// Verifies a request now, as the destination does.
+/// Verifies a forwarded request's signature at the current time, as the destination would.
 fn verdict(provider: &str, arrived: &Arrived, url: &str, secret: &str) -> Result<Verified, Reject> {
     let request = Request { method: &arrived.method, url, headers: &arrived.headers, body: &arrived.body };
     let provider = find(provider).expect("built in");
@@ -120,7 +121,7 @@ async fn a_replay_of_what_was_signed_long_ago_is_fresh() {
 
         let replay = format!("http://{}/api/v1/deliveries/{id}/replay", gateway.operator_addr().expect("an API"));
         let replayed = async || client().post(&replay).json(&json!({"force": true})).send().await.expect("an answer");
-        // The first run may not be settled yet, and a running job is not replayed.
+        // Repeat the replay request, because it queues nothing until the first run's result is stored.
         eventually("a replay is queued", true, async || {
             let answer: serde_json::Value = replayed().await.json().await.expect("JSON");
             answer["queued"] == json!(["app"])
@@ -163,7 +164,8 @@ async fn a_request_that_lacks_what_its_provider_signs_is_dead_at_once_and_says_w
     let (database, pool) = database_with_effects().await;
     let mut destination = Destination::answering(&[]).await;
     let gateway = gateway(&database, "twilio", &destination.url(), "").await;
-    // Twilio signs a body that is not a form by its hash in the URL. The destination's URL has no such hash.
+    // For non-form bodies, Twilio puts the body's hash in the URL and signs the URL. The destination's URL has no such
+    // hash.
     let body = br#"{"EventType":"onMessageAdded"}"#.to_vec();
     let query = format!("/in/sent?bodySHA256={}", hex(&body));
     let headers: Headers = [("content-type", "application/json")].into_iter().collect();

@@ -1,4 +1,5 @@
-//! A lane's behaviour if its head fails, is snoozed, or comes back after a redrive.
+//! Tests how a lane (an ordered queue) behaves when its first job fails, is snoozed, or is requeued after being marked
+//! dead.
 
 use std::time::Duration;
 
@@ -21,7 +22,8 @@ struct Scene {
 }
 
 impl Scene {
-    /// A gateway with one handler that works in lanes, and `n` events of one key, of which the first is running.
+    /// Starts a gateway with an `Order::Lane` handler and sends `n` events with the same ordering key. Also returns the
+    /// running handler call for the first event.
     async fn new(n: usize, options: impl FnOnce(Named) -> Named) -> (Self, Call) {
         let (database, pool) = database_with_effects().await;
         let (handler, calls) = puppet(options(on("stripe", &["*"]).name("lane").order(Order::Lane)));
@@ -169,7 +171,7 @@ async fn a_job_that_steps_aside_keeps_its_place_uses_no_failure_and_is_tried_aga
     scene.all_done().await;
     let outcomes: Vec<String> = attempts(&pool).await.into_iter().map(|(_, outcome)| outcome).collect();
     assert_eq!(outcomes, ["snoozed", "ok", "snoozed", "ok", "ok", "ok"]);
-    // It ended after later jobs, so only its attempt is marked as out of order.
+    // Only the snoozed job is marked as out of order, because it finished after jobs that arrived later.
     assert_eq!(number(&pool, "select count(*) from hookgate.attempts where out_of_order and outcome = 'ok'").await, 1);
 }
 
@@ -178,7 +180,7 @@ async fn stepping_aside_counts_by_the_time_it_really_took() {
     let (mut scene, first) = Scene::new(20, |handler| handler).await;
     let aside = first.delivery;
     first.end(HandlerError::snooze(FIVE_MINUTES));
-    // The snoozes add up to far more than ten minutes, but hardly a second of them passes.
+    // The requested snooze delays add up to far more than ten minutes, but only about a second of real time passes.
     for _ in 0..38 {
         let call = scene.calls.next().await;
         if call.delivery == aside && unfinished(&scene.pool).await > 1 {

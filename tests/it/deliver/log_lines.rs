@@ -28,7 +28,8 @@ impl io::Write for Log {
 }
 
 impl Log {
-    /// Receives the lines of this thread, on which all tasks of a test's gateway run, until the guard is dropped.
+    /// Captures this thread's log output until the guard is dropped. All tasks of the test's gateway run on this
+    /// thread.
     fn listen(&self, level: Level) -> (DefaultGuard, Dispatch) {
         let writer = self.clone();
         let subscriber = tracing_subscriber::fmt().json().with_max_level(level).with_writer(move || writer.clone());
@@ -53,7 +54,7 @@ async fn log(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
 #[tokio::test]
 async fn a_line_of_a_handler_has_its_source_delivery_handler_and_attempt() {
     let lines = Log::default();
-    // At this level the spans must be there too.
+    // The spans must be present even when only warnings and errors are logged.
     let _log = lines.listen(Level::WARN);
 
     let (database, pool) = database_with_effects().await;

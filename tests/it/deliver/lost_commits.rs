@@ -1,4 +1,5 @@
-//! A settle or the answer to it is lost. The worker can't know whether it was committed, but the job must count once.
+//! Tests connection loss while a job's result is being stored. The worker can't know whether the commit succeeded, but
+//! the job must take effect exactly once.
 
 use std::time::Duration;
 
@@ -22,13 +23,14 @@ struct Scene {
     line: Line,
 }
 
-/// The message that commits a successful job. A job that wrote has a transaction. Any other is settled by one
-/// statement.
+/// Returns the bytes that identify a successful job's commit in the Postgres traffic. If the handler `writes`, the job
+/// ends with `COMMIT`. Otherwise a single statement stores the result.
 fn settles(writes: bool) -> &'static [u8] {
     if writes { COMMIT_AFTER_DONE } else { DONE }
 }
 
-/// Two events of one key. The handler has one place, so nothing is claimed while it runs.
+/// Sets up two events with the same ordering key. The handler's concurrency is 1, so no job is claimed while another
+/// runs.
 async fn scene(order: Order) -> Scene {
     let (database, pool) = database_with_effects().await;
     scene_in(&database, pool, order, |_| {}).await
@@ -38,7 +40,7 @@ async fn scene_in(database: &TestDatabase, pool: PgPool, order: Order, set: impl
     let (line, through) = Line::to(database).await;
     let options = |named: Named| named.order(order).concurrency(1).backoff(Duration::ZERO, 1, Duration::from_secs(60));
     let (handler, calls) = puppet(options(on("stripe", &["*"]).name("book")));
-    // Both are recorded before a worker can claim them, so that one claim has both.
+    // Pause the handler while both events are recorded, so that a worker later claims them together.
     let recording = start(database, "", vec![handler.clone()]).await;
     execute(&pool, "update hookgate.subscriptions set paused = true").await;
     for n in 1..=2 {
@@ -101,7 +103,8 @@ async fn a_settle_that_took_place_and_was_not_heard_of_is_not_done_again() {
 #[tokio::test]
 async fn a_settle_that_did_not_take_place_is_done_again_or_its_effects_are_written_again() {
     for order in [Order::None, Order::Lane] {
-        // If the handler wrote nothing, its result is kept and settled again. If it wrote, the job runs again.
+        // If the handler made no database writes, the worker only retries storing the result. Otherwise the job runs
+        // again.
         for (writes, runs) in [(true, 2), (false, 1)] {
             let mut scene = scene(order).await;
             let first = scene.calls.next().await;
@@ -159,7 +162,7 @@ async fn a_failure_whose_settle_was_not_heard_of_counts_once() {
 async fn a_connection_that_is_ended_while_it_commits_doubles_and_loses_nothing() {
     for order in [Order::None, Order::Lane] {
         let mut scene = scene(order).await;
-        // A deferred trigger runs during COMMIT. The first time, it terminates its own session there.
+        // This deferred trigger kills its own database session during the first attempt's COMMIT.
         execute(
             &scene.pool,
             "create function end_me() returns trigger language plpgsql as
@@ -184,14 +187,15 @@ async fn a_connection_that_is_ended_while_it_commits_doubles_and_loses_nothing()
     }
 }
 
-/// Longer than a test takes.
+/// An interval that is too long to elapse during a test.
 const QUIET: Duration = Duration::from_secs(60);
 
 #[tokio::test]
 async fn an_end_is_on_disk_before_the_next_job_of_its_key_starts() {
     let (server, _watchdog, database) = server_of_its_own().await;
     let pool = database.pool().await;
-    // With a slow WAL writer, a commit is on disk only if it waits for that, and no other session commits meanwhile.
+    // Slow down the WAL writer and the heartbeats, so that neither flushes the WAL. A commit then reaches the disk only
+    // if it is synchronous.
     execute(&pool, "alter system set wal_writer_delay = '10s'").await;
     execute(&pool, "select pg_reload_conf()").await;
     let at_rest = |config: &mut Config| (config.worker.heartbeat, config.worker.lease) = (QUIET, 4 * QUIET);
@@ -201,7 +205,7 @@ async fn an_end_is_on_disk_before_the_next_job_of_its_key_starts() {
 
     let mut bystander = database.options().connect().await.expect("a connection");
     let backend = number(&scene.pool, "select pg_backend_pid()::bigint").await;
-    // Postgres then ends every session and recovers from what is on disk.
+    // Killing one backend makes Postgres end every session and run crash recovery from the data on disk.
     let killed = std::process::Command::new("kill").args(["-9", &backend.to_string()]).status().expect("kill");
     assert!(killed.success());
     // Postgres accepts connections until it notices the crash.
@@ -229,7 +233,8 @@ async fn an_end_that_a_failover_undid_unnoticed_is_had_again_before_what_followe
     let undone = first.delivery;
     first.succeed();
     let second = scene.calls.next().await;
-    // The tables of a standby that did not receive the last commit. TRUNCATE could deadlock with the worker's reads.
+    // Simulate failover to a standby that missed the last commit. Use DELETE, because TRUNCATE could deadlock with the
+    // worker's reads.
     execute(
         &scene.pool,
         "begin; delete from hookgate.jobs; delete from hookgate.lanes; delete from hookgate.attempts;

@@ -1,5 +1,5 @@
-//! How many rows the frequent statements read, whatever the planner's statistics say. `auto_explain` logs their plans
-//! while a gateway works beside a hundred thousand other rows.
+//! Tests that frequent queries read few rows, regardless of planner statistics. `auto_explain` logs their plans while
+//! the tables hold 100,000 unrelated rows.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -15,11 +15,13 @@ use crate::support::postgres::{TestDatabase, Watchdog, server_of_its_own};
 use crate::support::skipped::skipped;
 use crate::support::work::{execute, number};
 
-/// Far more than a claim of ten and its jobs need, and far fewer than the tables have.
+/// The most rows that one query may read. Claiming ten jobs or lanes needs far fewer, and a full table scan needs far
+/// more.
 const MOST_ROWS: u64 = 600;
 const JOBS_DONE: i64 = 200;
 
-/// Every second run opens a transaction of its own. The results of the others are stored together.
+/// Returns a fast handler that opens a transaction for every second event. Results of the other events are stored in
+/// batches.
 fn briefly(name: &str, order: Order) -> Handler {
     on("stripe", &["*"]).name(name).order(order).concurrency(4).run(async |_: Raw, cx: &mut Context| {
         if cx.delivery().event().is_multiple_of(2) {
@@ -37,8 +39,8 @@ async fn done(pool: &PgPool) -> i64 {
     number(pool, "select count(*) from hookgate.attempts").await
 }
 
-/// Makes 100,000 jobs of one key, 100,000 keys with one job each, 100,000 retries that are not due, and some jobs that
-/// are due. All are events of one delivery, so that each can run.
+/// Inserts 100,000 jobs with one ordering key, 100,000 with distinct keys, 100,000 retries that are not due, and some
+/// due jobs. All jobs refer to the same stored delivery, so each has a payload to run with.
 async fn crowd(pool: &PgPool) {
     let of = |name: &str| {
         format!(
@@ -97,8 +99,8 @@ fn reads(node: &Value, found: &mut Vec<(String, String, u64)>) {
     }
 }
 
-/// Beginnings of statements that may read whole tables: those of the test itself, of maintenance, of metrics, of the
-/// search for vanished workers, and of the corrections after the database's clock was set back.
+/// Prefixes of the statements that may scan whole tables. They belong to the test itself, maintenance, metrics, crash
+/// recovery, and the repair of timestamps after the database's clock was set back.
 const LOOK_AT_ALL: [&str; 9] = [
     "update hookgate.jobs j\n        set due = case",
     "update hookgate.lanes l set due = now(), touched_at",
@@ -111,7 +113,7 @@ const LOOK_AT_ALL: [&str; 9] = [
     "(select id from hookgate.workers",
 ];
 
-/// The frequent statements, each with a piece of its text.
+/// The gateway's frequent SQL statements, as pairs of a name and a substring that identifies the statement in the log.
 const FREQUENT: [(&str, &str); 5] = [
     ("claiming lanes", "update hookgate.lanes l\n            set state = 'claimed'"),
     ("claiming jobs", "update hookgate.jobs j\n            set state = 'running', worker"),
@@ -127,7 +129,8 @@ fn too_rare(log: &str) -> Option<&'static str> {
     FREQUENT.into_iter().find(|(_, sign)| seen(sign) < 5).map(|(name, _)| name)
 }
 
-/// Checks that no statement of the gateway read the other rows.
+/// Checks the query plans in `log`. Statements not listed in `LOOK_AT_ALL` must not scan the large backlog in `jobs`
+/// and `lanes`.
 fn judge(log: &str, when: &str) {
     let plans = plans(log);
     let mut read_the_crowd = BTreeMap::new();
@@ -204,8 +207,8 @@ async fn among_a_hundred_thousand_rows_each_statement_reads_its_own_whatever_was
     server.stop().await.expect("stop Postgres");
 }
 
-/// A session may keep a plan from a time when its tables were empty. That plan must also work for the burst that
-/// follows.
+/// Postgres may cache a query plan while the tables are empty. The cached plan must stay efficient after a burst of new
+/// rows.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_gateway_that_had_little_to_do_is_ready_for_a_hundred_thousand_rows() {
     let Some((server, _watchdog, database, pool)) = stage().await else { return };

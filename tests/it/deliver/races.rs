@@ -68,7 +68,7 @@ async fn a_worker_that_cannot_say_that_it_lives_does_not_go_on_in_its_lane() {
     for n in 1..=2 {
         Signed::stripe_event(&format!("evt_{n}"), "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
     }
-    // Both jobs get into one claim.
+    // Resume the handler now that both jobs are queued, so that the worker claims them together.
     execute(&pool, "update hookgate.subscriptions set paused = false").await;
     let first = calls.next().await;
     let mut lock = pool.begin().await.unwrap();
@@ -80,7 +80,7 @@ async fn a_worker_that_cannot_say_that_it_lives_does_not_go_on_in_its_lane() {
     eventually("the lane is anybody's", 1, async || number(&pool, free).await).await;
     assert!(!calls.has_more());
     lock.rollback().await.unwrap();
-    // If the machine was too slow, the first job was rescued, too.
+    // On a slow machine, crash recovery may have requeued the first job too, so run however many jobs remain.
     for _ in 0..unfinished(&pool).await {
         calls.next().await.succeed();
     }
@@ -99,7 +99,8 @@ async fn a_completion_under_way_wins_over_the_rescue_that_meets_it() {
             event.send(gateway.ingest_addr().unwrap()).await;
             held.push(calls.next().await);
         }
-        // Simulates another worker that holds both jobs and counts as lost while it settles the first one.
+        // Simulate another worker that has claimed both jobs and appears dead while it is storing the first job's
+        // result.
         let settled = held[0].delivery;
         let mut settle = pool.begin().await.unwrap();
         for sql in [
@@ -121,7 +122,7 @@ async fn a_completion_under_way_wins_over_the_rescue_that_meets_it() {
             sqlx::query(sqlx::AssertSqlSafe(sql)).execute(&mut *settle).await.unwrap();
         }
         execute(&pool, &format!("delete from hookgate.workers where id = '{STRANGER}'")).await;
-        // The rescue has returned the second job, so it has skipped the first one.
+        // Once the second job runs again, we know that crash recovery has run and skipped the first job.
         let again = calls.next().await;
         assert_eq!((again.delivery, again.attempt), (held[1].delivery, 2));
         for sql in [
@@ -153,8 +154,8 @@ async fn a_job_recorded_while_its_lane_is_let_go_of_is_run() {
     let gateway = start(&database, "", vec![handler]).await;
     Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
     let last = calls.next().await;
-    // Simulates another gateway's T1 before its commit. It has counted its job, and the settle waits for the lane's
-    // row.
+    // Simulate another gateway that has added a job to the lane but not committed yet. Our worker must wait for the
+    // lane's row lock before it can store its result.
     let mut recording = pool.begin().await.unwrap();
     for sql in [
         "update hookgate.lanes set pending = pending + 1, next_seq = next_seq + 1",

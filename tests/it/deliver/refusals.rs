@@ -1,4 +1,5 @@
-//! Results that the database refuses again and again. The job fails, or other jobs get its place.
+//! Tests job results that the database keeps rejecting. The job must either fail or free its concurrency slot for other
+//! jobs.
 
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use crate::support::work::{attempts, database_with_effects, execute, job, last_e
 
 const ORDERS: [Order; 2] = [Order::None, Order::Lane];
 
-/// Makes Postgres refuse this operation for all jobs that exist now.
+/// Returns SQL for a trigger that rejects `event` (such as `delete`) on all existing jobs.
 fn refusal(event: &str) -> String {
     format!(
         "create table refused as select delivery from hookgate.jobs;
@@ -57,7 +58,8 @@ async fn a_job_that_can_be_settled_in_no_way_frees_its_place_and_runs_again() {
         Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
         let stuck = calls.next().await;
         let delivery = stuck.delivery;
-        // Handing the job back is refused too, so it can't take the free place before the other job does.
+        // Reject updates too, so that the stuck job can't be requeued and take the free concurrency slot before the
+        // second job.
         execute(&pool, &refusal("delete or update")).await;
         Signed::stripe_event("evt_2", "a.b", "in_2").send(gateway.ingest_addr().unwrap()).await;
         stuck.succeed();

@@ -1,4 +1,4 @@
-//! A rescue returns every job that it can. A row that it can't change does not stop it.
+//! Tests that crash recovery still requeues the remaining jobs when it can't update one row.
 
 use hookgate::{Order, on};
 
@@ -31,8 +31,8 @@ async fn a_row_that_cannot_be_moved_keeps_only_itself_from_being_rescued() {
             ),
         )
         .await;
-        // Assigns the jobs to two workers that do not exist. The first has the bad row and a good one, the second has a
-        // good one.
+        // Assign the jobs to two nonexistent workers. The first gets the job that can't be recovered and a normal job.
+        // The second gets a normal job.
         for (worker, call) in [1, 1, 2].into_iter().zip(&held) {
             let to = format!("set worker = '00000000-0000-4000-8000-00000000000{worker}'");
             let of = format!("from hookgate.jobs where delivery = '{}'", call.delivery);
@@ -97,7 +97,8 @@ async fn a_worker_that_resumes_during_a_rescue_keeps_its_claims() {
             Signed::stripe_event(id, "a.b", id).send(gateway.ingest_addr().unwrap()).await;
             held.push(calls.next().await);
         }
-        // Assigns each claim to a silent worker. Both workers resume at the moment when the first claim is revoked.
+        // Assign each claim to a worker whose heartbeat has expired. Both workers resume as soon as the first claim is
+        // revoked.
         let setup = format!(
             "update {claims} set worker = gen_random_uuid();
              insert into hookgate.workers (id, host, release, config_hash, handlers, heartbeat_at)
@@ -110,7 +111,8 @@ async fn a_worker_that_resumes_during_a_rescue_keeps_its_claims() {
         );
         execute(&pool, &setup).await;
         calls.next().await.succeed();
-        // A later round deletes this row, which shows that the first round is over.
+        // Insert an expired worker as a marker. Its deletion by a later recovery pass proves that the first pass has
+        // finished.
         let expired = "insert into hookgate.workers (id, host, release, config_hash, handlers, leased_until)
                        values (gen_random_uuid(), 'expired', 0, '', '{}', now())";
         execute(&pool, expired).await;

@@ -15,7 +15,7 @@ use crate::support::work::{
 const HOUR: Duration = Duration::from_secs(3600);
 const ORDERS: [Order; 2] = [Order::None, Order::Lane];
 
-/// A delivery about `in_1`, for one handler.
+/// Starts a gateway with one handler and sends it an event for the invoice `in_1`.
 async fn scene(order: Order, options: impl FnOnce(Named) -> Named) -> (Running, PgPool, Calls) {
     let (database, pool) = database_with_effects().await;
     let (handler, calls) = puppet(options(on("stripe", &["*"]).name("try").order(order)));
@@ -25,7 +25,7 @@ async fn scene(order: Order, options: impl FnOnce(Named) -> Named) -> (Running, 
     (gateway, pool, calls)
 }
 
-/// The waits between five failures, in seconds.
+/// Fails the job five times and returns the retry delay after each failure, in seconds.
 async fn waits(pool: &PgPool, calls: &mut Calls) -> Vec<f64> {
     let mut waits = Vec::new();
     for failures in 1..=5 {
@@ -50,7 +50,7 @@ async fn the_wait_is_drawn_below_a_bound_that_grows_and_is_capped() {
         for (wait, bound) in waits.iter().zip([1000.0, 2000.0, 4000.0, 5000.0, 5000.0]) {
             assert!(*wait <= bound && *wait > 0.0, "{waits:?}");
         }
-        // Waits are random, so five of them are not all the same share of their bounds.
+        // Check for jitter: the five delays must not all be the same fraction of their upper bounds.
         let shares: Vec<f64> = waits.iter().zip([1.0, 2.0, 4.0, 5.0, 5.0]).map(|(wait, bound)| wait / bound).collect();
         assert!(shares.iter().any(|share| (share - shares[0]).abs() > 1.0), "{shares:?}");
         calls.next().await.succeed();
@@ -67,7 +67,7 @@ async fn nothing_runs_before_its_time() {
         let later = HandlerError::because("later").retry_after(Duration::from_secs(600));
         calls.next().await.end(later);
         eventually("it waits", "waiting".to_owned(), async || job(&pool).await.state).await;
-        // An event of another key is handled, so the worker has looked since.
+        // Run an event with another ordering key, to prove that the worker has polled the queue in the meantime.
         Signed::stripe_event("evt_2", "invoice.paid", "in_2").send(gateway.ingest_addr().unwrap()).await;
         let other = calls.next().await;
         assert_eq!(other.object, "in_2");
@@ -145,7 +145,7 @@ async fn a_payload_that_does_not_decode_is_dead_at_once() {
     }
 }
 
-/// An error that panics when it is shown or dropped.
+/// An error that panics when it is formatted or dropped.
 #[derive(Debug)]
 struct Explosive;
 

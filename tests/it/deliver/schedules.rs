@@ -1,4 +1,4 @@
-//! Lists of retry delays, and `give_up_after`. A redrive starts both from the beginning.
+//! Tests explicit retry schedules and `give_up_after`. Requeuing a dead job resets both.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ const fn secs(n: u64) -> Duration {
     Duration::from_secs(n)
 }
 
-/// A delivery about `in_1`, for one handler.
+/// Starts a gateway with one handler and sends it an event for the invoice `in_1`.
 async fn scene(order: Order, options: impl FnOnce(Named) -> Named) -> (Running, PgPool, Calls) {
     let (database, pool) = database_with_effects().await;
     let (handler, calls) = puppet(options(on("stripe", &["*"]).name("try").order(order)));
@@ -75,7 +75,7 @@ async fn the_last_wait_repeats_where_there_are_more_attempts() {
     gateway.shutdown().await;
 }
 
-/// Changes the time of the job's first failure to this long ago.
+/// Backdates the job's first failure to `interval` ago.
 async fn failing_for(pool: &PgPool, interval: &str) {
     execute(pool, &format!("update hookgate.jobs set failing_since = clock_timestamp() - interval '{interval}'")).await;
 }
@@ -83,7 +83,7 @@ async fn failing_for(pool: &PgPool, interval: &str) {
 #[tokio::test]
 async fn a_job_is_dead_as_soon_as_its_next_try_would_come_after_the_horizon_and_says_so() {
     for order in ORDERS {
-        // The limit is the same whether the job blocks its lane or has left it.
+        // `give_up_after` applies whether or not the failing job still blocks its lane.
         for block_for in [secs(100_000), secs(1)] {
             let options = |handler: Named| {
                 let handler = handler.retry(&[secs(60)]).attempts(99).give_up_after(secs(3600));
@@ -135,7 +135,7 @@ async fn a_redrive_gives_every_budget_afresh_and_keeps_what_happened() {
         let call = calls.next().await;
         assert_eq!(call.attempt, 3, "attempt numbers go on");
         assert_eq!(number(&pool, "select rescues::bigint from hookgate.jobs").await, 0);
-        // The whole time for snoozes is available again.
+        // The job's total snooze time was reset, so the full allowance is available again.
         call.end(HandlerError::snooze(secs(500)));
         eventually("it stands aside", 500_000, async || job(&pool).await.snoozed_ms).await;
         let_time_pass(&pool).await;

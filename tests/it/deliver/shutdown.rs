@@ -1,5 +1,5 @@
-//! An orderly shutdown. Running jobs may end, jobs that did not start are returned, and jobs that do not end are cut
-//! off and returned.
+//! Tests graceful shutdown. Running jobs get time to finish, and are cancelled and requeued if they take too long.
+//! Claimed jobs that have not started are requeued too.
 
 use std::time::Duration;
 
@@ -25,14 +25,14 @@ async fn of_ten_claimed_jobs_the_running_one_ends_and_nine_go_back_untouched() {
     };
     send(0).await;
     let first = calls.next().await;
-    // All are recorded while the first job holds the lane, so that the next claim takes all of them.
+    // Send ten events while the first job blocks the lane, so that the worker then claims all ten together.
     for n in 1..=10 {
         send(n).await;
     }
     first.succeed();
     let running = calls.next().await;
     let mut stopping = Box::pin(stopping.shutdown());
-    // A process that does not receive stops its worker first.
+    // Without the `ingest` role, shutdown begins by stopping the worker.
     assert!((&mut stopping).now_or_never().is_none(), "the running one is waited for");
     running.book().await;
     running.succeed();
@@ -60,7 +60,8 @@ async fn what_does_not_end_within_the_grace_is_cut_off_rolled_back_and_ready_at_
     for order in [Order::None, Order::Lane] {
         let (database, pool) = database_with_effects().await;
         let (handler, mut calls) = puppet(on("stripe", &["*"]).name("endless").order(order));
-        // More restarts than the crashes after which a job counts as poison.
+        // Three crashes would mark the job dead as `poison`. Restart four times to show that shutdowns don't count as
+        // crashes.
         for restart in 1..=4 {
             let config = config(&database, "");
             let grace = Duration::from_millis(100);

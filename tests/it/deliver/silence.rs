@@ -1,5 +1,5 @@
-//! The database's host vanishes without closing its connections. Nothing on them is refused or answered, and work
-//! continues on a new host.
+//! Tests a database host that disappears without closing its connections. Queries on those connections hang, and the
+//! gateway must continue on a new host.
 
 use std::time::{Duration, Instant};
 
@@ -74,7 +74,7 @@ async fn a_listener_that_went_silent_hears_again_long_before_the_poll() {
     Signed::stripe_event("evt_1", "a.b", "in_1").send(ingest).await;
     calls.next().await.succeed();
     eventually("it is done", 0, async || unfinished(&pool).await).await;
-    // A worker that is looking for jobs right now would notice the fault by itself, so the test waits until it rests.
+    // Wait until the worker is idle. Otherwise its running query for jobs would detect the connection failure.
     let busy = "select count(*) from pg_stat_activity where datname = current_database()
                    and application_name like 'hookgate worker%' and state_change > clock_timestamp() - interval '1 s'";
     eventually("the worker rests", 0, async || number(&pool, busy).await).await;

@@ -1,4 +1,4 @@
-//! A transaction stays open, so the server can't clean up any row that was changed since. CASES E11.
+//! Tests queue performance while a long-running transaction prevents Postgres from removing dead rows (CASES E11).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -13,7 +13,8 @@ use crate::support::work::{execute, number};
 
 /// Lanes whose work is done.
 const DONE: i64 = 100_000;
-/// Lanes with one job each. With four places, that makes the worker look some two hundred times.
+/// The number of lanes with one pending job each. At a concurrency of four, the worker needs about 200 queries to claim
+/// them.
 const TO_DO: i64 = 600;
 
 /// How many entries were read from the index of ready lanes. Sessions report this with a delay, at the latest when they

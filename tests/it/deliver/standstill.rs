@@ -1,4 +1,4 @@
-//! A worker reports that jobs are due but none ends.
+//! Tests that a worker reports a stall when jobs are due but none finishes.
 
 use serde_json::json;
 

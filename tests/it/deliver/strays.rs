@@ -1,5 +1,5 @@
-//! Claims that a live worker holds without knowing, or can't end. No other process may rescue them, so the worker
-//! returns them itself.
+//! Tests claims that a live worker has lost track of or can't complete. Crash recovery ignores live workers, so the
+//! worker must release these claims itself.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -34,13 +34,14 @@ async fn a_claim_whose_commit_was_not_heard_of_is_handed_back() {
         let gateway = start(&database, "", vec![handler]).await;
         execute(&pool, PAUSE).await;
         Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
-        // The rows that a claim leaves if its COMMIT succeeded and the answer was lost.
+        // Simulate a claim that was committed, but whose confirmation never reached the worker.
         let claim = "worker = (select id from hookgate.workers), claim = 999999";
         let held = match order {
             Order::Lane => format!("update hookgate.lanes set state = 'claimed', {claim}"),
             _ => format!("update hookgate.jobs set {claim}"),
         };
-        // Both updates are sent as one transaction, because the worker searches for such claims all the time.
+        // Run both updates in one transaction, or the worker's periodic search for orphaned claims could see only the
+        // first.
         let running = "update hookgate.jobs set state = 'running', attempt = 1, started_at = now()";
         execute(&pool, &format!("{held}; {running}")).await;
         execute(&pool, RESUME).await;
@@ -73,10 +74,12 @@ async fn an_outage_shorter_than_the_lease_strands_no_claim_and_loses_no_result()
         )
         .await;
         call.succeed();
-        // Long enough that the worker is no longer sure of its claim, and too short for it to lose the claim.
+        // Wait until the last heartbeat is old enough for the worker to distrust its claim, but the lease has not yet
+        // expired.
         let silent = "select count(*) from hookgate.workers where heartbeat_at < clock_timestamp() - interval '5.6 s'";
         eventually("a worker in doubt", 1, async || number(&pool, silent).await).await;
-        // Dropping the triggers would lock both tables, and could deadlock with the search for silent workers.
+        // Replace the trigger function with a no-op. Dropping the triggers would lock both tables and could deadlock
+        // with crash recovery.
         let allow = "create or replace function not_now() returns trigger language plpgsql as
                          $$ begin return coalesce(new, old); end $$";
         execute(&pool, allow).await;
@@ -169,7 +172,7 @@ async fn a_forward_whose_result_an_outage_beyond_the_lease_swallowed_comes_again
         }
         got.extend(std::iter::from_fn(|| arrivals.try_recv().ok()));
         println!("another: {another}; {} requests for 3 events", got.len());
-        // Repeated requests come before the next event and have the same key and body, so only neighbours are equal.
+        // Remove consecutive duplicates. A retry has the same key and body, and must arrive before the next event.
         got.dedup();
         let events: Vec<&str> = got.iter().map(|(_, body)| &body[body.find("evt_").expect("an id")..][..5]).collect();
         assert_eq!(events, ["evt_1", "evt_2", "evt_3"]);
@@ -188,7 +191,7 @@ async fn a_job_whose_payload_cannot_be_read_is_left_alone_for_a_while_and_loses_
         let withheld = withhold_payloads(&pool).await;
         execute(&pool, RESUME).await;
         let table = if order == Order::Lane { "lanes" } else { "jobs" };
-        // One statement reads both, because each new claim raises the attempt number for a moment.
+        // Read the state and the attempt number in one statement, because each new claim briefly increments the number.
         let waits = format!(
             "select count(*) from hookgate.{table} where state = 'ready' and due > clock_timestamp() + interval '0.3 s'
                 and (select attempt from hookgate.jobs) = 0"
