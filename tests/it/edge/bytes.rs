@@ -1,4 +1,4 @@
-//! Payloads that a parser, a text column or a helpful library would change or refuse, or that would crash it.
+//! Tests unusual payloads that parsers, text columns or libraries tend to alter, reject or crash on.
 
 use serde_json::{Value, json};
 
@@ -20,7 +20,7 @@ async fn found(passage: &mut Passage, what: &str, body: impl Into<Vec<u8>>) -> [
     ["provider_id", "event_type", "ordering_key"].map(|name| shown[name].clone())
 }
 
-/// CASES B11.
+/// An event that contains NUL characters is still stored and searchable (CASES B11).
 #[tokio::test]
 async fn a_nul_anywhere_loses_neither_the_event_nor_a_search_for_it() {
     let mut passage = Passage::open(SHOP).await;
@@ -46,7 +46,7 @@ async fn a_nul_anywhere_loses_neither_the_event_nor_a_search_for_it() {
     passage.gateway.shutdown().await;
 }
 
-/// CASES B13.
+/// Bodies that are not valid UTF-8 pass through unchanged (CASES B13).
 #[tokio::test]
 async fn bytes_that_are_no_text_come_out_as_they_went_in() {
     let mut passage = Passage::open(SHOP).await;
@@ -71,7 +71,8 @@ async fn bytes_that_are_no_text_come_out_as_they_went_in() {
     passage.gateway.shutdown().await;
 }
 
-/// CASES B14: numbers keep every digit. If a key is repeated, its last value counts, for ids as for everything else.
+/// JSON numbers keep every digit. If an object has a duplicate key, the last value wins, including for event ids (CASES
+/// B14).
 #[tokio::test]
 async fn json_keeps_every_digit_and_a_repeated_key_has_one_meaning_everywhere() {
     let mut passage = Passage::open(&format!("when = [{{ json = \"/go\", equals = 1 }}]\n{SHOP}")).await;
@@ -89,7 +90,7 @@ async fn json_keeps_every_digit_and_a_repeated_key_has_one_meaning_everywhere() 
     passage.gateway.shutdown().await;
 }
 
-/// CASES B15.
+/// Very deeply nested JSON must not crash the gateway (CASES B15).
 #[tokio::test]
 async fn a_hundred_thousand_brackets_harm_nobody() {
     let mut passage = Passage::open(&format!("when = [{{ json = \"/id\", exists = false }}]\n{SHOP}")).await;
@@ -106,13 +107,13 @@ async fn a_hundred_thousand_brackets_harm_nobody() {
         let known = body.len() <= 1 << 20;
         assert_eq!(parsed, if known { json!(is_json) } else { Value::Null }, "{what}");
     }
-    // The same if the nested value stands beside the value that is read.
+    // A deeply nested sibling field must not prevent reading the event type.
     let deep = format!("{{\"x\":{},\"type\":\"t\"}}", nested("[", "]", 100_000));
     assert_eq!(found(&mut passage, "beside the type", deep).await[1], "t");
     passage.gateway.shutdown().await;
 }
 
-/// CASES B16.
+/// A correctly signed request is accepted even if its body is empty, not JSON, or missing fields (CASES B16).
 #[tokio::test]
 async fn odd_bodies_are_events_too() {
     let mut passage = Passage::open("order = \"lane\"\n").await;
@@ -133,7 +134,7 @@ async fn odd_bodies_are_events_too() {
     passage.gateway.shutdown().await;
 }
 
-/// CASES B16: a byte order mark before the JSON does not hide the JSON's values.
+/// Fields are still extracted from JSON that starts with a byte order mark (CASES B16).
 #[tokio::test]
 async fn a_byte_order_mark_is_kept_and_read_over() {
     let mut passage = Passage::open(SHOP).await;
@@ -142,7 +143,8 @@ async fn a_byte_order_mark_is_kept_and_read_over() {
     passage.gateway.shutdown().await;
 }
 
-/// CASES B17: providers count answers that are not 2xx, and disable the endpoint.
+/// An event with no matching handler still gets a 2xx response, because providers disable endpoints that keep returning
+/// errors (CASES B17).
 #[tokio::test]
 async fn an_event_that_nobody_wants_is_taken_all_the_same() {
     let woo = "[source.woo]\nprovider = \"woocommerce\"\nsecrets = [{ literal = \"woo-secret\" }]\n";

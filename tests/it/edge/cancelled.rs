@@ -19,8 +19,8 @@ use crate::support::rows::recorded;
 use crate::support::witness::witness;
 use crate::support::work::{database_with_effects, number, open_transactions, unfinished};
 
-/// The difference between the times after which senders disconnect. The first one does before its request is read, the
-/// last one after the answer.
+/// Each sender waits this much longer than the previous sender before disconnecting. The disconnects thus range from
+/// before the request is read to after the response.
 const STEP: Duration = Duration::from_micros(400);
 const STEPS: u32 = 60;
 /// How many senders are connected at a time.
@@ -42,9 +42,9 @@ fn bytes(signed: &Signed) -> Vec<u8> {
 
 #[derive(Debug, Clone, Copy)]
 enum HangUp {
-    /// FIN: the process ended normally.
+    /// Closes the connection with a TCP FIN, as when the sender exits normally.
     Closed,
-    /// RST: the process crashed, or a proxy gave up.
+    /// Aborts the connection with a TCP RST, as when the sender crashes or a proxy gives up.
     Reset,
 }
 
@@ -94,7 +94,7 @@ async fn a_sender_that_hangs_up_leaves_a_whole_delivery_or_nothing() {
                 0 => hang_up(to, &request, after, HangUp::Closed).await,
                 1 => hang_up(to, &request, after, HangUp::Reset).await,
                 2 => reset_stream(&http2, to, event(n), after).await,
-                // Disconnects in the head, in the body, or before the last byte.
+                // Truncate the request at a varying offset, anywhere from the headers to the last byte of the body.
                 _ => {
                     hang_up(to, &request[..request.len() - (n as usize * 7) % request.len() - 1], after, HangUp::Reset)
                         .await

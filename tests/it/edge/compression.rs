@@ -39,7 +39,7 @@ fn zstd(plain: &str) -> Vec<u8> {
     [&[0x28, 0xb5, 0x2f, 0xfd, 0x00, 0x10], &block[..3], plain.as_bytes()].concat()
 }
 
-/// Ten gigabytes of spaces in 320 kB. Each block repeats one byte for 128 KiB.
+/// Builds a 320 kB zstd decompression bomb that expands to 10 GB of spaces. Each block expands to 128 KiB.
 fn bomb() -> Vec<u8> {
     let block = |last: u32| [&(last | 1 << 1 | (128 << 10) << 3).to_le_bytes()[..3], b" "].concat();
     let blocks = (0..80_000).map(|_| block(0)).chain([block(1)]);
@@ -66,7 +66,7 @@ async fn a_compressed_body_is_passed_on_as_it_came_and_its_type_id_and_key_are_f
         ("zstd", zstd(plain)),
         ("identity", plain.into()),
         ("utf-8", plain.into()),
-        // A proxy decompressed the body and left the header.
+        // Simulate a proxy that decompressed the body but kept the `Content-Encoding` header.
         ("gzip", plain.into()),
     ];
     for (coding, body) in again {
@@ -84,7 +84,7 @@ struct Invoice {
     customer: String,
 }
 
-/// CASES B05: a handler gets the decompressed payload, and its own ordering key is read from there.
+/// A handler receives the decompressed payload, and its custom ordering key is read from that payload too (CASES B05).
 #[tokio::test]
 async fn a_handler_gets_the_payload_decoded_and_its_place_from_it() {
     let database = database().await;
@@ -107,8 +107,7 @@ fn signed_before(source: &'static str, plain: &str, coding: &str, body: Vec<u8>)
     Signed { body, ..Signed::stripe(plain).to(source).with("content-encoding", coding) }
 }
 
-/// CASES B05: if a source is configured for it, the signature covers the decompressed body, and no other signature is
-/// accepted.
+/// With `signed = "decoded"`, only a signature over the decompressed body is accepted (CASES B05).
 #[tokio::test]
 async fn a_source_may_sign_what_it_compresses_afterwards() {
     let source = format!(
@@ -138,8 +137,8 @@ async fn a_source_may_sign_what_it_compresses_afterwards() {
     passage.gateway.shutdown().await;
 }
 
-/// CASES B05: if the decompressed body is signed, hookgate must decompress the bodies of strangers, too. That must not
-/// delay other senders.
+/// With `signed = "decoded"`, hookgate must decompress a body before authenticating it. Decompression bombs must not
+/// delay other senders (CASES B05).
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn whoever_has_bombs_opened_keeps_nobody_else_waiting() {
     let database = database().await;
@@ -179,7 +178,8 @@ async fn a_damaged_body_and_a_bomb_are_kept_and_noted_as_not_parsed() {
     passage.gateway.shutdown().await;
 }
 
-/// CASES B05: the request is refused before its body arrives, and the answer names the accepted codings.
+/// A request with an unsupported `Content-Encoding` is refused before its body arrives. The response lists the
+/// supported encodings (CASES B05).
 #[tokio::test]
 async fn an_unknown_coding_and_one_on_top_of_another_are_415() {
     let database = database().await;

@@ -1,4 +1,4 @@
-//! An acknowledgement waits for the database and for nothing else.
+//! Tests that the response to a webhook waits only for the database commit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
@@ -22,7 +22,7 @@ use crate::support::rows::count;
 use crate::support::wire::Connection;
 use crate::support::work::{execute, number, open_transactions, unfinished};
 
-/// A sender must learn within three seconds that it has to send again. The fourth second is for a busy machine.
+/// The response time limit: three seconds to tell a sender to retry, plus one second of slack for a busy test machine.
 const IN_TIME: Duration = Duration::from_secs(4);
 
 fn event(n: usize) -> Signed {
@@ -66,7 +66,7 @@ fn p99_and_longest(mut times: Vec<Duration>) -> (Duration, Duration) {
     (times[times.len() * 99 / 100], times[times.len() - 1])
 }
 
-/// CASES C02, E11.
+/// Slow handlers and destinations must not delay the response to a webhook (CASES C02, E11).
 #[tokio::test(flavor = "multi_thread")]
 async fn an_acknowledgement_waits_neither_for_handlers_nor_for_destinations() {
     let database = database().await;
@@ -114,7 +114,8 @@ async fn at_once(to: SocketAddr, events: Range<usize>) -> Vec<(Answer, Duration)
     join_all(sending).await.into_iter().map(|sent| sent.expect("no panic")).collect()
 }
 
-/// CASES C03.
+/// Every request in a burst is either stored or refused, even while workers and dashboards load the database (CASES
+/// C03).
 #[tokio::test(flavor = "multi_thread")]
 async fn each_of_a_burst_is_recorded_or_refused_whatever_workers_and_dashboards_do() {
     const BURST: usize = 2_000;
@@ -175,7 +176,7 @@ async fn each_of_a_burst_is_recorded_or_refused_whatever_workers_and_dashboards_
     gateway.shutdown().await;
 }
 
-/// CASES C05.
+/// A shutdown under load loses no acknowledged event, and only interrupted forwards are sent again (CASES C05).
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stop_amid_requests_and_forwards_loses_none_and_repeats_only_what_it_cut() {
     let database = database().await;
@@ -207,7 +208,8 @@ async fn a_stop_amid_requests_and_forwards_loses_none_and_repeats_only_what_it_c
     second.shutdown().await;
 }
 
-/// CASES E07: the attempt's row fails after the destination said 200.
+/// If recording the attempt fails after the destination responded with 200, the event must not be forwarded again
+/// (CASES E07).
 #[tokio::test(flavor = "multi_thread")]
 async fn a_log_that_can_not_be_written_does_not_have_a_delivery_sent_again() {
     let database = database().await;

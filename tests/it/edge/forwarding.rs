@@ -11,7 +11,8 @@ mod rogue;
 use hookgate::config::{Config, Mode};
 use sqlx::PgPool;
 
-/// A forward of everything from `stripe` that is tried once; `more` are lines of its table.
+/// Returns TOML for a forward of all `stripe` events, with the extra settings in `more`. Its one-hour retry delay means
+/// that tests see a single attempt.
 fn forward(name: &str, to: &str, more: &str) -> String {
     format!(
         "[[forward]]\nname = '{name}'\nfrom = 'stripe'\nto = '{to}'\nsign = 'none'\nbackoff_cap = '1h'\nretry = ['1h']\n{more}\n"

@@ -10,7 +10,7 @@ use crate::support::process::{Ledger, database_with_ledger};
 use crate::support::rows::{acts, count, every_count};
 use crate::support::witness::witness;
 
-/// CASES D02: the header says that this is a retry, but hookgate may not have received the first try.
+/// A request that Slack marks as a retry is a new event if hookgate never received the original (CASES D02).
 #[tokio::test]
 async fn a_retry_whose_first_try_never_came_is_new() {
     let database = database().await;
@@ -84,7 +84,7 @@ async fn a_blank_id_is_none() {
     gateway.shutdown().await;
 }
 
-/// CASES D07: a refused request does not reserve the id of the real one.
+/// A refused request must not cause a later valid request with the same id to count as a duplicate (CASES D07).
 #[tokio::test]
 async fn a_forged_an_oversize_and_a_cut_request_reserve_no_id() {
     let database = database().await;
@@ -104,7 +104,8 @@ async fn a_forged_an_oversize_and_a_cut_request_reserve_no_id() {
     gateway.shutdown().await;
 }
 
-/// CASES D08: the receipts are in the database, not in a process.
+/// Duplicates are detected after a crash and across gateways, because the deduplication records are in the database
+/// (CASES D08).
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copy_after_a_kill_and_at_another_gateway_is_a_copy() {
     let (database, pool) = database_with_ledger().await;

@@ -20,7 +20,7 @@ use crate::support::rows::{acts, count, recorded};
 use crate::support::witness::{Runs, witness};
 use crate::support::work::execute;
 
-/// A database behind a proxy, and the folder of a log.
+/// A test fixture with a database behind a proxy and a folder for the intake log.
 pub(super) struct Site {
     pub(super) database: TestDatabase,
     pub(super) pool: PgPool,
@@ -41,7 +41,7 @@ impl Site {
         format!("[intake]\nlog = \"local\"\nfolder = {:?}\n{more}", self.folder)
     }
 
-    /// A gateway with the log, which sees the database through the proxy.
+    /// Starts a gateway that has the intake log enabled and connects to the database through the proxy.
     pub(super) async fn start(&self, more: &str, handlers: Vec<Handler>) -> Running {
         start(&self.through, &self.settings(more), handlers).await
     }
@@ -62,8 +62,8 @@ impl Site {
         let gateway = self.start("", Vec::new()).await;
         let here = format!("deliveries where id = '{id}'");
         eventually("it is recorded", 1, async || count(&self.pool, &here).await).await;
-        // Until the log is empty, erasures may not have been notified of this delivery. That would then happen at the
-        // next start.
+        // Wait until the intake log is empty. If the gateway stopped earlier, it might not apply erasure orders to this
+        // delivery until its next start.
         eventually("the log is empty", json!(0), async || get(&gateway, "intake").await["deliveries"].clone()).await;
         gateway.shutdown().await;
     }
@@ -92,8 +92,8 @@ pub(super) fn assert_spooled(answer: &Answer) {
     assert_eq!(answer.headers["hookgate-delivery-id"], answer.id());
 }
 
-/// Checks that each key's events ran once and in order, and that some went through the log and some did not. `sent` has
-/// the ids that were answered, and whether as `spooled`.
+/// Checks that each key's events ran once and in order, and that only some went through the intake log. For each key,
+/// `sent` lists the delivery ids and whether the response said `spooled`.
 pub(crate) fn ran_as_sent(runs: &mut Runs, sent: &[Vec<(String, bool)>]) {
     let ran: Vec<String> = std::iter::from_fn(|| runs.another()).collect();
     assert_eq!(ran.len(), sent.iter().map(Vec::len).sum::<usize>(), "each ran once");
@@ -273,7 +273,7 @@ async fn a_full_log_is_503_and_keeps_what_it_has() {
 struct SmallDisk<'f>(&'f Path);
 
 impl<'f> SmallDisk<'f> {
-    /// Returns `None` without root's rights, which mounting needs.
+    /// Mounts a 3 MiB tmpfs at `folder`. Returns `None` if mounting fails, as it does without root privileges.
     fn at(folder: &'f Path) -> Option<Self> {
         let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", "size=3m", "tmpfs"]).arg(folder).output();
         mounted.is_ok_and(|done| done.status.success()).then_some(Self(folder))
@@ -317,8 +317,8 @@ async fn a_full_disk_is_503_and_keeps_nobody_from_emptying_the_log() {
     gateway.shutdown().await;
 }
 
-/// Starts a gateway whose settings end with a `max_body`. It is set here, because the tests' file has its own
-/// `[server]`.
+/// Starts a gateway from `settings`, which must end with `[server]` and `max_body`. The limit is applied in code,
+/// because the base configuration already has a `[server]` table.
 async fn start_with_server(site: &Site, settings: &str) -> Running {
     let (log, server) = settings.split_once("\n[server]\nmax_body = ").expect("a limit");
     let mut config = config(&site.through, &site.settings(log));
@@ -385,13 +385,13 @@ async fn what_comes_late_from_a_gateway_that_was_cut_off_is_told_by_its_time_and
 async fn what_waited_longer_than_days_are_made_ahead_gets_its_day() {
     let site = Site::new().await;
     let id = site.left_in_log().await;
-    // Makes the event ten days old, by its id.
+    // Backdate the event by subtracting ten days from the timestamp in its UUID.
     let old = Uuid::from_u128(id.as_u128() - ((10 * 86_400_000) << 80));
     replace_in_log(&site.folder, &id.to_string(), &old.to_string());
     site.the_next_start_records(old).await;
 }
 
-/// Changes the one entry that a log has.
+/// Replaces `from` with `to` in the intake log's only entry.
 fn replace_in_log(folder: &Path, from: &str, to: &str) {
     const BYTES: redb::TableDefinition<u64, &[u8]> = redb::TableDefinition::new("bytes");
     let log = redb::Database::open(folder.join("intake.redb")).expect("open the log");

@@ -1,4 +1,5 @@
-//! SIGKILL at each step of the intake log. No event that was answered `spooled` is lost, and none is booked twice.
+//! Kills the gateway with SIGKILL at each stage of using the intake log. Events acknowledged as `spooled` must be
+//! neither lost nor processed twice.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -13,7 +14,7 @@ use crate::support::process::{Ledger, booked, database_with_ledger};
 use crate::support::proxy::Proxy;
 use crate::support::work::{execute, number, unfinished};
 
-/// A ledger's database behind a proxy, and the folder of its log.
+/// A test fixture with the `ledger` example's database behind a proxy, and a folder for the intake log.
 struct Site {
     pool: PgPool,
     proxy: Proxy,
@@ -34,7 +35,7 @@ impl Site {
         let settings = [
             ("HOOKGATE__INTAKE__LOG", "local"),
             ("HOOKGATE__INTAKE__FOLDER", folder),
-            // The gateway is killed often, and no job must count as poison for it.
+            // Raise the crash limit, so that the repeated kills don't get any job marked dead as `poison`.
             ("HOOKGATE__WORKER__RESCUES", "1000"),
         ];
         Ledger::start_with(&self.through, r#"["ingest", "worker", "operator"]"#, &settings)
@@ -108,7 +109,7 @@ async fn killed_with_a_full_log_and_killed_again_between_the_commit_and_what_it_
 
     let _gateway = site.start();
     site.each_booked_once(&spooled).await;
-    // An event that was recorded before the cut does not count as a copy of itself.
+    // An event that reached both the database and the intake log must not be counted as a duplicate.
     assert_eq!(number(&site.pool, "select count(*) from hookgate.copies").await, 0);
 }
 

@@ -1,4 +1,4 @@
-//! The intake log while the database works, but too slowly for the load.
+//! Tests the intake log when the database is available but too slow for the load.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -20,8 +20,8 @@ const EVENTS: i64 = 10;
 async fn what_the_recorder_has_no_place_for_waits_on_disk_where_that_is_wanted_and_is_recorded_in_order() {
     for overload in [false, true] {
         let site = Site::new().await;
-        // Slow, but no request reaches its timeout. Eight senders at once are more than the recorder takes: one event
-        // that is being written and one that waits.
+        // Slow down inserts, but not enough to cause timeouts. Eight concurrent senders then overload the recorder,
+        // which has room for one event being written and one waiting.
         execute(
             &site.pool,
             "create function hookgate.slow() returns trigger language plpgsql as $$ begin perform pg_sleep(0.1); return null; end $$;

@@ -10,7 +10,7 @@ use crate::support::postgres::database;
 use crate::support::rows::deliveries;
 use crate::support::wire::{Connection, exchange};
 
-/// CASES B01.
+/// A body of exactly `max_body` bytes is accepted, and one more byte results in 413 (CASES B01).
 #[tokio::test]
 async fn bodies_are_taken_up_to_the_limit_and_a_byte_more_is_413() {
     metric::counting();
@@ -19,7 +19,7 @@ async fn bodies_are_taken_up_to_the_limit_and_a_byte_more_is_413() {
         "[source.limited]\nprovider = \"github\"\nmax_body = \"100kB\"\nsecrets = [{{ literal = {GITHUB_SECRET:?} }}]\n"
     );
     let mut config = config(&database, &limited);
-    // A debug build on a busy machine hashes 25 MB for a while.
+    // Raise the timeouts, because hashing 25 MB is slow in a debug build on a busy machine.
     for time in [&mut config.server.body_timeout, &mut config.server.stall_timeout, &mut config.recorder.timeout] {
         *time = Duration::from_secs(120);
     }
@@ -47,8 +47,8 @@ async fn bodies_are_taken_up_to_the_limit_and_a_byte_more_is_413() {
     gateway.shutdown().await;
 }
 
-/// CASES B03: received bytes count against the shared limit before the sender is verified. They are released
-/// afterwards.
+/// Bodies count against `server.bytes_in_flight` even before their signature is verified. The memory is released when
+/// the request ends (CASES B03).
 #[tokio::test]
 async fn a_body_that_the_memory_for_all_has_no_room_for_is_503_until_there_is() {
     let mut config = config(&database().await, "");

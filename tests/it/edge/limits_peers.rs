@@ -11,7 +11,7 @@ use crate::support::wire::{Connection, exchange};
 
 const GET: &str = "GET /in/nobody HTTP/1.1\r\nhost: x\r\n\r\n";
 
-/// A source `door` with these settings, behind a proxy on this machine.
+/// Starts a gateway with a source named `door` that has these settings. The gateway trusts localhost as a proxy.
 async fn gateway(settings: &str) -> (Running, SocketAddr) {
     let source =
         format!("[source.door]\nprovider = \"github\"\nsecrets = [{{ literal = {GITHUB_SECRET:?} }}]\n{settings}\n");
@@ -33,7 +33,7 @@ async fn last_refusal(gateway: &Running) -> (String, String) {
     (text("reason"), text("peer"))
 }
 
-/// CASES B04: connections that send nothing are closed to make room for one that does.
+/// When a peer reaches its connection limit, its idle connections are closed to make room for new requests (CASES B04).
 #[tokio::test]
 async fn idle_connections_of_a_peer_give_way_and_its_requests_do_not() {
     let mut config = config(&database().await, "");
@@ -90,7 +90,8 @@ async fn a_peer_that_asks_too_often_is_429_and_others_are_not() {
     gateway.shutdown().await;
 }
 
-/// Otherwise anyone who knows the URL could use up the rate and block the provider.
+/// Only verified requests count against a source's rate limit. Otherwise anyone who knows the URL could exhaust the
+/// limit and block the provider.
 #[tokio::test]
 async fn a_sources_rate_counts_what_is_authentic() {
     let (gateway, to) = gateway("rate = \"2/h\"").await;
@@ -107,7 +108,8 @@ async fn a_sources_rate_counts_what_is_authentic() {
     gateway.shutdown().await;
 }
 
-/// CASES A13: the sender's address is the one that the trusted proxy adds, not one that the sender wrote before it.
+/// `allow_from` checks the address that the trusted proxy appends to the header, and ignores addresses that the sender
+/// supplied (CASES A13).
 #[tokio::test]
 async fn to_an_address_that_is_not_listed_a_source_does_not_exist() {
     let (gateway, to) = gateway("allow_from = [\"192.0.2.0/24\", \"2001:db8::/32\"]").await;
@@ -119,7 +121,7 @@ async fn to_an_address_that_is_not_listed_a_source_does_not_exist() {
         assert_eq!(answer.headers.len(), unknown.headers.len(), "{client}");
         assert_eq!(last_refusal(&gateway).await.0, "address_not_allowed");
     }
-    // The host in the stranger's request looks like another hop.
+    // The attacker crafts a `host` value that looks like another `Forwarded` entry with an allowed address.
     for hop in [r#"for=198.51.100.1;host="x,for=192.0.2.1;b=""#, "for=198.51.100.1;host=x;for=192.0.2.1"] {
         let answer = Signed::github("stranger", "push", "{}").to("door").with("forwarded", hop).send(to).await;
         assert_eq!(answer.status, 404, "{hop}");
@@ -130,13 +132,14 @@ async fn to_an_address_that_is_not_listed_a_source_does_not_exist() {
     gateway.shutdown().await;
 }
 
-/// Otherwise a stranger could pass as the proxy if the proxy's own address may send.
+/// If the forwarding headers are ambiguous, the request is refused. Falling back to the proxy's address would admit
+/// anyone when `allow_from` includes the proxy.
 #[tokio::test]
 async fn whoever_makes_it_doubtful_who_sends_has_no_address_that_is_listed() {
     let (gateway, to) = gateway("allow_from = [\"127.0.0.0/8\"]").await;
     let stranger = event("stranger", "198.51.100.1");
     assert_eq!(stranger.clone().with("forwarded", "for=192.0.2.1").send(to).await.status, 404);
-    // The header that a proxy makes from a sender's header that is not text.
+    // Simulate a proxy that appends the client's address to an `X-Forwarded-For` value that is not valid UTF-8.
     let head = b"POST /in/door HTTP/1.1\r\nhost: x\r\ncontent-length: 0\r\nx-forwarded-for: \xff, 198.51.100.1\r\n\r\n";
     assert_eq!(exchange(to, head).await.status, 404);
     assert_eq!(last_refusal(&gateway).await, ("address_not_allowed".to_owned(), "198.51.100.1".to_owned()));

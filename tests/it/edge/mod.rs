@@ -1,4 +1,4 @@
-//! Hostile input and failing dependencies: failures that hurt real teams, and similar ones.
+//! Tests hostile input and failing dependencies, based on real incidents.
 
 mod bytes;
 mod cancelled;

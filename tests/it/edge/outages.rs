@@ -23,18 +23,19 @@ use crate::support::server::{Database, Stop};
 use crate::support::witness::witness;
 use crate::support::work::{execute, number};
 
-/// A sender must learn within three seconds that it has to send again. The fourth second is for a busy machine.
+/// The response time limit: three seconds to tell a sender to retry, plus one second of slack for a busy test machine.
 const IN_TIME: Duration = Duration::from_secs(4);
 /// How soon the gateway must work again when the database is back.
 const SOON: Duration = Duration::from_secs(10);
-/// Each outage lasts as long as two requests may wait, because the first one may have started before it.
+/// The duration of each outage. It spans two request timeouts, because the first request may have started before the
+/// outage.
 const LASTS: Duration = Duration::from_secs(6);
 
 fn event(n: usize) -> Signed {
     Signed::stripe_event(&format!("evt_{n}"), "a.b", &format!("in_{n}"))
 }
 
-/// A gateway that receives, and a provider that repeats each event until it is acknowledged.
+/// A test fixture with a gateway and a simulated provider that resends each event until it is acknowledged.
 struct Scene {
     gateway: Running,
     pool: PgPool,
@@ -43,7 +44,8 @@ struct Scene {
 }
 
 impl Scene {
-    /// The handler is declared, but no process runs it. So its jobs stay and can be counted.
+    /// Registers a handler, then starts a gateway without workers. Jobs therefore stay queued, and tests can count
+    /// them.
     async fn over(database: &TestDatabase) -> Self {
         start(database, "", vec![witness(on("stripe", &["*"]).name("all")).0]).await.shutdown().await;
         let mut config = config(database, "");
@@ -85,12 +87,14 @@ impl Scene {
         answer.status() == 200
     }
 
-    /// Sends during the outage, and then until everything is acknowledged.
+    /// Sends events during the outage that `trouble` causes, and retries until all are acknowledged. Asserts that some
+    /// were refused at first.
     async fn through(&mut self, name: &str, trouble: impl Future<Output = ()> + Send + 'static) {
         assert!(self.refused_in(name, trouble).await > 0, "{name}: nothing was proved, all were acknowledged");
     }
 
-    /// The same for an outage in which some events may be acknowledged. Returns how often none was.
+    /// Sends rounds of events during the outage that `trouble` causes. Returns the number of rounds in which no event
+    /// was acknowledged.
     async fn refused_in(&mut self, name: &str, trouble: impl Future<Output = ()> + Send + 'static) -> usize {
         eventually("it is ready", true, async || self.is_ready().await).await;
         let mut trouble = tokio::spawn(trouble);
@@ -130,7 +134,7 @@ async fn a_server_that_restarts_crashes_hangs_or_is_full_costs_503_in_time_and_n
     }
     let (frozen, full, read_only) = (Arc::clone(&server), Arc::clone(&server), Arc::clone(&server));
     scene.through("SIGSTOP", async move { frozen.freeze(LASTS).await }).await;
-    // The gateway may be fast enough to get one of the free connections.
+    // Don't require any refusals here, because the gateway may get a connection before the test has taken them all.
     scene.refused_in("no connection is free", async move { full.fill_slots(LASTS).await }).await;
     scene.through("read-only", async move { read_only.read_only(LASTS).await }).await;
     let pool = scene.pool.clone();
@@ -161,7 +165,7 @@ async fn a_server_that_restarts_crashes_hangs_or_is_full_costs_503_in_time_and_n
     drop(disk);
 }
 
-/// A disk of a megabyte.
+/// A 1 MiB tmpfs mount for simulating a full disk.
 struct SmallDisk(PathBuf);
 
 impl SmallDisk {
@@ -236,8 +240,8 @@ async fn a_locked_table_a_slow_disk_and_one_that_refuses_cost_503_in_time_and_no
     scene.gateway.shutdown().await;
 }
 
-/// After a failover, the address leads to the new primary. Connections that were made meanwhile lead to the old one,
-/// which is a standby now.
+/// After a failover, pooled connections may still lead to the old primary, which is now a read-only standby. The
+/// gateway must reconnect to reach the new primary.
 #[tokio::test(flavor = "multi_thread")]
 async fn connections_that_lead_to_a_standby_are_given_up_for_the_new_primary() {
     for order in [Order::None, Order::Lane] {
@@ -249,7 +253,8 @@ async fn connections_that_lead_to_a_standby_are_given_up_for_the_new_primary() {
         assert_eq!(event(1).send(to).await.status, 202);
         runs.next().await;
 
-        // Sessions that start from now on can only read. They still can't write when later sessions can.
+        // Simulate a standby by making new sessions read-only. These sessions stay read-only even after the setting is
+        // reverted.
         let name = database.name();
         execute(&pool, &format!("alter database {name} set default_transaction_read_only = on")).await;
         let sessions = "pg_stat_activity where datname = current_database() and application_name like 'hookgate %'";

@@ -29,8 +29,8 @@ impl Passage {
         sent.send(self.gateway.ingest_addr().expect("it receives")).await
     }
 
-    /// Sends a request, and looks for its bytes at the destination and in the API's list, search, download and detail.
-    /// Returns the detail.
+    /// Sends a request and checks that it reaches the destination unchanged. Also checks the API's list, search,
+    /// download and detail endpoints, and returns the delivery's details.
     pub(super) async fn pass(&mut self, what: &str, sent: &Signed) -> Value {
         let answer = self.send(sent).await;
         assert!((200..300).contains(&answer.status), "{what}: {} {}", answer.status, answer.text);

@@ -1,5 +1,5 @@
-//! H01: a gateway logs all that it can, with a marker in place of each secret and payload. The tests search everywhere
-//! for the markers.
+//! Tests that secrets and payloads don't leak, even at the most verbose log level. Each contains a unique marker
+//! string, which the tests search for in all output (CASES H01).
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -37,7 +37,7 @@ const SECRETS: [(&str, &str); 9] = [
     ("SEALING", "h01-sealing-key-0123456789abcdef"),
 ];
 
-/// Credentials that senders pass along. The API shows them to nobody.
+/// Credentials in incoming requests. The operator API must never reveal them.
 const BROUGHT: [&str; 5] =
     ["h01-authorization", "h01-cookie", "h01-token-in-the-query", "h01-wrong-key-in-the-url", "h01-wrong-operator"];
 
@@ -250,8 +250,8 @@ async fn refuse_with_a_quotation(pool: &PgPool) {
     .await;
 }
 
-/// Sends everything that a provider or a stranger can send. Returns the answers to strangers, which may have no markers
-/// except their own.
+/// Sends every kind of valid and invalid request. Returns the responses to unauthenticated senders, which must contain
+/// no secret markers other than those in the request.
 async fn receive_everything(gateway: &Chatty) -> Vec<String> {
     let signing = SECRETS[0].1;
     let body = |n: u32| format!(r#"{{"n":{n},"note":"{}"}}"#, PAYLOAD[0]);
@@ -353,14 +353,14 @@ async fn h01_no_secret_and_no_payload_gets_into_logs_metrics_answers_command_lin
     }
 }
 
-/// H01: without sealing, too, a sender's credentials are in the stored request and nowhere else.
+/// Even without encryption at rest, a sender's credentials appear only in the stored request (CASES H01).
 #[tokio::test]
 async fn h01_without_sealing_credentials_stand_in_the_stored_request_alone() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start(&database, "", vec![]).await;
     let to = gateway.ingest_addr().unwrap();
-    // A new event, a copy and a conflict.
+    // Send a new event, an exact duplicate, and a request with the same id but a different body.
     for body in ["{}", "{}", "[]"] {
         let sent = Signed::github("one", "push", body).with("authorization", "Bearer h01-authorization");
         assert_eq!(sent.with("cookie", "session=h01-cookie").send(to).await.status, 202);

@@ -1,4 +1,4 @@
-//! Payloads that are sealed at rest: what the database reveals without the key, and what happens when keys change.
+//! Tests payload encryption at rest: what the database reveals without the key, and key rotation.
 
 use std::fs;
 use std::process::{Command, Output};
@@ -19,10 +19,10 @@ use crate::support::work::{attempts, execute, job, number, tried, unfinished};
 const KEY: &str = "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=";
 const NEXT_KEY: &str = "ZmVkY2JhOTg3NjU0MzIxMGZlZGNiYTk4NzY1NDMyMTA=";
 
-/// This text is in bodies, headers, a query, an answer and an error.
+/// A marker for detecting plaintext leaks. Tests put it in bodies, headers, a query string, a response and an error.
 const MARK: &str = "marker5f1c";
 
-/// The settings of a gateway that seals with the first key and can still open what the others sealed.
+/// Returns settings that encrypt payloads with `keys[0]` and keep the remaining keys for decryption.
 fn sealing(keys: &[&str]) -> String {
     let old: Vec<String> = keys[1..].iter().map(|key| format!("{{ literal = {key:?} }}")).collect();
     format!(
@@ -50,7 +50,8 @@ async fn done(pool: &PgPool) {
     eventually("all jobs ended", 0, async || unfinished(pool).await).await;
 }
 
-/// Answers with the payload. If the payload asks for it, fails with an error that quotes it.
+/// Returns a handler that echoes the payload. If the payload contains `fail`, the handler returns an error that quotes
+/// the payload.
 fn quoting() -> Handler {
     on("github", &["*"]).name("quoting").respond().run(async |Raw(body): Raw, cx: &mut Context| {
         let text = String::from_utf8_lossy(&body).into_owned();
@@ -165,7 +166,7 @@ async fn a_gateway_without_the_key_of_stored_payloads_does_not_start_and_names_i
     start(&database, &sealing(&[KEY]), vec![]).await.shutdown().await;
     for settings in [String::new(), sealing(&[NEXT_KEY])] {
         let why = refused(&database, &settings).await;
-        // The beginning of the key's SHA-256.
+        // The error identifies the missing key by a prefix of its SHA-256 hash.
         assert!(why.contains("key 3eb1bd439947eb76") && why.contains("`secrets.sealing_key_old`"), "{why}");
     }
     start(&database, &sealing(&[NEXT_KEY, KEY]), vec![]).await.shutdown().await;
@@ -178,7 +179,8 @@ async fn a_job_whose_payload_needs_another_key_waits_and_uses_up_no_attempt() {
     let witness = || witness(on("github", &["*"]).name("keyless"));
     let (handler, mut runs) = witness();
     let before = start(&database, &sealing(&[KEY]), vec![handler]).await;
-    // The next gateway makes a data key with a sealing key that the first one does not have.
+    // Age the data key, so that the second gateway creates a new one. It encrypts the new key with `NEXT_KEY`, which
+    // the first gateway lacks.
     execute(&pool, "update hookgate.data_keys set made_at = now() - interval '25 hours'").await;
     let after = start_receiving(&database, &sealing(&[NEXT_KEY, KEY])).await;
     let id = send(&after, "one", MARK).await.id().to_owned();
@@ -203,7 +205,8 @@ async fn a_job_whose_payload_needs_another_key_waits_and_uses_up_no_attempt() {
     both.shutdown().await;
 }
 
-/// Runs `hookgate rewrap` with the next key, and with the old one unless it is lost.
+/// Runs `hookgate rewrap` with the new sealing key. `old` is the content of `sealing_key_old`, and is empty to simulate
+/// a lost key.
 pub(crate) fn rewrap(database: &TestDatabase, old: &str, arguments: &[&str]) -> Output {
     let folder = tempfile::tempdir().unwrap();
     let toml = format!(
@@ -248,7 +251,7 @@ async fn a_lost_key_is_given_up_only_on_demand_and_then_the_gateway_starts_witho
     gateway.shutdown().await;
 }
 
-/// Behind a pooler, a statement without a transaction is a transaction of its own.
+/// The data key must also be committed behind a connection pooler, so that the next gateway can decrypt the payload.
 #[tokio::test]
 async fn the_key_of_what_is_sealed_is_kept_behind_a_pooler_too() {
     let database = database().await;

@@ -1,4 +1,5 @@
-//! The limits of identifying an event by its id, and signed content that comes again under another id. CASES D05.
+//! Tests the limits of deduplication by event id, including signed content that is resent under a different id (CASES
+//! D05).
 
 use hookgate::on;
 use hookgate_providers::Headers;
@@ -10,7 +11,7 @@ use crate::support::process::{Ledger, database_with_ledger};
 use crate::support::rows::{count, deliveries};
 use crate::support::witness::witness;
 
-/// The delivery that another one repeats.
+/// Returns the id of the earlier delivery whose signed content `delivery` repeats, if any.
 async fn repeated(pool: &PgPool, delivery: &str) -> Option<String> {
     sqlx::query_scalar("select repeats::text from hookgate.deliveries where id::text = $1")
         .bind(delivery)
@@ -70,7 +71,7 @@ async fn a_receipt_from_before_schema_0012_still_recognises_its_event() {
     assert_eq!(deliveries(&pool).await.len(), 2);
     assert_eq!(count(&pool, "receipts").await, 3, "older gateways still find the original");
 
-    // A receipt expires by the time in its delivery's id.
+    // Expire the deduplication records. Their age is taken from the timestamp in the delivery id.
     let age = "update hookgate.receipts set delivery = '01000000-0000-7000-8000-000000000000'";
     sqlx::query(age).execute(&pool).await.unwrap();
     assert_eq!(send("new").await.outcome(), "unhandled");
@@ -175,7 +176,7 @@ async fn a_guarded_source_keeps_it_from_the_handlers_until_it_is_released() {
     assert_eq!(ran.another(), None);
 }
 
-/// The header is not signed, so anyone who has seen a review event could send it again as a push.
+/// GitHub does not sign the event type header, so an attacker could resend a captured review event as a push.
 #[tokio::test]
 async fn a_type_that_the_signed_body_can_t_have_reaches_no_handler() {
     let database = database().await;

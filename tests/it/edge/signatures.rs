@@ -26,7 +26,7 @@ fn github_with(signature: impl Into<Vec<u8>>) -> Signed {
     Signed { headers, ..right }
 }
 
-/// CASES A01: the received bytes are signed, not what a parser makes of them.
+/// The signature is verified over the raw body, without parsing or normalising the JSON (CASES A01).
 #[tokio::test]
 async fn a_body_is_judged_and_passed_on_by_its_own_bytes_however_its_json_is_written() {
     let mut passage = Passage::open("").await;
@@ -46,7 +46,8 @@ async fn a_body_is_judged_and_passed_on_by_its_own_bytes_however_its_json_is_wri
     passage.gateway.shutdown().await;
 }
 
-/// CASES A02: a text that is written in several ways gives several bodies, each with its own signature.
+/// The same non-ASCII text can be encoded in several ways. A signature is valid only for the encoding that was signed
+/// (CASES A02).
 #[tokio::test]
 async fn a_text_beyond_ascii_is_authentic_in_the_spelling_that_was_signed_and_in_no_other() {
     let mut passage = Passage::open("").await;
@@ -66,7 +67,8 @@ async fn a_text_beyond_ascii_is_authentic_in_the_spelling_that_was_signed_and_in
     passage.gateway.shutdown().await;
 }
 
-/// CASES A03: forms and unusual content types are verified by their bytes, and their values are found.
+/// Forms and unusual content types are verified over the raw body, and their event type and ordering key are still
+/// extracted (CASES A03).
 #[tokio::test]
 async fn a_form_and_an_odd_content_type_hide_neither_type_nor_ordering_key() {
     let mut passage = Passage::open("").await;
@@ -127,7 +129,7 @@ async fn a_malformed_signature_is_refused_like_a_wrong_one() {
         let answer = github_with(signature).send(to).await;
         assert_eq!((answer.status, answer.text.as_str()), (401, "unauthorized"), "{shown}");
     }
-    // The older header is correct, as computed by openssl, but does not count.
+    // A valid legacy SHA-1 signature (computed with openssl) must not make up for a wrong SHA-256 signature.
     let downgrade = github_with(format!("sha256={}", "0".repeat(64)));
     let downgrade = downgrade.with("x-hub-signature", "sha1=b7e00281b35415494471d73be6512a3ba454079d");
     assert_eq!(downgrade.send(to).await.status, 401);
@@ -136,7 +138,8 @@ async fn a_malformed_signature_is_refused_like_a_wrong_one() {
     gateway.shutdown().await;
 }
 
-/// CASES A06: no request is accepted without a secret. `config::secrets` tests that a blank secret stops the start.
+/// Requests signed with an empty or blank key are refused (CASES A06). `config::secrets` tests that configuring a blank
+/// secret fails at startup.
 #[tokio::test]
 async fn what_is_signed_with_no_key_or_a_blank_one_is_refused() {
     let database = database().await;
@@ -156,7 +159,8 @@ fn stripe(id: &str, entries: impl Fn(&dyn Fn(&str) -> String) -> String) -> Sign
     Signed { source: "stripe", headers: [("stripe-signature", header)].into_iter().collect(), body: body.into() }
 }
 
-/// CASES A08: during a rotation, any live secret and any of the listed signatures is enough. No other is accepted.
+/// During secret rotation, a request is accepted only if at least one of its signatures matches an active secret (CASES
+/// A08).
 #[tokio::test]
 async fn in_a_rotation_any_live_secret_and_any_listed_signature_count_until_the_old_one_is_taken_out() {
     let database = database().await;
@@ -220,7 +224,8 @@ async fn a_right_signature_over_a_wrong_time_is_refused() {
     gateway.shutdown().await;
 }
 
-/// LiveKit's token. It signs the body's hash, and the test chooses the algorithm.
+/// Builds a LiveKit request with a JWT made from `header` and `claims`. The JWT is signed with HMAC, whichever
+/// algorithm `header` declares.
 fn livekit(header: &Value, claims: &Value, key: &str, body: &str) -> Signed {
     let part = |json: &Value| base64::engine::general_purpose::URL_SAFE_NO_PAD.encode(json.to_string());
     let signed = format!("{}.{}", part(header), part(claims));
@@ -230,7 +235,8 @@ fn livekit(header: &Value, claims: &Value, key: &str, body: &str) -> Signed {
     Signed { source: "calls", headers: headers.clone(), body: body.into() }
 }
 
-/// CASES A12: a token is valid for one body, and does not choose how it is verified.
+/// A JWT is valid only for the body whose hash it contains, and its `alg` header can't change the verification
+/// algorithm (CASES A12).
 #[tokio::test]
 async fn a_token_fits_its_own_body_only_and_does_not_choose_its_algorithm() {
     let database = database().await;
@@ -264,7 +270,7 @@ async fn a_token_fits_its_own_body_only_and_does_not_choose_its_algorithm() {
     gateway.shutdown().await;
 }
 
-/// CASES A12: if the provider signs only a token, that token is accepted once.
+/// Mailgun signs a token instead of the body, so a second event that reuses the token must not run (CASES A12).
 #[tokio::test]
 async fn another_event_under_a_used_token_does_not_run() {
     let mut passage =
@@ -312,7 +318,7 @@ async fn a_reference_with_a_colon_and_a_backslash_is_signed_unescaped() {
     passage.gateway.shutdown().await;
 }
 
-/// The general case of A01 to A03: with every scheme, the signed bytes arrive unchanged.
+/// With each signature scheme, a binary body is verified and forwarded unchanged. This generalises CASES A01 to A03.
 #[tokio::test]
 async fn every_scheme_takes_bytes_that_are_no_text() {
     let secret = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";

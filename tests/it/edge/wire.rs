@@ -1,4 +1,4 @@
-//! HTTP/1.1 byte by byte: which bytes are a request, where it ends, and which source it addresses.
+//! Tests HTTP/1.1 parsing, message framing and routing to sources, using raw sockets.
 
 use std::net::SocketAddr;
 
@@ -21,7 +21,7 @@ async fn gateway(more: &str) -> (PgPool, Running, SocketAddr) {
     (database.pool().await, gateway, to)
 }
 
-/// CASES B06.
+/// A request with `Expect: 100-continue` gets either `100 Continue` or the final response (CASES B06).
 #[tokio::test]
 async fn a_sender_that_waits_for_100_gets_it_or_the_final_answer() {
     let (pool, gateway, to) = gateway("").await;
@@ -45,7 +45,7 @@ async fn a_sender_that_waits_for_100_gets_it_or_the_final_answer() {
     gateway.shutdown().await;
 }
 
-/// With two lengths, one server may read a second request where another reads a body.
+/// Conflicting body lengths allow request smuggling: a proxy and the gateway could disagree about where the body ends.
 #[tokio::test]
 async fn a_body_with_two_lengths_is_refused_and_ends_the_connection() {
     let (pool, gateway, to) = gateway("").await;
@@ -73,7 +73,8 @@ async fn a_body_with_two_lengths_is_refused_and_ends_the_connection() {
         assert!(said.starts_with("HTTP/1.1 400 ") && said.matches("HTTP/1.1").count() == 1, "{framing}: {said}");
     }
     assert_eq!(every_count(&pool).await, before);
-    // The first length comes together with the request before, and the other one after its answer.
+    // Split the conflicting length headers across two writes. Send the first with the previous request, and the second
+    // after that request's response.
     let mut sender = Connection::open(to).await;
     let first = Signed::github("first", "push", "{}").head();
     sender.say(format!("{first}content-length: 2\r\n\r\n{{}}{}content-length: 2\r\n", event.head())).await;
@@ -98,7 +99,7 @@ async fn a_chunked_body_may_have_extensions_and_trailers() {
     gateway.shutdown().await;
 }
 
-/// CASES B08.
+/// Every form of request target either resolves to exactly one source or is refused (CASES B08).
 #[tokio::test]
 async fn every_form_of_target_means_one_source_or_none() {
     let (pool, gateway, to) = gateway("").await;
@@ -145,7 +146,7 @@ async fn http_1_0_is_answered_and_closed() {
     gateway.shutdown().await;
 }
 
-/// CASES A05: a head that is too large gets 431, whichever of its lines is too long.
+/// An oversized request head gets 431, regardless of which line makes it too large (CASES A05).
 #[tokio::test]
 async fn two_hundred_headers_pass_and_a_head_without_end_does_not() {
     let (pool, gateway, to) = gateway("").await;
@@ -162,7 +163,8 @@ async fn two_hundred_headers_pass_and_a_head_without_end_does_not() {
     gateway.shutdown().await;
 }
 
-/// CASES B09.
+/// A request is refused if it repeats a header that hookgate relies on, regardless of the order of the values (CASES
+/// B09).
 #[tokio::test]
 async fn a_repeated_header_that_counts_is_refused_in_any_order() {
     let (pool, gateway, to) = gateway("").await;
@@ -203,12 +205,12 @@ async fn header_values_may_be_any_bytes() {
     gateway.shutdown().await;
 }
 
-/// Some libraries close their half of the connection after the request. So do scripts that pipe a request into a
-/// socket.
+/// A sender that half-closes the connection after its request must still get the response. Some libraries do this, as
+/// do scripts that pipe a request into a socket.
 #[tokio::test]
 async fn a_sender_that_closes_its_half_after_the_request_gets_its_answer() {
     let (pool, gateway, to) = gateway("").await;
-    // The recorder waits for the table, so the sender's half is closed long before the answer.
+    // A table lock delays storing the event, so that the sender half-closes the connection well before the response.
     for (n, coding) in ["content-length: 2\r\n\r\n{}", "transfer-encoding: chunked\r\n\r\n2\r\n{}\r\n0\r\n\r\n"]
         .into_iter()
         .enumerate()

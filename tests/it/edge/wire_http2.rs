@@ -1,4 +1,4 @@
-//! HTTP/2 without TLS, and attacks that HTTP/1.1 does not allow.
+//! Tests cleartext HTTP/2, including attacks that are specific to HTTP/2.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -53,7 +53,7 @@ async fn events_come_over_http2_many_at_once() {
     gateway.shutdown().await;
 }
 
-/// CASES A05.
+/// Over HTTP/2, oversized headers get 431, but 200 small headers are accepted (CASES A05).
 #[tokio::test]
 async fn too_large_a_head_is_431_and_two_hundred_headers_are_not() {
     let database = database().await;
@@ -83,7 +83,8 @@ async fn an_early_answer_needs_no_body_and_leaves_the_connection_alone() {
     gateway.shutdown().await;
 }
 
-/// CASES B03: a hundred heads may wait on one connection, and compression makes repeated headers free for their sender.
+/// Headers count against the memory limit, because one connection can have 100 pending requests. Header compression
+/// lets a sender repeat large headers almost for free (CASES B03).
 #[tokio::test]
 async fn heads_that_wait_for_their_bodies_are_counted_like_bodies() {
     let mut config = config(&database().await, "");
@@ -103,7 +104,8 @@ async fn heads_that_wait_for_their_bodies_are_counted_like_bodies() {
     gateway.shutdown().await;
 }
 
-/// Such a client answers pings, so pings alone would never show that it is idle.
+/// A client that reads no responses or sends no requests must be disconnected. Pings can't detect such a client,
+/// because it still answers them.
 #[tokio::test]
 async fn a_client_that_takes_no_answer_or_asks_nothing_is_closed() {
     let mut config = config(&database().await, "");
@@ -120,7 +122,7 @@ async fn a_client_that_takes_no_answer_or_asks_nothing_is_closed() {
     gateway.shutdown().await;
 }
 
-/// Pings are exchanged meanwhile, each of them well before the idle timeout.
+/// HTTP/2 pings must not reset the idle timeout, even if they are exchanged well before it expires.
 #[tokio::test]
 async fn an_idle_client_is_closed_although_it_answers_pings() {
     let mut config = config(&database().await, "");
@@ -133,7 +135,8 @@ async fn an_idle_client_is_closed_although_it_answers_pings() {
     gateway.shutdown().await;
 }
 
-/// A head that never ends. Until it does, no other frame may be sent on the connection, not even a ping.
+/// An HTTP/2 header block that never ends must be cut off. While the block is incomplete, the client may send no other
+/// frame, not even a ping.
 #[tokio::test]
 async fn a_head_in_endless_parts_is_cut_off() {
     let mut config = config(&database().await, "");
@@ -147,7 +150,7 @@ async fn a_head_in_endless_parts_is_cut_off() {
     gateway.shutdown().await;
 }
 
-/// Requests that are cancelled at once cost their sender almost nothing (CVE-2023-44487).
+/// Tests the HTTP/2 Rapid Reset attack (CVE-2023-44487), in which a sender cheaply opens and cancels many requests.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_flood_of_resets_keeps_nobody_out() {
     let database = database().await;

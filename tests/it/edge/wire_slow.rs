@@ -1,5 +1,5 @@
-//! Senders that stop: before the first byte, in the middle of a head or a body, between requests, or without reading
-//! the answer.
+//! Tests senders that stall before the first byte, in the headers, in the body or between requests, or that never read
+//! the response.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -31,7 +31,7 @@ async fn gateway(hurry: impl FnOnce(&mut Server)) -> (Running, SocketAddr) {
     (gateway, to)
 }
 
-/// CASES B04.
+/// Connections that don't send their headers in time are closed, without affecting other senders (CASES B04).
 #[tokio::test]
 async fn a_head_that_does_not_come_ends_the_connection_and_nobody_elses() {
     let (gateway, to) = gateway(|server| server.header_timeout = SOON).await;
@@ -48,7 +48,8 @@ async fn a_head_that_does_not_come_ends_the_connection_and_nobody_elses() {
     gateway.shutdown().await;
 }
 
-/// CASES B04: a timeout for each read would never expire.
+/// `header_timeout` covers all headers together. A per-read timeout would never stop a sender that trickles single
+/// bytes (CASES B04).
 #[tokio::test]
 async fn a_head_that_comes_byte_by_byte_is_cut_off_all_the_same() {
     let (gateway, to) = gateway(|server| server.header_timeout = SOON).await;
@@ -67,7 +68,7 @@ async fn a_second_head_has_its_own_deadline_and_an_idle_connection_another() {
     let mut sender = Connection::open(to).await;
     sender.say(get).await;
     assert_eq!(sender.hear().await.status, 404);
-    // The connection is idle for longer than a head may take.
+    // Stay idle for longer than `header_timeout`, which must not apply between requests.
     tokio::time::sleep(SOON * 2).await;
     sender.say(get).await;
     assert_eq!(sender.hear().await.status, 404);
@@ -86,7 +87,7 @@ async fn an_idle_connection_is_closed_in_the_end() {
     gateway.shutdown().await;
 }
 
-/// CASES B04.
+/// A request whose body stalls or never finishes gets 408 (CASES B04).
 #[tokio::test]
 async fn a_body_that_stands_still_or_never_ends_is_408() {
     let stalls: fn(&mut Server) = |server| server.stall_timeout = SOON;
@@ -139,17 +140,19 @@ async fn a_long_answer_may_take_longer_than_an_idle_connection_is_kept() {
     let (began, mut read) = (Instant::now(), 0);
     while let Some(part) = answer.chunk().await.expect("all of it") {
         read += part.len();
-        // At this speed, reading more than the system buffers takes longer than a second.
+        // Throttle the client, so that the data that doesn't fit in the socket buffers takes over a second to read.
         tokio::time::sleep_until(began + Duration::from_nanos(150 * read as u64)).await;
     }
     assert_eq!(read, LENGTH);
     gateway.shutdown().await;
 }
 
-/// CASES B04: a timeout for each part of a body would never expire.
+/// `body_timeout` covers the whole body. A per-read timeout would never stop a sender that trickles single bytes (CASES
+/// B04).
 #[tokio::test]
 async fn a_body_that_comes_byte_by_byte_is_cut_off_all_the_same() {
-    // Each byte arrives in time. After the answer, the rest is read and discarded for `stall_timeout` only.
+    // Each byte arrives within `stall_timeout`, so only `body_timeout` expires. After responding, the gateway drains
+    // the body for at most `stall_timeout`.
     let (gateway, to) = gateway(|server| (server.body_timeout, server.stall_timeout) = (SOON * 2, SOON)).await;
     let mut sender = Connection::open(to).await;
     sender.say("POST /in/github HTTP/1.1\r\nhost: x\r\ncontent-length: 100000\r\n\r\n").await;
