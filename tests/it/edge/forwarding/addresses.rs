@@ -1,4 +1,4 @@
-//! G01: a forward connects to the operator's own network only if the configuration says so.
+//! Tests that a forward connects to private network addresses only if the configuration allows it (CASES G01).
 
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};

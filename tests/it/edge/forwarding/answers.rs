@@ -1,4 +1,4 @@
-//! G02 and other hostile answers of a destination: the attempt ends, and the worker continues.
+//! Tests hostile responses from a destination. The attempt must end, and the worker must keep running (CASES G02).
 
 use std::time::Duration;
 
@@ -44,7 +44,8 @@ async fn g02_no_redirect_is_followed_and_the_attempt_names_where_it_pointed() {
     gateway.shutdown().await;
 }
 
-/// The body that follows is not gzip. A client that decompresses it fails, and one that does not shows it unchanged.
+/// Response headers that falsely declare a gzip body. Decompression would fail, so the test can tell whether the client
+/// tried it.
 const BOMB: &str = "HTTP/1.1 500 No\r\ncontent-encoding: gzip\r\ncontent-length: 100000\r\nconnection: close\r\n\r\n";
 
 #[tokio::test]
@@ -54,7 +55,8 @@ async fn whatever_a_destination_answers_ends_its_own_attempt_and_nothing_else() 
     let kilobyte = "x".repeat(1024);
     let with_body = |head: &str, byte: &[u8]| Says::once([head.as_bytes(), &byte.repeat(100_000)].concat());
     let short = "timeout = '1s'";
-    // A name, the answer, options of the forward, and how the attempt's record begins.
+    // Each case has a name, the destination's response, the forward's options, and the expected prefix of the recorded
+    // outcome.
     let table = [
         ("endless-yes", Says::endless("HTTP/1.1 200 OK\r\n\r\n", &kilobyte, at_once), "", "ok"),
         (

@@ -39,7 +39,8 @@ fn g07_a_gateways_own_address_is_refused_in_every_spelling() {
     }
 }
 
-/// A proxy to a gateway that starts later than the gateway that calls it.
+/// Reserves a URL for a gateway that has not started yet. Call the returned closure to start proxying from that URL to
+/// the gateway.
 async fn bridge() -> (String, impl FnOnce(&Running)) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let url = format!("http://{}/in/standard", listener.local_addr().expect("an address"));
@@ -87,7 +88,7 @@ async fn g07_an_event_in_a_circle_of_two_gateways_ends_after_five_hops() {
 async fn who_can_not_sign_learns_nothing_from_hops_and_raises_no_alarm() {
     let (database, pool) = database_with_effects().await;
     let gateway = start(&database, "", vec![]).await;
-    // Another test counts the refusals of the standard source.
+    // Use the `stripe` source, because another test counts the refusals of the `standard` source.
     let signed = || Signed::stripe_event("evt_1", "a.b", "in_1").with("hookgate-hops", "99");
     let mut forged = signed();
     forged.body = b"[]".to_vec();

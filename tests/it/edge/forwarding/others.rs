@@ -32,8 +32,8 @@ async fn e08_a_destination_that_hangs_holds_its_own_places_and_nobody_elses() {
     gateway.shutdown().await;
 }
 
-/// A destination that sends `103` to its first caller for as long as that caller reads, from a thread of its own.
-/// Returns its address, and a channel that reports the beginning.
+/// Starts a destination on its own thread that sends endless `103 Early Hints` responses to its first client. Returns
+/// its URL and a channel that signals when the responses begin.
 fn hinting_without_end() -> (String, mpsc::Receiver<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let url = format!("http://{}/", listener.local_addr().expect("an address"));
@@ -70,7 +70,7 @@ async fn e08_destinations_that_never_come_to_the_point_cost_no_sender_its_answer
     }
     for n in 1..=10 {
         let (status, took) = send(n).await;
-        // Shopify waits for five seconds.
+        // The limit is Shopify's five-second webhook timeout.
         assert!(status == 202 && took < Duration::from_secs(5), "{status} after {took:?}");
     }
     for _ in 0..=10 {
@@ -95,7 +95,8 @@ async fn e09_what_piled_up_while_a_destination_was_away_comes_no_faster_than_it_
         destination.next().await;
     }
     eventually("all of it", 0, async || unfinished(&pool).await).await;
-    // Thirty requests at ten a second take three seconds. The first ones may have been late.
+    // Thirty requests at ten per second take three seconds. Require only two, because the first requests may have
+    // started late.
     let took = "select (extract(epoch from max(started_at) - min(started_at)) * 1000)::bigint from hookgate.attempts";
     assert!(number(&pool, took).await >= 2000, "{} ms", number(&pool, took).await);
     gateway.shutdown().await;
@@ -120,7 +121,8 @@ async fn s13_each_destination_has_lanes_of_its_own() {
     gateway.shutdown().await;
 }
 
-/// Seconds until the only job of a handler is tried again, if it waits after this many failures.
+/// Returns the seconds until the handler's only job is retried, or `None` unless the job is waiting with exactly
+/// `failures` failures.
 async fn due_in(pool: &PgPool, handler: &str, failures: i32) -> Option<f64> {
     sqlx::query_scalar(
         "select extract(epoch from j.due - clock_timestamp())::float8 from hookgate.jobs j
@@ -138,7 +140,8 @@ async fn due_in(pool: &PgPool, handler: &str, failures: i32) -> Option<f64> {
 async fn e10_a_destination_decides_when_it_is_asked_again_within_bounds_and_only_a_2xx_is_a_success() {
     let (database, pool) = database_with_effects().await;
     let date = httpdate::fmt_http_date(std::time::SystemTime::now() + Duration::from_secs(1200));
-    // A wait of ten minutes comes from the forward's own schedule.
+    // Each case has a status, a `Retry-After` value and the expected delay in seconds. A delay of 600 means that the
+    // forward's own schedule applies.
     let waits = [
         ("429", "1200", 1200.0),
         ("503", "1200", 1200.0),
@@ -170,7 +173,7 @@ async fn e10_a_destination_decides_when_it_is_asked_again_within_bounds_and_only
     {
         eventually(&handler, true, async || due_in(&pool, &handler, failures).await.is_some()).await;
         let wait = due_in(&pool, &handler, failures).await.unwrap();
-        // A wait may be up to a tenth longer, and a part of it may have passed.
+        // Allow for up to 10% of jitter, and for time that has already elapsed.
         assert!((expected - 60.0..=expected * 1.1).contains(&wait), "{handler}: {wait} s instead of {expected}");
     }
     eventually("gone for good", vec!["permanent".to_owned()], async || deaths(&pool).await).await;

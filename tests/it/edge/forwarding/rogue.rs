@@ -1,4 +1,4 @@
-//! A destination that answers with any bytes, for as long as the client reads.
+//! A mock destination that responds with arbitrary bytes, optionally without end.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -11,9 +11,10 @@ use tokio::net::{TcpListener, TcpStream};
 #[derive(Debug, Clone, Default)]
 pub(super) struct Says {
     pub(super) first: Vec<u8>,
-    /// Sent again and again, after this pause each time. If `None`, the connection is closed.
+    /// Bytes to send repeatedly after `first`, and the pause between repetitions. If `None`, the server closes the
+    /// connection instead.
     pub(super) then: Option<(Vec<u8>, Duration)>,
-    /// Answers after the request's head and never reads the body.
+    /// If true, the server responds right after the request headers and never reads the body.
     pub(super) is_hasty: bool,
 }
 
@@ -55,7 +56,7 @@ impl Rogue {
         format!("http://{}/hooks", self.addr)
     }
 
-    /// The heads of all requests so far, as they came.
+    /// Returns the raw request line and headers of each request received so far.
     pub(super) fn heads(&self) -> Vec<String> {
         self.heads.lock().expect("no panic").clone()
     }
