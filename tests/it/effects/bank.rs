@@ -1,4 +1,4 @@
-//! Another system that handlers call. It sends each call to the test, which answers it.
+//! A mock external service for handlers to call. The test receives each call and chooses the response.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use hookgate::HandlerError;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::oneshot;
 
-/// Much longer than a call needs to arrive.
+/// The timeout for a call to reach the mock bank. Calls normally arrive much sooner.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 #[derive(Debug, Clone)]
@@ -54,7 +54,7 @@ impl Charge {
     }
 
     pub(super) fn end(self, result: Result<i64, HandlerError>) {
-        // The run may have ended meanwhile.
+        // Ignore send errors, because the handler may have stopped waiting.
         let _ = self.answer.send(result);
     }
 }

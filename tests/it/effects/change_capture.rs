@@ -19,7 +19,7 @@ async fn announce(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
     if cx.attempt() == 1 { Err(HandlerError::because("after publishing")) } else { Ok(()) }
 }
 
-/// The columns that the connector's example names.
+/// Returns the outbox columns that the example Debezium configuration refers to.
 fn columns() -> Vec<String> {
     let text = std::fs::read_to_string("examples/consumers/debezium.json").expect("the example");
     let connector: Value = serde_json::from_str(&text).expect("JSON");

@@ -1,4 +1,4 @@
-//! `.compensate`: the finished steps of a job that ends badly are undone, once and in reverse order.
+//! Tests `.compensate`. If a job is dead or rejected, its completed steps are undone once each, in reverse order.
 
 use std::time::Duration;
 
@@ -59,7 +59,7 @@ async fn the_finished_steps_of_a_dead_job_are_undone_in_reverse_order_and_stay_u
     calls.next().await.end(Err("sold out".into()));
     let last = calls.next().await;
     assert_eq!(after_key(&last.key), "undoes charge 2 of order 17");
-    // The first step is not undone before the second one is, however often that is tried.
+    // Undoing the first step must wait until the second step is undone, even if that takes retries.
     let key = last.key.clone();
     last.end(Err("the bank is busy".into()));
     let_time_pass(&pool).await;
@@ -128,7 +128,7 @@ async fn two_jobs_that_rely_on_one_step_and_end_badly_undo_it_once() {
     gateway.shutdown().await;
 }
 
-/// Charges, and waits for its retry.
+/// A handler that completes the `charge` step and then fails with a retryable error.
 async fn unlucky(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
     let call = cx.step("charge", async |key| cx.state::<Bank>()?.charge(key).await).compensate("undo", "order 17");
     let _: i64 = call.await?;
@@ -152,7 +152,8 @@ async fn steps_of_a_job_that_ended_without_its_compensations_are_undone_later() 
          select delivery, event, subscription, run, retention, attempt, 'exhausted' from gone",
     )
     .await;
-    // Each process runs this check at startup and then once a minute.
+    // Start another gateway to trigger the check for missed compensations, which runs at startup and then once a
+    // minute.
     let other = start(&database, bank, handlers()).await;
     let undone = calls.next().await;
     assert_eq!(after_key(&undone.key), "undoes charge 7 of order 17");
@@ -231,13 +232,14 @@ async fn a_handler_that_may_have_to_undo_steps_is_retired_only_by_force() {
     undoing.end(Err("the bank is busy".into()));
     eventually("it waits", 1, async || count(&pool, "jobs where state = 'waiting'").await).await;
     assert_eq!(retire(true).await, 200);
-    // A cancelled compensation leaves an effect, so it is a problem.
+    // Cancelling a compensation leaves the original side effect in place, so it must raise an incident.
     let told = "incidents where kind = 'compensation.dead' and about = 'undo'";
     eventually("it is told", 1, async || count(&pool, told).await).await;
     gateway.shutdown().await;
 }
 
-/// Shares a step. The event's object says whether the job names a compensation, and how it ends.
+/// A handler whose jobs all share one `charge` step. The event's object id controls whether the job registers a
+/// compensation and whether it fails.
 async fn share(event: serde_json::Value, cx: &mut Context) -> Result<(), HandlerError> {
     let plan = event["data"]["object"]["id"].as_str().unwrap();
     let step = cx.step("charge", async |_| Ok(7)).for_key("order", "17");

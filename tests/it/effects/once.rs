@@ -11,7 +11,7 @@ use crate::support::gateway::{config, start, start_with};
 use crate::support::rows::count;
 use crate::support::work::{attempts, database_with_effects, effects, execute, number, tried, unfinished};
 
-/// Ships an order, and fails after the first attempt wrote everything.
+/// Ships an order under `cx.once`. The first attempt fails after making all its writes.
 async fn ship(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
     if !cx.once("shipment", "order 17").await? {
         return Ok(());
@@ -36,7 +36,7 @@ async fn a_business_key_counts_as_processed_only_once_its_effects_are_committed(
     gateway.shutdown().await;
 }
 
-/// A guard is kept for as long as there is a payload that could need it, however old the job is.
+/// A `cx.once` record is kept as long as any stored payload could still need it, regardless of the job's age.
 #[tokio::test]
 async fn guards_go_when_no_payload_needs_them_any_more() {
     let (database, pool) = database_with_effects().await;

@@ -1,4 +1,4 @@
-//! An operation id finds everything that followed from a webhook or a command.
+//! Tests searching by operation id, which finds all work that a webhook or command caused.
 
 use hookgate::{Context, Fail, HandlerError, Raw, compensation, on};
 use serde_json::{Value, json};
@@ -29,7 +29,8 @@ async fn undo(_: Raw, _: &mut Context) -> Result<(), HandlerError> {
 #[tokio::test]
 async fn an_operation_id_finds_its_request_message_compensation_and_log_lines() {
     let folder = fresh_folder();
-    // While only one dispatcher exists, tracing lets the threads of other tests disable a span for this one.
+    // Register a second `tracing` dispatcher. With only one, another test's thread could disable a span for this test
+    // too.
     let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
     let log = std::fs::File::create(folder.join("log")).unwrap();
     let _logging =

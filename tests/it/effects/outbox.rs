@@ -96,7 +96,7 @@ async fn a_message_goes_out_as_a_standard_webhook_and_names_the_delivery_that_it
     gateway.shutdown().await;
 }
 
-/// Three messages for each event, numbered over all events.
+/// Publishes three messages per event. Their sequence numbers continue across events for the same object.
 async fn count_up(raw: Raw, cx: &mut Context) -> Result<(), HandlerError> {
     let key = object(&raw)?;
     for _ in 0..3 {
@@ -176,7 +176,7 @@ async fn a_message_is_sealed_like_a_payload_while_it_waits() {
     let gateway = start(&database, &seal, vec![announce, taker]).await;
     deliver(&gateway, "evt_1", "in_1").await;
     eventually("it waits for its retry", 1, async || count(&pool, "jobs where state = 'waiting'").await).await;
-    // Nothing can be recorded meanwhile.
+    // Lock the registry, so that the message can't become a delivery and stays in the outbox.
     let mut held = pool.begin().await.unwrap();
     sqlx::query("select from hookgate.registry for update").execute(&mut *held).await.unwrap();
     let_time_pass(&pool).await;

@@ -1,4 +1,4 @@
-//! `examples/payments.rs`, killed at its most critical moments. Its bank is a server of this test.
+//! Kills `examples/payments.rs` at critical points and checks that it recovers. The tests provide a mock bank.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -24,7 +24,7 @@ use crate::support::process::example;
 use crate::support::rows::count;
 use crate::support::work::{execute, number};
 
-/// A charge that waits for the bank's answer: its idempotency key, and where to answer.
+/// A pending request to the mock bank: its idempotency key and a channel for the response.
 type Charge = (String, oneshot::Sender<Value>);
 
 async fn bank() -> (SocketAddr, UnboundedReceiver<Charge>) {
@@ -110,7 +110,7 @@ async fn free_port() -> u16 {
     TcpListener::bind("127.0.0.1:0").await.expect("a port").local_addr().expect("an address").port()
 }
 
-/// Sends an order as soon as the example receives.
+/// Sends an order as soon as the example program accepts requests.
 async fn place(order: &str, port: u16) {
     let body = json!({ "type": "order.placed", "data": { "order": order, "cents": 1200 } }).to_string();
     let request = Signed::standard(&format!("msg_{order}"), body).to("shop");
@@ -129,7 +129,7 @@ async fn an_external_call_ends_and_the_process_dies_before_writing_it_down() {
     let payments = Payments::start(&database, bank, port);
     place("17", port).await;
     let (key, _answer) = next(&mut charges).await;
-    // The bank has charged the card.
+    // Crash after the bank has received the charge, but before the result is stored.
     payments.kill();
     let _payments = Payments::start(&database, bank, 0);
     let (again, answer) = next(&mut charges).await;
@@ -146,7 +146,7 @@ async fn the_process_dies_right_after_the_commit_and_the_message_is_sent() {
     let payments = Payments::start(&database, bank, port);
     place("17", port).await;
     let (_, answer) = next(&mut charges).await;
-    // Nothing can be recorded as a delivery meanwhile, so the message stays where the handler's transaction put it.
+    // Lock the registry, so that the published message can't become a delivery and stays in the outbox.
     let mut held = pool.begin().await.unwrap();
     sqlx::query("select from hookgate.registry for update").execute(&mut *held).await.unwrap();
     answer.send(json!({ "id": "ch_1" })).expect("the example waits");
@@ -177,7 +177,7 @@ async fn a_compensation_runs_once_though_its_first_attempt_crashed() {
 
     let (key, _answer) = next(&mut charges).await;
     assert_ne!(key, charge, "a refund is another request than its charge");
-    // The bank has refunded it.
+    // Crash after the bank has received the refund, but before the result is stored.
     payments.kill();
     let _payments = Payments::start(&database, bank, 0);
     let (again, answer) = next(&mut charges).await;

@@ -1,4 +1,4 @@
-//! `cx.step`: a call of another system whose result is stored is not made again.
+//! Tests `cx.step`. Once the result of an external call is stored, the call is not repeated.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ fn quick(name: &str) -> Named {
     on("stripe", &["*"]).name(name).backoff(Duration::from_millis(10), 1, Duration::from_millis(10))
 }
 
-/// Writes the number of the charge where `effects` counts it.
+/// Inserts the charge number into the `effect` table, which tests use to count side effects.
 async fn book(charge: i64, object: &str, cx: &mut Context) -> Result<(), HandlerError> {
     let sql = "insert into effect (object, attempt) values ($1, $2)";
     sqlx::query(sql).bind(object).bind(charge as i32).execute(cx.tx().await?).await?;
@@ -56,7 +56,7 @@ async fn a_webhook_that_is_replayed_with_its_delivery_id_makes_no_second_call() 
     charges.next().await.succeed(7);
     eventually("it is done", 0, async || unfinished(&pool).await).await;
     replay_by_force(&gateway, &delivery).await;
-    // Both runs wrote to the database, because no guard prevents that.
+    // Both the original run and the replay insert a row, because the write is not protected by `cx.once`.
     eventually("the replay is done", 2, async || number(&pool, "select count(*) from effect where attempt = 7").await)
         .await;
     assert!(!charges.has_more());
@@ -89,7 +89,8 @@ async fn an_unfinished_step_runs_again_with_the_same_key_while_the_other_side_re
     gateway.shutdown().await;
 }
 
-/// The process can't store the result, because its connection ends while it tries.
+/// The database connection is lost while a step's result is being stored. The call must be repeated with the same
+/// idempotency key.
 #[tokio::test]
 async fn a_call_whose_result_could_not_be_stored_is_made_again_with_the_same_key() {
     let (database, pool) = database_with_effects().await;
@@ -208,7 +209,7 @@ async fn two_deliveries_with_one_business_meaning_make_one_call() {
     gateway.shutdown().await;
 }
 
-/// The first job gives up, so the second one makes the call. Both use the same key.
+/// Two jobs share a step. When the first job's call fails, the second job makes the call with the same idempotency key.
 #[tokio::test]
 async fn a_failed_call_is_free_for_the_other_delivery_of_its_meaning() {
     let (database, pool) = database_with_effects().await;
@@ -243,7 +244,7 @@ async fn a_result_is_sealed_like_a_payload() {
     let gateway = start(&database, &seal, vec![quick("ask").run(quotes)]).await;
     deliver(&gateway, "evt_1", "in_1").await;
     eventually("it is read back", 1, async || effects(&pool, "a very private answer").await).await;
-    // The handler's own table is in the same schema.
+    // The only match is `effect`, which is the test handler's own table even though it is in hookgate's schema.
     assert_eq!(tables_with(&pool, "a very private answer").await, ["effect"]);
     gateway.shutdown().await;
 }
@@ -254,7 +255,7 @@ async fn report(handler: hookgate::Handler, pool: &PgPool) -> (Outcome, String) 
     (report.outcome, report.error.unwrap_or_default())
 }
 
-/// `testing` runs steps too, without hookgate's tables.
+/// This test uses the `testing` module, which can run steps without hookgate's tables.
 #[tokio::test]
 async fn a_step_is_refused_after_the_transaction_and_under_a_name_that_is_taken() {
     async fn works(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {

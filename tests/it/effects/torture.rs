@@ -1,4 +1,4 @@
-//! `testing::torture`: a handler whose effects happen once passes, and each mistake is named.
+//! Tests that `testing::torture` passes an idempotent handler and reports the specific mistake in each faulty handler.
 
 use hookgate::testing::{self, Torn, torture};
 use hookgate::{Context, Handler, HandlerError, Named, Raw, on};
@@ -9,8 +9,8 @@ use tokio::sync::Mutex;
 use crate::support::postgres::database;
 use crate::support::work::{execute, number};
 
-/// A table with columns that differ in every run. It is in hookgate's schema, because a database user of that name
-/// makes its tables there.
+/// Creates a database with a `payment` table, whose `id` and `at` differ in every run. The table lands in the
+/// `hookgate` schema, which is the default for a user of that name.
 async fn pool() -> PgPool {
     let pool = database().await.pool().await;
     execute(&pool, "create table payment (id serial, at timestamptz default clock_timestamp(), charge text)").await;
@@ -42,8 +42,8 @@ async fn pay(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
 #[tokio::test]
 async fn a_handler_with_a_step_a_guard_and_a_message_passes() {
     let pool = pool().await;
-    // The handler crashes at seven places: before and after the call, at the step's end, at the transaction's begin and
-    // end, at the guard, and at the message.
+    // There are seven crash points: before and after the external call, after the step, at the start and end of the
+    // transaction, at `cx.once`, and at `cx.publish`.
     assert_eq!(tortured(named().run(pay), &pool).await.unwrap(), 7);
     assert_eq!(number(&pool, "select count(*) from payment").await, 0, "rolled back");
 }
@@ -88,7 +88,7 @@ async fn a_broken_handler_is_caught_and_told_why() {
 
 #[tokio::test]
 async fn verify_must_find_a_call_whose_key_is_forgotten() {
-    /// Uses the event's payload as the result of `verify`.
+    /// Runs a `charge` step whose `verify` callback always returns `found`.
     async fn verifies(found: Option<String>, cx: &mut Context) -> Result<(), HandlerError> {
         let charge = cx.step("charge", async |_| Ok("ch_1".to_owned())).verify(async move |_| Ok(found)).await?;
         if cx.once("payment", "order 17").await? { book(&charge, cx).await } else { Ok(()) }
