@@ -1,4 +1,4 @@
-//! `kill -9` of the gateway and of Postgres.
+//! Tests recovery after the gateway or its embedded Postgres is killed with SIGKILL.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read};
@@ -101,7 +101,7 @@ async fn a_running_gateway_starts_its_killed_server_again_and_goes_on() {
     assert!(signal("-KILL", postmaster_pid(&server)));
     drop(server);
     eventually("it is taken", 202, async || send("evt_2").await.status).await;
-    // A server that has just recovered may be too slow for a single request.
+    // Retry the request, because Postgres may be too slow right after crash recovery.
     let again = async || send("evt_1").await.outcome().to_owned();
     eventually("what was acknowledged is still there", "duplicate".to_owned(), again).await;
     gateway.shutdown().await;
@@ -116,8 +116,8 @@ async fn a_pid_file_that_names_a_stranger_does_not_keep_the_server_from_starting
     let pid_file = fs::read_to_string(cluster.join("postmaster.pid")).expect("a pid file");
     server.stop().await.expect("stop");
 
-    // Process ids start again in a new container. Then the file's id may belong to any process of the same user, and
-    // Postgres does not detect this case by itself.
+    // PIDs are reused in a new container, so a stale `postmaster.pid` may name an unrelated process of the same user.
+    // Postgres does not detect this by itself.
     let mut stranger = Command::new("cat");
     stranger.stdin(Stdio::piped());
     if is_root() {
