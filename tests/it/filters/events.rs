@@ -63,7 +63,7 @@ async fn a_forward_gets_what_its_conditions_say_and_nothing_else() {
     gateway.shutdown().await;
 }
 
-/// A gateway without handlers reads their conditions from the database.
+/// An ingest-only gateway also filters events. It reads the handlers' conditions from the database.
 #[tokio::test]
 async fn a_gateway_that_only_receives_filters_too() {
     let database = database().await;
@@ -144,7 +144,7 @@ fn payment(n: u32, currency: &str) -> String {
     )
 }
 
-/// Pointers start at the element, and each element is filtered by itself.
+/// Each event in a batch is filtered separately, and JSON pointers are relative to that event.
 #[tokio::test]
 async fn of_a_batch_a_handler_gets_the_events_that_fulfil_its_conditions() {
     let database = database().await;
@@ -168,7 +168,7 @@ async fn of_a_batch_a_handler_gets_the_events_that_fulfil_its_conditions() {
     gateway.shutdown().await;
 }
 
-/// Conditions decide which handlers run, not which events are copies.
+/// Filter conditions decide which handlers run, but have no effect on deduplication.
 #[tokio::test]
 async fn filters_never_decide_what_is_a_duplicate() {
     let database = database().await;
@@ -180,7 +180,7 @@ async fn filters_never_decide_what_is_a_duplicate() {
     let first = paid().send(to).await;
     assert_eq!((first.status, first.outcome()), (202, "filtered"));
     for _ in 0..2 {
-        // With this header, the condition would be true. The event is a copy all the same, and adds no job.
+        // This header would satisfy the condition, but the event is still a duplicate and creates no job.
         let again = paid().with("x-never", "1").send(to).await;
         assert_eq!((again.outcome(), again.id()), ("duplicate", first.id()));
     }

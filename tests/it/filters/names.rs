@@ -1,4 +1,4 @@
-//! Patterns for the names that a provider itself gives its events.
+//! Tests event patterns that use the provider's own event names.
 
 use hookgate::{Condition, on};
 
@@ -8,7 +8,8 @@ use crate::support::postgres::database;
 use crate::support::witness::witness;
 use crate::support::work::unfinished;
 
-/// GitHub's `X-GitHub-Event` is `pull_request`. hookgate's type also has the action from the body.
+/// The pattern `pull_request`, GitHub's name in `X-GitHub-Event`, must match even though hookgate appends the body's
+/// action to the event type.
 #[tokio::test]
 async fn the_name_in_the_providers_own_header_takes_all_actions_of_the_event() {
     let database = database().await;

@@ -108,7 +108,7 @@ async fn of_a_batch_each_event_that_was_kept_back_is_shown_and_replayed_by_itsel
     let expected = [row("euros", 0, "filtered"), row("euros", 1, "done"), row("euros", 2, "filtered")];
     assert_eq!(jobs(&ask(&gateway, &path).await), expected);
 
-    // An event that came before is shown with its own delivery, filtered or not.
+    // A duplicate event in a batch is listed only under its original delivery, whether or not it was filtered.
     let overlapping = GOCARDLESS.send(&gateway, &[payment(2, "usd"), payment(3, "usd")]).await;
     let shown = ask(&gateway, &format!("deliveries/{}", overlapping.id())).await;
     assert_eq!(jobs(&shown), [row("euros", 1, "filtered")]);
