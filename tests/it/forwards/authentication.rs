@@ -8,7 +8,7 @@ use crate::support::destination::Destination;
 use crate::support::gateway::{Signed, start};
 use crate::support::work::database_with_effects;
 
-/// The header `authorization` that arrives.
+/// Forwards an event with the settings in `auth`, and returns the `Authorization` header that the destination receives.
 async fn authorization(auth: &str) -> Option<String> {
     let (database, _pool) = database_with_effects().await;
     let mut destination = Destination::answering(&[]).await;

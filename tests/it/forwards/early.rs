@@ -1,5 +1,5 @@
-//! A destination answers before it has read the request, or with something that is not HTTP. The attempt records what
-//! it sent.
+//! Tests destinations that respond before reading the whole request, or with invalid HTTP. The attempt must record the
+//! destination's response.
 
 use sqlx::PgPool;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -27,7 +27,8 @@ async fn early_reply_server(answer: Vec<u8>) -> String {
     format!("http://{addr}/hooks?token=s3cret")
 }
 
-/// Sends this many events of this size, without retries. Returns the database with their attempts.
+/// Forwards `events` events of `size` bytes, without retries, to a server that responds early with `answer`. Returns a
+/// pool for querying the attempts.
 async fn attempts(answer: Vec<u8>, events: usize, size: usize) -> PgPool {
     let (database, pool) = database_with_effects().await;
     let gateway =

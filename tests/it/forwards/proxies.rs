@@ -1,4 +1,4 @@
-//! A proxy is used where it is configured.
+//! Tests forwarding through a configured HTTP proxy.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;

@@ -1,5 +1,5 @@
-//! Within one attempt, hookgate never repeats a request that the destination may have seen. So requests that arrive
-//! twice have two attempt numbers.
+//! Tests that hookgate never resends a request within one attempt if the destination may have seen it. A resent request
+//! must have a new attempt number.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -42,14 +42,15 @@ async fn events(script: &'static [Does], count: usize, padding: usize) -> (PgPoo
 #[tokio::test]
 async fn a_connection_that_was_closed_after_an_answer_costs_nobody_a_doubled_request() {
     let (pool, seen) = events(&[Does::AnswerAndClose("HTTP/1.1 204 No Content\r\n\r\n")], 3, 0).await;
-    // A request may use another connection only if no part of it was sent on the closed one.
+    // An attempt may switch to a new connection only if it sent nothing on the connection that was closed.
     assert_eq!(
         seen.len() as i64,
         number(&pool, "select count(*) from hookgate.attempts where status is not null").await
     );
 }
 
-/// S05.
+/// If a reused connection closes after the request headers were sent, the retry must be recorded as a new attempt
+/// (CASES S05).
 #[tokio::test]
 async fn a_kept_connection_that_is_closed_on_a_requests_head_makes_a_second_attempt_and_no_hidden_one() {
     let (pool, seen) = events(&[NO_CONTENT, Does::Vanish], 2, 0).await;
@@ -81,12 +82,12 @@ async fn an_answer_that_is_cut_off_is_what_its_status_says_and_is_not_asked_for_
 enum Refusal {
     /// GOAWAY, which says that no stream was processed.
     GoAway,
-    /// RST_STREAM, REFUSED_STREAM.
+    /// Resets the stream with the error code `REFUSED_STREAM`.
     Stream,
 }
 
-/// An HTTP/2 server, written by hand from RFC 9113. It refuses the first request, answers 204 to the others, and counts
-/// them when their heads arrive.
+/// Starts a minimal HTTP/2 server (RFC 9113) that refuses the first request and responds to the rest with 204. Returns
+/// its address and a count of the requests whose headers arrived.
 async fn http2(refusal: Refusal) -> (std::net::SocketAddr, Arc<AtomicUsize>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let addr = listener.local_addr().expect("an address");

@@ -84,7 +84,8 @@ async fn destination(authority: &Authority) -> (String, Arc<Mutex<Vec<Version>>>
     (format!("https://{addr}/hooks?token=s3cret"), spoken)
 }
 
-/// The files that a forward's `tls` names.
+/// Writes a CA certificate, a client certificate and its key to `folder`. Returns the forward's `tls` settings for
+/// these files.
 fn write(folder: &Path, authority: &Authority, trusted: &Authority) -> (String, String) {
     let (certificate, key) = authority.issue(ExtendedKeyUsagePurpose::ClientAuth);
     let file = |name: &str, pem: String| {
@@ -115,7 +116,7 @@ async fn a_certificate_of_its_own_opens_a_destination_and_http2_is_spoken_where_
     }
 }
 
-/// The error of an attempt with these certificates, which is tried again.
+/// Forwards an event with these `tls` settings, expects a retryable failure, and returns the error.
 async fn error_with(to: &str, tls: &str) -> String {
     let (database, pool) = database_with_effects().await;
     let gateway = start(&database, &forward(to, &format!("tls = {{ {tls} }}")), vec![]).await;
@@ -136,13 +137,14 @@ async fn a_missing_or_unknown_certificate_is_told_by_the_option_that_is_missing(
     let (ca, _) = write(folder.path(), &authority, &authority);
     let error = error_with(&to, &ca).await;
     assert!(error.contains("requires a client certificate") && error.contains("`tls.client_cert`"), "{error}");
-    // If `tls.ca` names an authority, those of the system do not count.
+    // If `tls.ca` is set, the system's root certificates are not trusted.
     let (wrong, caller) = write(folder.path(), &authority, &other);
     let error = error_with(&to, &format!("{wrong}, {caller}")).await;
     assert!(error.contains("signed by an unknown authority") && error.contains("`tls.ca`"), "{error}");
 }
 
-/// Certificates made by `openssl req -x509` are marked as authorities.
+/// A self-signed server certificate is accepted if `tls.ca` names it. This must work even if it is marked as a CA, as
+/// `openssl req -x509` does.
 #[tokio::test]
 async fn a_self_signed_certificate_is_accepted_where_it_is_named_and_nowhere_else() {
     let certificate = |name: &str| {

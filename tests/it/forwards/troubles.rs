@@ -1,11 +1,11 @@
-//! A destination that can't be reached is tried again, and the attempt says what to check.
+//! Tests that forwards to an unreachable destination are retried, and that the error tells the operator what to check.
 
 use super::{first_error, forward};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
 use crate::support::work::{database_with_effects, number};
 
-/// The error of an attempt at this address, which is tried again.
+/// Forwards an event to `to`, expects a retryable failure, and returns the error.
 async fn error_of(to: &str) -> String {
     let (database, pool) = database_with_effects().await;
     let gateway = start(&database, &forward(to, ""), vec![]).await;

@@ -1,4 +1,4 @@
-//! An HTTP/1.1 server written by hand, so that a test decides when a connection ends and sees every request begin.
+//! A minimal HTTP/1.1 server that lets tests choose when to close a connection and see even incomplete requests.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,7 +12,7 @@ use tokio::net::{TcpListener, TcpStream};
 pub(super) enum Does {
     /// Reads the whole request and sends this answer.
     Answer(&'static str),
-    /// The same, and closes the connection.
+    /// Reads the whole request, sends this response, and closes the connection.
     AnswerAndClose(&'static str),
     /// Reads the head and closes the connection. Because the rest is unread, the connection is reset.
     Vanish,
@@ -20,7 +20,7 @@ pub(super) enum Does {
 
 pub(super) const NO_CONTENT: Does = Does::Answer("HTTP/1.1 204 No Content\r\n\r\n");
 
-/// A request whose head arrived.
+/// A request whose headers reached the server. Its body may not have been read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Seen {
     /// The zero-based index of the request's connection.
@@ -33,7 +33,7 @@ impl Seen {
         self.head.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
     }
 
-    /// The delivery and the attempt. No two requests may have the same.
+    /// Returns the request's delivery id and attempt number. This pair must be unique across requests.
     pub(super) fn label(&self) -> (String, String) {
         let header = |name| self.header(name).unwrap_or_else(|| panic!("no {name} in {}", self.head)).to_owned();
         (header("hookgate-delivery-id"), header("hookgate-attempt"))
