@@ -4,7 +4,8 @@ use sqlx::PgPool;
 
 use crate::support::work::{execute, number};
 
-/// Copies the one delivery of a source `n` times, with a job of class `class` each for every subscription of that source.
+/// Makes `n` copies of the source's only delivery. Each copy gets one job of the given `class` for every subscription
+/// of the source.
 pub(crate) async fn backlog(pool: &PgPool, source: &str, class: i16, n: usize) {
     execute(
         pool,

@@ -1,4 +1,5 @@
-//! If a forward's destination fails, all gateways stop calling it, and one job at a time tries it again.
+//! Tests circuit breakers. If a forward's destination keeps failing, all gateways stop calling it, except for one probe
+//! job at a time.
 
 use hookgate::Running;
 use sqlx::PgPool;
@@ -21,7 +22,7 @@ pub(super) async fn state(pool: &PgPool) -> String {
         .expect("read")
 }
 
-/// Ends the time for which the breaker is open.
+/// Expires the cooldown of every open circuit breaker, so that a probe may run.
 pub(super) async fn let_it_be_tried(pool: &PgPool) {
     execute(pool, "update hookgate.breakers set open_until = now() where state <> 'closed'").await;
 }
@@ -43,12 +44,13 @@ async fn ended(pool: &PgPool, handler: &str, outcome: &str) -> i64 {
     number(pool, &sql).await
 }
 
-/// A forward to a healthy destination. When an event arrives there, the worker has looked at the jobs of both forwards.
+/// Returns TOML for a second forward, whose destination is healthy. An event arriving there proves that the worker has
+/// polled for both forwards' jobs.
 fn healthy(other: &Destination) -> String {
     format!("[[forward]]\nname = 'healthy'\nfrom = 'stripe'\nto = '{}'\nsign = 'none'\n", other.url())
 }
 
-/// E09.
+/// Jobs use no retry attempts while the circuit breaker is open, and one successful probe closes it (CASES E09).
 #[tokio::test]
 async fn while_it_is_open_no_attempt_is_burned_and_one_success_closes_it() {
     let (database, pool) = database_with_effects().await;
@@ -91,7 +93,7 @@ async fn a_forward_goes_on_while_another_one_to_the_same_host_is_left_alone() {
     let names: Vec<String> =
         sqlx::query_scalar("select name from hookgate.breakers").fetch_all(&pool).await.expect("read");
     assert_eq!((moody.arrived(), names), (3, vec![moody.breaker("app")]));
-    // The probe is one of the forward's own jobs.
+    // Let the destination recover. The breaker uses one of the forward's queued jobs as its probe.
     moody.answer(204);
     let_time_pass(&pool).await;
     let_it_be_tried(&pool).await;
@@ -115,7 +117,8 @@ async fn a_try_that_fails_opens_it_again_for_longer() {
     gateway.shutdown().await;
 }
 
-/// The job would wait for an hour, but its destination recovers in a moment.
+/// The breaker's probe must run even if the only job's retry is an hour away, because the destination may recover much
+/// sooner.
 #[tokio::test]
 async fn a_try_does_not_wait_for_the_retry_of_the_only_job() {
     for order in ["none", "lane"] {
@@ -278,7 +281,7 @@ async fn a_try_that_could_not_start_is_made_again_at_once() {
     wait_for_no_lock(&database, &pool).await;
     let gateway = start(&database, &format!("{BREAKER}{}", moody.forward("app", "timeout = '1h'")), vec![]).await;
     send(&gateway, 0..1, "in_1").await;
-    // While payloads can't be read, no job starts.
+    // Make payloads unreadable, so that the probe job is claimed but can't start.
     let withheld = withhold_payloads(&pool).await;
     let_it_be_tried(&pool).await;
     eventually("it is given back", "half_open".to_owned(), async || state(&pool).await).await;
@@ -368,7 +371,7 @@ async fn while_it_is_open_its_jobs_are_not_even_claimed() {
     for _ in 0..5 {
         other.next().await;
     }
-    // Each of these events makes the worker look.
+    // Each new event wakes the worker and makes it poll for jobs.
     for n in 5..15 {
         send(&gateway, n..n + 1, "in_1").await;
         other.next().await;

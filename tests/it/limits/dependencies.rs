@@ -1,5 +1,5 @@
-//! A dependency that a Rust handler names. Refused calls use up no attempt, and a single call tries the dependency
-//! again.
+//! Tests the circuit breaker of `cx.dependency`. While it is open, calls are refused and use no retry attempts. A
+//! single call then probes whether the dependency has recovered.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -14,7 +14,7 @@ use crate::support::work::{database_with_effects, execute, jobs, last_error, num
 
 const BREAKER: &str = "breaker = { failures = 2, within = '1h', open_for = '1h', longest = '10h' }\n";
 
-/// Simulates another system.
+/// A mock external service, with a flag for whether it is up and a call counter.
 #[derive(Debug, Clone, Default)]
 struct Ledger(Arc<(AtomicBool, AtomicUsize)>);
 
@@ -76,8 +76,8 @@ async fn a_call_that_is_refused_costs_no_attempt_and_keeps_its_place() {
 
         ledger.is_up(true);
         let_it_be_tried(&pool).await;
-        // The worker learns within a second that the breaker may be tried. Jobs that run before that are refused once
-        // more.
+        // The worker may take a second to notice that the breaker allows a probe. Jobs that run earlier are postponed
+        // again, so keep making them due.
         eventually("all are done", 0, async || {
             execute(&pool, "update hookgate.lanes set due = now() where state = 'ready'").await;
             execute(&pool, "update hookgate.jobs set due = now() where state = 'waiting'").await;

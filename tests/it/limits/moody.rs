@@ -19,7 +19,7 @@ pub(crate) struct Moody {
 }
 
 struct Mood {
-    /// The status of the answers. While it is 0, requests wait.
+    /// The HTTP status to respond with. While it is 0, the server holds requests without responding.
     status: AtomicU16,
     retry_after: AtomicU16,
     arrived: AtomicUsize,
@@ -28,7 +28,8 @@ struct Mood {
 }
 
 impl Moody {
-    /// Answers with this status until the test sets another one. With 0, requests wait for that.
+    /// Starts a server that responds with `status` until the test changes it. A status of 0 makes requests wait for
+    /// that change.
     pub(crate) async fn answering(status: u16) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let addr = listener.local_addr().expect("an address");

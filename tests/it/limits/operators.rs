@@ -1,4 +1,4 @@
-//! Operators' commands for breakers, and settings that are refused.
+//! Tests operator commands for circuit breakers, and the rejection of invalid settings.
 
 use std::collections::BTreeMap;
 
@@ -69,7 +69,7 @@ async fn an_order_about_a_host_is_for_all_forwards_there_and_for_a_dependency_of
     let moody = Moody::answering(204).await;
     let gateway = start(&database, &(moody.forward("app", "") + &moody.forward("bpp", "")), vec![]).await;
     let all = json!([moody.origin(), moody.breaker("app"), moody.breaker("bpp")]);
-    // An origin, with or without a path, stands for the breakers of all forwards to it.
+    // Naming an origin selects the breakers of all forwards to that origin. Any path in the URL is ignored.
     for host in [moody.origin(), format!("{}/app?key=k", moody.origin())] {
         let (status, opened) = ask(&gateway, "/open", Some(json!({ "name": host, "for": "1h" }))).await;
         assert_eq!((status, &opened["name"], &opened["breakers"]), (200, &json!(moody.origin()), &all), "{opened}");

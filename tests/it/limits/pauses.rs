@@ -20,7 +20,7 @@ use crate::support::work::{
 /// How many requests the destination accepts before it answers 429.
 const AT_ONCE: usize = 20;
 
-/// The requests that a destination with a limit has accepted.
+/// Counters for the requests that the rate-limited mock destination has accepted.
 #[derive(Debug, Default)]
 struct Taken {
     since_its_pause: usize,

@@ -1,4 +1,4 @@
-//! A rate limits how many jobs start, over all gateways, by the database's clock.
+//! Tests rate limits on job starts. A limit is shared by all gateways and uses the database's clock.
 
 use std::time::Duration;
 
@@ -22,15 +22,15 @@ async fn second_time_lucky(_: Raw, cx: &mut Context) -> Result<(), HandlerError>
     }
 }
 
-/// Milliseconds since the bucket was emptied, and the number of runs that have started since. The runs are counted
-/// first, so they are never too many for the time.
+/// Returns the milliseconds since the token bucket was emptied, and the number of attempts started since then. The
+/// count is read first, so the measured rate is never too high.
 async fn since_empty(pool: &PgPool) -> (i64, i64) {
     let begun = begun(pool, "stripe").await;
     let passed = "select (extract(epoch from clock_timestamp() - at) * 1000)::bigint from emptied";
     (number(pool, passed).await, begun)
 }
 
-/// E09: the rate also holds for jobs that piled up while a destination was away.
+/// The rate limit also applies to a backlog that built up while the destination was down (CASES E09).
 #[tokio::test]
 async fn a_rate_holds_over_two_gateways_in_lanes_and_outside_for_first_runs_and_retries() {
     for order in [Order::None, Order::Lane] {
@@ -106,7 +106,7 @@ async fn what_waits_for_a_token_starts_when_there_is_one_and_not_at_the_next_pol
     }
     let mut held = Vec::new();
     for _ in 0..4 {
-        // No run ends, so nothing else wakes the worker.
+        // Keep each job running, so that the worker has to wake on its own timer instead of on a job's completion.
         held.push(calls.next().await);
     }
     held.into_iter().for_each(|call| call.succeed());

@@ -1,4 +1,4 @@
-//! How a handler's places are divided while there is more work than places.
+//! Tests how a handler's concurrency slots are shared when there are more jobs than slots.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use crate::support::gateway::{Signed, config, start_with};
 use crate::support::puppet::{Calls, puppet};
 use crate::support::work::{database_with_effects, execute, number, unfinished};
 
-/// A gateway that has already handled one delivery of each of these sources.
+/// Starts a gateway, handles one Stripe event and one GitHub event, and then pauses all subscriptions.
 async fn settled(pool: &PgPool, config: Config, handler: Handler, calls: &mut Calls) -> Running {
     let gateway = start_with(config, vec![handler]).await;
     Signed::stripe_event("evt_0", "a.b", "in_0").send(gateway.ingest_addr().unwrap()).await;
@@ -78,7 +78,7 @@ async fn nothing(_: Raw, _: &mut Context) -> Result<(), HandlerError> {
     Ok(())
 }
 
-/// Ten jobs of one source beside `crowd` jobs of another.
+/// Checks that ten jobs of one source don't have to wait for a backlog of `crowd` jobs from another source.
 async fn ten_beside(crowd: usize) {
     let (database, pool) = database_with_effects().await;
     let handler = on("*", &["*"]).name("shared").concurrency(4).order(Order::None).run(nothing);
@@ -113,7 +113,7 @@ async fn a_few_jobs_of_one_source_do_not_wait_for_the_backlog_of_another() {
     ten_beside(3_000).await;
 }
 
-/// The same with a very large backlog. Run it with `cargo test … -- --ignored`.
+/// Tests fairness between sources with a very large backlog. Run it with `cargo test … -- --ignored`.
 #[tokio::test]
 #[ignore = "makes 200,000 rows"]
 async fn a_few_jobs_of_one_source_do_not_wait_for_200_000_of_another() {
