@@ -1,4 +1,4 @@
-//! A lane's behaviour while its head fails, by policy, until the head is dead. CASES E02.
+//! Tests each `on_failure` policy when the first job in a lane keeps failing until it is dead (CASES E02).
 
 use std::time::Duration;
 
@@ -129,7 +129,7 @@ async fn a_lane_that_halts_does_so_too_for_a_head_that_takes_its_workers_down() 
     scene.send("evt_1", "hot", 1).await;
     let _held = scene.calls.next().await;
     scene.send("evt_2", "hot", 2).await;
-    // Simulates a job on which two workers crashed before, and a third one just now.
+    // Simulate the third worker crash during this job.
     execute(&scene.pool, "update hookgate.jobs set rescues = 2 where state = 'running'").await;
     execute(&scene.pool, "update hookgate.lanes set worker = '00000000-0000-4000-8000-000000000001'").await;
     scene.lane_is("halted", 1).await;

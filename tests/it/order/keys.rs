@@ -69,7 +69,7 @@ async fn a_gateway_that_only_receives_orders_by_the_key_of_a_handler_it_does_not
     let gateway = start(&database, "", vec![handler]).await;
     assert_eq!(seen.next(1).await[0].key.as_deref(), Some("cus_9"));
     eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
-    // A replay has only the stored request, and finds the same lane.
+    // A replay recomputes the ordering key from the stored request, and must get the same key.
     let url = format!("http://{}/api/v1/deliveries/{}/replay", gateway.operator_addr().unwrap(), answer.id());
     let asked = crate::support::gateway::client().post(url).json(&json!({"force": true})).send().await.unwrap();
     assert_eq!(asked.status().as_u16(), 202);
@@ -91,7 +91,7 @@ async fn in_a_batch_each_element_has_its_own_place_by_the_handlers_key() {
             r#"{{"subscriptionId":7,"eventId":{n},"objectId":{n},"portalId":{portal},"rev":{rev},"occurredAt":1764500000123,"subscriptionType":"contact.creation","attemptNumber":0}}"#
         )
     };
-    // Each portal has its own newest event, whatever the order in the array.
+    // The newest event is chosen separately for each HubSpot portal, regardless of its position in the batch.
     let elements = [element(1, 4, 20), element(2, 5, 1), element(3, 4, 10)];
     let answer = hubspot.send(&gateway, &elements).await;
     assert!((200..300).contains(&answer.status), "{}", answer.text);

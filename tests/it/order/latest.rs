@@ -16,7 +16,7 @@ use crate::support::work::{database_with_effects, deaths, execute, jobs, let_tim
 const FIVE_MINUTES: Duration = Duration::from_secs(300);
 
 async fn latest() -> Scene {
-    // Longer than a busy machine needs to send a thousand events.
+    // The handler's timeout must outlast sending 1,000 events on a busy machine.
     Scene::new(|handler| handler.order(Order::Latest).timeout(2 * FIVE_MINUTES)).await
 }
 
@@ -70,7 +70,7 @@ async fn an_older_version_that_comes_later_is_stale_and_never_applied() {
     let next = scene.calls.next().await;
     assert_eq!(next.delivery, newer);
     next.succeed();
-    // Another key has its own newest.
+    // Versions are tracked per ordering key, so a low version still runs for a different key.
     scene.send("evt_other", "other", 1).await;
     scene.calls.next().await.succeed();
     assert!(!scene.calls.has_more());
@@ -257,7 +257,8 @@ async fn a_settle_that_would_put_something_older_over_something_newer_is_fenced(
     scene.send("evt_5", "hot", 5).await;
     let running = scene.calls.next().await;
     running.book().await;
-    // The version mark rises while the handler runs, which no claim can cause.
+    // Raise the lane's last-handled version while the handler runs. This needs direct SQL, because no worker could
+    // cause it.
     let mark = "update hookgate.lanes set version = 9223372036854775807, mark_seq = 1 where state = 'claimed'";
     execute(&scene.pool, mark).await;
     running.succeed();
@@ -307,7 +308,7 @@ async fn a_mark_outlives_an_idle_lane_by_as_long_as_receipts_are_kept() {
             crate::support::puppet::puppet(hookgate::on("stripe", &["*"]).name("ordered").order(Order::Latest));
         crate::support::gateway::start(database, "", vec![handler]).await
     };
-    // This lane is old enough to be purged. When it is gone, the purge has run.
+    // Insert an idle lane that is old enough to be purged. Its deletion tells the test that the purge has run.
     let other =
         "insert into hookgate.lanes (lane, subscription, label, state, class, pending, next_seq, due, touched_at)
                  select decode(md5('other'), 'hex'), id, 'other', 'idle', 0, 0, 1, now(), now() - interval '2 hours'

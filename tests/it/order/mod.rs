@@ -56,7 +56,7 @@ impl Scene {
         serde_json::from_str(&text).expect("JSON")
     }
 
-    /// Status and JSON of a POST.
+    /// Sends a POST to the operator API and returns the response's status and JSON body.
     pub(super) async fn post(&self, path: &str, body: Value) -> (u16, Value) {
         let url = format!("http://{}/api/v1/{path}", self.gateway.operator_addr().unwrap());
         let response = client().post(url).json(&body).send().await.expect("an answer");
@@ -64,7 +64,7 @@ impl Scene {
         (status, serde_json::from_str(&text).expect("JSON"))
     }
 
-    /// The only lane.
+    /// Returns the hex id of the only lane in the database.
     pub(super) async fn lane(&self) -> String {
         sqlx::query_scalar("select encode(lane, 'hex') from hookgate.lanes")
             .fetch_one(&self.pool)

@@ -41,7 +41,7 @@ async fn a_paused_lane_finishes_what_runs_takes_what_comes_and_starts_nothing_un
     assert!(!scene.calls.has_more());
     assert_eq!(scene.read("lanes?state=paused").await["items"][0]["pending"], 2);
 
-    // Both jobs get into one claim. After another pause, the second one does not start.
+    // On resume, the worker claims both jobs together. Pausing again must still keep the later job from starting.
     scene.act("resume").await;
     let call = scene.calls.next().await;
     assert_eq!(call.delivery, second);
@@ -65,7 +65,7 @@ async fn a_pause_outlives_a_rescue_a_redelivery_and_a_recount() {
     scene.send("evt_2", "hot", 2).await;
     let _lost = scene.calls.next().await;
     scene.act("pause").await;
-    // Assigns the lane to a worker that does not exist, so that it counts as lost.
+    // Simulate a worker crash by assigning the lane to a worker that does not exist.
     execute(&scene.pool, "update hookgate.lanes set worker = '00000000-0000-4000-8000-000000000001'").await;
     scene.lane_is("paused", 1).await;
     scene.send("evt_1", "hot", 1).await;
@@ -156,7 +156,7 @@ async fn a_skipped_head_is_among_the_dead_and_its_lane_goes_on_without_it() {
         scene.lane_is("idle", 0).await;
         assert_eq!(deaths(&scene.pool).await, ["cancelled"]);
         assert_eq!(scene.read("lanes").await["items"][0]["gaps"], 1, "the gap is in sight though the lane is idle");
-        // After a redrive, the job runs next. Its attempt is marked, because later jobs are done.
+        // Requeue the dead job. Its attempt is marked as out of order, because later jobs have already finished.
         scene.post(&format!("deliveries/{first}/replay"), json!({})).await;
         scene.calls.next().await.succeed();
         eventually("it is told", vec!["failed".to_owned(), "ok!".to_owned()], async || {
