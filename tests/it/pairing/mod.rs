@@ -1,5 +1,5 @@
-//! Secrets that a provider sends in a handshake. They are accepted while an operator waits for one, stored sealed, and
-//! used by all gateways.
+//! Tests pairing, in which a provider sends its signing secret in a handshake. The secret is accepted only while an
+//! operator has a pairing window open. It is stored encrypted and shared by all gateways.
 
 mod capture;
 mod sealed;
@@ -21,7 +21,7 @@ const OTHER_KEY: &str = "ZmVkY2JhOTg3NjU0MzIxMGZlZGNiYTk4NzY1NDMyMTA=";
 /// The secret that the provider chooses.
 const OFFERED: &str = "b537207f20cbfa02357cf448134da559e8bd39d61597dcd5631b8012eae53e81";
 
-/// A provider that sends its secret, and where it does so.
+/// A provider that sends its signing secret in a handshake request.
 #[derive(Debug, Clone, Copy)]
 struct Pairable {
     provider: &'static str,
@@ -31,7 +31,7 @@ struct Pairable {
     event: &'static str,
 }
 
-/// All such providers of this release.
+/// Returns all built-in providers that send their secret in a handshake.
 fn pairable() -> Vec<Pairable> {
     let all = [
         Pairable {

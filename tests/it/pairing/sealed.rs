@@ -23,7 +23,7 @@ async fn its_bytes_are_nowhere_in_the_database_and_in_no_answer() {
         for path in ["sources", "sources/paired", "refusals", "deliveries"] {
             assert!(!see(&gateway, path).await.to_string().contains(OFFERED), "{path}");
         }
-        // Checks that the search works.
+        // Insert the secret in plaintext, to prove that `tables_with` would detect a leak.
         execute(&pool, &format!("insert into hookgate.audit (actor, action, object) values ('', '', '{OFFERED}')"))
             .await;
         assert_eq!(tables_with(&pool, OFFERED).await, ["audit"]);
@@ -85,7 +85,8 @@ async fn without_a_key_nothing_is_paired_and_the_operator_is_told_how_to_make_on
     assert_eq!(status, 400);
     assert!(problem["detail"].as_str().unwrap().contains("openssl rand -base64 32"), "{problem}");
 
-    // A process with a key opens the window. A process without one refuses the secret, because it could not store it.
+    // A gateway with a sealing key opens the pairing window. The gateway without a key must refuse the handshake,
+    // because it can't encrypt the secret.
     let keyed = gateway(&database, case).await;
     open(&keyed).await;
     assert_eq!(case.offer(ingest(&keyless), OFFERED).await.status, 401);
