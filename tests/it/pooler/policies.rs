@@ -28,14 +28,15 @@ async fn book(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
     cx.dependency("ledger").call(call).await
 }
 
-/// Waits until this breaker opens, lets it be tried, and waits until it closes.
+/// Waits until the named circuit breaker opens, ends its cooldown, and waits until it closes.
 async fn opens_and_closes(pool: &PgPool, name: &str) {
     let is =
         |state: &str| format!("select count(*) from hookgate.breakers where name like '{name}' and state = '{state}'");
     eventually("it opens", 1, async || number(pool, &is("open")).await).await;
     execute(pool, "update hookgate.breakers set open_until = now() where state <> 'closed'").await;
     eventually("it closes", 1, async || {
-        // A job that runs before the worker knows of the change is refused once more.
+        // Keep making the job due, because it is postponed again if the worker has not yet seen the breaker's cooldown
+        // end.
         let_time_pass(pool).await;
         number(pool, &is("closed")).await
     })
