@@ -16,17 +16,16 @@ use crate::support::proxy::Proxy;
 use crate::support::rows::{count, deliveries, every_count, recorded};
 use crate::support::witness::witness;
 
-/// A sender must learn within this time that it has to send again.
+/// The deadline for responding with an error, so that the sender knows to retry.
 const PROMPTLY: Duration = Duration::from_secs(3);
 
-/// A gateway that only receives, for a handler that is declared but runs in no process. So jobs stay and can be
-/// counted.
+/// Registers a handler, then starts a gateway without workers. Jobs therefore stay queued, and tests can count them.
 async fn receiving_for(database: &TestDatabase, seen_through: &TestDatabase, order: Order) -> Running {
     receiving_with(database, config(seen_through, ""), order).await
 }
 
-/// Like [`receiving_for`], with a short `recorder.timeout`. The default leaves a busy machine too little time until
-/// [`PROMPTLY`]. Any request may get 503, so tests repeat those that must be recorded.
+/// Like [`receiving_for`], but with a short `recorder.timeout`, so that even a busy machine responds within
+/// [`PROMPTLY`]. Any request may then get 503, so tests must retry requests that they need stored.
 async fn impatient(database: &TestDatabase, seen_through: &TestDatabase) -> Running {
     let mut config = config(seen_through, "");
     assert!(config.recorder.timeout < PROMPTLY, "the default timeout is too long");
@@ -89,7 +88,8 @@ async fn nothing_stays_of_a_delivery_whose_job_fails(order: Order) {
     gateway.shutdown().await;
 }
 
-/// CASES C01.
+/// If inserting a job fails, the whole delivery is rolled back, and the provider's retry counts as a new event (CASES
+/// C01).
 #[tokio::test]
 async fn a_delivery_whose_job_cannot_be_made_leaves_nothing_and_its_retry_is_new() {
     nothing_stays_of_a_delivery_whose_job_fails(Order::None).await;
@@ -105,7 +105,8 @@ async fn one_poison_row_in_a_batch_does_not_fail_its_neighbours() {
     let database = database().await;
     let pool = database.pool().await;
     let mut patient = config(&database, "");
-    // Isolating the bad row takes several transactions. Its neighbours must not time out meanwhile.
+    // Isolating the bad row takes several transactions. Raise the timeout, so that the other requests in its batch
+    // don't fail meanwhile.
     patient.recorder.timeout = Duration::from_secs(20);
     let gateway = receiving_with(&database, patient, Order::None).await;
     let to = gateway.ingest_addr().expect("an address");
@@ -175,7 +176,7 @@ async fn with_postgres_silent_it_is_503_in_time_too() {
         assert_come_again(&answer);
     }
 
-    // An event that was on its way may still be recorded. Then the retry finds it, and there is still one of each.
+    // An in-flight event may still be committed. Its retry is then a duplicate, so each event is stored only once.
     proxy.open();
     for n in 2..40 {
         eventually("it accepts again", 202, async || event(n).send(to).await.status).await;
@@ -191,8 +192,8 @@ async fn with_connections_silent_for_good_it_goes_on_by_itself_once_new_ones_wor
     let (proxy, through) = Proxy::before(&database).await;
     let gateway = impatient(&database, &through).await;
     let to = gateway.ingest_addr().unwrap();
-    // New events and duplicates use every connection, so none has been idle long enough to be tested before its next
-    // use.
+    // Use every pooled connection now. The pool only health-checks connections that have been idle, so it won't notice
+    // the coming outage in advance.
     join_all((1..40).chain(1..40).map(|n| send_until_acknowledged(to, n))).await;
 
     proxy.abandon_connections();
@@ -201,7 +202,7 @@ async fn with_connections_silent_for_good_it_goes_on_by_itself_once_new_ones_wor
     for n in [1, 80] {
         eventually("it accepts again", 202, async || event(n).send(to).await.status).await;
     }
-    // An event that the silence delayed is not recorded twice when it is sent again.
+    // Resending an event that was delayed by the unresponsive connections must not store it twice.
     for n in 40..80 {
         eventually("it accepts again", 202, async || event(n).send(to).await.status).await;
     }

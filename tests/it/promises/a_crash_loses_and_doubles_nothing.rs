@@ -9,7 +9,7 @@ use crate::support::gateway::{SHORT_LEASE, Signed};
 use crate::support::process::{Ledger, booked, database_with_ledger, open_gate, reached};
 use crate::support::work::{attempts, deaths, execute, job, lanes, number, tried, unfinished};
 
-/// The first type is handled in lanes, the second outside.
+/// Two event types. The first has an ordered handler, and the second has an unordered handler.
 const KINDS: [&str; 2] = ["payment_intent.succeeded", "charge.succeeded"];
 
 fn payment(kind: &str, id: &str, drill: Value) -> Signed {
@@ -35,7 +35,7 @@ async fn locked(pool: &PgPool, table: &str, mode: &str) -> Transaction<'static, 
     lock
 }
 
-/// Waits until a statement of the gateway that contains `text` waits for a lock.
+/// Waits until a gateway query containing `text` is blocked on a lock.
 async fn blocked(pool: &PgPool, text: &str) {
     let sql = format!(
         "select count(*) from pg_stat_activity
@@ -47,7 +47,7 @@ async fn blocked(pool: &PgPool, text: &str) {
 
 #[tokio::test]
 async fn killed_before_it_committed_it_acknowledged_nothing_and_the_next_try_is_handled_once() {
-    // The server may complete a statement although its client is gone.
+    // Postgres may or may not finish a statement after its client is killed, so test both cases.
     for (kind, server_goes_on) in KINDS.into_iter().flat_map(|kind| [(kind, false), (kind, true)]) {
         let (database, pool) = database_with_ledger().await;
         let mut killed = Ledger::start(&database);
@@ -113,7 +113,7 @@ async fn killed_in_the_handler_before_or_after_its_write_another_books_it_once()
             open_gate(&pool, "p1", step).await;
             assert_eq!((job(&pool).await.state.as_str(), booked(&pool, "p1").await), ("running", 0));
 
-            // Two processes search for silent workers, but there is only one rescue.
+            // Two workers run crash recovery, but the job must be requeued only once.
             let _rescuers = [Ledger::start_worker(&database), Ledger::start_worker(&database)];
             all_done(&pool).await;
             assert_eq!(
@@ -129,7 +129,8 @@ async fn killed_in_the_handler_before_or_after_its_write_another_books_it_once()
     }
 }
 
-/// Blocks every settle at its attempt's row until the lock is released.
+/// Blocks workers from storing job results until the returned transaction ends. They block when inserting into
+/// `attempts`.
 async fn stop_settles(pool: &PgPool) -> Transaction<'static, Postgres> {
     execute(
         pool,
@@ -169,7 +170,7 @@ async fn stopped_in_the_middle_of_settling_it_holds_up_neither_ingest_nor_rescue
         deliver(&stopped, kind, "p1", json!({})).await;
         blocked(&pool, "insert into hookgate.attempts").await;
         stopped.stop();
-        // The transaction now holds the lane's row. Its process is suspended and can't end it.
+        // After the unlock, the suspended worker's transaction stays open and keeps the lane's row locked.
         lock.rollback().await.expect("unlock");
 
         let next = Ledger::start(&database);
@@ -178,7 +179,7 @@ async fn stopped_in_the_middle_of_settling_it_holds_up_neither_ingest_nor_rescue
         assert_eq!((answer.status, answer.outcome()), (202, "accepted"), "{}", answer.text);
         all_done(&pool).await;
         stopped.go_on();
-        // If the log has neither text, the failure shows the whole log.
+        // Return the whole log until either message appears, so that a test failure prints the log.
         eventually("the stopped worker is told", String::new(), async || {
             let log = stopped.log();
             let told = log.contains("attempt.fenced") || log.contains(r#"step.failed step="settle""#);
@@ -220,7 +221,7 @@ async fn the_result_of_a_worker_that_was_taken_for_dead_is_refused() {
             .await;
             assert_eq!((booked(&pool, "p1").await, attempts(&pool).await), (expected, tried(&["lost", "ok"])));
             assert_eq!((unfinished(&pool).await, deaths(&pool).await.len()), (0, 0));
-            // From now on, it works like any other worker.
+            // The resumed worker must process new events normally.
             deliver(&stopped, kind, "p2", json!({})).await;
             all_done(&pool).await;
             assert_eq!(booked(&pool, "p2").await, 1);
@@ -243,8 +244,8 @@ async fn a_gateway_that_stood_still_alone_goes_on_with_its_jobs_after_its_lease(
             number(&pool, &sql).await
         };
         eventually("its lease is over", 0, async || heard("2.5 s").await).await;
-        // The lock delays the heartbeat. So the worker first searches for silent workers, and must not rescue its own
-        // jobs.
+        // Block heartbeats, so that the resumed worker runs crash recovery while its own heartbeat is still stale. It
+        // must not requeue its own jobs.
         let silenced = locked(&pool, "workers", "share").await;
         alone.go_on();
         blocked(&pool, "update hookgate.workers").await;
@@ -261,7 +262,8 @@ async fn a_gateway_that_stood_still_alone_goes_on_with_its_jobs_after_its_lease(
 async fn the_result_is_refused_too_while_the_other_worker_still_runs_the_job() {
     for kind in KINDS {
         let (database, pool) = database_with_ledger().await;
-        // A rescuer applies its own lease. So this process loses the job soon, but does not take it back.
+        // Each process judges other workers by its own `worker.lease`. With a long lease, this process can lose the job
+        // quickly but won't take it back.
         let long_lease = [("HOOKGATE__WORKER__LEASE", "60s")];
         let stopped = Ledger::start_with(&database, r#"["ingest", "worker", "operator"]"#, &long_lease);
         deliver(&stopped, kind, "p1", json!({"waits_at": ["booked"]})).await;
@@ -270,7 +272,7 @@ async fn the_result_is_refused_too_while_the_other_worker_still_runs_the_job() {
         let other = Ledger::start_worker(&database);
         reached(&pool, "p1", "booked", 2).await;
 
-        // The other process is suspended while the stopped one finishes.
+        // Suspend the second process while the first resumes and tries to finish the job.
         other.stop();
         stopped.go_on();
         open_gate(&pool, "p1", "booked").await;
@@ -315,7 +317,7 @@ async fn a_job_that_kills_its_process_three_times_is_dead_and_its_lane_goes_on()
     }
 }
 
-/// Sends another event of the same key, which does no harm.
+/// Sends a normal event with the ordering key `p1`. Its payload does not make the handler crash or wait.
 async fn deliver_behind(to: &Ledger, kind: &str, id: &str) {
     let event = json!({"id": id, "type": kind, "data": {"object": {"id": "p1", "amount": 7}}});
     let answer = Signed::stripe(event.to_string()).send(to.ingest()).await;

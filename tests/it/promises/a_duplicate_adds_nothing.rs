@@ -16,7 +16,7 @@ use crate::support::wire::Connection;
 use crate::support::witness::witness;
 use crate::support::work::number;
 
-/// CASES D01.
+/// Fifty concurrent duplicates, sent to two gateways, must run the handler only once (CASES D01).
 #[tokio::test(flavor = "multi_thread")]
 async fn fifty_copies_at_once_through_two_gateways_are_one_set_of_jobs_and_one_run() {
     let database = database().await;
@@ -55,7 +55,8 @@ async fn thousands_of_copies_at_once_are_all_acknowledged_and_noted() {
     let database = database().await;
     let pool = database.pool().await;
     let mut config = config(&database, "");
-    // The test checks only that nothing is refused or lost, so a slow machine gets enough time.
+    // Use a long timeout for slow machines. This test checks that nothing is refused or lost, and does not check
+    // latency.
     config.recorder.timeout = Duration::from_secs(60);
     let gateway = start_with(config, Vec::new()).await;
     let to = gateway.ingest_addr().unwrap();
@@ -95,7 +96,7 @@ async fn copies_whose_senders_gave_up_keep_no_later_one_waiting() {
     let to = gateway.ingest_addr().unwrap();
     let event = Signed::stripe_event("evt_1", "a.b", "in_1");
     eventually("it is recorded", 202, async || event.send(to).await.status).await;
-    // The table is locked, so both transactions that look up copies wait. All later copies queue up behind them.
+    // Lock `copies` to block both transactions that process duplicates. Later duplicates then queue up behind them.
     let before = count(&pool, "copies").await;
     let mut lock = pool.begin().await.unwrap();
     sqlx::query("lock table hookgate.copies in share mode").execute(&mut *lock).await.unwrap();
@@ -104,11 +105,11 @@ async fn copies_whose_senders_gave_up_keep_no_later_one_waiting() {
         let event = event.clone();
         sending.spawn(async move { event.send(to).await.status });
     };
-    // All test databases are copies of one template, so the table has the same oid in each.
+    // Filter by database too. All test databases are cloned from one template, so the table has the same OID in each.
     let waiting = "select count(*) from pg_locks where not granted and relation = 'hookgate.copies'::regclass
                       and database = (select oid from pg_database where datname = current_database())";
     let mut stuck = 0;
-    // On a busy machine, a copy may time out before the test sees it wait. Then another one is sent.
+    // Keep sending duplicates, because on a busy machine a request may time out before the test sees it blocked.
     for _ in 0..40 {
         send();
         let one_more = eventually("a copy waits for the table", true, async || number(&pool, waiting).await > stuck);
@@ -128,7 +129,7 @@ async fn copies_whose_senders_gave_up_keep_no_later_one_waiting() {
     gateway.shutdown().await;
 }
 
-/// CASES D03.
+/// A duplicate of a finished event is recorded for operators, but does not run the handler again (CASES D03).
 #[tokio::test]
 async fn a_copy_of_finished_work_is_visible_and_does_not_run_again() {
     let database = database().await;
@@ -170,7 +171,8 @@ async fn only_source_and_delivery_id_make_a_duplicate() {
     gateway.shutdown().await;
 }
 
-/// CASES D06: without an id, no duplicate can be recognised. Two equal requests are two events and are marked as such.
+/// Requests without an event id can't be deduplicated. Two identical requests are stored as separate events and flagged
+/// as having no id (CASES D06).
 #[tokio::test]
 async fn requests_without_an_id_are_events_of_their_own() {
     let database = database().await;

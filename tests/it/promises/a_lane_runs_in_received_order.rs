@@ -12,7 +12,7 @@ use crate::support::gateway::{Signed, start};
 use crate::support::puppet::puppet;
 use crate::support::work::{attempts, database_with_effects, execute, number, unfinished};
 
-/// The observations of a handler's runs.
+/// Records the concurrency, order and failures of a test handler's calls.
 #[derive(Debug, Default)]
 struct Log {
     running: HashMap<String, usize>,
@@ -42,7 +42,7 @@ impl Log {
     }
 }
 
-/// Takes up to 4 ms, writes half of the time, fails one time in ten.
+/// Returns a handler that takes up to 4 ms per call and fails about 10% of the time.
 fn erratic(log: &Arc<Mutex<Log>>) -> Handler {
     let log = Arc::clone(log);
     let run = move |_: Raw, cx: &mut Context| -> BoxFuture<'static, Result<(), HandlerError>> {
@@ -68,8 +68,8 @@ async fn two_gateways_run_two_hundred_events_of_one_key_in_order_and_one_at_a_ti
     let second = start(&database, "", vec![erratic(&log)]).await;
     let ingest = [first.ingest_addr().unwrap(), second.ingest_addr().unwrap()];
     for n in 0..200 {
-        // The events are sent one after another, so their order is known, and to both gateways in turn. Events of ten
-        // other keys come between them.
+        // Send the `hot` key's events sequentially, so that their order is known. Alternate between the gateways, and
+        // interleave events for ten other keys.
         let hot = Signed::stripe_event(&format!("evt_hot_{n}"), "a.b", "hot");
         assert_eq!(hot.send(ingest[n % 2]).await.status, 202);
         let other = Signed::stripe_event(&format!("evt_{n}"), "a.b", &format!("key_{}", n % 10));

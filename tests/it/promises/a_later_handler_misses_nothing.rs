@@ -1,5 +1,5 @@
-//! Promise 1, seen from a handler: T1 makes jobs from the registry's rows, whichever handlers the receiving gateway
-//! has.
+//! Promise 1 for handlers that are added later: jobs are created for every handler registered in the database, even if
+//! the receiving gateway does not have that handler.
 
 use hookgate::on;
 

@@ -11,7 +11,8 @@ use crate::support::postgres::database;
 use crate::support::rows::{acts, count};
 use crate::support::witness::{failing_first, witness};
 
-/// Either of a delivery's two handlers. Each job is treated by its own state: waiting, dead or done.
+/// The first of two handlers for the same delivery. A redelivery treats each handler's job according to that job's
+/// state: waiting, dead or done.
 fn build() -> Named {
     on("github", &["*"]).name("build")
 }
@@ -30,7 +31,7 @@ async fn dead_work_comes_back_once(handler: fn() -> Named) {
     .await;
     gateway.shutdown().await;
 
-    // No worker runs now, so the effect of the redeliveries can be seen.
+    // Start gateways without workers, so that the requeued jobs stay in the queue for the test to inspect.
     let receiving = [start_receiving(&database, "").await, start_receiving(&database, "").await];
     let answers = join_all((0..10).map(|n| sent.send(receiving[n % 2].ingest_addr().expect("an address")))).await;
     let mut outcomes: Vec<_> = answers.iter().map(|answer| answer.outcome()).collect();
@@ -139,7 +140,7 @@ async fn a_crowd_of_copies_does_to_each_event_what_one_copy_would() {
     .await;
     gateway.shutdown().await;
 
-    // No worker runs now, so the effect of the copies can be seen.
+    // Start a gateway without workers, so that the test can inspect how the duplicates change the queue.
     let gateway = start_receiving(&database, "").await;
     let to = gateway.ingest_addr().expect("an address");
     let copies = (0..COPIES).flat_map(|_| kinds.iter().flat_map(|kind| (0..EVENTS).map(move |n| sent(kind, n))));

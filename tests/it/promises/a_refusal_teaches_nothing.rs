@@ -12,7 +12,7 @@ use crate::support::witness::witness;
 
 const BODY: &str = r#"{"id": "evt_1", "type": "invoice.paid"}"#;
 
-/// This file has sources of its own, because all tests of the process share the metrics.
+/// Configures sources with names unique to this file, because all tests in the process share the same metrics.
 fn sources() -> String {
     [("guarded-github", "github", GITHUB_SECRET), ("guarded-stripe", "stripe", STRIPE_SECRET)]
         .iter()
@@ -123,7 +123,7 @@ async fn missing_malformed_wrong_stale_and_repeated_signatures_are_answered_alik
     assert!(told.header("hookgate-delivery-id").is_none());
     assert_eq!(every_count(&pool).await, before, "a refusal left a row");
 
-    // Operators see different reasons.
+    // Unlike senders, operators can see the specific reason for each refusal in the metrics.
     let refusals = |source: &str, reason: &str| {
         metric::counter(&format!("hookgate_refusals_total{{source=\"{source}\",reason=\"{reason}\"}}"))
     };
@@ -142,7 +142,7 @@ async fn missing_malformed_wrong_stale_and_repeated_signatures_are_answered_alik
         assert_eq!(refusals(source, reason), n, "{reason} at {source}");
     }
 
-    // The forged requests reserved no ids, so the genuine ones that follow are new.
+    // The forged requests left no deduplication records, so genuine requests with the same ids count as new.
     for (good, _) in good() {
         assert_eq!(good.send(to).await.outcome(), "accepted", "{}", good.source);
     }

@@ -15,7 +15,8 @@ fn source(name: &str, more: &str) -> String {
     )
 }
 
-/// CASES D05.
+/// A request with a known id but a different body is stored as a separate, parked delivery and raises an alert (CASES
+/// D05).
 #[tokio::test]
 async fn it_is_parked_as_a_delivery_of_its_own_with_an_alert() {
     metric::counting();
@@ -48,7 +49,7 @@ async fn it_is_parked_as_a_delivery_of_its_own_with_an_alert() {
     assert_eq!(metric::counter(r#"hookgate_conflicts_total{source="parked"}"#), 1, "once, however often it came");
 }
 
-/// CASES D05: a hundred bodies under one id.
+/// Sends 100 different bodies with the same event id. Each response must name a stored delivery (CASES D05).
 #[tokio::test]
 async fn an_answer_names_a_stored_delivery_however_many_bodies_come() {
     let database = database().await;

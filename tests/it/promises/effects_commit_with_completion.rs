@@ -20,7 +20,7 @@ struct Scene {
     calls: Calls,
 }
 
-/// A delivery about `in_1`, for one handler.
+/// Starts a gateway with one handler and sends it an event for the invoice `in_1`.
 async fn scene(order: Order, options: impl FnOnce(Named) -> Named) -> Scene {
     let (database, pool) = database_with_effects().await;
     let (handler, calls) = puppet(options(on("stripe", &["*"]).name("book").order(order)));
@@ -53,7 +53,8 @@ async fn an_effect_is_seen_by_nobody_until_its_job_is_done_and_then_by_all() {
     }
 }
 
-/// Makes a run write an effect and end with `outcome`. If the handler's timeout comes first, the next run is used.
+/// Makes the next handler call insert a row and end with `outcome`. If the call times out first, tries again with the
+/// job's next attempt.
 async fn write_and_end(pool: &PgPool, calls: &mut Calls, outcome: &str) {
     for _ in 0..5 {
         let call = calls.next().await;
