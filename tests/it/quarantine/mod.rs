@@ -1,4 +1,4 @@
-//! Refused requests are kept, explained and released.
+//! Tests the quarantine, which stores refused requests so that operators can diagnose and release them.
 
 mod limits;
 mod release;
@@ -25,7 +25,7 @@ pub(crate) fn order(id: &str) -> Signed {
     Signed::stripe_event(id, "order.paid", id).to("shop")
 }
 
-/// Sends events that are refused, and waits until they are kept.
+/// Sends events that get 401, and waits until they are stored in the quarantine.
 pub(crate) async fn refuse(gateway: &Running, pool: &PgPool, ids: &[&str]) {
     let before = count(pool, "refusals").await;
     for id in ids {
@@ -50,7 +50,7 @@ async fn release(gateway: &Running, asked: &Value) -> (StatusCode, Value) {
     (status, answer.json().await.expect("JSON"))
 }
 
-/// The ids of the kept requests, newest first.
+/// Returns the ids of the quarantined requests, newest first.
 async fn kept(gateway: &Running, query: &str) -> Vec<String> {
     let (status, page) = get(gateway, &format!("/kept{query}")).await;
     assert_eq!(status, StatusCode::OK, "{page}");

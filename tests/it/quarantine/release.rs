@@ -1,5 +1,5 @@
-//! Releasing a request: it is verified with today's secrets and the time of its receipt, and then recorded like any
-//! other.
+//! Tests releasing a request from quarantine. It is verified against the current secrets and its original arrival time,
+//! and then recorded normally.
 
 use hookgate::on;
 use hookgate_providers::{CustomHmac, Headers, Secret, Unsigned, custom, sign};
@@ -31,7 +31,7 @@ async fn requests_are_released_once_the_secret_is_right_and_handled_once() {
     let gateway = start(&database, &shop(STRIPE_SECRET, ""), vec![handler]).await;
     let (_, shown) = get(&gateway, &format!("/{}", ids[0])).await;
     assert_eq!(shown["explanation"], json!({"accepted": true, "verdict": "accepted", "reasons": []}));
-    // The sender has sent one of these events again.
+    // The provider resends one of the quarantined events before the release.
     assert_eq!(order("evt_2").send(gateway.ingest_addr().expect("listens")).await.outcome(), "accepted");
     let again = runs.next().await;
 
@@ -62,7 +62,8 @@ async fn a_request_is_judged_as_of_its_time_of_receipt() {
     refuse(&gateway, &pool, &["evt_1"]).await;
     gateway.shutdown().await;
     let gateway = start(&database, &shop(STRIPE_SECRET, ""), vec![]).await;
-    // The signature is from now, so it would be accepted if it were compared with the present time.
+    // Backdate the arrival by an hour. The signature's timestamp is current, so it fails only if it is checked against
+    // the arrival time.
     execute(&pool, "update hookgate.refusals set received_at = received_at - interval '1 hour'").await;
     let (_, done) = release(&gateway, &json!({"filter": {"reason": "signature_mismatch"}})).await;
     assert_eq!((&done["refused"], &done["items"][0]["reason"]), (&json!(1), &json!("timestamp_in_future")), "{done}");
@@ -73,7 +74,8 @@ async fn a_request_is_judged_as_of_its_time_of_receipt() {
     gateway.shutdown().await;
 }
 
-/// The provider signs the URL with the key in it, and the key is not stored.
+/// The provider signs the full URL, but the URL's secret key is not stored. Releasing the request must restore the key
+/// before verifying the signature.
 #[tokio::test]
 async fn a_signed_url_is_put_together_again_with_its_key() {
     let database = database().await;
