@@ -1,4 +1,4 @@
-//! The answers to senders of recorded deliveries.
+//! Tests the HTTP responses to successfully stored webhooks.
 
 use super::call::{Call, source, source_with};
 use crate::support::gateway::{GITHUB_SECRET, Signed, start_receiving};
@@ -33,7 +33,8 @@ async fn a_source_may_have_its_own_words() {
     assert!(body.contains("\"status\":\"unhandled\""), "without a body it is still hookgate's: {body}");
 }
 
-/// Some senders read a body or a length after a 204 as the beginning of the next answer (RFC 9110, 8.6).
+/// A 204 response must have no body or `Content-Length` (RFC 9110, 8.6). Otherwise some senders misread where the next
+/// response begins.
 #[tokio::test]
 async fn an_answer_without_content_has_neither_body_nor_length() {
     let database = database().await;

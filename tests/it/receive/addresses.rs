@@ -1,4 +1,4 @@
-//! How a URL selects a source: by its name and its key, and with which additions.
+//! Tests how a URL is matched to a source by name and secret key, and what may follow those in the URL.
 
 use super::call::{Call, SECRET, source};
 use crate::support::gateway::{config, start_receiving};

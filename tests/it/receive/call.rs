@@ -9,7 +9,7 @@ use crate::support::wire::{RawAnswer, exchange};
 /// The secret of every source in these tests that takes a plain text. Any text of at least 16 characters would do.
 pub(super) const SECRET: &str = "a-secret-of-32-characters-or-more";
 
-/// A source's table; `more` are further lines of it.
+/// Returns the TOML table for a source, with the extra settings in `more`.
 pub(super) fn source(name: &str, provider: &str, more: &str) -> String {
     source_with(name, provider, &format!("[{{ literal = {SECRET:?} }}]"), more)
 }
@@ -19,7 +19,7 @@ pub(super) fn source_with(name: &str, provider: &str, secrets: &str, more: &str)
     format!("[source.{name}]\nprovider = {provider:?}\nsecrets = {secrets}\n{more}\n")
 }
 
-/// A request.
+/// An HTTP request that a test can sign and send to the gateway.
 #[derive(Debug, Clone)]
 pub(super) struct Call {
     pub(super) method: &'static str,
@@ -42,7 +42,8 @@ impl Call {
         self
     }
 
-    /// Signs the request as this provider does now when it calls the URL of `base` and the target.
+    /// Signs the request as `provider` would at the current time. The signed URL is `base` followed by the request's
+    /// target.
     pub(super) fn signed(self, provider: &str, base: &str) -> Self {
         self.signed_by(provider, SECRET, base)
     }

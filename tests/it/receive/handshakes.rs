@@ -1,5 +1,5 @@
-//! Requests that expect a certain answer. They are answered exactly, limited in their rate, refused when wrong, and
-//! never recorded.
+//! Tests providers' endpoint verification handshakes. They get the exact response that the provider expects, are
+//! rate-limited, are refused if invalid, and are never stored.
 
 use hookgate_providers::{Headers, Secret, Unsigned, find, sign};
 
@@ -87,7 +87,7 @@ fn handshakes() -> Vec<(&'static str, Expected)> {
     ]
 }
 
-/// CASES B07.
+/// Each provider's handshake gets exactly the expected response and stores nothing (CASES B07).
 #[tokio::test]
 async fn each_is_answered_exactly_and_leaves_no_row() {
     metric::counting();
@@ -113,7 +113,8 @@ async fn each_is_answered_exactly_and_leaves_no_row() {
         let found = (answer.status, declared(&answer.headers), answer.body.as_str());
         assert_eq!(found, (expected.status, expected.headers.to_vec(), expected.body), "{provider}");
     }
-    // If the answer is a MAC, it equals the signature of the same text.
+    // X's challenge response is an HMAC of the token, so it must equal the webhook signature for a body with the same
+    // text.
     let answer = Call::new("GET", "/in/x-twitter?crc_token=abc123").send(to).await;
     let unsigned =
         Unsigned { method: "POST", url: "http://x", headers: &Headers::new(), body: b"abc123", id: "", now: 0 };

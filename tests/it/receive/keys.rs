@@ -1,5 +1,5 @@
-//! Public keys that are fetched while a request waits. This happens once, only if the rest of the request is valid, and
-//! a failing key host is tolerated for a while.
+//! Tests fetching providers' public keys on demand. A key is fetched once, and only for an otherwise valid request.
+//! Short outages of the key server are tolerated.
 
 use std::time::Duration;
 
@@ -124,7 +124,7 @@ async fn while_a_key_cannot_be_had_the_sender_is_told_to_come_again() {
     let before = every_count(&database.pool().await).await;
     let answers: [(u16, &[_], Vec<u8>); 4] = [
         (500, &[], vec![]),
-        // The redirect is not followed, although the right key is there.
+        // The redirect must not be followed, even though its target serves the correct key.
         (302, &[("location", "https://www.googleapis.com/moved")], vec![]),
         (404, &[], key_set("hookgate").into()),
         (200, &[], vec![b' '; 256 * 1024 + 1]),
@@ -247,7 +247,7 @@ fn certificate() -> String {
     CertificateParams::new(vec!["sns.amazonaws.com".to_owned()]).unwrap().self_signed(&key).unwrap().pem()
 }
 
-/// An SNS message with these fields instead of its own, and with a matching signature.
+/// Builds a correctly signed SNS notification. Fields in `other` override the defaults.
 fn notification(other: &Value) -> Call {
     let mut message = json!({
         "Type": "Notification", "MessageId": "m-1", "TopicArn": TOPIC, "Message": "hello",

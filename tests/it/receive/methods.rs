@@ -7,7 +7,7 @@ use crate::support::rows::{count, every_count};
 
 const DOCUMENT: &str = "%7B%22repository%22%3A%7B%22id%22%3A7%7D%7D";
 
-/// CASES B07.
+/// A source accepts only its provider's HTTP methods, and lists them when it refuses another method (CASES B07).
 #[tokio::test]
 async fn a_source_answers_its_providers_methods_and_says_which() {
     let database = database().await;
@@ -78,7 +78,8 @@ async fn an_event_by_put_is_a_delivery_where_the_provider_sends_them() {
     gateway.shutdown().await;
 }
 
-/// Strava's secret is in the URL, and its handshakes use GET. So opening the URL in a browser must not make an event.
+/// Strava authenticates with a secret in the URL and uses GET only for handshakes. Opening that URL in a browser must
+/// not create an event.
 #[tokio::test]
 async fn a_method_that_is_for_handshakes_makes_no_event_however_well_it_is_signed() {
     let database = database().await;

@@ -12,14 +12,14 @@ fn sms(signed_for: &str) -> Call {
         .signed("twilio", signed_for)
 }
 
-/// The request as the proxy passes it on. The proxy's header comes after what the sender wrote.
+/// Adds the `X-Forwarded-*` headers that a reverse proxy would add, after any that the sender supplied.
 fn behind_proxy(call: Call) -> Call {
     call.with("x-forwarded-for", "203.0.113.9")
         .with("x-forwarded-proto", "https")
         .with("x-forwarded-host", "hooks.test")
 }
 
-/// CASES A13.
+/// If `public_url` is set, signatures are verified against that URL, regardless of forwarding headers (CASES A13).
 #[tokio::test]
 async fn a_configured_url_is_the_one_that_was_signed_whatever_headers_say() {
     let database = database().await;
@@ -32,14 +32,14 @@ async fn a_configured_url_is_the_one_that_was_signed_whatever_headers_say() {
     assert_eq!(sms("https://hooks.test").send(to).await.status, 200);
     let lying = sms("https://evil.test").with("x-forwarded-host", "evil.test").with("x-forwarded-proto", "https");
     assert_eq!(lying.send(to).await.status, 401);
-    // A source may have another host than the other sources.
+    // A source's own `public_url` overrides the server-wide setting.
     let other = |base| Call::post("/in/other", "").signed("twilio", base);
     assert_eq!(other("https://other.test").send(to).await.status, 200);
     assert_eq!(other("https://hooks.test").send(to).await.status, 401);
     gateway.shutdown().await;
 }
 
-/// CASES A13.
+/// Forwarding headers are honoured only on connections from a trusted proxy (CASES A13).
 #[tokio::test]
 async fn forwarding_headers_count_from_trusted_peers_only() {
     for (trusted, status, peer) in [("127.0.0.0/8", 200, "203.0.113.9"), ("10.0.0.0/8", 401, "127.0.0.1")] {
@@ -50,7 +50,7 @@ async fn forwarding_headers_count_from_trusted_peers_only() {
         let to = gateway.ingest_addr().unwrap();
         let honest = behind_proxy(sms("https://hooks.test"));
         assert_eq!(honest.send(to).await.status, status, "{trusted}");
-        // Entries that the sender wrote come before the one that the proxy adds.
+        // The sender's forged `X-Forwarded-For` entry comes before the proxy's entry, and must be ignored.
         let lying = behind_proxy(sms("https://evil.test").with("x-forwarded-for", "198.51.100.1"));
         assert_eq!(lying.send(to).await.status, 401, "{trusted}");
         let url = format!("http://{}/api/v1/refusals?limit=1", gateway.operator_addr().unwrap());
