@@ -37,7 +37,7 @@ async fn a_copy_that_comes_later_gets_the_stored_answer_from_any_gateway() {
     call.respond(203, "text/plain", "stored");
     call.succeed();
     eventually("it is done", 0, async || unfinished(&pool).await).await;
-    // On a busy machine, reading the answer can take longer than this source waits.
+    // Retry the request, because on a busy machine loading the stored response can exceed the source's deadline.
     eventually("a copy gets the answer", (203, "stored".to_owned()), async || {
         let answer = request("evt_1").send(to).await;
         (answer.status, answer.text)
@@ -55,7 +55,7 @@ async fn a_copy_that_comes_later_gets_the_stored_answer_from_any_gateway() {
     another.shutdown().await;
 }
 
-/// A redelivery runs a dead job again, and is answered by that run.
+/// Resending an event whose job is dead runs the job again, and the sender gets the new run's response.
 #[tokio::test]
 async fn a_redelivery_of_dead_work_waits_for_its_new_run() {
     let (database, pool) = database_with_effects().await;

@@ -1,4 +1,5 @@
-//! The handler runs in another process than the one that got the request, or the database is away.
+//! Tests `respond` when the handler runs in a different process from the receiving gateway, or when the database is
+//! unavailable.
 
 use hookgate::config::ProcessRole;
 
@@ -35,7 +36,8 @@ async fn an_answer_of_a_worker_elsewhere_is_found_and_relayed() {
     working.shutdown().await;
 }
 
-/// The query for the answer waits for a lock here. Each sender is still answered within its own deadline.
+/// Each sender must get a response within its deadline, even if the query for the handler's response is blocked on a
+/// lock.
 #[tokio::test]
 async fn a_database_that_does_not_answer_costs_the_answer_and_not_the_deadline() {
     let (database, pool) = database_with_effects().await;
@@ -54,7 +56,7 @@ async fn a_database_that_does_not_answer_costs_the_answer_and_not_the_deadline()
     call.respond(200, "text/plain", "now");
     call.succeed();
     eventually("it is kept", 1, async || count(&pool, "answers").await).await;
-    // On a busy machine, reading the answer can take longer than this source waits.
+    // Retry the request, because on a busy machine loading the stored response can exceed the source's deadline.
     eventually("a copy gets the answer", (200, "now".to_owned()), async || {
         let answer = request("evt_1").send(to).await;
         (answer.status, answer.text)

@@ -1,4 +1,4 @@
-//! A forward passes on the status, type and body of its destination's answer, and nothing else.
+//! Tests that a forward with `respond` relays only the status, content type and body of the destination's response.
 
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};

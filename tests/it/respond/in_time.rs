@@ -58,7 +58,8 @@ async fn a_handler_that_misses_the_deadline_goes_on_and_the_sender_is_told_the_f
     gateway.shutdown().await;
 }
 
-/// The sender does not wait for a retry that comes after the deadline.
+/// If the handler fails and its retry is due after the response deadline, the sender gets the fallback response
+/// immediately.
 #[tokio::test]
 async fn a_handler_that_fails_ends_the_wait_and_is_retried_as_usual() {
     let (database, pool) = database_with_effects().await;
@@ -92,14 +93,15 @@ async fn a_handler_that_ends_well_without_an_answer_or_dies_ends_the_wait_too() 
     assert_eq!(status_and_body(&sent.await.unwrap()), FALLBACK);
     let sent = tokio::spawn(async move { request("evt_2").send(to).await });
     let call = calls.next().await;
-    // The handler gives an answer that is not allowed.
+    // Handlers may not respond with a redirect, so the sender gets the fallback response.
     call.respond(302, "text/plain", "elsewhere");
     call.succeed();
     assert_eq!(status_and_body(&sent.await.unwrap()), FALLBACK);
     gateway.shutdown().await;
 }
 
-/// Requests that wait for an answer use neither a writer nor the memory for bodies, so recording continues.
+/// Requests waiting for a handler's response must not block new webhooks. They occupy no database writer and don't
+/// count against `bytes_in_flight`.
 #[tokio::test]
 async fn those_who_wait_hold_nobody_up() {
     let (database, pool) = database_with_effects().await;
@@ -164,8 +166,8 @@ async fn a_stop_answers_those_who_wait_with_the_fallback() {
     assert_eq!((unfinished(&pool).await, count(&pool, "answers").await), (0, 1));
 }
 
-/// Two handlers that would both answer are refused by name. A handler whose condition filters the event out does not
-/// answer.
+/// Two responding handlers for the same event are an error that names both. A handler does not respond to events that
+/// its condition filters out.
 #[tokio::test]
 async fn at_most_one_handler_answers_and_only_one_that_gets_the_event() {
     let (database, _) = database_with_effects().await;

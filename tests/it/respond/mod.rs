@@ -13,7 +13,7 @@ use crate::support::gateway::{Answer, STRIPE_SECRET, Signed};
 /// The answer if no handler gives one in time.
 const FALLBACK: (u16, &str) = (200, "later");
 
-/// The source `asks`, with Stripe's signatures. Its sender waits for this long.
+/// Returns TOML for the source `asks`, which uses Stripe signatures and waits up to `within` for a handler's response.
 fn source(within: &str) -> String {
     let (status, body) = FALLBACK;
     format!(
@@ -22,7 +22,8 @@ fn source(within: &str) -> String {
     )
 }
 
-/// Longer than any test waits. So if a sender gets the fallback, the deadline was not the reason.
+/// A response deadline that no test reaches. If a sender gets the fallback response, the cause is therefore not a
+/// timeout.
 const LONG: &str = "19s";
 
 /// A handler that answers the requests to `asks`.

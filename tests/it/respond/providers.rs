@@ -1,4 +1,5 @@
-//! Providers that want their answer from the application: Twilio's TwiML, Discord's interactions, Slack's forms.
+//! Tests providers that expect an application-generated response: Twilio's TwiML, Discord's interactions and Slack's
+//! forms.
 
 use std::time::{Duration, Instant};
 
@@ -8,7 +9,8 @@ use hookgate_providers::{Headers, Secret, Unsigned, find, sign};
 use crate::support::gateway::{client, start};
 use crate::support::postgres::database;
 
-/// Posts a request that the provider would sign like this now. Returns the answer's status, content type and body.
+/// Posts a request signed in the provider's format with the current time. Returns the response's status, content type
+/// and body.
 async fn post(
     gateway: &hookgate::Running,
     provider: &str,
