@@ -1,4 +1,4 @@
-//! A job that crashes its process interrupts the other running jobs once. None of these becomes dead because of it.
+//! Tests that a job that keeps crashing its process does not get other running jobs marked dead.
 
 use serde_json::{Value, json};
 use sqlx::PgPool;
@@ -13,8 +13,8 @@ fn event(kind: &str, id: &str, drill: Value) -> Signed {
     Signed::stripe(event.to_string())
 }
 
-/// The largest number of suspects that one process runs. Jobs on which two processes crashed are suspects. They are
-/// counted by process, because a process that has just crashed still has its own.
+/// Returns the highest number of suspects (jobs involved in two crashes) running in any one process. The count is per
+/// process, because a crashed process's jobs still appear as running for a while.
 async fn running_suspects(pool: &PgPool) -> i64 {
     number(
         pool,

@@ -67,7 +67,7 @@ async fn one_job_of_a_crowded_lane_ends_and_the_others_go_on_in_order() {
         ids.push(deliver(&gateway, n, "in_1").await);
     }
     post(&gateway, "resume", json!({"all": true})).await;
-    // This job runs, and the next one is in the same claim.
+    // The worker starts this job and has already claimed the lane's next job too.
     let running = calls.next().await;
     let answer =
         post(&gateway, "jobs/cancel", json!({"delivery": ids[1], "handler": "mail", "event": 0, "run": 0})).await;

@@ -1,4 +1,4 @@
-//! The commands, as an operator types them.
+//! Tests the CLI commands for controlling jobs and handlers.
 
 use hookgate::{Order, Running, on};
 use serde_json::Value;

@@ -1,4 +1,4 @@
-//! Held jobs wait for a person, and get one decision.
+//! Tests jobs that are held for manual approval. Each hold can be approved or rejected only once.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ async fn held(pool: &PgPool) -> i64 {
     number(pool, "select count(*) from hookgate.jobs where state = 'held'").await
 }
 
-/// The newest job that waits.
+/// Returns the newest job that is waiting for approval.
 async fn newest(gateway: &hookgate::Running) -> Value {
     get(gateway, "held").await["items"][0].clone()
 }

@@ -37,7 +37,7 @@ async fn rude(rudeness: Rudeness) -> SocketAddr {
     addr
 }
 
-/// Returns when the client has given up.
+/// Sends the faulty response that `rudeness` selects. Endless responses stop when the client disconnects.
 async fn answer(mut stream: TcpStream, rudeness: Rudeness) {
     let mut request = [0; 8192];
     let _ = stream.read(&mut request).await;
@@ -109,7 +109,8 @@ async fn hangs(_: Raw, _: &mut Context) -> Result<(), HandlerError> {
     std::future::pending().await
 }
 
-/// Starts a gateway with this handler and a healthy one. The first one handles one event, the other one three.
+/// Starts a gateway with `handler` and a healthy second handler. Sends one event to `handler` and three to the healthy
+/// handler.
 async fn beside(handler: Handler) -> (Running, PgPool) {
     let (database, pool) = database_with_effects().await;
     let (other, mut calls) = puppet(on("stripe", &["a.*"]).name("beside").order(Order::Lane));
@@ -128,7 +129,7 @@ async fn what_wastes_blocks_panics_or_hangs_fails_alone_and_in_its_time() {
     let named = |name: &str| on("stripe", &["bad.*"]).name(name).attempts(1);
     let table = [
         (named("bad").run(allocates), "failed"),
-        // A blocking handler can't be cut off, so it ends late but successfully.
+        // The timeout can't cancel a handler that blocks its thread, so this attempt finishes late but succeeds.
         (named("bad").timeout(limit).run(blocks), "ok"),
         (named("bad").run(panics), "panic"),
         (named("bad").timeout(limit).run(hangs), "timeout"),

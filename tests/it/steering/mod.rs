@@ -1,4 +1,4 @@
-//! Operators' commands to a running engine, and misbehaving handlers that it survives without them.
+//! Tests operator commands on a running gateway, and automatic recovery from misbehaving handlers.
 
 mod bystanders;
 mod cancelled;

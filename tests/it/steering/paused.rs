@@ -1,4 +1,4 @@
-//! A pause stops handlers from starting, in all gateways, until it is resumed. Receiving continues.
+//! Tests pausing. No gateway starts a paused handler's jobs, but webhooks are still received.
 
 use std::time::Duration;
 
@@ -76,12 +76,12 @@ async fn a_pause_holds_on_every_gateway_and_what_a_lane_claim_has_not_started_go
     for n in 1..=4 {
         deliver(&gateway, n, "in_1").await;
     }
-    // All four jobs are in one claim of the lane.
+    // On resume, the worker claims all four jobs of the lane together.
     post(&gateway, "resume", json!({"handler": "mail"})).await;
     let running = calls.next().await;
     post(&gateway, "pause", json!({"handler": "mail"})).await;
-    // Any poll that began before the pause has ended when the first of these events runs. The poll that finds the
-    // second event began after the pause.
+    // Run two events to be sure that the worker has seen the pause. The poll that finds the first may have begun before
+    // the pause, but the next poll can't have.
     looked(&gateway, &mut look_calls, 1).await;
     looked(&gateway, &mut look_calls, 2).await;
     running.succeed();
@@ -170,7 +170,7 @@ async fn a_pause_makes_no_recorder_plan_again_and_waits_for_none() {
     let gateway = start(&database, "", vec![mail]).await;
     let generation = "select generation from hookgate.registry";
     let before = number(&pool, generation).await;
-    // Locks the row as T1 does.
+    // Take the same lock on the registry row as a transaction that is storing webhooks.
     let mut recorder = pool.begin().await.unwrap();
     sqlx::query("select from hookgate.registry for key share").execute(&mut *recorder).await.unwrap();
     post(&gateway, "pause", json!({"all": true})).await;

@@ -1,5 +1,5 @@
-//! The jobs of a renamed or removed handler continue as jobs of another one: each once, in order, and only if that
-//! handler takes the event.
+//! Tests moving a renamed or removed handler's jobs to another handler. Each job moves once, keeps its order, and moves
+//! only if the new handler accepts the event.
 
 use hookgate::{HandlerError, Order, on};
 use serde_json::json;
@@ -57,7 +57,7 @@ async fn queued_and_dead_jobs_become_one_job_each_of_the_new_name_in_received_or
                 call.succeed();
             }
             eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
-            // Repeats the redrive when the jobs are done.
+            // Repeating the redrive after the jobs have finished must do nothing.
             let late = post(&gateway, "handlers/old/redrive", json!({"to": "new"})).await;
             assert_eq!((&late["moved"], &late["made"]), (&json!(0), &json!(0)), "{late}");
             assert!(!calls.has_more());
@@ -81,7 +81,7 @@ async fn what_the_new_handler_has_had_itself_is_not_made_twice_and_a_wrong_move_
     deliver(&gateway, 1, "in_1").await;
     calls.next().await.succeed();
     eventually("the new one is done", 2, async || unfinished(&pool).await).await;
-    // The new handler had this event itself. So the old job ends, and no new one is made.
+    // The new handler already received this event, so the redrive ends the old job without creating a new job.
     let done = post(&gateway, "handlers/old/redrive", json!({"to": "new"})).await;
     assert_eq!((&done["moved"], &done["made"]), (&json!(1), &json!(0)), "{done}");
     // A handler can't take over its own jobs.
@@ -92,7 +92,7 @@ async fn what_the_new_handler_has_had_itself_is_not_made_twice_and_a_wrong_move_
     calls.next().await.succeed();
     assert_eq!(other.status, 202);
     eventually("the old one's", 1, async || unfinished(&pool).await).await;
-    // If the new handler does not take the event's type, the job stays.
+    // If the target handler does not subscribe to the event's type, the job stays with the old handler.
     let left = post(&gateway, "handlers/old/redrive", json!({"to": "third"})).await;
     assert_eq!((&left["moved"], &left["left"]), (&json!(0), &json!(1)), "{left}");
     let there = post(&gateway, "handlers/third/redrive", json!({"to": "old"})).await;

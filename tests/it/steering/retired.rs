@@ -1,4 +1,4 @@
-//! A retired handler gets no more events and has no jobs left. It returns when it is declared again.
+//! Tests retiring a handler, which cancels its jobs and stops new events. Declaring the handler again reactivates it.
 
 use hookgate::{Handler, Order, Running, on};
 use serde_json::json;
@@ -40,7 +40,7 @@ async fn its_queue_ends_cancelled_what_runs_may_end_and_new_events_are_not_for_i
         running.succeed();
         eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
         assert_eq!(deaths(&pool).await, vec!["cancelled"; 3]);
-        // A redelivery revives none of its jobs.
+        // Resending an event must not requeue the retired handler's jobs.
         let again = Signed::stripe_event("evt_2", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
         assert_eq!((again.outcome(), unfinished(&pool).await), ("duplicate", 0));
         assert!(handler(&gateway, "mail").await["retired_at"].is_string());
@@ -65,7 +65,8 @@ async fn a_run_that_fails_after_the_retirement_leaves_no_job_behind() {
             number(&pool, "select count(*) from hookgate.jobs where state = 'waiting'").await
         })
         .await;
-        // Each process checks this when it starts, and once a minute.
+        // Start another gateway to trigger the cleanup of retired handlers' jobs, which runs at startup and then once a
+        // minute.
         let other = start(&database, "", vec![]).await;
         eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
         assert_eq!((deaths(&pool).await, miscounted(&pool).await), (vec!["cancelled".to_owned()], 0));
@@ -80,7 +81,7 @@ async fn it_is_revived_by_a_declaration_of_a_release_that_is_not_older() {
     let gateway = of_release(&database, 5, vec![mail(Order::None).0]).await;
     post(&gateway, "handlers/mail/retire", json!({})).await;
     gateway.shutdown().await;
-    // When an older program is restarted, it must not bring the handler back.
+    // Restarting an older release must not reactivate the retired handler.
     let older = of_release(&database, 4, vec![mail(Order::None).0]).await;
     let answer = Signed::stripe_event("evt_1", "a.b", "in_1").send(older.ingest_addr().unwrap()).await;
     assert_eq!((answer.outcome(), unfinished(&pool).await), ("unhandled", 0));

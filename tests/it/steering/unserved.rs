@@ -12,7 +12,7 @@ use crate::support::puppet::puppet;
 use crate::support::told::Told;
 use crate::support::work::{attempts, database_with_effects, execute, number, unfinished};
 
-/// Simulates that a minute has passed since a worker last had the handler.
+/// Simulates that the handler has had no live worker for a minute.
 async fn a_minute_passes(pool: &PgPool) {
     eventually("it is noted", true, async || {
         number(pool, "select count(*) from hookgate.handlers where unserved_since is not null").await == 1
@@ -40,12 +40,12 @@ async fn they_wait_without_an_attempt_and_are_shown_with_since_when_and_how_many
         let row = handler(&gateway, &name).await;
         assert_eq!((&row["handler_unserved"]["jobs"], &row["live_workers"]), (&json!(3), &json!(0)), "{row}");
         assert!(row["handler_unserved"]["since"].is_string());
-        // The gauge is updated when an operator role starts.
+        // Start another gateway to refresh the gauge, which the `operator` role samples at startup.
         let sampling = start(&database, "", vec![]).await;
         let gauge = format!("hookgate_unserved_jobs{{handler=\"{name}\"}}");
         eventually("the gauge", 3, async || counter(&gauge)).await;
         assert_eq!((unfinished(&pool).await, attempts(&pool).await.len()), (3, 0));
-        // A process that has the handler again gets all its jobs.
+        // Once a gateway runs the handler again, it processes all the waiting jobs.
         let (back, mut calls) = named();
         let worker = start(&database, "", vec![back]).await;
         for _ in 0..3 {
@@ -72,7 +72,8 @@ async fn one_gateway_of_several_says_it_once() {
     a_minute_passes(&pool).await;
     Signed::standard("msg_1", "{}").send(gateway.ingest_addr().unwrap()).await;
     assert_eq!(number(&pool, marked).await, 0);
-    // This process also checks for unserved handlers, but the test can't count its log lines.
+    // Stop the in-process gateway. It could also report the handler that has no worker, and the test can't count its
+    // log lines.
     post(&gateway, "pause", json!({"all": true})).await;
     gateway.shutdown().await;
     let receiving = crate::support::gateway::start_receiving(&database, "").await;
