@@ -1,4 +1,4 @@
-//! Batches as their providers send them, and a handler that reports what it gets of them.
+//! Helpers that build batched webhook requests, and a handler that reports each event that it receives.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 use super::gateway::{Answer, client};
 
-/// Much longer than a run needs to begin.
+/// The timeout for a handler call to start. Calls normally start much sooner.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 /// A provider that puts many events in one request.
@@ -60,7 +60,7 @@ impl Batching {
     }
 }
 
-/// A handler's input for one element.
+/// The data that a handler received for one event in a batch.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Seen {
     pub(crate) event: u32,
@@ -75,7 +75,7 @@ pub(crate) struct Seen {
 pub(crate) struct Observed(UnboundedReceiver<Seen>);
 
 impl Observed {
-    /// Waits for the next `n` runs. Returns them by their position in the request.
+    /// Waits for the next `n` handler calls, and returns them sorted by the event's position in the batch.
     pub(crate) async fn next(&mut self, n: usize) -> Vec<Seen> {
         let mut seen = Vec::new();
         while seen.len() < n {

@@ -13,7 +13,7 @@ use sha2::{Digest, Sha256};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-/// Much longer than a forward needs to arrive.
+/// The timeout for a forwarded request to arrive. Requests normally arrive much sooner.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 /// One request as it arrived.
@@ -37,7 +37,7 @@ impl Arrived {
     }
 }
 
-/// A server on a port of its own. Ends with the test.
+/// A mock HTTP destination that listens on a free port until the test ends.
 #[derive(Debug)]
 pub(crate) struct Destination {
     addr: SocketAddr,

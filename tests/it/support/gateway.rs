@@ -1,4 +1,4 @@
-//! A gateway in this process, on ports of its own, with the test's database.
+//! Helpers that start an in-process gateway on free ports, connected to the test's database.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -17,11 +17,11 @@ pub(crate) const GITHUB_SECRET: &str = "It's a Secret to Everybody";
 pub(crate) const STRIPE_SECRET: &str = "whsec_test_secret_of_stripe";
 pub(crate) const STANDARD_SECRET: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
 
-/// A lease for tests in which workers count as lost.
+/// A short `worker.lease`, for tests that need workers to be declared dead quickly.
 pub(crate) const SHORT_LEASE: Duration = Duration::from_secs(2);
 
-/// Three sources that every test has. Times are short, so that tests wait for events and not for seconds. Only the
-/// lease is long, so that it does not expire on a busy machine. Tests about leases use [`SHORT_LEASE`].
+/// The base configuration for every test, with three sources. Intervals are short to keep tests fast, but the lease is
+/// long so that it doesn't expire on a busy machine. Lease tests use [`SHORT_LEASE`].
 const SOURCES: &str = r#"
 [server]
 ingest = "127.0.0.1:0"
@@ -49,7 +49,7 @@ pub(crate) fn config(database: &TestDatabase, more: &str) -> Config {
     Config::from_toml(&toml, &BTreeMap::new(), Mode::Dev).unwrap_or_else(|error| panic!("{error}\n{toml}"))
 }
 
-/// The same configuration for a database behind a pooler in transaction mode.
+/// Like `config`, but for a database behind a connection pooler in transaction mode.
 pub(crate) fn pooled(through: &TestDatabase, more: &str) -> Config {
     let mut config = config(through, more);
     (config.database.pooler, config.database.listen) = (true, false);
@@ -66,7 +66,7 @@ pub(crate) async fn start(database: &TestDatabase, more: &str, handlers: Vec<Han
     start_with(config(database, more), handlers).await
 }
 
-/// Starts a gateway that only receives.
+/// Starts a gateway with only the `ingest` role, so it stores webhooks but runs no jobs.
 pub(crate) async fn start_receiving(database: &TestDatabase, more: &str) -> Running {
     let mut config = config(database, more);
     config.server.roles = [ProcessRole::Ingest].into();
@@ -79,7 +79,7 @@ pub(crate) async fn start_with(config: Config, handlers: Vec<Handler>) -> Runnin
     builder.start().await.expect("start the gateway")
 }
 
-/// A request as its provider would send it now.
+/// A webhook request, signed the way that its provider would sign it.
 #[derive(Debug, Clone)]
 pub(crate) struct Signed {
     pub(crate) source: &'static str,
@@ -134,13 +134,13 @@ impl Signed {
         Self::signed_at("standard", "standard-webhooks", STANDARD_SECRET, Headers::new(), id, body.into(), at)
     }
 
-    /// The same request to another source of the same provider and secret.
+    /// Redirects the request to `source`, which must use the same provider and secret.
     pub(crate) fn to(mut self, source: &'static str) -> Self {
         self.source = source;
         self
     }
 
-    /// The same request with one more header, which no provider here signs.
+    /// Adds a header that is not covered by the signature.
     pub(crate) fn with(mut self, name: &str, value: &str) -> Self {
         self.headers.push(name, value);
         self
@@ -151,7 +151,7 @@ impl Signed {
         Sha256::digest(&self.body).to_vec()
     }
 
-    /// An event of any provider whose requests can be made.
+    /// Builds a request for `source` and signs it with `secret` in the format of `provider`.
     pub(crate) fn new(
         source: &'static str,
         provider: &str,
@@ -230,8 +230,8 @@ impl Answer {
     }
 }
 
-/// The HTTP client of all tests, because making one takes long in a debug build. It keeps no connections, because each
-/// would belong to the runtime of the test that opened it.
+/// Returns the HTTP client that all tests share, because building a client is slow in debug builds. Connection pooling
+/// is off, because a connection is tied to the runtime of the test that opened it.
 pub(crate) fn client() -> &'static reqwest::Client {
     static CLIENT: OnceLock<reqwest::Client> = OnceLock::new();
     CLIENT.get_or_init(|| {

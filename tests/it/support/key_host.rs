@@ -1,4 +1,4 @@
-//! A TLS server in place of every host from which keys are fetched. It records all requests.
+//! A mock TLS server that replaces the providers' public key servers and records all requests.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -17,7 +17,7 @@ use tokio_rustls::TlsAcceptor;
 
 use super::eventually::eventually;
 
-/// The names in its certificate.
+/// The host names in the mock server's certificate.
 const NAMES: [&str; 5] = [
     "www.googleapis.com",
     "sns.eu-central-1.amazonaws.com",

@@ -1,4 +1,4 @@
-//! A proxy to Postgres that loses a commit, or the answer to it, as a network may.
+//! A Postgres proxy that simulates network failures by dropping a commit or its response.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -10,9 +10,10 @@ use super::postgres::{TestDatabase, fresh_folder};
 
 /// `COMMIT` as a simple query (<https://www.postgresql.org/docs/current/protocol-message-formats.html>).
 const COMMIT: &[u8] = b"Q\0\0\0\x0bCOMMIT\0";
-/// The outcome of a job, as it is written in the arguments of the statement that settles the job.
+/// The bytes that identify the statement that stores a successful job's result. They appear in its parameters.
 pub(crate) const DONE: &[u8] = b"\"outcome\":\"ok\"";
-/// [`COMMIT`] on a connection that has sent [`DONE`]. Background tasks commit too, on other connections.
+/// A special pattern that matches [`COMMIT`] only on a connection that has sent [`DONE`]. This excludes commits by
+/// background tasks.
 pub(crate) const COMMIT_AFTER_DONE: &[u8] = b"COMMIT after DONE";
 pub(crate) const FAILED: &[u8] = b"\"outcome\":\"failed\"";
 
@@ -57,12 +58,12 @@ impl Line {
         (Self { folder, next }, through)
     }
 
-    /// Passes on the next message that contains `sign`, and loses the answer together with the connection.
+    /// Forwards the next message that contains the bytes `sign`, then drops the response and closes the connection.
     pub(crate) fn lose_the_answer_to(&self, sign: &'static [u8]) {
         *self.next.lock().unwrap() = Some(Loses::AnswerTo(sign));
     }
 
-    /// Loses the next message that contains `sign`, together with the connection.
+    /// Drops the next message that contains the bytes `sign`, and closes the connection.
     pub(crate) fn lose(&self, sign: &'static [u8]) {
         *self.next.lock().unwrap() = Some(Loses::Message(sign));
     }
@@ -95,7 +96,8 @@ async fn carry(mut client: UnixStream, server: Arc<Path>, losing: Arc<Mutex<Opti
                     Some(Loses::Message(_)) => return None,
                     Some(Loses::AnswerTo(_)) => {
                         server.write_all(asked).await.ok()?;
-                        // When the server answers, it has carried out the statement.
+                        // Wait for the response before disconnecting, to be sure that Postgres has executed the
+                        // statement.
                         let _: usize = server.read(&mut answered).await.ok()?;
                         return None;
                     }

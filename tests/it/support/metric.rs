@@ -10,7 +10,7 @@ pub(crate) fn counter(series: &str) -> u64 {
     value.unwrap_or(0)
 }
 
-/// Starts counting. Events before the first call are not counted.
+/// Installs the metrics recorder. Metrics emitted before the first call are lost.
 pub(crate) fn counting() {
     render();
 }

@@ -1,4 +1,4 @@
-//! PgBouncer in transaction mode in front of a test's server, as Debian installs it.
+//! Runs the installed PgBouncer in transaction mode in front of a test's Postgres server.
 
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::os::unix::net::UnixStream;
@@ -11,7 +11,8 @@ use std::time::{Duration, Instant};
 use super::postgres::{TestDatabase, fresh_folder};
 use super::skipped::skipped;
 
-/// The same database behind PgBouncer. If PgBouncer is not installed, prints that and returns `None`.
+/// Returns a handle that connects to `database` through PgBouncer. If PgBouncer is not installed, prints a notice and
+/// returns `None`.
 pub(crate) fn before(database: &TestDatabase) -> Option<TestDatabase> {
     static SHARED: OnceLock<Option<PgBouncer>> = OnceLock::new();
     let options = database.options();
@@ -91,7 +92,7 @@ impl Drop for PgBouncer {
 
 fn program() -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    // Debian installs it in a folder that only root's PATH has.
+    // Debian installs PgBouncer in `/usr/sbin`, which is normally only in root's `PATH`.
     let folders = std::env::split_paths(&path).chain([PathBuf::from("/usr/sbin")]);
     folders.map(|folder| folder.join("pgbouncer")).find(|program| program.is_file())
 }

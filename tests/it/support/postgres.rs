@@ -51,7 +51,8 @@ impl TestDatabase {
         format!("postgres://{user}@{host}:{port}/{}?sslmode=disable", self.name)
     }
 
-    /// The same database, with its socket in another folder.
+    /// Returns a handle that connects to this database through the Unix socket in the folder `socket`, such as a
+    /// proxy's.
     pub(crate) fn through(&self, socket: &Path) -> Self {
         Self { name: self.name.clone(), options: self.options.clone().socket(socket) }
     }
@@ -66,7 +67,8 @@ impl TestDatabase {
 /// The databases of finished tests. Without dropping them, a run would write several gigabytes to the disk.
 static FINISHED: Mutex<Vec<String>> = Mutex::new(Vec::new());
 
-/// The databases that a thread made. Each test has a thread of its own.
+/// The names of the databases that the current test created. They are tracked per thread, because each test has its own
+/// thread.
 struct Made(Vec<String>);
 
 impl Drop for Made {
@@ -89,7 +91,8 @@ pub(crate) async fn database() -> TestDatabase {
         // A database that can't be dropped now is deleted with the cluster.
         let _ = connection.execute(AssertSqlSafe(format!("drop database {name} with (force)"))).await;
     }
-    // The default strategy also writes each page to the log: https://www.postgresql.org/docs/15/sql-createdatabase.html
+    // Use `file_copy`, because the default strategy also writes every page to the WAL:
+    // https://www.postgresql.org/docs/15/sql-createdatabase.html
     let strategy = if connection.server_version_num() >= Some(150_000) { "strategy file_copy" } else { "" };
     let create = format!("create database {name} template {TEMPLATE} {strategy}");
     connection.execute(AssertSqlSafe(create)).await.expect("create the test's database");
@@ -148,7 +151,8 @@ async fn execute(options: &PgConnectOptions, sql: &str) {
     connection.execute(AssertSqlSafe(sql)).await.expect("run the statement");
 }
 
-/// A new folder that other users can enter. If root runs the tests, the server runs as another user.
+/// Creates a temporary folder that other users can access, because Postgres runs as another user when the tests run as
+/// root.
 pub(crate) fn fresh_folder() -> PathBuf {
     let folder = tempfile::Builder::new().prefix("hookgate-it-").tempdir().expect("a temporary folder").keep();
     std::fs::set_permissions(&folder, Permissions::from_mode(0o755)).expect("open the folder");

@@ -1,4 +1,4 @@
-//! The example `ledger.rs` as a gateway in a process of its own, which tests kill and suspend.
+//! Runs `examples/ledger.rs` as a separate gateway process, which tests can kill and suspend.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader};
@@ -29,7 +29,7 @@ pub(crate) async fn database_with_ledger() -> (TestDatabase, PgPool) {
     (database, pool)
 }
 
-/// A running ledger. Killed when dropped.
+/// A running process of the `ledger` example. It is killed on drop.
 #[derive(Debug)]
 pub(crate) struct Ledger {
     child: Child,
@@ -38,7 +38,7 @@ pub(crate) struct Ledger {
 }
 
 impl Ledger {
-    /// Starts a gateway with all roles, and waits until it receives.
+    /// Starts a gateway with all roles, and waits until it accepts requests.
     pub(crate) fn start(database: &TestDatabase) -> Self {
         Self::start_with(database, r#"["ingest", "worker", "operator"]"#, &[])
     }
@@ -80,7 +80,7 @@ impl Ledger {
         self.ingest.expect("this ledger receives")
     }
 
-    /// SIGKILL, as the out-of-memory killer sends it.
+    /// Kills the process with SIGKILL, as the out-of-memory killer would, and waits for it to exit.
     pub(crate) fn kill(&mut self) {
         self.signal(Signal::KILL);
         self.child.wait().expect("its end");
@@ -105,7 +105,7 @@ impl Ledger {
     /// SIGSTOP: the process is suspended.
     pub(crate) fn stop(&self) {
         self.signal(Signal::STOP);
-        // The signal suspends the process when one of its threads handles it. Until then, the other threads continue.
+        // Wait until the process has stopped. Its threads keep running until one of them handles the signal.
         waitid(WaitId::Pid(Pid::from_child(&self.child)), WaitIdOptions::STOPPED).expect("see it stop");
     }
 
@@ -138,8 +138,8 @@ pub(crate) fn example(name: &str) -> PathBuf {
     let mut build = Command::new(env!("CARGO"));
     build.args(["build", "--quiet", "--example", name, "--manifest-path"]);
     build.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml"));
-    // `cargo test` sets variables that name the tested package. With other values, Cargo would build `ring` again, and
-    // all that depends on it.
+    // Remove the package variables that `cargo test` sets. Otherwise Cargo sees a changed environment and rebuilds
+    // `ring` and everything that depends on it.
     for (name, _) in std::env::vars() {
         if name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_") {
             build.env_remove(name);
@@ -158,7 +158,7 @@ pub(crate) async fn reached(pool: &PgPool, payment: &str, step: &str, times: i64
     eventually(&format!("{payment} {step}"), times, async || number(pool, &sql).await).await;
 }
 
-/// Lets every run of a payment continue from this step.
+/// Unblocks all handler calls for `payment` that wait at the checkpoint `step`, now or later.
 pub(crate) async fn open_gate(pool: &PgPool, payment: &str, step: &str) {
     execute(pool, &format!("insert into drill_gate values ('{payment}', '{step}')")).await;
 }

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 
 use super::postgres::{TestDatabase, fresh_folder};
 
-/// The proxy's treatment of its connections.
+/// The network condition that the proxy simulates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Line {
     Open,
@@ -21,11 +21,11 @@ enum Line {
     Silent,
 }
 
-/// The state of all connections, except for those that were abandoned.
+/// The proxy's current mode, shared with all its connections.
 #[derive(Debug, Clone, Copy)]
 struct State {
     line: Line,
-    /// Connections that began before this was raised pass no data any more.
+    /// A generation counter. Incrementing it makes all existing connections stop passing data.
     since: u64,
 }
 

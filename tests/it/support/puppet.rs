@@ -12,7 +12,8 @@ use tokio::sync::oneshot;
 /// Much longer than any run here takes.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Completes a handler that asks the test what to do, each time it runs.
+/// Builds a handler that the test controls. Each call appears in the returned `Calls` and waits for the test's
+/// instructions.
 pub(crate) fn puppet(handler: Named) -> (Handler, Calls) {
     let (called, calls) = unbounded_channel();
     let handler = handler.run(lending(move |raw, cx| {
@@ -69,7 +70,7 @@ fn object_of(raw: &Raw) -> String {
     event["data"]["object"]["id"].as_str().unwrap_or_default().to_owned()
 }
 
-/// The runs of a puppet, in the order they began.
+/// The calls to a test-controlled handler, in the order in which they started.
 #[derive(Debug)]
 pub(crate) struct Calls(UnboundedReceiver<Call>);
 
@@ -91,7 +92,7 @@ impl Calls {
     }
 }
 
-/// A run that waits for the test's orders.
+/// A running handler call that waits for instructions from the test.
 #[derive(Debug)]
 pub(crate) struct Call {
     pub(crate) object: String,
@@ -122,7 +123,7 @@ impl Call {
         self.execute(&sql).await.expect("write the effect");
     }
 
-    /// Answers the request through `cx.respond`, once the run has ended well.
+    /// Makes the handler call `cx.respond`. The sender gets the response only after the handler succeeds.
     pub(crate) fn respond(&self, status: u16, content_type: &'static str, body: impl Into<Vec<u8>>) {
         self.order(Order::Respond(status, content_type, body.into()));
     }
@@ -143,7 +144,7 @@ impl Call {
         self.order(Order::Panic);
     }
 
-    /// Does nothing if the run is over, for example because it was cancelled.
+    /// Sends an instruction to the handler call. Does nothing if the call has already ended or was cancelled.
     fn order(&self, order: Order) {
         let _ = self.orders.send(order);
     }

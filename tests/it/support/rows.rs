@@ -7,8 +7,8 @@ use base64::prelude::BASE64_STANDARD;
 use sqlx::{AssertSqlSafe, FromRow, PgPool};
 use uuid::Uuid;
 
-/// The number of rows of every table that has any, with each partition under its own name. Two tables are left out,
-/// because they are written after an answer: the quarantine, and the last uses of secrets.
+/// Returns the row count of each non-empty table or partition. Skips `refusals` and `secret_uses`, which are written in
+/// the background after the response is sent.
 pub(crate) async fn every_count(pool: &PgPool) -> BTreeMap<String, i64> {
     let tables: Vec<String> = sqlx::query_scalar(
         "select relname::text from pg_class
@@ -69,7 +69,7 @@ pub(crate) async fn tables_with(pool: &PgPool, text: &str) -> Vec<String> {
     found
 }
 
-/// The action taken for each copy, as `copies` has it, sorted.
+/// Returns the action that the gateway recorded for each duplicate request (`copies.act`), sorted alphabetically.
 pub(crate) async fn acts(pool: &PgPool) -> Vec<String> {
     sqlx::query_scalar("select act from hookgate.copies order by act").fetch_all(pool).await.expect("read copies")
 }

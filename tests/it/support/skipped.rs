@@ -1,4 +1,4 @@
-//! If a program is not installed, its tests say so and pass. Where all programs must be installed, they fail.
+//! Skips tests whose external program is not installed. With `HOOKGATE_SKIP=never`, those tests fail instead.
 
 /// Says why the rest of a test is skipped. Fails with `HOOKGATE_SKIP=never`, which `.ci/run` sets for root.
 pub(crate) fn skipped(why: &str) {

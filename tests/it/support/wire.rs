@@ -16,7 +16,7 @@ pub(crate) async fn exchange(to: SocketAddr, request: &[u8]) -> RawAnswer {
     connection.hear().await
 }
 
-/// A connection on which a test sends one part after another.
+/// A raw connection that lets a test send a request in several pieces.
 #[derive(Debug)]
 pub(crate) struct Connection<S = TcpStream> {
     stream: S,
@@ -61,14 +61,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
     /// Waits until the other side has closed the connection. Returns what it sent before.
     pub(crate) async fn end(mut self) -> String {
-        // A reset counts as an end, too.
+        // Ignore read errors, because a reset also means that the connection is closed.
         let read = self.stream.read_to_end(&mut self.heard);
         let _ = tokio::time::timeout(PATIENCE, read).await.expect("an end in time");
         String::from_utf8_lossy(&self.heard).into_owned()
     }
 }
 
-/// An answer as it came, without its `date`.
+/// A raw HTTP response, without the `Date` header.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct RawAnswer {
     pub(crate) status: u16,

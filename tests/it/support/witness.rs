@@ -8,10 +8,10 @@ use hookgate::{Context, Handler, HandlerError, Named, Raw};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use uuid::Uuid;
 
-/// Much longer than a run needs to begin.
+/// The timeout for a handler call to start. Calls normally start much sooner.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// The runs of a witness.
+/// Receives the delivery id of each call to a `witness` handler.
 pub(crate) struct Runs(UnboundedReceiver<Uuid>);
 
 impl Runs {
@@ -21,7 +21,7 @@ impl Runs {
         run.expect("the handler never ran").expect("the handler is there").to_string()
     }
 
-    /// The delivery of a run that the test has not read, if there is one.
+    /// Returns the delivery id of the next unread handler call, if any, without waiting.
     pub(crate) fn another(&mut self) -> Option<String> {
         self.0.try_recv().ok().map(|id| id.to_string())
     }
@@ -32,7 +32,7 @@ pub(crate) fn witness(handler: Named) -> (Handler, Runs) {
     failing_first(handler, 0, || HandlerError::because("never"))
 }
 
-/// A witness whose first `failures` runs fail.
+/// Like `witness`, but the handler's first `failures` calls return `error()`.
 pub(crate) fn failing_first(handler: Named, failures: u32, error: fn() -> HandlerError) -> (Handler, Runs) {
     let (told, runs) = unbounded_channel();
     let left = Arc::new(AtomicU32::new(failures));

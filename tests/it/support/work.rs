@@ -1,4 +1,4 @@
-//! Jobs, attempts and effects, as the database has them.
+//! Helpers that read jobs, attempts and handlers' side effects from the database.
 
 use sqlx::{AssertSqlSafe, Executor, FromRow, PgPool, Postgres, Transaction};
 
@@ -17,7 +17,8 @@ pub(crate) async fn wait_for_no_lock(database: &TestDatabase, pool: &PgPool) {
     execute(pool, &format!("alter database {} set lock_timeout = '50ms'", database.name())).await;
 }
 
-/// Blocks the payloads of the first delivery's day until this transaction is rolled back. Jobs can still be claimed.
+/// Locks the partition that holds the first delivery, so that its payloads can't be read until the returned transaction
+/// ends. Jobs can still be claimed.
 pub(crate) async fn withhold_payloads(pool: &PgPool) -> Transaction<'static, Postgres> {
     let table = sqlx::query_scalar("select tableoid::regclass::text from hookgate.deliveries limit 1").fetch_one(pool);
     let table: String = table.await.expect("a delivery");
@@ -35,7 +36,7 @@ pub(crate) async fn number(pool: &PgPool, sql: &str) -> i64 {
     value.unwrap_or_else(|error| panic!("{sql}: {error}"))
 }
 
-/// How often an object's effect was committed.
+/// Counts the committed rows that handlers wrote to the `effect` table for `object`.
 pub(crate) async fn effects(pool: &PgPool, object: &str) -> i64 {
     number(pool, &format!("select count(*) from effect where object = '{object}'")).await
 }
@@ -105,7 +106,7 @@ pub(crate) async fn deaths(pool: &PgPool) -> Vec<String> {
     sqlx::query_scalar("select reason from hookgate.dead order by died_at").fetch_all(pool).await.expect("read dead")
 }
 
-/// State and count of each lane, by its ordering key.
+/// Returns each lane's ordering key, state and number of pending jobs, sorted by key.
 pub(crate) async fn lanes(pool: &PgPool) -> Vec<(String, String, i32)> {
     sqlx::query_as("select label, state, pending from hookgate.lanes order by label")
         .fetch_all(pool)
@@ -115,8 +116,8 @@ pub(crate) async fn lanes(pool: &PgPool) -> Vec<(String, String, i32)> {
 
 /// Makes every waiting job due.
 pub(crate) async fn let_time_pass(pool: &PgPool) {
-    // Lanes come before jobs, as everywhere, because the gateway may be claiming them. Sent as one text, both
-    // statements are one transaction.
+    // Lock lanes before jobs, as the gateway does, to avoid a deadlock with its claims. Both statements are sent in one
+    // query, so they share a transaction.
     execute(
         pool,
         "update hookgate.lanes set due = now()
@@ -130,7 +131,7 @@ pub(crate) async fn let_time_pass(pool: &PgPool) {
     .await;
 }
 
-/// The number of the gateways' transactions that wait for their next statement.
+/// Counts the gateways' database sessions that are idle in a transaction.
 pub(crate) async fn open_transactions(pool: &PgPool) -> i64 {
     let sql = "select count(*) from pg_stat_activity where datname = current_database()
                   and application_name like 'hookgate %' and state like 'idle in transaction%'";
