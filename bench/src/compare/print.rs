@@ -16,7 +16,7 @@ pub(crate) fn text(outcome: &Outcome) {
 
 /// Prints a Markdown table of all scenarios.
 pub(crate) fn markdown(machine: &str, outcomes: &[Outcome]) {
-    println!("\n{machine}\n\n| scenario | hookgate | beside | ratio |\n| --- | ---: | ---: | ---: |");
+    println!("\n{machine}\n\n| scenario | hookgate | compared with | ratio |\n| --- | ---: | ---: | ---: |");
     for outcome in outcomes {
         let failed = if outcome.checks.iter().all(|check| check.ok) { "" } else { " (a check failed)" };
         let mut first = format!("`{}`{failed} | {}", outcome.name, side(&outcome.ours));

@@ -42,7 +42,7 @@ async fn an_operator_pauses_looks_cancels_hands_over_and_retires_from_the_comman
     let (code, _, err) = run(&gateway, "jobs cancel --handler new").await;
     assert!(code == 2 && err.contains("3 jobs") && err.contains("--yes"), "{err}");
     let (code, out, _) = run(&gateway, "jobs cancel --handler new --dry-run").await;
-    assert_eq!((code, out.as_str(), unfinished(&pool).await), (0, "3 jobs would end.\n", 6));
+    assert_eq!((code, out.as_str(), unfinished(&pool).await), (0, "3 jobs would be cancelled.\n", 6));
     let (code, out, _) = run(&gateway, "jobs cancel --handler new --source stripe --yes --json").await;
     let answer: Value = serde_json::from_str(&out).expect("one JSON value");
     assert_eq!((code, &answer["cancelled"], unfinished(&pool).await), (0, &Value::from(3), 3));

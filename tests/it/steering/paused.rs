@@ -192,7 +192,7 @@ async fn what_can_not_be_paused_is_refused_with_what_to_do() {
         (json!({"source": "strip"}), 404, "source"),
         (json!({"source": "github", "handler": "mail"}), 404, "is not subscribed to"),
         (json!({}), 400, "specify a scope"),
-        (json!({"all": true, "source": "stripe"}), 400, "without"),
+        (json!({"all": true, "source": "stripe"}), 400, "can't be combined"),
     ];
     for (body, status, said) in table {
         for path in ["pause", "resume"] {
