@@ -121,7 +121,7 @@ fn what_cannot_be_meant_is_refused_with_its_place_and_what_to_write() {
             serde_json::json!([{"event": "a"}, {"json": "a", "exists": true}]),
             "`when[1].json` is not a JSON pointer (`a`)",
         ),
-        (serde_json::json!([{"json": "", "exists": true}]), "begins with a slash"),
+        (serde_json::json!([{"json": "", "exists": true}]), "must begin with a slash"),
         (serde_json::json!([{"json": "/a~2", "exists": true}]), "~ is written ~0"),
         (serde_json::json!([{"json": "/a~", "exists": true}]), "~ is written ~0"),
         (serde_json::json!([{"json": "/a", "in": []}]), "`when[0].in` is an empty list"),
