@@ -45,8 +45,8 @@ export class Commands {
                 if (wasSent)
                     answer = await this.#send("GET", `${operation}/${key}`, step);
                 wasSent = true;
-                // The result may belong to an earlier call with other arguments. Only a POST compares the arguments,
-                // and it runs nothing if the key is already known.
+                // The result may belong to an earlier call with other arguments. Only a POST compares the arguments, and it
+                // runs nothing if the key is already known.
                 if (answer?.state !== "pending" && !wasAccepted)
                     answer = null;
                 if (!answer) {
