@@ -172,7 +172,8 @@ test('events that keep failing are on the overview with their cause, and a cance
     .getByText(/ago$|now$/)
     .waitFor();
 
-  for (const { id } of sent) await stage.command('jobs/cancel', { delivery: id });
+  // A retry may be running right now.
+  for (const { id } of sent) await stage.command('jobs/cancel', { delivery: id, running: true });
   await trouble.waitFor({ state: 'detached' });
   await page.getByRole('row', { name: 'archive' }).getByText('+2 cancelled').waitFor();
   assert.equal(await page.getByText('archive gave up').count(), 0);
