@@ -34,7 +34,7 @@ pub(crate) struct Policy {
     pub(crate) within: Duration,
     /// How long the breaker is open the first time.
     pub(crate) open_for: Duration,
-    /// The longest time that the breaker is open after failures.
+    /// The cap on one open period, which starts at `open_for` and doubles after each failed probe.
     pub(crate) longest: Duration,
 }
 

@@ -175,8 +175,8 @@ impl Worker {
                 Ok(stored) => (Ok(stored), None),
                 Err(_) => match payload::load(self, job).await {
                     Ok(loaded) => loaded,
-                    // Fail the whole request, because the other payloads can't be read either. The worker receives the
-                    // same jobs when it retries.
+                    // The connection probably failed, so the other reads would fail too. Fail the whole request. The
+                    // worker receives the same jobs when it retries.
                     Err(error) if error.as_database_error().is_none() && sealing::missing_key(&error).is_none() => {
                         return Err(error.into());
                     }

@@ -159,6 +159,7 @@ impl<'a> More<'a> {
 }
 
 /// Applies one job update in `tx`, which may be the handler's transaction, and commits. Waits for the lane's lock.
+/// The returned flag says whether an answer was stored.
 /// Transaction: the update, `more` and the handler's writes commit together.
 async fn apply_and_commit(
     mut tx: Transaction<'static, Postgres>,

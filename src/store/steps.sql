@@ -1,6 +1,15 @@
 -- Summary for pg_stat_activity: delete from hookgate.jobs, insert into hookgate.attempts, update hookgate.lanes.
 -- steps.rs removes the sections between `--full` markers if every step completes a successful job that has no lane. It
 -- removes the section between `--log` markers if the table `attempts` can't be written.
+--
+-- step      locks each step's lane and job, and leaves out steps whose claim was lost
+-- buried    copies dead jobs to the table `dead`
+-- kept      updates jobs that stay in the queue, for example for a retry
+-- moved     updates the lanes, and releases their claims if asked
+-- begun     starts each lane's next job
+-- returned  wakes each lane's snoozed jobs
+-- logged    records the attempts
+-- gone      deletes jobs that are done or dead
 with step as materialized (
     -- Rows are looked up by key in locking lateral subqueries, and then updated by `ctid`. While the tables are nearly
     -- empty, a plain join would be planned as a scan of all jobs. Postgres would keep using that cached plan even with

@@ -25,7 +25,8 @@ The overview table has these columns:
   other parts.
 - **Id, Type, Key, Version**: whether events have a delivery id, an event type, an ordering key and a version. The
   ordering key identifies the object that the event is about. The version increases with each change to that object.
-- **Batch**: whether one request can contain many events. Each event is deduplicated, ordered and handled separately.
+- **Batch**: whether one request can contain many events. Each event is deduplicated, ordered and handled separately,
+  unless a forward sends the whole request.
 - **Handshake**: whether the provider sends requests that check the endpoint. hookgate responds to these requests and
   creates no events from them.
 - **Timeout**: how long the provider waits for a response. If the provider documents no limit, 10 seconds are assumed.
