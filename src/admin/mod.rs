@@ -78,7 +78,7 @@ pub use sources::Configured;
 
 pub use crate::deliver::Pulls;
 pub use crate::receive::intake::Held;
-pub use crate::receive::recording::Recording;
+pub use crate::receive::readiness::Recording;
 pub use crate::receive::refusals::Refusals;
 pub use crate::receive::release::Receiving;
 pub use crate::sealing::DataKeys;

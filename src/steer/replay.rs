@@ -1,6 +1,6 @@
 //! Replay of one delivery: runs unfinished work again, and finished work only with `force`.
 //!
-//! Promise: without `force`, a replay never repeats an effect. An unfinished or dead job is requeued as the same job. A
+//! Promise: without `force`, no job that succeeded runs again. An unfinished or dead job is requeued as the same job. A
 //! handler that never received the event gets a new job. A finished job runs again only with `force`, and that run is
 //! recorded as a replay.
 //!

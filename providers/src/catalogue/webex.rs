@@ -1,4 +1,4 @@
-//! Webex signs with an HMAC-SHA1 of the body in hex.
+//! Webex signs the body with HMAC-SHA1. The signature is hex-encoded.
 //! <https://developer.webex.com/docs/api/guides/webhooks>
 
 use crate::locate::Locate::{Header, Join, Json};

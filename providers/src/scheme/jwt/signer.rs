@@ -48,7 +48,7 @@ impl Signer {
         self != Self::Google || claims.get("iss").and_then(Value::as_str).is_some_and(|issuer| GOOGLE.contains(&issuer))
     }
 
-    /// The signer's keys, fetched with the credentials in the secret if necessary.
+    /// Looks up the signer's public keys, or asks the caller to fetch them. For Plaid, that request needs credentials.
     pub(super) fn keys(
         self,
         meant: &str,
