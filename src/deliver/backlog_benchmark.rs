@@ -10,8 +10,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use super::model::postgres::{TestDatabase, Watchdog, server_of_its_own};
-use super::served::Asking;
-use super::{Settings, Shared, Worker, claim, introduce};
+use super::{Settings, Shared, Worker, claiming, introduce};
 use crate::answers::Answers;
 use crate::breaker;
 use crate::config::Config;
@@ -157,16 +156,13 @@ async fn claims(pool: &PgPool, times: usize) -> Vec<Duration> {
     fill(pool, CROWD, 0).await;
     let worker = worker(pool, &Turnstile::open(), Duration::ZERO).await;
     let mut plan = None;
-    let plan = worker.current(&mut plan).await.expect("a plan");
+    let plan = worker.current_plan(&mut plan).await.expect("a plan");
     let mut took = Vec::new();
     for _ in 0..times {
-        let Asking::This(asked) = worker.serving().served[0].ask(plan, &worker.breakers) else {
-            panic!("no place is free")
-        };
-        let (number, began) = (worker.live.number(), Instant::now());
-        let claimed = claim::claim(&worker, &[asked], &number, None, began).await.expect("a claim");
+        let began = Instant::now();
+        let (claims, _) = claiming::claim(&worker, &mut worker.demands(plan, began).0, None).await.expect("a claim");
         took.push(began.elapsed());
-        assert_eq!(claimed.claims.len(), PLACES);
+        assert_eq!(claims.len(), PLACES);
     }
     took.sort_unstable();
     took

@@ -14,9 +14,9 @@ use tokio::time::Instant;
 use tracing::Instrument;
 
 use super::Worker;
+use super::attempt_span::AttemptSpan;
 use super::claim::Claim;
 use super::payload::Payload;
-use super::spans::Attempted;
 use crate::answers::Answer;
 use crate::handler::{Context, ContextParts, Delivery, Handler, HandlerError, Journal, Kind};
 use crate::headers;
@@ -46,6 +46,12 @@ pub(crate) struct Ran {
 }
 
 impl Ran {
+    /// The result of an attempt that left no transaction, answer or message.
+    pub(crate) fn new(outcome: Outcome, error: Option<String>, started_at: DateTime<Utc>) -> Self {
+        let (transaction, status, answer) = (None, None, None);
+        Self { outcome, transaction, error, status, started_at, answer, has_published: false, may_undo: false }
+    }
+
     /// Turns this result into a failure. If `asks` is set and the attempt may have had effects, a retry needs a
     /// person's approval.
     pub(crate) fn fail(&mut self, why: String, asks: bool) {
@@ -58,19 +64,11 @@ impl Ran {
 }
 
 /// Runs the handler on a started job.
-pub(crate) async fn execute(worker: &Worker, handler: &Handler, claim: &Claim, job: &Job, payload: Payload) -> Ran {
-    let started_at = Utc::now();
-    let ran = |outcome, error| Ran {
-        outcome,
-        transaction: None,
-        error,
-        status: None,
-        started_at,
-        answer: None,
-        has_published: false,
-        // An earlier attempt may have finished durable steps.
-        may_undo: handler.kind == Kind::Rust && job.attempt > 1,
-    };
+pub(super) async fn execute(worker: &Worker, claim: &Claim, job: &Job, payload: Payload) -> Ran {
+    let (handler, started_at) = (&claim.active.handler, Utc::now());
+    // An earlier attempt may have finished durable steps.
+    let may_undo = handler.kind == Kind::Rust && job.attempt > 1;
+    let ran = |outcome, error| Ran { may_undo, ..Ran::new(outcome, error, started_at) };
     let stored = match payload {
         Ok(stored) => stored,
         Err((outcome, why)) => return ran(outcome, Some(why)),
@@ -84,11 +82,11 @@ pub(crate) async fn execute(worker: &Worker, handler: &Handler, claim: &Claim, j
     if let Some(why) = is_too_much(&delivery, handler) {
         return ran(Outcome::Permanent, Some(why));
     }
-    let span = worker.tracer.as_ref().map(|tracer| Attempted::begin(tracer, &delivery));
+    let span = worker.tracer.as_ref().map(|tracer| AttemptSpan::begin(tracer, &delivery));
     let timeout = handler.timeout.min(LONGEST);
     let mut cx = Context::new(ContextParts {
         pool: Some(worker.lent.clone()),
-        token: claim.token(),
+        token: claim.token,
         job: job.key(),
         delivery: Arc::new(delivery),
         attempt: job.attempt.unsigned_abs(),
@@ -118,24 +116,21 @@ pub(crate) async fn execute(worker: &Worker, handler: &Handler, claim: &Claim, j
     if let Some(span) = span {
         span.end(handler, cx.delivery(), job, &outcome, status);
     }
-    let (has_published, has_undoable) = (cx.has_published(), cx.has_undoable());
-    let ran = |outcome, error| {
-        let ran = ran(outcome, error);
-        Ran { may_undo: ran.may_undo || has_undoable, ..ran }
-    };
+    let (has_published, may_undo) = (cx.has_published(), may_undo || cx.has_undoable());
+    let ran = |outcome, error| Ran { status, may_undo, ..ran(outcome, error) };
     let lent = cx.into_transaction();
     if outcome == Outcome::Ok {
-        return Ran { transaction: lent, status, answer, has_published, ..ran(outcome, error) };
+        return Ran { transaction: lent, answer, has_published, ..ran(outcome, error) };
     }
     // After a failure, dropping the transaction rolls back the handler's writes. First check whether the handler ended
     // the transaction itself, because the writes may then be committed already.
     if let Some(lent) = lent
-        && Box::pin(has_escaped(lent, claim.token())).await
+        && Box::pin(has_escaped(lent, claim.token)).await
     {
         let text = format!("{ESCAPED}; then: {}", error.unwrap_or_default());
-        return Ran { status, ..ran(Outcome::Escaped, Some(text)) };
+        return ran(Outcome::Escaped, Some(text));
     }
-    Ran { status, ..ran(outcome, error) }
+    ran(outcome, error)
 }
 
 /// Returns an error message if the job covers several events but the handler accepts only one event per call.

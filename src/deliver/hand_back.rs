@@ -5,9 +5,8 @@ use std::time::Duration;
 use sqlx::PgPool;
 
 use super::Worker;
-use super::patience::answered;
 use super::savepoints;
-use crate::database::{begin, single};
+use crate::database::{answered, begin, single};
 use crate::store::steps::{Attempt, Fate, Release, Step, Waiting};
 use crate::store::{Held, JobKey, Token, jobs, lanes, workers};
 use crate::telemetry::outage;
@@ -26,56 +25,38 @@ pub(crate) enum Back {
 impl Back {
     /// Builds the update that releases the claim. `running` is the job that is marked as started.
     pub(super) fn step(self, held: Held, token: Token, running: Option<JobKey>) -> Step {
-        let in_lane = matches!(held, Held::Lane(_));
-        let (waiting, release) = match self {
+        let (waiting, release, attempt) = match (self, held) {
             // Delay the whole lane. The job then needs no delay of its own.
-            Self::NotStarted(wait) if in_lane && !wait.is_zero() => {
-                (Waiting::NotStarted(Duration::ZERO), Release::After(wait))
+            (Self::NotStarted(wait), Held::Lane(_)) if !wait.is_zero() => {
+                (Waiting::NotStarted(Duration::ZERO), Release::After(wait), None)
             }
-            Self::NotStarted(wait) => (Waiting::NotStarted(wait), Release::Now),
-            Self::Interrupted(_) => (Waiting::Interrupted, Release::Now),
+            (Self::NotStarted(wait), _) => (Waiting::NotStarted(wait), Release::InPlace, None),
+            (Self::Interrupted(why), _) => {
+                (Waiting::Interrupted, Release::InPlace, running.map(|_| Attempt::lost(why)))
+            }
         };
-        Step {
-            held,
-            token,
-            job: running.map(|key| (key, Fate::Back(waiting))),
-            attempt: match self {
-                Self::Interrupted(why) => running.map(|_| Attempt::lost(why)),
-                Self::NotStarted(_) => None,
-            },
-            release: in_lane.then_some(release),
-            mark: None,
-            next: None,
-        }
+        Step { job: running.map(|key| (key, Fate::Back(waiting))), attempt, ..Step::release(held, token, release) }
     }
 }
 
 /// Releases a claim and requeues its running job, if there is one. Returns `false` if the claim was already lost.
 /// Transaction: the released claim and the requeued job commit together.
-pub(crate) async fn hand_back(pool: &PgPool, held: Held, token: Token, back: Back) -> sqlx::Result<bool> {
+async fn hand_back(pool: &PgPool, held: Held, token: Token, back: Back) -> sqlx::Result<bool> {
     let mut tx = begin(pool).await?;
-    let (is_held, running) = match held {
-        Held::Job(key) => {
-            let running = jobs::running(&mut tx, key, token).await?;
-            (running.is_some(), running)
+    let running = match held {
+        Held::Job(key) => Some(key),
+        Held::Lane(lane) if !lanes::lock_held(&mut tx, &lane, token).await? => {
+            return tx.rollback().await.map(|()| false);
         }
-        Held::Lane(lane) => match lanes::lock_held(&mut tx, &lane, token).await? {
-            true => (true, jobs::running_in(&mut tx, &[lane]).await?.pop()),
-            false => (false, None),
-        },
+        Held::Lane(lane) => jobs::running_in(&mut tx, &[lane]).await?.pop().map(|running| running.key),
     };
-    if !is_held {
-        tx.rollback().await?;
-        return Ok(false);
-    }
-    savepoints::apply(&mut tx, &[&back.step(held, token, running.map(|running| running.key()))]).await?;
-    tx.commit().await?;
-    Ok(true)
+    let settled = savepoints::apply(&mut tx, &[&back.step(held, token, running)]).await?;
+    tx.commit().await.map(|()| settled[0].is_some())
 }
 
 /// Tries once to release a claim. After a failure, the next [`sweep`] releases the claim.
 pub(super) async fn give_back(worker: &Worker, held: Held, token: Token, back: Back) {
-    if let Err(error) = answered(worker.patience(), hand_back(&worker.pool, held, token, back)).await {
+    if let Err(error) = answered(worker.timeout(), hand_back(&worker.pool, held, token, back)).await {
         outage::failed("hand_back", &error);
     }
 }
@@ -89,9 +70,9 @@ pub(super) async fn sweep(worker: &Worker, pool: &PgPool) -> sqlx::Result<()> {
         let mut conn = single(pool).await?;
         workers::held_by(&mut conn, worker.id).await?
     };
-    // Check the in-memory set `live` only after reading the database. Claims are added to the set before they commit,
+    // Check the in-memory set only after reading the database. Claims are added to the set before they commit,
     // so a new claim never looks orphaned.
-    for (held, n) in held.into_iter().filter(|(held, n)| !worker.live.has(*n, held)) {
+    for (held, n) in held.into_iter().filter(|(held, n)| !worker.own_claims.contains(*n, *held)) {
         let token = Token { worker: worker.id, n };
         if hand_back(pool, held, token, Back::Interrupted(WHY)).await? {
             tracing::warn!(claim = n, "claim.stray: handed back");

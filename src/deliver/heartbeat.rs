@@ -4,7 +4,6 @@
 //! shares. If the API and maintenance occupy that pool, heartbeats use the engine's pool.
 
 use std::sync::Mutex;
-use std::sync::PoisonError;
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
@@ -12,10 +11,9 @@ use futures_util::future::select_ok;
 use sqlx::PgPool;
 use tokio::sync::Notify;
 
-use super::Worker;
 use super::hand_back::sweep;
-use super::patience::answered;
-use crate::database::{Single, single};
+use super::{Worker, locked};
+use crate::database::{Single, answered, single};
 use crate::store::workers;
 use crate::telemetry::outage;
 
@@ -24,7 +22,7 @@ const FALL_BACK_AFTER: Duration = Duration::from_millis(250);
 
 /// Tracks this worker's successful heartbeats, by its own monotonic clock.
 #[derive(Debug)]
-pub(crate) struct Pulse {
+pub(crate) struct Heartbeats {
     /// How long a heartbeat is trusted: three quarters of a lease.
     valid_for: Duration,
     beats: Mutex<Beats>,
@@ -37,14 +35,14 @@ struct Beats {
     unbroken_since: Instant,
 }
 
-impl Pulse {
+impl Heartbeats {
     pub(crate) fn new(lease: Duration) -> Self {
         let now = Instant::now();
         Self { valid_for: lease.mul_f64(0.75), beats: Mutex::new(Beats { last_sent: now, unbroken_since: now }) }
     }
 
     fn mark(&self, sent: Instant) {
-        let mut beats = self.beats.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut beats = locked(&self.beats);
         if beats.last_sent.elapsed() >= self.valid_for {
             beats.unbroken_since = Instant::now();
         }
@@ -53,8 +51,8 @@ impl Pulse {
 
     /// Whether a claim made at `claimed_at` is guaranteed to be valid still. After a long gap between heartbeats,
     /// another process may have revoked it.
-    pub(crate) fn covers(&self, claimed_at: Instant) -> bool {
-        let beats = self.beats.lock().unwrap_or_else(PoisonError::into_inner);
+    pub(crate) fn cover(&self, claimed_at: Instant) -> bool {
+        let beats = locked(&self.beats);
         beats.unbroken_since <= claimed_at && beats.last_sent.elapsed() < self.valid_for
     }
 }
@@ -65,7 +63,7 @@ pub(crate) async fn introduce(worker: &Worker, pool: &PgPool) -> sqlx::Result<()
     let mut conn = connection(worker, pool).await?;
     workers::introduce(&mut conn, &worker.introduction()).await?;
     conn.done().await?;
-    worker.pulse.mark(sent);
+    worker.heartbeats.mark(sent);
     Ok(())
 }
 
@@ -88,7 +86,7 @@ pub(crate) async fn beat(worker: &Worker, pool: &PgPool) {
     let sweeps = async {
         loop {
             sent.notified().await;
-            outage::noted("sweep", &answered(worker.patience(), sweep(worker, pool)).await);
+            outage::noted("sweep", &answered(worker.timeout(), sweep(worker, pool)).await);
         }
     };
     tokio::join!(heartbeats, sweeps);
@@ -103,16 +101,16 @@ async fn connection(worker: &Worker, operator: &PgPool) -> sqlx::Result<Single<'
 /// The timeout leaves time for another heartbeat within the lease.
 async fn send(worker: &Worker, pool: &PgPool) -> sqlx::Result<()> {
     let sent = Instant::now();
-    let within = worker.patience() / 2;
+    let within = worker.timeout() / 2;
     let beat = async {
         let mut conn = connection(worker, pool).await?;
-        let known = workers::beat(&mut conn, worker.id, &worker.attended()).await?;
+        let known = workers::beat(&mut conn, worker.id, &worker.handler_names()).await?;
         conn.done().await?;
         Ok::<_, sqlx::Error>(known)
     };
     let known = answered(within, beat).await?;
     if known {
-        worker.pulse.mark(sent);
+        worker.heartbeats.mark(sent);
         return Ok(());
     }
     answered(within, introduce(worker, pool)).await

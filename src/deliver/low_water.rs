@@ -9,7 +9,6 @@
 //! most ten seconds. With half a million dead entries, the interval is a few seconds.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use chrono::{DateTime, Utc};
@@ -26,7 +25,7 @@ const LONGEST_REST: Duration = Duration::from_secs(10);
 
 /// The low-water mark of each queue: the position at which this worker's next scan can start.
 #[derive(Debug, Default)]
-pub(super) struct LowWater(Mutex<HashMap<Queue, Mark>>);
+pub(super) struct LowWater(HashMap<Queue, Mark>);
 
 #[derive(Debug, Clone, Copy)]
 struct Mark {
@@ -34,44 +33,28 @@ struct Mark {
     front_at: Instant,
 }
 
-/// The result of scanning one queue for ready jobs.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Read {
-    pub(super) queue: Queue,
-    /// The due time of the earliest entry that the scan found.
-    pub(super) first: Option<DateTime<Utc>>,
-}
-
 impl LowWater {
     /// The due time at which a scan of this queue may start. `None`: the scan must start at the front.
     pub(super) fn of(&self, queue: Queue, now: Instant) -> Option<DateTime<Utc>> {
-        self.marks().get(&queue).filter(|mark| now < mark.front_at).map(|mark| mark.first)
+        self.0.get(&queue).filter(|mark| now < mark.front_at).map(|mark| mark.first)
     }
 
-    /// Updates the marks after a scan that began at `now`. If the scan skipped the front of a queue, returns the time
-    /// until the next scan from the front.
-    pub(super) fn learn(&self, read: &[Read], now: Instant, took: Duration) -> Option<Duration> {
-        let mut marks = self.marks();
-        let mut front_in = None;
-        for Read { queue, first } in read {
-            let known = marks.get(queue).copied();
-            let front_at = match known.filter(|mark| now < mark.front_at) {
-                Some(mark) => {
-                    front_in = front_in.max(Some(mark.front_at - now));
-                    mark.front_at
-                }
-                None if took <= QUICK => now,
-                None => now + took + (took * REST).min(LONGEST_REST),
-            };
-            if let Some(first) = first.or(known.map(|mark| mark.first)) {
-                marks.insert(*queue, Mark { first, front_at });
-            }
+    /// Updates a queue's mark after a scan that began at `now`. `first` is the due time of the earliest entry found. If
+    /// the scan skipped the front of the queue, returns the time until the next scan from the front.
+    pub(super) fn learn(
+        &mut self,
+        queue: Queue,
+        first: Option<DateTime<Utc>>,
+        now: Instant,
+        took: Duration,
+    ) -> Option<Duration> {
+        let known = self.0.get(&queue).copied();
+        let planned = known.map(|mark| mark.front_at).filter(|front_at| now < *front_at);
+        let pause = if took <= QUICK { Duration::ZERO } else { took + (took * REST).min(LONGEST_REST) };
+        if let Some(first) = first.or(known.map(|mark| mark.first)) {
+            self.0.insert(queue, Mark { first, front_at: planned.unwrap_or(now + pause) });
         }
-        front_in
-    }
-
-    fn marks(&self) -> MutexGuard<'_, HashMap<Queue, Mark>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        planned.map(|front_at| front_at - now)
     }
 }
 
@@ -86,50 +69,46 @@ mod tests {
         DateTime::from_timestamp(second, 0)
     }
 
-    fn found(first: Option<DateTime<Utc>>) -> [Read; 1] {
-        [Read { queue: QUEUE, first }]
-    }
-
     #[test]
     fn looks_begin_where_the_last_one_found_something_and_at_the_front_in_a_small_part_of_the_time() {
-        let (marks, start) = (LowWater::default(), Instant::now());
+        let (mut marks, start) = (LowWater::default(), Instant::now());
         assert_eq!(marks.of(QUEUE, start), None);
-        assert_eq!(marks.learn(&found(at(100)), start, TOOK), None);
+        assert_eq!(marks.learn(QUEUE, at(100), start, TOOK), None);
         assert_eq!(marks.of(QUEUE, start + TOOK * 2), at(100));
-        marks.learn(&found(at(105)), start + TOOK * 2, TOOK);
+        marks.learn(QUEUE, at(105), start + TOOK * 2, TOOK);
         assert_eq!(marks.of(QUEUE, start + TOOK * 20), at(105));
         assert_eq!(marks.of(QUEUE, start + TOOK * 21), None);
     }
 
     #[test]
     fn one_look_that_the_server_kept_waiting_keeps_none_from_the_front_for_long() {
-        let (marks, start) = (LowWater::default(), Instant::now());
+        let (mut marks, start) = (LowWater::default(), Instant::now());
         let took = Duration::from_secs(9);
-        marks.learn(&found(at(100)), start, took);
+        marks.learn(QUEUE, at(100), start, took);
         assert_eq!(marks.of(QUEUE, start + took + Duration::from_secs(10)), None);
     }
 
     #[test]
     fn while_nothing_is_in_the_way_every_look_begins_at_the_front() {
-        let (marks, start) = (LowWater::default(), Instant::now());
-        marks.learn(&found(at(100)), start, QUICK);
+        let (mut marks, start) = (LowWater::default(), Instant::now());
+        marks.learn(QUEUE, at(100), start, QUICK);
         assert_eq!(marks.of(QUEUE, start), None);
     }
 
     #[test]
     fn a_look_that_began_at_a_mark_and_found_nothing_says_when_to_look_from_the_front() {
-        let (marks, start) = (LowWater::default(), Instant::now());
-        marks.learn(&found(at(100)), start, TOOK);
-        assert_eq!(marks.learn(&found(None), start + TOOK, TOOK), Some(TOOK * 20));
+        let (mut marks, start) = (LowWater::default(), Instant::now());
+        marks.learn(QUEUE, at(100), start, TOOK);
+        assert_eq!(marks.learn(QUEUE, None, start + TOOK, TOOK), Some(TOOK * 20));
         assert_eq!(marks.of(QUEUE, start + TOOK * 2), at(100));
     }
 
     #[test]
     fn a_look_from_the_front_that_found_nothing_keeps_the_mark_of_an_earlier_one() {
-        let (marks, start) = (LowWater::default(), Instant::now());
-        marks.learn(&found(at(100)), start, TOOK);
+        let (mut marks, start) = (LowWater::default(), Instant::now());
+        marks.learn(QUEUE, at(100), start, TOOK);
         let later = start + TOOK * 30;
-        assert_eq!(marks.learn(&found(None), later, TOOK), None);
+        assert_eq!(marks.learn(QUEUE, None, later, TOOK), None);
         assert_eq!(marks.of(QUEUE, later + TOOK), at(100));
     }
 }

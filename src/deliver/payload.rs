@@ -11,14 +11,14 @@ use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
 use super::Worker;
-use super::patience::answered;
-use crate::database::{Kept, single};
+use crate::database::{Kept, answered, single};
 use crate::job::Outcome;
 use crate::sealing::DataKeys;
 use crate::sqlstate::Refusal;
 use crate::store::deliveries::{self, Stored};
 use crate::store::jobs::Job;
 use crate::store::partitions;
+use crate::telemetry::outage;
 
 /// The largest body that is prefetched, in bytes. With many active claims, the limit is lowered to `TOGETHER` divided
 /// by the number of claims.
@@ -31,6 +31,9 @@ const MOST_PAYLOADS: usize = 250;
 /// The stored request to pass to a job's handler. If it is unavailable, holds the outcome and error message to record
 /// instead.
 pub(crate) type Payload = Result<Stored, (Outcome, String)>;
+
+/// A payload, and the memory that is reserved for it if it is large.
+type Loaded = (Payload, Option<OwnedSemaphorePermit>);
 
 /// Memory for the large payloads of running jobs, in kilobytes.
 #[derive(Debug)]
@@ -46,9 +49,9 @@ impl Memory {
     }
 
     /// Waits for memory and reserves `bytes` of it. A request larger than the whole budget reserves the whole budget.
-    async fn room(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
-        let room = u32::try_from(bytes / 1024 + 1).unwrap_or(u32::MAX).min(self.all);
-        Arc::clone(&self.free).acquire_many_owned(room).await.ok()
+    async fn reserve(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        let reserved = u32::try_from(bytes / 1024 + 1).unwrap_or(u32::MAX).min(self.all);
+        Arc::clone(&self.free).acquire_many_owned(reserved).await.ok()
     }
 }
 
@@ -60,22 +63,22 @@ pub(super) struct Reader(mpsc::UnboundedSender<Wanted>);
 struct Wanted {
     delivery: Uuid,
     retention: String,
-    told: oneshot::Sender<Stored>,
+    reply: oneshot::Sender<Stored>,
 }
 
 impl Reader {
     /// Starts the reading task, which exits when the last `Reader` is dropped. `claims` is used to count active claims.
-    pub(super) fn start(pool: &PgPool, keys: Arc<DataKeys>, patience: Duration, claims: TaskTracker) -> Self {
+    pub(super) fn start(pool: &PgPool, keys: Arc<DataKeys>, timeout: Duration, claims: TaskTracker) -> Self {
         let (sender, wanted) = mpsc::unbounded_channel();
-        tokio::spawn(read_all(Kept::new(pool), keys, patience, claims, wanted));
+        tokio::spawn(read_all(Kept::new(pool), keys, timeout, claims, wanted));
         Self(sender)
     }
 
-    /// Requests a job's payload. If the payload is large or can't be read, the channel closes without a value. The
-    /// caller then uses [`load`], which returns the payload or the error.
-    pub(super) fn ask(&self, job: &Job) -> oneshot::Receiver<Stored> {
-        let (told, payload) = oneshot::channel();
-        let wanted = Wanted { delivery: job.delivery, retention: job.retention.clone(), told };
+    /// Requests a job's payload. If the payload is large or can't be read, the channel closes without a value. Pass
+    /// the channel to [`receive`], which then reads the payload alone.
+    pub(super) fn request(&self, job: &Job) -> oneshot::Receiver<Stored> {
+        let (reply, payload) = oneshot::channel();
+        let wanted = Wanted { delivery: job.delivery, retention: job.retention.clone(), reply };
         // Ignore the error: if the reader task has exited, the caller sees a closed channel.
         let _ = self.0.send(wanted);
         payload
@@ -85,12 +88,12 @@ impl Reader {
 async fn read_all(
     mut kept: Kept,
     keys: Arc<DataKeys>,
-    patience: Duration,
+    timeout: Duration,
     claims: TaskTracker,
-    mut asked: mpsc::UnboundedReceiver<Wanted>,
+    mut requests: mpsc::UnboundedReceiver<Wanted>,
 ) {
     let mut batch = Vec::new();
-    while asked.recv_many(&mut batch, MOST_PAYLOADS).await > 0 {
+    while requests.recv_many(&mut batch, MOST_PAYLOADS).await > 0 {
         let largest = (TOGETHER / claims.len().max(1)).min(SMALL);
         let mut tables: HashMap<String, Vec<Wanted>> = HashMap::new();
         for wanted in batch.drain(..) {
@@ -104,41 +107,55 @@ async fn read_all(
                 let mut conn = kept.single().await?;
                 deliveries::load_small(&mut conn, &keys, &table, &ids, largest).await
             };
-            let read = answered(patience, reading).await;
+            let read = answered(timeout, reading).await;
             kept.note(&read);
             match read {
                 Ok(small) => hand_out(wanted, small),
                 Err(error) => tracing::debug!(%error, "payload.unread"),
             }
         }
-        kept.rest(asked.is_empty());
+        kept.rest(requests.is_empty());
     }
 }
 
 /// Sends payloads to the jobs that wait for them. Several handlers may have a job of the same delivery.
 fn hand_out(wanted: Vec<Wanted>, small: Vec<Stored>) {
     let small: HashMap<Uuid, Stored> = small.into_iter().map(|stored| (stored.id, stored)).collect();
-    for Wanted { delivery, told, .. } in wanted {
+    for Wanted { delivery, reply, .. } in wanted {
         if let Some(stored) = small.get(&delivery) {
             // Ignore the error: the task that requested the payload may have ended.
-            let _ = told.send(stored.clone());
+            let _ = reply.send(stored.clone());
         }
     }
 }
 
+/// Waits for a job's payload after [`Reader::request`]. If the reader did not supply it, reads it with [`load`].
+pub(super) async fn receive(
+    worker: &Worker,
+    job: &Job,
+    requested: &mut oneshot::Receiver<Stored>,
+) -> sqlx::Result<Loaded> {
+    if let Ok(stored) = requested.await {
+        return Ok((Ok(stored), None));
+    }
+    let loaded = Box::pin(load(worker, job)).await;
+    outage::noted("payload", &loaded);
+    loaded
+}
+
 /// Reads a job's payload, and reserves memory if the payload is large. Holds no connection while waiting for memory. An
 /// outer `Err` means that the payload itself is not at fault, so the error does not count against the job.
-pub(super) async fn load(worker: &Worker, job: &Job) -> sqlx::Result<(Payload, Option<OwnedSemaphorePermit>)> {
+async fn load(worker: &Worker, job: &Job) -> sqlx::Result<Loaded> {
     let measured = async { deliveries::size(&mut *single(&worker.pool).await?, job.delivery, &job.retention).await };
-    let size = answered(worker.patience(), measured).await?.unwrap_or_default().unsigned_abs() as usize;
-    let room = if size > SMALL { worker.memory.room(size).await } else { None };
+    let size = answered(worker.timeout(), measured).await?.unwrap_or_default().unsigned_abs() as usize;
+    let reserved = if size > SMALL { worker.memory.reserve(size).await } else { None };
     let loading = async {
         let mut conn = single(&worker.pool).await?;
         deliveries::load(&mut conn, &worker.data_keys, job.delivery, Some(&job.retention)).await
     };
-    match answered(worker.patience(), loading).await {
+    match answered(worker.timeout(), loading).await {
         Ok(stored) => {
-            Ok((stored.ok_or_else(|| (Outcome::Permanent, "the payload is past its retention".to_owned())), room))
+            Ok((stored.ok_or_else(|| (Outcome::Permanent, "the payload is past its retention".to_owned())), reserved))
         }
         // The payload will never become readable. Count a failed attempt, so that the job's retry limit applies.
         Err(error) if is_of_the_payload(&error) => {

@@ -4,14 +4,14 @@
 //! The rows are locked in name order, before any lanes and jobs. Rows that another gateway has locked are skipped, so a
 //! gateway that hangs during a claim does not block other gateways' transactions.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 use sqlx::PgConnection;
 
-use super::bucket::Bucket;
-use super::served::Asked;
+use super::bucket::{Bucket, Limit};
+use super::demand::Demand;
 use crate::breaker::{Breakers, later};
 use crate::store::breakers::{self, Named};
 use crate::store::{Token, buckets};
@@ -23,71 +23,65 @@ const ELSEWHERE: Duration = Duration::from_millis(20);
 /// may start.
 const PROBE_MARGIN: Duration = Duration::from_secs(5);
 
-/// The rate limits and circuit breakers whose rows the claim transaction has locked.
+/// The rate limits and circuit breakers whose rows the claim transaction has locked, by name.
+#[derive(Default)]
 pub(super) struct Permits {
     buckets: HashMap<String, (Bucket, DateTime<Utc>)>,
-    probes: BTreeMap<String, Named>,
+    probes: HashMap<String, Named>,
 }
 
 impl Permits {
-    /// Locks the rows of these handlers' rate limits, and of any breakers that the handlers are about to probe.
-    pub(super) async fn lock(tx: &mut PgConnection, asked: &[Asked], token: Token) -> sqlx::Result<Self> {
-        let limited: Vec<_> = asked.iter().filter_map(|a| Some((&*a.handler().name, a.limit()?))).collect();
-        let mut filled = HashMap::new();
-        if !limited.is_empty() {
-            let (handlers, full): (Vec<&str>, Vec<f64>) =
-                limited.iter().map(|(name, limit)| (*name, limit.full())).unzip();
-            for row in buckets::lock(&mut *tx, &handlers, &full).await? {
-                if let Some((_, limit)) = limited.iter().find(|(name, _)| *name == row.handler) {
-                    let passed = (row.now - row.filled_at).to_std().unwrap_or_default();
-                    filled.insert(row.handler, (Bucket::filled(row.tokens, passed, *limit), row.now));
-                }
+    /// Locks the rows of these handlers' rate limits, and of any breakers that the handlers are about to probe. Lowers
+    /// each demand to the number of jobs that may start.
+    pub(super) async fn lock(tx: &mut PgConnection, demands: &mut [Demand], token: Token) -> sqlx::Result<Self> {
+        let mut locked = Self::default();
+        let handlers = demands.iter().map(|demand| &demand.active.handler);
+        let limits: HashMap<&str, Limit> =
+            handlers.filter_map(|h| h.limit().map(|(rate, burst)| (&*h.name, Limit::new(rate, burst)))).collect();
+        if !limits.is_empty() {
+            let (names, full): (Vec<&str>, Vec<f64>) = limits.iter().map(|(name, limit)| (*name, limit.full())).unzip();
+            for row in buckets::lock(&mut *tx, &names, &full).await? {
+                let passed = (row.now - row.filled_at).to_std().unwrap_or_default();
+                let bucket = Bucket::filled(row.tokens, passed, limits[&*row.handler]);
+                locked.buckets.insert(row.handler, (bucket, row.now));
             }
         }
-        let names: Vec<&str> = asked.iter().filter_map(Asked::probes).collect();
-        let mut probes = BTreeMap::new();
+        let names: Vec<&str> = demands.iter().filter_map(|demand| demand.probes.as_deref()).collect();
         if !names.is_empty() {
-            for named in breakers::lock_free(tx, &names).await? {
-                if named.breaker.probed(token, named.now, named.now).is_some() {
-                    probes.insert(named.name.clone(), named);
-                }
+            let rows = breakers::lock_free(tx, &names).await?.into_iter();
+            let due = rows.filter(|named| named.breaker.probed(token, named.now, named.now).is_some());
+            locked.probes = due.map(|named| (named.name.clone(), named)).collect();
+        }
+        for Demand { active, group, probes, blocked_for, .. } in demands {
+            let bucket = locked.buckets.get(&*active.handler.name);
+            let lacks_probe = probes.as_deref().is_some_and(|name| !locked.probes.contains_key(name));
+            if lacks_probe || (active.handler.limit().is_some() && bucket.is_none()) {
+                (group.slots, *blocked_for) = (0, Some(ELSEWHERE));
+            } else if let Some((bucket, _)) = bucket {
+                group.slots = group.slots.min(bucket.whole());
             }
         }
-        Ok(Self { buckets: filled, probes })
-    }
-
-    /// How many jobs the handler may start, given its reserved slots, its rate limit and its circuit breaker.
-    pub(super) fn places(&self, asked: &Asked) -> i64 {
-        if asked.probes().is_some_and(|name| !self.probes.contains_key(name)) {
-            return 0;
-        }
-        let tokens = match (asked.limit(), self.buckets.get(&*asked.handler().name)) {
-            (None, _) => i64::MAX,
-            (Some(_), None) => 0,
-            (Some(_), Some((bucket, _))) => bucket.whole(),
-        };
-        asked.places().min(tokens)
+        Ok(locked)
     }
 
     /// Consumes one rate limit token for each started job. If a job probes a circuit breaker, records that the probe is
     /// running.
-    pub(super) async fn take(
-        &mut self,
+    pub(super) async fn consume(
+        mut self,
         tx: &mut PgConnection,
-        asked: &[Asked],
-        started: &[usize],
+        demands: &mut [Demand],
         token: Token,
         breakers: &Breakers,
     ) -> sqlx::Result<()> {
         let mut left = Vec::new();
-        for (asked, started) in asked.iter().zip(started).filter(|(_, started)| **started > 0) {
-            let name = &*asked.handler().name;
-            if let Some((bucket, at)) = self.buckets.get_mut(name) {
-                *bucket = bucket.without(*started);
-                left.push((name, bucket.tokens(), *at));
+        for Demand { active, probes, started, blocked_for, .. } in demands {
+            if let Some((bucket, at)) = self.buckets.get(&*active.handler.name) {
+                let bucket = bucket.without(*started);
+                *blocked_for = blocked_for.or(Some(bucket.wait()).filter(|wait| !wait.is_zero()));
+                left.extend((*started > 0).then_some((&*active.handler.name, bucket.tokens(), *at)));
             }
-            if let Some(named) = asked.probes().and_then(|probed| self.probes.get_mut(probed)) {
-                let until = later(named.now, asked.handler().timeout.saturating_add(PROBE_MARGIN));
+            if let Some(named) = probes.as_deref().filter(|_| *started > 0).and_then(|name| self.probes.get_mut(name)) {
+                let until = later(named.now, active.handler.timeout.saturating_add(PROBE_MARGIN));
                 if let Some(tried) = named.breaker.probed(token, until, named.now) {
                     breakers::write(&mut *tx, &named.name, &tried).await?;
                     named.breaker = tried;
@@ -95,19 +89,6 @@ impl Permits {
                 }
             }
         }
-        if !left.is_empty() {
-            buckets::leave(tx, &left).await?;
-        }
-        Ok(())
-    }
-
-    /// How long the handler's rate limit or circuit breaker prevents it from starting jobs.
-    pub(super) fn dry_for(&self, asked: &Asked) -> Option<Duration> {
-        if asked.probes().is_some_and(|name| !self.probes.contains_key(name)) {
-            return Some(ELSEWHERE);
-        }
-        asked.limit()?;
-        let wait = self.buckets.get(&*asked.handler().name).map_or(ELSEWHERE, |(bucket, _)| bucket.wait());
-        Some(wait).filter(|wait| !wait.is_zero())
+        if left.is_empty() { Ok(()) } else { buckets::leave(tx, &left).await }
     }
 }

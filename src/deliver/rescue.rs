@@ -9,10 +9,8 @@ use chrono::{DateTime, Utc};
 use sqlx::{Connection, PgConnection, PgPool, Postgres, Transaction};
 use uuid::Uuid;
 
-use super::claim::key_of;
-use super::patience::{answered, patience};
-use super::savepoints;
-use crate::database::{begin, single, without_rows};
+use super::{query_timeout, savepoints};
+use crate::database::{answered, begin, single, without_rows};
 use crate::job;
 use crate::store::jobs::{self, Lost};
 use crate::store::steps::{Attempt, Fate, Release, Step, Waiting};
@@ -57,7 +55,7 @@ impl Contact {
 
 /// Runs one round of crash recovery. Returns the number of revoked claims.
 pub(crate) async fn rescue(pool: &PgPool, lease: Duration, rescues: u32, contact: &mut Contact) -> sqlx::Result<usize> {
-    let look = async {
+    let search = async {
         let mut conn = single(pool).await?;
         workers::forget_leases(&mut conn).await?;
         let now = partitions::now(&mut conn).await?;
@@ -65,7 +63,7 @@ pub(crate) async fn rescue(pool: &PgPool, lease: Duration, rescues: u32, contact
         conn.done().await?;
         Ok::<_, sqlx::Error>((now, silent))
     };
-    let (now, silent) = answered(patience(lease), look).await?;
+    let (now, silent) = answered(query_timeout(lease), search).await?;
     if !contact.may_blame(now, lease) {
         return Ok(0);
     }
@@ -87,7 +85,7 @@ pub(crate) async fn rescue(pool: &PgPool, lease: Duration, rescues: u32, contact
 async fn rescue_all_from(pool: &PgPool, worker: Uuid, lease: Duration, rescues: u32) -> sqlx::Result<usize> {
     let mut taken = 0;
     loop {
-        let now = answered(patience(lease), rescue_from(pool, worker, lease, rescues)).await?;
+        let now = answered(query_timeout(lease), rescue_from(pool, worker, lease, rescues)).await?;
         if now == 0 {
             break;
         }
@@ -98,7 +96,7 @@ async fn rescue_all_from(pool: &PgPool, worker: Uuid, lease: Duration, rescues: 
         workers::bury(&mut conn, worker, lease).await?;
         conn.done().await
     };
-    answered(patience(lease), buried).await?;
+    answered(query_timeout(lease), buried).await?;
     Ok(taken)
 }
 
@@ -114,14 +112,14 @@ async fn rescue_from(pool: &PgPool, worker: Uuid, lease: Duration, rescues: u32)
         return tx.rollback().await.map(|()| 0);
     }
     let mut savepoint = tx.begin().await?;
-    let all = take(&mut savepoint, &steps.iter().collect::<Vec<_>>()).await;
+    let all = requeue(&mut savepoint, &steps.iter().collect::<Vec<_>>()).await;
     let mut taken = steps.len();
-    if !kept(savepoint, all).await? {
+    if !commit_unless_refused(savepoint, all).await? {
         taken = 0;
         for step in &steps {
             let mut savepoint = tx.begin().await?;
-            let moved = take(&mut savepoint, &[step]).await;
-            taken += usize::from(kept(savepoint, moved).await?);
+            let moved = requeue(&mut savepoint, &[step]).await;
+            taken += usize::from(commit_unless_refused(savepoint, moved).await?);
         }
     }
     tx.commit().await?;
@@ -129,7 +127,7 @@ async fn rescue_from(pool: &PgPool, worker: Uuid, lease: Duration, rescues: u32)
 }
 
 /// Applies these updates, and publishes the compensations of the jobs that they mark dead.
-async fn take(savepoint: &mut PgConnection, steps: &[&Step]) -> sqlx::Result<()> {
+async fn requeue(savepoint: &mut PgConnection, steps: &[&Step]) -> sqlx::Result<()> {
     savepoints::apply(&mut *savepoint, steps).await?;
     let dead = steps.iter().filter_map(|step| match &step.job {
         Some((key, Fate::Dead(..))) => Some(*key),
@@ -143,7 +141,7 @@ async fn take(savepoint: &mut PgConnection, steps: &[&Step]) -> sqlx::Result<()>
 }
 
 /// Commits the savepoint, or rolls it back if Postgres refused the step. Returns whether it was committed.
-async fn kept<T>(savepoint: Transaction<'_, Postgres>, moved: sqlx::Result<T>) -> sqlx::Result<bool> {
+async fn commit_unless_refused<T>(savepoint: Transaction<'_, Postgres>, moved: sqlx::Result<T>) -> sqlx::Result<bool> {
     match moved {
         Ok(_) => savepoint.commit().await.map(|()| true),
         Err(error) if error.as_database_error().is_some() => {
@@ -157,16 +155,16 @@ async fn kept<T>(savepoint: Transaction<'_, Postgres>, moved: sqlx::Result<T>) -
 /// Locks this worker's claims, and returns the updates that revoke them.
 async fn orphaned(tx: &mut PgConnection, worker: Uuid, rescues: u32) -> sqlx::Result<Vec<Step>> {
     let orphans = lanes::lock_orphans(&mut *tx, worker, BATCH).await?;
-    let keys: Vec<LaneKey> = orphans.iter().filter_map(|orphan| key_of(&orphan.lane)).collect();
+    let keys: Vec<LaneKey> = orphans.iter().map(|orphan| orphan.lane).collect();
     let running = if keys.is_empty() { Vec::new() } else { jobs::running_in(&mut *tx, &keys).await? };
-    let lanes = orphans.iter().filter_map(|orphan| {
-        let lost = running.iter().find(|lost| lost.lane.as_ref() == Some(&orphan.lane));
-        Some(rescued(Held::Lane(key_of(&orphan.lane)?), Token { worker, n: orphan.claim }, lost, rescues, orphan.halts))
+    let lanes = orphans.iter().map(|orphan| {
+        let lost = running.iter().find(|lost| lost.lane == Some(orphan.lane));
+        rescued(Held::Lane(orphan.lane), Token { worker, n: orphan.claim }, lost, rescues, orphan.halts)
     });
     let mut steps: Vec<Step> = lanes.collect();
     for lost in jobs::lock_orphans(tx, worker, BATCH).await? {
         if let Some(n) = lost.claim {
-            steps.push(rescued(Held::Job(lost.key()), Token { worker, n }, Some(&lost), rescues, false));
+            steps.push(rescued(Held::Job(lost.key), Token { worker, n }, Some(&lost), rescues, false));
         }
     }
     Ok(steps)
@@ -183,16 +181,9 @@ fn rescued(held: Held, token: Token, lost: Option<&Lost>, rescues: u32, halts: b
         Err(death) => Fate::Dead(death, Some(TEXT.to_owned())),
     });
     let is_dead = matches!(fate, Some(Fate::Dead(..)));
-    let release = if halts && is_dead { Release::Halted } else { Release::Now };
-    Step {
-        held,
-        token,
-        attempt: lost.map(|_| Attempt::lost(TEXT)),
-        job: lost.map(Lost::key).zip(fate),
-        release: matches!(held, Held::Lane(_)).then_some(release),
-        mark: None,
-        next: None,
-    }
+    let release = if halts && is_dead { Release::Halted } else { Release::InPlace };
+    let (job, attempt) = (lost.map(|lost| lost.key).zip(fate), lost.map(|_| Attempt::lost(TEXT)));
+    Step { job, attempt, ..Step::release(held, token, release) }
 }
 
 #[cfg(test)]

@@ -6,25 +6,25 @@ use sqlx::{Connection, PgConnection};
 use crate::answers::Answer;
 use crate::database::without_rows;
 use crate::sealing::DataKeys;
-use crate::store::steps::{self, Moved, Step};
+use crate::store::steps::{self, Settled, Step};
 use crate::store::{JobKey, answers};
 use crate::telemetry;
 
 /// Applies these job updates under a savepoint. If Postgres refuses them, retries without writing the attempt log.
-pub(super) async fn apply(tx: &mut PgConnection, steps: &[&Step]) -> sqlx::Result<Vec<Option<Moved>>> {
+pub(super) async fn apply(tx: &mut PgConnection, steps: &[&Step]) -> sqlx::Result<Vec<Option<Settled>>> {
     // Raw SQL, because a sqlx savepoint would have to be released before the transaction can commit.
     sqlx::raw_sql("savepoint steps").execute(&mut *tx).await?;
-    match steps::take(&mut *tx, steps, true).await {
+    match steps::apply(&mut *tx, steps, true).await {
         Err(error) if error.as_database_error().is_some() => {
             sqlx::raw_sql("rollback to savepoint steps").execute(&mut *tx).await?;
-            let moved = steps::take(tx, steps, false).await?;
+            let settled = steps::apply(tx, steps, false).await?;
             metrics::counter!(telemetry::ATTEMPT_LOG_FAILURES).increment(steps.len() as u64);
             let delivery = steps.iter().find_map(|step| Some(step.job.as_ref()?.0.delivery));
             let delivery = delivery.map(tracing::field::display);
             tracing::error!(error = without_rows(&error), delivery, count = steps.len(), "attempt.not_logged");
-            Ok(moved)
+            Ok(settled)
         }
-        taken => taken,
+        applied => applied,
     }
 }
 

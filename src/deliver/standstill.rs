@@ -3,16 +3,15 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use sqlx::PgPool;
 use uuid::Uuid;
 
-use super::Worker;
-use super::patience::answered;
+use super::{Worker, locked};
 use crate::breaker::Availability;
-use crate::database::single;
+use crate::database::{answered, single};
 use crate::store::unserved;
 use crate::telemetry;
 
@@ -47,7 +46,7 @@ impl Stages {
     }
 
     /// Says why the handler's jobs wait. Returns `None` if all slots are simply busy running the handler.
-    fn why_waiting(&self, places: usize) -> Option<String> {
+    fn why_waiting(&self, slots: usize) -> Option<String> {
         let waits =
             [(Stage::Starting, "for their payload"), (Stage::Settling, "for the database to take their results")];
         let waits = waits.into_iter().filter_map(|(stage, what)| {
@@ -55,7 +54,7 @@ impl Stages {
             (count > 0).then(|| format!("{count} wait {what}"))
         });
         match waits.collect::<Vec<_>>() {
-            _ if self.count(Stage::Running) >= places => None,
+            _ if self.count(Stage::Running) >= slots => None,
             none if none.is_empty() => Some("none is claimed".to_owned()),
             waits => Some(waits.join(", ")),
         }
@@ -75,13 +74,9 @@ impl Drop for InStage<'_> {
 /// The reason for each stalled worker in this process, by worker id. It is process-wide state, like the log.
 static STALLED: Mutex<BTreeMap<Uuid, String>> = Mutex::new(BTreeMap::new());
 
-fn stalled() -> MutexGuard<'static, BTreeMap<Uuid, String>> {
-    STALLED.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// Why this process's worker is stuck, if it is.
 pub(crate) fn why() -> Option<String> {
-    stalled().values().next().cloned()
+    locked(&STALLED).values().next().cloned()
 }
 
 /// Removes a worker's entry from [`STALLED`] when dropped.
@@ -89,18 +84,18 @@ struct StallEntry(Uuid);
 
 impl Drop for StallEntry {
     fn drop(&mut self) {
-        stalled().remove(&self.0);
+        locked(&STALLED).remove(&self.0);
     }
 }
 
 /// Periodically checks whether the worker has stalled, until the future is dropped.
 pub(crate) async fn watch(worker: Arc<Worker>, pool: PgPool) {
     let (entry, lease) = (StallEntry(worker.id), worker.settings.lease);
-    let mut seen = (worker.moves.load(Ordering::Relaxed), Instant::now());
+    let mut seen = (worker.progress.load(Ordering::Relaxed), Instant::now());
     let mut logged_at: Option<Instant> = None;
     loop {
         tokio::time::sleep(lease / 4).await;
-        let moves = worker.moves.load(Ordering::Relaxed);
+        let moves = worker.progress.load(Ordering::Relaxed);
         if moves != seen.0 {
             seen = (moves, Instant::now());
         }
@@ -109,7 +104,7 @@ pub(crate) async fn watch(worker: Arc<Worker>, pool: PgPool) {
             Some(why) => Some(format!("the worker crashed ({why}): restart this process")),
             None if still < lease * LEASES => None,
             None => {
-                waits(&worker, &pool, lease * LEASES).await.filter(|_| worker.moves.load(Ordering::Relaxed) == moves)
+                waits(&worker, &pool, lease * LEASES).await.filter(|_| worker.progress.load(Ordering::Relaxed) == moves)
             }
         };
         metrics::gauge!(telemetry::STANDSTILL_SECONDS).set(why.as_ref().map_or(0.0, |_| still.as_secs_f64()));
@@ -123,10 +118,10 @@ pub(crate) async fn watch(worker: Arc<Worker>, pool: PgPool) {
                         "worker.standstill: jobs are due and none has ended"
                     );
                 }
-                stalled().insert(entry.0, why);
+                locked(&STALLED).insert(entry.0, why);
             }
             None => {
-                stalled().remove(&entry.0);
+                locked(&STALLED).remove(&entry.0);
                 if logged_at.take().is_some() {
                     tracing::info!("worker.moves_again");
                 }
@@ -138,27 +133,27 @@ pub(crate) async fn watch(worker: Arc<Worker>, pool: PgPool) {
 /// Explains why jobs have been overdue for at least `long`. Returns `None` if no such job exists, or if the wait is
 /// expected, for example because of a rate limit.
 async fn waits(worker: &Worker, pool: &PgPool, long: Duration) -> Option<String> {
-    let serving = worker.serving();
-    let stuck = serving.served.iter().filter(|served| {
-        let breaker = served.handler.breaker.as_ref();
+    let list = worker.handlers.load_full();
+    let stuck = list.all.iter().filter(|active| {
+        let breaker = active.handler.breaker.as_ref();
         // Ignore pull handlers: their jobs run in external workers, so a delay does not mean that this worker has
         // stalled.
-        !served.is_pulled()
-            && served.handler.limit().is_none()
+        !active.is_pulled()
+            && active.handler.limit().is_none()
             && breaker.is_none_or(|name| worker.breakers.standing(name) == Availability::Closed)
     });
     let stuck: Vec<_> =
-        stuck.filter_map(|served| Some((served, served.stages.why_waiting(served.handler.concurrency)?))).collect();
-    let names: Vec<&str> = stuck.iter().map(|(served, _)| &*served.handler.name).collect();
+        stuck.filter_map(|active| Some((active, active.stages.why_waiting(active.handler.concurrency)?))).collect();
+    let names: Vec<&str> = stuck.iter().map(|(active, _)| &*active.handler.name).collect();
     let due = async { unserved::overdue(&mut *single(pool).await?, &names, long).await };
     // Database errors are reported elsewhere.
-    let due = answered(worker.patience(), due).await.ok()?;
+    let due = answered(worker.timeout(), due).await.ok()?;
     // `due` lists only handlers with overdue, unclaimed jobs. Also report handlers that are still waiting to store a
     // result.
     let late = stuck
         .iter()
         .zip(names)
-        .filter(|((served, _), name)| served.stages.count(Stage::Settling) > 0 || due.iter().any(|due| due == name));
+        .filter(|((active, _), name)| active.stages.count(Stage::Settling) > 0 || due.iter().any(|due| due == name));
     let reasons: Vec<String> = late.map(|((_, why), name)| format!("{name}: {why}")).collect();
     (!reasons.is_empty()).then(|| reasons.join("; "))
 }

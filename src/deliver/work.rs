@@ -9,26 +9,29 @@ use super::Worker;
 use super::claim::Claim;
 use super::execute::{self, Ran};
 use super::hand_back::{Back, give_back};
-use super::payload::{self, Payload};
-use super::served::Served;
-use super::settle::{self, Decision, Ended, Settled, Unsettled, Went};
+use super::payload;
+use super::settle::{self, Ended, Unsettled};
 use super::standstill::Stage;
 use crate::breaker::{self, Availability, Report};
 use crate::database::without_rows;
-use crate::handler::{Approval, Handler};
-use crate::job::{self, History, LaneStep, Outcome};
+use crate::handler::Approval;
+use crate::job::{self, History, Outcome, Transition};
 use crate::sealing;
 use crate::sqlstate::Refusal;
 use crate::store::jobs::Job;
+use crate::store::lanes::Sequence;
 use crate::store::partitions::stamped_at;
+use crate::store::steps::Settled;
 use crate::telemetry::{self, outage};
 
 /// How many times to try storing a result that the database refuses. The cause may be temporary, such as a locked table
 /// or a missing privilege.
 const REFUSALS: u32 = 6;
+/// The first and the longest pause between two tries to store a result. The pause doubles each time.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_millis(1600));
 
 /// How long a claimed job waits for a concurrency slot before being requeued, so that another process can run the job.
-const PLACE_WAIT: Duration = Duration::from_secs(1);
+const SLOT_WAIT: Duration = Duration::from_secs(1);
 
 /// The retry delay when a database problem prevented reading a job's payload.
 const UNREADABLE: Duration = Duration::from_secs(1);
@@ -38,85 +41,67 @@ const KEY_MISSING: Duration = Duration::from_secs(30);
 
 /// Runs the claim's jobs until all are done or one fails. Stops early if the time slice `lane_turn` expires, the worker
 /// shuts down, an operator pauses the subscription, or the claim is lost.
-pub(crate) async fn work(worker: &Worker, served: &Served, claim: &mut Claim) {
-    let (handler, began) = (&served.handler, Instant::now());
-    let Some(mut job) = claim.jobs().pop_front() else { return };
-    let mut read_ahead = Some(worker.reader.ask(&job));
+pub(super) async fn work(worker: &Worker, claim: &mut Claim) {
+    let (active, began) = (claim.active.clone(), Instant::now());
+    let Some(mut job) = claim.jobs.pop_front() else { return };
+    let mut read_ahead = worker.reader.request(&job);
     loop {
-        let starting = served.stages.enter(Stage::Starting);
-        let place = served.place(PLACE_WAIT, &worker.stop).await;
-        if place.is_none() || !may_start(worker, served, claim) {
-            return Box::pin(not_started(worker, handler, claim, &job, Duration::ZERO)).await;
+        let starting = active.stages.enter(Stage::Starting);
+        let slot = active.slots.acquire(SLOT_WAIT, &worker.stop).await;
+        if slot.is_none() || !may_start(worker, claim) {
+            return Box::pin(not_started(worker, claim, &job, Duration::ZERO)).await;
         }
-        let small = match read_ahead.take() {
-            Some(read) => read.await.ok(),
-            None => None,
+        let (payload, memory) = match payload::receive(worker, &job, &mut read_ahead).await {
+            // Loading the payload can take any length of time, so check again that the job may still start.
+            Ok(loaded) if may_start(worker, claim) => loaded,
+            Ok(_) => return Box::pin(not_started(worker, claim, &job, Duration::ZERO)).await,
+            Err(error) => return Box::pin(not_started(worker, claim, &job, unreadable(&error))).await,
         };
-        let (payload, room): (Payload, _) = match small {
-            Some(stored) => (Ok(stored), None),
-            None => {
-                let loaded = Box::pin(payload::load(worker, &job)).await;
-                outage::noted("payload", &loaded);
-                match loaded {
-                    Ok(loaded) => loaded,
-                    Err(error) => {
-                        return Box::pin(not_started(worker, handler, claim, &job, unreadable(&error))).await;
-                    }
-                }
-            }
-        };
-        // Loading the payload can take any length of time, so check again that the job may still start.
-        if !may_start(worker, served, claim) {
-            return Box::pin(not_started(worker, handler, claim, &job, Duration::ZERO)).await;
-        }
         drop(starting);
-        worker.moves.fetch_add(1, Ordering::Relaxed);
-        read_ahead = claim.jobs().front().map(|next| worker.reader.ask(next));
-        let (running, started) = (served.stages.enter(Stage::Running), Instant::now());
-        let ran = execute::execute(worker, handler, claim, &job, payload).await;
-        served.ran(started.elapsed());
-        drop(running);
-        worker.moves.fetch_add(1, Ordering::Relaxed);
-        let settling = served.stages.enter(Stage::Settling);
-        // If the handler opened a transaction, keep the concurrency slot until the job's result is stored.
-        let place = place.filter(|_| ran.transaction.is_some());
-        drop(room);
-        if let Some(name) = &handler.breaker {
-            let verdict = breaker::judge(&ran.outcome, ran.status);
-            Box::pin(worker.breakers.report(name, claim.token(), verdict, claim.is_probe())).await;
+        worker.progress.fetch_add(1, Ordering::Relaxed);
+        if let Some(next) = claim.jobs.front() {
+            read_ahead = worker.reader.request(next);
         }
-        let job_history = history(worker, handler, claim, &job);
-        let transition = job::decide(&ran.outcome, job_history, &handler.policy, rand::random());
-        report(handler, &job, &ran, transition);
-        // The lane's next job starts under this claim only after a success.
-        let goes_on = transition == job::Transition::Done
-            && began.elapsed() < worker.settings.lane_turn
-            && !worker.stop.is_cancelled()
-            && !worker.paused.covers(claim.subscription())
-            && may_start(worker, served, claim);
-        let next = if goes_on { claim.jobs().pop_front() } else { None };
-        let has_published = ran.has_published || (ran.may_undo && matches!(transition, job::Transition::Dead(_)));
-        let settled = settle_surely(worker, handler, claim, &job, ran, transition, next.as_ref()).await;
-        drop((place, settling));
+        let (running, started) = (active.stages.enter(Stage::Running), Instant::now());
+        let ran = execute::execute(worker, claim, &job, payload).await;
+        active.slots.note_run(started.elapsed());
+        drop((running, memory));
+        worker.progress.fetch_add(1, Ordering::Relaxed);
+        let settling = active.stages.enter(Stage::Settling);
+        // If the handler opened a transaction, keep the concurrency slot until the job's result is stored.
+        let slot = slot.filter(|_| ran.transaction.is_some());
+        if let Some(name) = &active.handler.breaker {
+            let verdict = breaker::judge(&ran.outcome, ran.status);
+            Box::pin(worker.breakers.report(name, claim.token, verdict, claim.is_probe)).await;
+        }
+        let transition = decide(worker, claim, &job, &ran);
+        report(claim, &job, &ran, transition);
+        let goes_on =
+            began.elapsed() < worker.settings.lane_turn && !worker.stop.is_cancelled() && may_start(worker, claim);
+        let next = claim.jobs.pop_front().filter(|_| goes_on);
+        let has_published = ran.has_published || (ran.may_undo && matches!(transition, Transition::Dead(_)));
+        let settled = settle_with_retries(worker, claim, &job, ran, transition, next.as_ref()).await;
+        drop((slot, settling));
         if has_published {
             worker.wake.poke_outbox();
         }
-        worker.moves.fetch_add(1, Ordering::Relaxed);
-        match settled {
-            Some(Settled::Next(next)) => job = *next,
-            Some(Settled::Released) => return,
-            Some(Settled::Fenced) => {
+        worker.progress.fetch_add(1, Ordering::Relaxed);
+        match (settled, next) {
+            (Some(Settled::Next(started)), Some(next)) => {
+                job = next;
+                job.started(started);
+            }
+            (Some(Settled::Fenced), _) => {
                 metrics::counter!(telemetry::FENCED).increment(1);
-                tracing::warn!(handler = %handler.name, delivery = %job.delivery, "attempt.fenced: the claim was lost meanwhile");
-                return;
+                let handler = &active.handler.name;
+                return tracing::warn!(%handler, delivery = %job.delivery, "attempt.fenced: the claim was lost meanwhile");
             }
-            Some(Settled::Unknown) => {
-                return Box::pin(give_back(worker, claim.held(), claim.token(), Back::NotStarted(Duration::ZERO)))
-                    .await;
+            (Some(Settled::Repeated), _) => {
+                return Box::pin(give_back(worker, claim.held, claim.token, Back::NotStarted(Duration::ZERO))).await;
             }
-            // The database accepted neither the result nor a failure record. Abandon the claim; the periodic cleanup of
-            // orphaned claims requeues the job.
-            None => return,
+            // The claim has ended, or the database refused to store anything. In the second case, the periodic cleanup
+            // of strays requeues the job.
+            _ => return,
         }
     }
 }
@@ -128,44 +113,40 @@ pub(super) fn unreadable(error: &sqlx::Error) -> Duration {
 
 /// Requeues a claimed job that did not start. If the job was the circuit breaker's probe, another probe may start
 /// immediately.
-async fn not_started(worker: &Worker, handler: &Handler, claim: &Claim, job: &Job, wait: Duration) {
-    if let Some(name) = handler.breaker.as_ref().filter(|_| claim.is_probe()) {
-        worker.breakers.report(name, claim.token(), Report::Unclear, true).await;
+async fn not_started(worker: &Worker, claim: &Claim, job: &Job, wait: Duration) {
+    if let Some(name) = claim.active.handler.breaker.as_ref().filter(|_| claim.is_probe) {
+        worker.breakers.report(name, claim.token, Report::Unclear, true).await;
     }
     let back = Back::NotStarted(wait);
-    let step = back.step(claim.held(), claim.token(), Some(job.key()));
-    if !matches!(worker.settler.settle(step).await, Ok(Went::On(_) | Went::Fenced)) {
-        give_back(worker, claim.held(), claim.token(), back).await;
+    if !matches!(worker.settler.store(back.step(claim.held, claim.token, Some(job.key()))).await, Ok(Some(_))) {
+        give_back(worker, claim.held, claim.token, back).await;
     }
 }
 
 /// Whether a job of this claim may start now. Since the claim was made, a reload may have replaced the handler, the
 /// breaker may have opened, or the claim may have been revoked while heartbeats failed.
-fn may_start(worker: &Worker, served: &Served, claim: &Claim) -> bool {
-    !served.is_over() && !is_held_up(worker, &served.handler, claim) && worker.pulse.covers(claim.made_at)
+fn may_start(worker: &Worker, claim: &Claim) -> bool {
+    let breaker = claim.active.handler.breaker.as_ref().filter(|_| !claim.is_probe);
+    !claim.active.is_replaced.load(Ordering::Acquire)
+        && breaker.is_none_or(|name| worker.breakers.standing(name) == Availability::Closed)
+        && worker.heartbeats.cover(claim.made_at)
 }
 
-/// Whether the job must wait because the breaker opened after the claim was made. A probe is exempt. The caller can
-/// requeue the job without a delay, because the open breaker prevents new claims.
-fn is_held_up(worker: &Worker, handler: &Handler, claim: &Claim) -> bool {
-    let name = handler.breaker.as_ref().filter(|_| !claim.is_probe());
-    name.is_some_and(|name| worker.breakers.standing(name) != Availability::Closed)
-}
-
-/// Collects the job's past failures and delays for `job::decide`. The time that the job has blocked its lane counts
-/// only since the circuit breaker last closed.
-pub(super) fn history(worker: &Worker, handler: &Handler, claim: &Claim, job: &Job) -> History {
-    let closed_for =
-        handler.breaker.as_ref().and_then(|name| worker.breakers.closed_for(name)).unwrap_or(Duration::MAX);
+/// Decides the job's next state from this attempt and the job's past failures and delays. The time that the job has
+/// blocked its lane counts only since the circuit breaker last closed.
+pub(super) fn decide(worker: &Worker, claim: &Claim, job: &Job, ran: &Ran) -> Transition {
+    let handler = &claim.active.handler;
+    let closed_for = handler.breaker.as_ref().and_then(|name| worker.breakers.closed_for(name));
     let failing = job.failing_ms.map(|ms| Duration::from_millis(ms.unsigned_abs()));
-    History {
+    let history = History {
         failures: job.failures.unsigned_abs(),
         snoozed: Duration::from_millis(job.snoozed_ms.unsigned_abs()),
-        blocking: failing.filter(|_| job.lane.is_some()).map(|failing| failing.min(closed_for)),
+        blocking: failing.filter(|_| job.lane.is_some()).map(|failing| failing.min(closed_for.unwrap_or(failing))),
         failing,
         in_lane: job.lane.is_some(),
-        latest: claim.is_latest(),
-    }
+        latest: claim.sequence == Sequence::Newest,
+    };
+    job::decide(&ran.outcome, history, &handler.policy, rand::random())
 }
 
 /// Stores a job's result, retrying for as long as the database is unavailable. No other process takes over the job
@@ -173,37 +154,27 @@ pub(super) fn history(worker: &Worker, handler: &Handler, claim: &Claim, job: &J
 ///
 /// If the database keeps refusing the result, the attempt is recorded as failed, with the database's error. Returns
 /// `None` if the failure can't be recorded either.
-async fn settle_surely(
+async fn settle_with_retries(
     worker: &Worker,
-    handler: &Handler,
     claim: &Claim,
     job: &Job,
     mut ran: Ran,
-    mut transition: job::Transition,
+    mut transition: Transition,
     next: Option<&Job>,
 ) -> Option<Settled> {
-    let mut pause = Pause::default();
-    let mut refusals = 0;
+    let (handler, mut pause, mut refusals) = (&claim.active.handler, PAUSES.0, 0);
     loop {
         let transaction = ran.transaction.take();
         let had_transaction = transaction.is_some();
-        let lane = job::decide_lane(transition, claim.is_latest(), handler.policy.on_failure);
-        let decision = Decision { job: transition, lane };
-        // Start the next job only after a success. A failed commit in an earlier round may have changed `transition`.
-        let next = next.filter(|_| transition == job::Transition::Done);
-        let ended = Ended { claim, job, ran: &ran, decision, next };
-        match settle::settle(worker, &ended, transaction).await {
+        match settle::settle(worker, &Ended { claim, job, ran: &ran, transition, next }, transaction).await {
             Ok(settled) => {
                 outage::went_well("settle");
-                if lane == LaneStep::Halts && matches!(settled, Settled::Released) {
-                    warn_of_halt(handler, job);
-                }
                 return Some(settled);
             }
             Err(error @ Unsettled::Escaped) => {
                 ran.outcome = Outcome::Escaped;
                 ran.error = Some(error.to_string());
-                transition = job::Transition::Dead(job::Death::TransactionEscaped);
+                transition = Transition::Dead(job::Death::TransactionEscaped);
                 continue;
             }
             Err(Unsettled::Database(error)) => {
@@ -218,9 +189,7 @@ async fn settle_surely(
                 if had_transaction || (refusals == REFUSALS && ran.outcome != Outcome::Escaped) {
                     let asks = handler.approval == Approval::ButCommands;
                     ran.fail(format!("the job's transaction did not commit: {error}"), asks);
-                    let history = history(worker, handler, claim, job);
-                    transition = job::decide(&ran.outcome, history, &handler.policy, rand::random());
-                    pause = Pause::default();
+                    (transition, pause) = (decide(worker, claim, job, &ran), PAUSES.0);
                 }
                 if refusals == 2 * REFUSALS {
                     metrics::counter!(telemetry::SETTLES_REFUSED, "handler" => handler.name.to_string()).increment(1);
@@ -232,30 +201,14 @@ async fn settle_surely(
                 }
             }
         }
-        pause.rest().await;
+        tokio::time::sleep(pause).await;
+        pause = (2 * pause).min(PAUSES.1);
     }
 }
 
-/// Exponential backoff between retries, from 50 ms up to 1.6 seconds.
-#[derive(Debug, Default)]
-struct Pause(u32);
-
-impl Pause {
-    async fn rest(&mut self) {
-        let wait = Duration::from_millis(50 << self.0.min(5));
-        self.0 += 1;
-        tokio::time::sleep(wait).await;
-    }
-}
-
-pub(super) fn warn_of_halt(handler: &Handler, job: &Job) {
-    tracing::warn!(
-        handler = %handler.name, delivery = %job.delivery,
-        "lane.halted: no job with this key starts until an operator resumes, skips or cancels"
-    );
-}
-
-pub(super) fn report(handler: &Handler, job: &Job, ran: &Ran, transition: job::Transition) {
+/// Writes an attempt's metrics and its debug log line.
+pub(super) fn report(claim: &Claim, job: &Job, ran: &Ran, transition: Transition) {
+    let handler = &claim.active.handler;
     let outcome = settle::ending(&ran.outcome).as_str();
     let name = handler.name.to_string();
     metrics::counter!(telemetry::ATTEMPTS, "handler" => name, "outcome" => outcome).increment(1);
@@ -281,7 +234,7 @@ mod tests {
     /// The future must stay small: it is copied into a new task up to ten thousand times a second.
     #[test]
     fn a_claims_future_is_small() {
-        fn size<'a, F: Future>(_: impl FnOnce(&'a Worker, &'a Served, &'a mut Claim) -> F) -> usize {
+        fn size<'a, F: Future>(_: impl FnOnce(&'a Worker, &'a mut Claim) -> F) -> usize {
             size_of::<F>()
         }
         let size = size(work);

@@ -107,7 +107,8 @@ impl Reload {
         if let Some(worker) = &self.worker {
             worker.breakers.follow(worker::policy(&config.breaker));
             let handlers = handlers.into_iter().map(|handler| worker::limited(handler, config)).collect();
-            worker.serve(handlers, &changes.forwards, config.registry.release, config.fingerprint());
+            worker.set_handlers(handlers, &changes.forwards, config.registry.release, config.fingerprint());
+            worker.wake.poke_local();
         }
         endpoints.replace(config, &changes.sources);
         settings.store(Arc::new(admin::Settings::of(config)));

@@ -115,7 +115,7 @@ fn first_try(new: &NewJob) -> Job {
         subscription: new.subscription,
         run: 0,
         retention: new.retention.to_owned(),
-        lane: new.lane.as_ref().map(|(key, _)| key.to_vec()),
+        lane: new.lane.as_ref().map(|(key, _)| *key),
         seq: Some(1),
         elements: new.elements.clone(),
         due: DateTime::UNIX_EPOCH,

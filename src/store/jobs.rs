@@ -7,8 +7,7 @@ use chrono::{DateTime, Utc};
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
-use super::steps::Started;
-use super::{JobKey, LaneKey, Token};
+use super::{Held, JobKey, LaneKey, Token};
 
 /// The columns of a job that a worker needs.
 #[derive(Debug, Clone, PartialEq, FromRow)]
@@ -19,7 +18,7 @@ pub(crate) struct Job {
     pub(crate) run: i32,
     /// The delivery's retention class, which also applies to the job's attempts.
     pub(crate) retention: String,
-    pub(crate) lane: Option<Vec<u8>>,
+    pub(crate) lane: Option<LaneKey>,
     pub(crate) seq: Option<i64>,
     /// The indexes of this job's events, if its handler processes a whole batch at once. `event` holds the first index.
     pub(crate) elements: Option<Vec<i32>>,
@@ -39,19 +38,32 @@ pub(crate) struct Job {
     pub(crate) is_due: bool,
 }
 
+/// The columns of a [`Job`] that may have changed between its lane's claim and its start.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, FromRow)]
+pub(crate) struct Started {
+    attempt: i32,
+    out_of_order: bool,
+    ambiguous: bool,
+    failures: i32,
+    snoozed_ms: i64,
+    failing_ms: Option<i64>,
+}
+
 impl Job {
     pub(crate) fn key(&self) -> JobKey {
         JobKey { delivery: self.delivery, event: self.event, subscription: self.subscription, run: self.run }
     }
 
+    /// The object of the claim under which this job runs.
+    pub(crate) fn held(&self) -> Held {
+        self.lane.map_or(Held::Job(self.key()), Held::Lane)
+    }
+
     /// Updates this in-memory job with the values that the database returned when the attempt started.
     pub(crate) fn started(&mut self, started: Started) {
-        self.attempt = started.attempt;
-        self.out_of_order = started.out_of_order;
-        self.ambiguous = started.ambiguous;
-        self.failures = started.failures;
-        self.snoozed_ms = started.snoozed_ms;
-        self.failing_ms = started.failing_ms;
+        let Started { attempt, out_of_order, ambiguous, failures, snoozed_ms, failing_ms } = started;
+        (self.attempt, self.out_of_order, self.ambiguous) = (attempt, out_of_order, ambiguous);
+        (self.failures, self.snoozed_ms, self.failing_ms) = (failures, snoozed_ms, failing_ms);
     }
 }
 
@@ -77,14 +89,13 @@ pub(crate) async fn take(conn: &mut PgConnection, jobs: &[JobKey], token: Token)
     .await
 }
 
-/// Returns the first `limit` jobs of each lane in arrival order, skipping snoozed jobs. Run this as a separate
-/// statement after locking the lanes. An earlier snapshot could miss jobs that a lane's `pending` counter already
-/// includes.
-pub(crate) async fn heads(conn: &mut PgConnection, lanes: &[LaneKey], limit: i64) -> sqlx::Result<Vec<Job>> {
-    let lanes: Vec<&[u8]> = lanes.iter().map(LaneKey::as_slice).collect();
+/// Returns the first jobs of each lane in arrival order, skipping snoozed jobs. `limits` has the number for each lane.
+/// Run this as a separate statement after locking the lanes. An earlier snapshot could miss jobs that a lane's
+/// `pending` counter already includes.
+pub(crate) async fn heads(conn: &mut PgConnection, lanes: &[LaneKey], limits: &[i64]) -> sqlx::Result<Vec<Job>> {
     sqlx::query_as(
         "select h.*
-           from unnest($1::bytea[]) as c(lane)
+           from unnest($1::bytea[], $2::bigint[]) as c(lane, most)
           cross join lateral (
                 select j.delivery, j.event, j.subscription, j.run, j.retention, j.lane, j.seq, j.elements, j.due, j.attempt, j.failures,
                        j.rescues, j.snoozed_ms, j.out_of_order, j.ambiguous, j.version, j.due <= clock_timestamp() and j.state <> 'held' as is_due,
@@ -92,11 +103,11 @@ pub(crate) async fn heads(conn: &mut PgConnection, lanes: &[LaneKey], limit: i64
                   from hookgate.jobs j
                  where j.lane = c.lane and (j.snoozed_until is null or j.snoozed_until <= clock_timestamp())
                  order by j.seq, j.run
-                 limit $2) h
+                 limit c.most) h
           order by h.lane, h.seq, h.run",
     )
-    .bind(&lanes)
-    .bind(limit)
+    .bind(lanes)
+    .bind(limits)
     .fetch_all(conn)
     .await
 }
@@ -120,21 +131,13 @@ pub(crate) async fn earliest_due(conn: &mut PgConnection, lane: &LaneKey) -> sql
 /// A job that is marked as running although its worker is gone.
 #[derive(Debug, Clone, PartialEq, FromRow)]
 pub(crate) struct Lost {
-    pub(crate) delivery: Uuid,
-    pub(crate) event: i32,
-    pub(crate) subscription: i32,
-    pub(crate) run: i32,
-    pub(crate) lane: Option<Vec<u8>>,
+    #[sqlx(flatten)]
+    pub(crate) key: JobKey,
+    pub(crate) lane: Option<LaneKey>,
     pub(crate) rescues: i32,
     pub(crate) claim: Option<i64>,
     /// Whether the job's handler is a forward, which runs no user code.
     pub(crate) forwarded: bool,
-}
-
-impl Lost {
-    pub(crate) fn key(&self) -> JobKey {
-        JobKey { delivery: self.delivery, event: self.event, subscription: self.subscription, run: self.run }
-    }
 }
 
 /// SQL that selects the columns of `Lost`. Callers append a `where` clause to find the jobs whose worker is gone.
@@ -154,27 +157,9 @@ pub(crate) async fn lock_orphans(conn: &mut PgConnection, worker: Uuid, limit: i
 
 /// The running jobs of these lanes, at most one each. The caller has locked the lanes.
 pub(crate) async fn running_in(conn: &mut PgConnection, lanes: &[LaneKey]) -> sqlx::Result<Vec<Lost>> {
-    let lanes: Vec<&[u8]> = lanes.iter().map(LaneKey::as_slice).collect();
     let running = format!(
         "select r.* from unnest($1::bytea[]) as l(lane)
           cross join lateral ({LOST} where j.lane = l.lane and j.state = 'running' order by j.seq, j.run limit 1) r"
     );
     sqlx::query_as(AssertSqlSafe(running)).bind(lanes).fetch_all(conn).await
-}
-
-/// Locks and returns a job that was claimed with `token` and has no lane. Returns `None` if the claim was lost.
-pub(crate) async fn running(conn: &mut PgConnection, key: JobKey, token: Token) -> sqlx::Result<Option<Lost>> {
-    let running = format!(
-        "{LOST} where (j.delivery, j.event, j.subscription, j.run) = ($1, $2, $3, $4)
-            and (j.worker, j.claim) is not distinct from ($5, $6) for no key update of j"
-    );
-    sqlx::query_as(AssertSqlSafe(running))
-        .bind(key.delivery)
-        .bind(key.event)
-        .bind(key.subscription)
-        .bind(key.run)
-        .bind(token.worker)
-        .bind(token.n)
-        .fetch_optional(conn)
-        .await
 }

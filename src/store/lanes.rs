@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use sqlx::{FromRow, PgConnection};
+use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
 use super::record::NewJob;
@@ -15,21 +15,38 @@ use super::{LaneKey, Token};
 /// A claimed lane.
 #[derive(Debug, Clone, PartialEq, Eq, FromRow)]
 pub(crate) struct ClaimedLane {
-    pub(crate) lane: Vec<u8>,
+    pub(crate) lane: LaneKey,
     pub(crate) subscription: i32,
-    /// Whether only the lane's newest event needs to be handled (`ordering = latest`).
-    pub(crate) latest: bool,
+    pub(crate) sequence: Sequence,
     /// Set if the handler switched to `order = "latest"` while jobs were queued. Jobs up to this sequence number all
     /// run, instead of being skipped in favour of the newest.
     pub(crate) in_order_to: Option<i64>,
-    /// Whether the lane's jobs run in order of their events' versions, instead of in arrival order.
-    pub(crate) sorted: bool,
 }
+
+/// The order in which the jobs of a lane run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, sqlx::Type)]
+#[sqlx(type_name = "text", rename_all = "snake_case")]
+pub(crate) enum Sequence {
+    /// In the order in which they were received.
+    Received,
+    /// In the order received. These jobs were queued before their handler changed to `order = "latest"`.
+    BeforeNewest,
+    /// Jobs that arrived close together are sorted by the provider's version.
+    Sorted,
+    /// Only the newest job runs.
+    Newest,
+}
+
+/// SQL for the [`Sequence`] of the lane `l`. For a job without a lane, all columns of `l` must be null.
+pub(super) const SEQUENCE: &str = "
+    coalesce((select case when l.in_order_to is not null then 'before_newest'
+                          when s.ordering = 'latest' then 'newest'
+                          when s.routing ? 'reorder_ms' then 'sorted' end
+                from hookgate.subscriptions s where s.id = l.subscription), 'received') as sequence";
 
 /// Claims lanes that [`super::pick::pick`] locked in this transaction.
 pub(crate) async fn take(conn: &mut PgConnection, lanes: &[LaneKey], token: Token) -> sqlx::Result<Vec<ClaimedLane>> {
-    let lanes: Vec<&[u8]> = lanes.iter().map(LaneKey::as_slice).collect();
-    sqlx::query_as(
+    sqlx::query_as(AssertSqlSafe(format!(
         "update hookgate.lanes l
             set state = 'claimed', worker = $2, claim = $3, touched_at = now(),
                 in_order_to = case when l.in_order_to is null then null
@@ -37,11 +54,8 @@ pub(crate) async fn take(conn: &mut PgConnection, lanes: &[LaneKey], token: Toke
                                    then l.in_order_to end
            from unnest($1::bytea[]) as picked(lane)
           where l.lane = picked.lane
-         returning l.lane, l.subscription, l.in_order_to,
-                   (select s.ordering = 'latest' and l.in_order_to is null
-                      from hookgate.subscriptions s where s.id = l.subscription) as latest,
-                   (select s.routing ? 'reorder_ms' from hookgate.subscriptions s where s.id = l.subscription) as sorted",
-    )
+         returning l.lane, l.subscription, l.in_order_to, {SEQUENCE}"
+    )))
     .bind(lanes)
     .bind(token.worker)
     .bind(token.n)
@@ -84,7 +98,7 @@ pub(crate) async fn lock_orphans(conn: &mut PgConnection, worker: Uuid, limit: i
 /// A lane whose worker stopped sending heartbeats.
 #[derive(Debug, Clone, PartialEq, Eq, FromRow)]
 pub(crate) struct Orphan {
-    pub(crate) lane: Vec<u8>,
+    pub(crate) lane: LaneKey,
     pub(crate) claim: i64,
     /// Whether the lane halts when its first job dies. This option is read from the database, because the process that
     /// performs the recovery may not run this handler.

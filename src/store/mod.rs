@@ -84,7 +84,7 @@ pub(crate) struct JobKey {
 pub(crate) type LaneKey = [u8; 16];
 
 /// The lane or job that a worker has claimed. A result is stored only if the worker's token matches the claimed row.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Held {
     /// A whole lane: its jobs run one after another.
     Lane(LaneKey),

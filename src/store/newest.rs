@@ -28,7 +28,6 @@ pub(crate) struct Newest {
 /// A forced replay never supersedes other jobs, and is never stale or superseded itself. If a forced replay is due, it
 /// runs before the newest job, so that the newest version is handled last.
 pub(crate) async fn take(conn: &mut PgConnection, lanes: &[LaneKey]) -> sqlx::Result<Vec<Newest>> {
-    let lanes: Vec<&[u8]> = lanes.iter().map(LaneKey::as_slice).collect();
     sqlx::query_as(
         "with queued as materialized (
              select j.*, l.version as mark,
@@ -93,7 +92,7 @@ pub(crate) async fn take(conn: &mut PgConnection, lanes: &[LaneKey]) -> sqlx::Re
            from next n
            join queued q on (q.delivery, q.event, q.subscription, q.run) = (n.delivery, n.event, n.subscription, n.run)",
     )
-    .bind(&lanes)
+    .bind(lanes)
     .fetch_all(conn)
     .await
 }
@@ -105,7 +104,6 @@ const SORTED: i64 = 500;
 /// Reorders the jobs of these lanes by version. Jobs with equal versions stay in order of arrival and are marked as
 /// ambiguous. Only jobs that have a version and never started change places.
 pub(crate) async fn sort(conn: &mut PgConnection, lanes: &[LaneKey]) -> sqlx::Result<()> {
-    let lanes: Vec<&[u8]> = lanes.iter().map(LaneKey::as_slice).collect();
     sqlx::query(
         "with queued as materialized (
              -- Look up each job's new position in an array, because a self-join would be planned as a nested loop.
@@ -126,7 +124,7 @@ pub(crate) async fn sort(conn: &mut PgConnection, lanes: &[LaneKey]) -> sqlx::Re
           where (j.delivery, j.event, j.subscription, j.run) = (w.delivery, w.event, w.subscription, w.run)
             and (w.seq <> w.place or w.ambiguous <> w.is_tied)",
     )
-    .bind(&lanes)
+    .bind(lanes)
     .bind(SORTED)
     .execute(conn)
     .await?;

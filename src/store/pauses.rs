@@ -100,11 +100,6 @@ pub(crate) async fn resolve(conn: &mut PgConnection) -> sqlx::Result<()> {
     Ok(())
 }
 
-/// The subscriptions that are paused now.
-pub(crate) async fn subscriptions(conn: &mut PgConnection) -> sqlx::Result<Vec<i32>> {
-    sqlx::query_scalar("select id from hookgate.subscriptions where paused").fetch_all(conn).await
-}
-
 /// An active pause.
 #[derive(Debug, Clone, PartialEq, Serialize, FromRow, JsonSchema)]
 #[schemars(rename = "Pause")]

@@ -5,7 +5,7 @@ use chrono::{DateTime, Utc};
 use sqlx::{FromRow, PgConnection};
 use uuid::Uuid;
 
-use super::JobKey;
+use super::{Held, JobKey, LaneKey};
 use crate::config::GIVE_UP_AFTER;
 
 /// A queue of claimable work.
@@ -18,34 +18,34 @@ pub(crate) struct Queue {
     pub(crate) in_lanes: bool,
 }
 
-/// The maximum number of lanes or jobs to claim from one queue.
+/// One scan of a queue for due lanes or jobs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Grab {
+pub(crate) struct Scan {
     pub(crate) queue: Queue,
     pub(crate) at_most: i64,
+    /// The due time at which the scan starts. `None` finds only fresh work, which became due in the last ten seconds.
+    pub(crate) from: Option<DateTime<Utc>>,
 }
 
 /// A handler's number of free concurrency slots, and the queues to claim work from, in priority order.
 #[derive(Debug)]
-pub(crate) struct Group<'a> {
-    pub(crate) places: i64,
+pub(crate) struct Group {
+    pub(crate) slots: i64,
     /// A job without a lane is skipped if it has been recovered from this many worker crashes or more.
     pub(crate) rescues_below: i32,
-    /// The maximum number of slots in which new jobs may run ahead of a backlog. A job is new if its first attempt
-    /// became due in the last ten seconds.
-    pub(crate) fresh: i64,
-    pub(crate) grabs: &'a [Grab],
+    pub(crate) scans: Vec<Scan>,
 }
 
 /// A lane or a single job that this transaction has locked in order to claim it.
 #[derive(Debug, FromRow)]
 pub(crate) struct Picked {
-    subscription: i32,
+    pub(crate) subscription: i32,
     class: i16,
-    pub(crate) lane: Option<Vec<u8>>,
-    delivery: Option<Uuid>,
-    event: Option<i32>,
-    run: Option<i32>,
+    lane: Option<LaneKey>,
+    /// The rest of the job's key. For a lane, these three values are zero.
+    delivery: Uuid,
+    event: i32,
+    run: i32,
     pub(crate) due: DateTime<Utc>,
     /// Whether this work was picked ahead of the backlog because it only just became due.
     pub(crate) is_fresh: bool,
@@ -58,14 +58,14 @@ impl Picked {
         Queue { subscription: self.subscription, class: self.class, in_lanes: self.lane.is_some() }
     }
 
-    pub(crate) fn job(&self) -> Option<JobKey> {
-        let (delivery, event, run) = (self.delivery?, self.event?, self.run?);
-        Some(JobKey { delivery, event, subscription: self.subscription, run })
+    pub(crate) fn held(&self) -> Held {
+        let Self { delivery, event, subscription, run, .. } = *self;
+        self.lane.map_or(Held::Job(JobKey { delivery, event, subscription, run }), Held::Lane)
     }
 }
 
 /// Locks ready lanes and due jobs until each group's free slots are filled. Queues are read in the given order, each up
-/// to its limit, with the earliest due time first. `from` gives the due time at which the scan of a queue starts.
+/// to its limit, with the earliest due time first.
 ///
 /// - The innermost laterals run once per queue, over the indexes `lanes_ready` and `jobs_due` (subscription, class,
 ///   due). So one queue's backlog can't hide another's jobs, and jobs due in the future are skipped in one step.
@@ -76,30 +76,18 @@ impl Picked {
 /// - `skip locked` leaves rows that ingest or settle is changing to the next claim.
 /// - The subquery on `subscriptions` has a limit. Otherwise the planner would turn it into an index join and could
 ///   read the queues in another order: see [`super::session::BY_INDEX`].
-pub(crate) async fn pick(
-    conn: &mut PgConnection,
-    groups: &[Group<'_>],
-    from: impl Fn(Queue) -> Option<DateTime<Utc>>,
-) -> sqlx::Result<Vec<Picked>> {
-    let (mut places, mut rescues_below, mut first, mut last) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
-    // Collect the queues to search, each with its limit and the earliest due time to consider. `None` means ten seconds
-    // ago.
-    let mut grabs: Vec<(Grab, Option<DateTime<Utc>>)> = Vec::new();
+pub(crate) async fn pick(conn: &mut PgConnection, groups: &[&Group]) -> sqlx::Result<Vec<Picked>> {
+    // Postgres has no arrays of arrays with different lengths. So all scans are in one list, and each group gets the
+    // positions of its first and last scan.
+    let (mut scans, mut first, mut last) = (Vec::<&Scan>::new(), Vec::new(), Vec::new());
     for group in groups {
-        places.push(group.places);
-        rescues_below.push(group.rescues_below);
-        first.push(grabs.len() as i32 + 1);
-        let live = group.grabs.iter().filter(|grab| group.fresh > 0 && grab.queue.class == 0);
-        grabs.extend(live.map(|grab| (Grab { at_most: group.fresh, ..*grab }, None)));
-        grabs.extend(group.grabs.iter().map(|grab| (*grab, from(grab.queue).or(Some(DateTime::UNIX_EPOCH)))));
-        last.push(grabs.len() as i32);
-    }
-    if grabs.is_empty() {
-        return Ok(Vec::new());
+        first.push(scans.len() as i32 + 1);
+        scans.extend(&group.scans);
+        last.push(scans.len() as i32);
     }
     sqlx::query_as(
         "select p.*
-           from unnest($1::bigint[], $2::int[], $3::int[], $8::int[]) as w(places, first, last, rescues_below)
+           from unnest($1::bigint[], $2::int[], $3::int[], $8::int[]) as w(slots, first, last, rescues_below)
           cross join lateral (
                 select g.subscription, g.class, q.*, g.since is null as is_fresh,
                        q.due < now() - interval '1 minute' as is_old
@@ -112,7 +100,7 @@ pub(crate) async fn pick(
                  cross join lateral (
                        select from hookgate.subscriptions s where s.id = g.subscription and not s.paused limit 1) s
                  cross join lateral (
-                       select l.lane, null::uuid as delivery, null::int as event, null::int as run, l.due
+                       select l.lane, repeat('0', 32)::uuid as delivery, 0 as event, 0 as run, l.due
                          from (select l.lane, l.due from hookgate.lanes l
                                 where g.in_lanes and l.subscription = g.subscription and l.state = 'ready'
                                   and l.class = g.class and l.due >= b.due and l.due <= now()
@@ -130,17 +118,17 @@ pub(crate) async fn pick(
                                 order by j.due
                                 limit g.n
                                   for no key update skip locked) j) q
-                 limit w.places) p",
+                 limit w.slots) p",
     )
-    .bind(places)
+    .bind(groups.iter().map(|group| group.slots).collect::<Vec<_>>())
     .bind(first)
     .bind(last)
-    .bind(grabs.iter().map(|(grab, _)| grab.queue.subscription).collect::<Vec<_>>())
-    .bind(grabs.iter().map(|(grab, _)| grab.queue.class).collect::<Vec<_>>())
-    .bind(grabs.iter().map(|(grab, _)| grab.queue.in_lanes).collect::<Vec<_>>())
-    .bind(grabs.iter().map(|(grab, _)| grab.at_most).collect::<Vec<_>>())
-    .bind(rescues_below)
-    .bind(grabs.iter().map(|(_, since)| *since).collect::<Vec<_>>())
+    .bind(scans.iter().map(|scan| scan.queue.subscription).collect::<Vec<_>>())
+    .bind(scans.iter().map(|scan| scan.queue.class).collect::<Vec<_>>())
+    .bind(scans.iter().map(|scan| scan.queue.in_lanes).collect::<Vec<_>>())
+    .bind(scans.iter().map(|scan| scan.at_most).collect::<Vec<_>>())
+    .bind(groups.iter().map(|group| group.rescues_below).collect::<Vec<_>>())
+    .bind(scans.iter().map(|scan| scan.from).collect::<Vec<_>>())
     .fetch_all(conn)
     .await
 }
@@ -216,9 +204,9 @@ mod tests {
         .fetch_one(&mut *tx)
         .await
         .unwrap();
-        let grabs = &[Grab { queue: Queue { subscription, class: 0, in_lanes: false }, at_most: 10 }];
-        let group = Group { places: 10, rescues_below: 3, fresh: 0, grabs };
-        let picked = pick(&mut tx, &[group], |_| Some(mark)).await.unwrap();
+        let queue = Queue { subscription, class: 0, in_lanes: false };
+        let group = Group { slots: 10, rescues_below: 3, scans: vec![Scan { queue, at_most: 10, from: Some(mark) }] };
+        let picked = pick(&mut tx, &[&group]).await.unwrap();
         assert_eq!(picked.iter().map(|job| (mark - job.due).num_milliseconds()).collect::<Vec<_>>(), [20]);
     }
 }

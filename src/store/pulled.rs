@@ -7,6 +7,7 @@ use uuid::Uuid;
 
 use super::JobKey;
 use super::jobs::Job;
+use super::lanes::{SEQUENCE, Sequence};
 
 /// A running job and its claim.
 #[derive(Debug, Clone, FromRow)]
@@ -16,26 +17,20 @@ pub(crate) struct Leased {
     /// The claim number. Together with the worker's id, it forms the claim token.
     pub(crate) claim: i64,
     pub(crate) started_at: DateTime<Utc>,
-    /// `latest`, `in_order_to` and `sorted` are the lane's ordering options. See [`super::lanes::ClaimedLane`].
-    pub(crate) latest: bool,
-    pub(crate) in_order_to: Option<i64>,
-    pub(crate) sorted: bool,
+    pub(crate) sequence: Sequence,
 }
 
-/// SQL that selects the running jobs claimed by worker $1. The caller must define a CTE named `held` that lists the
-/// keys of the candidate jobs.
+/// The end of a query for the running jobs that worker $1 has claimed. The caller must define a CTE named `held` that
+/// lists the keys of the candidate jobs.
 const LEASED: &str = "
-    select j.delivery, j.event, j.subscription, j.run, j.retention, j.lane, j.seq, j.elements, j.due, j.attempt, j.failures,
+           j.delivery, j.event, j.subscription, j.run, j.retention, j.lane, j.seq, j.elements, j.due, j.attempt, j.failures,
            j.rescues, j.snoozed_ms, (extract(epoch from clock_timestamp() - j.failing_since) * 1000)::bigint as failing_ms,
            j.out_of_order, j.ambiguous, j.version, true as is_due,
-           coalesce(l.claim, j.claim) as claim, coalesce(j.started_at, now()) as started_at, l.in_order_to,
-           s.ordering = 'latest' and l.lane is not null and l.in_order_to is null as latest,
-           s.routing ? 'reorder_ms' as sorted
+           coalesce(l.claim, j.claim) as claim, coalesce(j.started_at, now()) as started_at
       from held h
      cross join lateral (select * from hookgate.jobs j
                           where (j.delivery, j.event, j.subscription, j.run) = (h.delivery, h.event, h.subscription, h.run)
                             and j.state = 'running') j
-      join hookgate.subscriptions s on s.id = j.subscription
       left join hookgate.lanes l on l.lane = j.lane
      where coalesce(l.worker, j.worker) = $1
      order by j.delivery, j.event, j.subscription, j.run";
@@ -51,7 +46,7 @@ pub(crate) async fn all(conn: &mut PgConnection, worker: Uuid) -> sqlx::Result<V
               cross join lateral (select * from hookgate.jobs j
                                    where j.lane = l.lane and j.state = 'running' order by j.seq, j.run limit 1) j
               where l.worker = $1
-         ) {LEASED}"
+         ) select {SEQUENCE}, {LEASED}"
     );
     sqlx::query_as(AssertSqlSafe(query)).bind(worker).fetch_all(conn).await
 }
@@ -59,7 +54,7 @@ pub(crate) async fn all(conn: &mut PgConnection, worker: Uuid) -> sqlx::Result<V
 /// Returns the job with this key, if the job is running and `worker` holds its claim.
 pub(crate) async fn one(conn: &mut PgConnection, worker: Uuid, key: JobKey) -> sqlx::Result<Option<Leased>> {
     let query = format!(
-        "with held as materialized (select $2::uuid as delivery, $3::int as event, $4::int as subscription, $5::int as run) {LEASED}"
+        "with held as materialized (select $2::uuid as delivery, $3::int as event, $4::int as subscription, $5::int as run) select {SEQUENCE}, {LEASED}"
     );
     sqlx::query_as(AssertSqlSafe(query))
         .bind(worker)

@@ -252,11 +252,6 @@ pub(crate) async fn subscriptions(conn: &mut PgConnection, retired: bool) -> sql
     .await
 }
 
-/// Returns two change counters: the registry's generation, and the number of changes to pauses.
-pub(crate) async fn dates(conn: &mut PgConnection) -> sqlx::Result<(i64, i64)> {
-    sqlx::query_as("select generation, pauses from hookgate.registry").fetch_one(conn).await
-}
-
 /// Blocks registry changes until this transaction ends, with the same lock that T1 takes. A concurrent command to
 /// retire a handler therefore waits, and then sees the jobs that this transaction queued.
 pub(crate) async fn hold(conn: &mut PgConnection) -> sqlx::Result<()> {

@@ -7,32 +7,19 @@ use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 use serde::ser::{Serialize, SerializeMap, Serializer};
-use sqlx::{FromRow, PgConnection};
+use sqlx::{FromRow, PgConnection, Row as _};
 
+use super::jobs::Started;
 use super::{Held, JobKey, Token, storable};
 use crate::job::{Death, HELD};
 
 /// The longest error text that is stored, in bytes.
 pub(crate) const ERROR_LIMIT: usize = 4096;
 
-/// The full statement. Postgres initializes every CTE on each execution, even if the CTE has no work to do. [`PLAIN`]
-/// omits some CTEs to save that cost.
-static FULL: LazyLock<[String; 2]> = LazyLock::new(|| logged_and_not(include_str!("steps.sql").to_owned()));
-/// A shorter statement, used if every step satisfies [`Step::is_plain`]. For one step, it takes a third of the full
-/// statement's time.
-static PLAIN: LazyLock<[String; 2]> = LazyLock::new(|| logged_and_not(without(include_str!("steps.sql"), "--full\n")));
-
-/// Returns the statement and a fallback that does not use the table `attempts`. With the fallback, jobs can finish even
-/// if Postgres refuses the insert, for example because a permission is missing.
-fn logged_and_not(statement: String) -> [String; 2] {
-    let unlogged = without(&statement, "--log\n");
-    [statement, unlogged]
-}
-
-/// Removes each section of the statement that is enclosed in a pair of `mark`s.
-fn without(statement: &str, mark: &str) -> String {
-    statement.split(mark).step_by(2).collect()
-}
+const STEPS: &str = include_str!("steps.sql");
+/// `steps.sql` without the insert into `attempts`. With this fallback, jobs can finish even if Postgres refuses that
+/// insert, for example because a permission is missing.
+static UNLOGGED: LazyLock<String> = LazyLock::new(|| STEPS.split("--log\n").step_by(2).collect());
 
 /// An update to a claimed job or lane, such as starting a job, storing its result or returning it to the queue.
 #[derive(Debug, Clone, PartialEq)]
@@ -43,8 +30,8 @@ pub(crate) struct Step {
     pub(crate) job: Option<(JobKey, Fate)>,
     /// The row to insert into `attempts`, or `None` if the job never ran.
     pub(crate) attempt: Option<Attempt>,
-    /// If set, the claim on the lane is released. The value says when the lane may be claimed again.
-    pub(crate) release: Option<Release>,
+    /// When the lane may be claimed again. The claim on a lane ends unless `next` starts.
+    pub(crate) release: Release,
     /// The version of the event that was just processed. Set only if the lane tracks its newest processed version.
     pub(crate) mark: Option<Mark>,
     /// The lane's next job, which this step starts.
@@ -52,9 +39,14 @@ pub(crate) struct Step {
 }
 
 impl Step {
+    /// A step that only ends the claim.
+    pub(crate) fn release(held: Held, token: Token, release: Release) -> Self {
+        Self { held, token, job: None, attempt: None, release, mark: None, next: None }
+    }
+
     /// Whether this step does nothing but complete a successful job that has no lane.
     fn is_plain(&self) -> bool {
-        matches!((&self.held, &self.job, &self.next), (Held::Job(_), Some((_, Fate::Done)), None))
+        matches!((&self.held, &self.job), (Held::Job(_), Some((_, Fate::Done))))
     }
 }
 
@@ -138,9 +130,9 @@ impl Attempt {
 /// When a released lane may be claimed again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Release {
-    /// The lane can be claimed immediately, if it has pending jobs.
-    Now,
-    /// The lane can be claimed after this delay, when its first job is due for a retry.
+    /// The lane keeps its position among the due lanes, because its turn was interrupted.
+    InPlace,
+    /// The lane can be claimed after this delay. Even with a delay of zero, it goes behind the lanes that are due.
     After(Duration),
     /// If the lane has only one job, it can be claimed after this delay. Otherwise it can be claimed immediately,
     /// because another job may have a newer version.
@@ -161,9 +153,10 @@ pub(crate) struct Mark {
 }
 
 /// The rule by which a job was chosen to run next in its lane.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum Rank {
     /// The job is the first in its lane.
+    #[default]
     First,
     /// The job has the newest version in its lane, regardless of its position.
     Newest {
@@ -172,57 +165,52 @@ pub(crate) enum Rank {
     },
 }
 
-/// The result of successfully applying a `Step` to a claimed job or lane.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct Moved {
-    /// Whether the worker's claim ended because an operator paused the lane.
-    pub(crate) paused: bool,
-    /// The next job, if it started. It does not start if it was removed, or if an earlier job was requeued ahead of it.
-    pub(crate) started: Option<Started>,
+/// The state of a claim after a step.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Settled {
+    /// The step was stored and started the lane's next job, so the claim continues.
+    Next(Started),
+    /// The step was stored, and the claim has ended.
+    Released,
+    /// Nothing was stored, because the worker no longer holds the claim.
+    Fenced,
+    /// Nothing was stored: the worker holds the lane, but the step's job is not running. An earlier try of this step
+    /// has committed, and Postgres' confirmation was lost.
+    Repeated,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Started {
-    pub(crate) attempt: i32,
-    pub(crate) out_of_order: bool,
-    pub(crate) ambiguous: bool,
-    pub(crate) failures: i32,
-    pub(crate) snoozed_ms: i64,
-    pub(crate) failing_ms: Option<i64>,
+impl Settled {
+    pub(crate) fn is_stored(self) -> bool {
+        matches!(self, Self::Next(_) | Self::Released)
+    }
 }
 
 /// Applies these steps, at most one per claim. A step that changed nothing returns `None`. Either the claim was lost,
 /// or another session has locked or just changed the lane. To find out which, call [`super::lanes::lock_held`], which
 /// waits for the lane's lock.
-pub(crate) async fn take(conn: &mut PgConnection, steps: &[&Step], logged: bool) -> sqlx::Result<Vec<Option<Moved>>> {
+pub(crate) async fn apply(
+    conn: &mut PgConnection,
+    steps: &[&Step],
+    logged: bool,
+) -> sqlx::Result<Vec<Option<Settled>>> {
+    if steps.is_empty() {
+        return Ok(Vec::new());
+    }
     let rows: Vec<Row<'_>> = steps.iter().enumerate().map(|(n, step)| Row(n, step)).collect();
     let rows = serde_json::to_string(&rows).map_err(|error| sqlx::Error::Encode(error.into()))?;
-    let [with_attempts, without_attempts] = if steps.iter().all(|step| step.is_plain()) { &*PLAIN } else { &*FULL };
-    let statement: &'static str = if logged { with_attempts } else { without_attempts };
-    let found: Vec<Found> = sqlx::query_as(statement).bind(rows).fetch_all(conn).await?;
-    let mut moved = vec![None; steps.len()];
-    for Found { n, pausing, attempt, out_of_order, ambiguous, failures, snoozed_ms, failing_ms } in found {
-        if let Some(moved) = moved.get_mut(n as usize) {
-            let moved: &mut Moved = moved.get_or_insert_default();
-            moved.paused |= pausing;
-            let started = |attempt| Started { attempt, out_of_order, ambiguous, failures, snoozed_ms, failing_ms };
-            moved.started = moved.started.or(attempt.map(started));
+    let statement: &'static str = match logged {
+        true if steps.iter().all(|step| step.is_plain()) => include_str!("finish.sql"),
+        true => STEPS,
+        false => &UNLOGGED,
+    };
+    let mut settled = vec![None; steps.len()];
+    for row in sqlx::query(statement).bind(rows).fetch_all(conn).await? {
+        let has_started = row.len() > 1 && row.try_get::<Option<i32>, _>("attempt")?.is_some();
+        if let Some(settled) = settled.get_mut(row.try_get::<i32, _>("n")? as usize) {
+            *settled = Some(if has_started { Settled::Next(Started::from_row(&row)?) } else { Settled::Released });
         }
     }
-    Ok(moved)
-}
-
-#[derive(Debug, Default, FromRow)]
-#[sqlx(default)]
-struct Found {
-    n: i32,
-    pausing: bool,
-    attempt: Option<i32>,
-    out_of_order: bool,
-    ambiguous: bool,
-    failures: i32,
-    snoozed_ms: i64,
-    failing_ms: Option<i64>,
+    Ok(settled)
 }
 
 /// Serialises a step as JSON for `steps.sql`, which reads omitted fields as null.
@@ -258,10 +246,9 @@ impl Serialize for Row<'_> {
             row.serialize_entry("status", &attempt.status)?;
             row.serialize_entry("error", &attempt.error.as_deref().map(|text| storable(text, ERROR_LIMIT)))?;
         }
-        row.serialize_entry("releases", &step.release.is_some())?;
-        row.serialize_entry("halts", &(step.release == Some(Release::Halted)))?;
-        row.serialize_entry("unless_more", &matches!(step.release, Some(Release::AfterUnlessMore(_))))?;
-        if let Some(Release::After(wait) | Release::AfterUnlessMore(wait)) = step.release {
+        row.serialize_entry("halts", &(step.release == Release::Halted))?;
+        row.serialize_entry("unless_more", &matches!(step.release, Release::AfterUnlessMore(_)))?;
+        if let Release::After(wait) | Release::AfterUnlessMore(wait) = step.release {
             row.serialize_entry("lane_wait", &milliseconds(wait))?;
         }
         if let Some(mark) = step.mark {

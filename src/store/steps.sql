@@ -1,11 +1,10 @@
 -- Summary for pg_stat_activity: delete from hookgate.jobs, insert into hookgate.attempts, update hookgate.lanes.
--- steps.rs removes the sections between `--full` markers if every step completes a successful job that has no lane. It
--- removes the section between `--log` markers if the table `attempts` can't be written.
+-- steps.rs removes the section between the `--log` markers if the table `attempts` can't be written.
 --
--- step      locks each step's lane and job, and leaves out steps whose claim was lost
+-- step      locks each step's lane, job and next job, and leaves out steps whose claim was lost
 -- buried    copies dead jobs to the table `dead`
 -- kept      updates jobs that stay in the queue, for example for a retry
--- moved     updates the lanes, and releases their claims if asked
+-- moved     updates the lanes, and ends the claim on each lane whose next job does not start
 -- begun     starts each lane's next job
 -- returned  wakes each lane's snoozed jobs
 -- logged    records the attempts
@@ -15,11 +14,9 @@ with step as materialized (
     -- empty, a plain join would be planned as a scan of all jobs. Postgres would keep using that cached plan even with
     -- 100,000 jobs.
     select s.*,
-           --full
            l.ctid as lane_at, l.pausing, l.snoozed, l.done_seq, l.version as lane_version, l.raises,
-           --full
            j.ctid as job_at, j.retention, j.home, j.seq, j.version as job_version, j.attempt, j.elements, j.ambiguous,
-           j.out_of_order, j.started_at as job_started_at
+           j.out_of_order, j.started_at as job_started_at, b.ctid as next_at
       from json_to_recordset($1::json) as s(
                -- The step's index in the batch, the claim's token, and the claimed lane. All delays are in milliseconds.
                n int, worker uuid, claim bigint, lane bytea,
@@ -32,13 +29,13 @@ with step as materialized (
                state text, attempts int, failures int, fails bool, rescues int, wait float8, outside bool, snooze float8,
                -- The attempt's row.
                outcome text, started_at timestamptz, status smallint, error text,
-               -- Whether the claim on the lane ends. With `unless_more`, the lane does not wait if it has another job.
-               releases bool, lane_wait float8, halts bool, unless_more bool,
+               -- When the lane is due again, if its claim ends. Without `lane_wait`, the lane keeps its position. With
+               -- `unless_more`, the lane does not wait if it has another job.
+               lane_wait float8, halts bool, unless_more bool,
                -- The handled event's version and `seq`. With `must_raise`, the step is refused unless that is the newest.
                version bigint, mark bigint, must_raise bool,
                -- The job to start next, whether it must be the lane's first, and whether another job has its version.
                next_delivery uuid, next_event int, next_run int, next_first bool, next_tied bool)
-      --full
       left join lateral (
                select l.ctid, l.pausing, l.snoozed, l.done_seq, l.version,
                       -- `raises` is true if the finished job is newer than every job that the lane has handled.
@@ -52,11 +49,10 @@ with step as materialized (
                   -- The fence. With `=`, the planner would use the index on `worker`. While an old snapshot prevents
                   -- cleanup, that index keeps an entry for each claim that the worker ever had.
                   and (l.worker, l.claim) is not distinct from (s.worker, s.claim)
-                  -- This statement sees everything as of its beginning. If the lane was changed since, a job may have come
-                  -- before the next one: the lane is left out, and its step is tried again.
+                  -- If the lane changed after this statement took its snapshot, an earlier job may have been requeued
+                  -- that the statement can't see. So the lane is left out, and the caller tries its step again.
                   and l.xmin = (select seen.xmin from hookgate.lanes seen where seen.lane = s.lane)
                   for no key update skip locked) l on true
-      --full
       left join lateral (
                select j.ctid, j.retention, j.home, j.seq, j.version, j.attempt, j.elements, j.ambiguous, j.out_of_order,
                       j.started_at
@@ -67,16 +63,30 @@ with step as materialized (
                   and j.state = 'running'
                   -- The fence of a job outside lanes. A job in a lane is protected by the fence of its lane.
                   and (s.lane is not null or (j.worker, j.claim) is not distinct from (s.worker, s.claim))
-                  --full
                   and (s.lane is null or l.ctid is not null)
-                  --full
                   for update) j on true
+      left join lateral (
+               select b.ctid
+                 from hookgate.jobs b
+                where (b.delivery, b.event, b.subscription, b.run)
+                      = (s.next_delivery, s.next_event, s.subscription, s.next_run)
+                  and b.state <> 'running'
+                  -- An operator may have paused the lane or its handler since the claim was made.
+                  and not l.pausing and not (select paused from hookgate.subscriptions where id = s.subscription)
+                  -- Don't start the job if an earlier job was redriven, replayed or woken from a snooze after the lane
+                  -- was claimed. This check reads only the lane's first job. NOT EXISTS would be planned as a scan of
+                  -- the whole lane.
+                  and (s.next_first is not true or not coalesce(
+                       (select (before.seq, before.run) < (b.seq, b.run)
+                          from hookgate.jobs before
+                         where before.lane = b.lane and before.state <> 'running'
+                           and (before.snoozed_until is null or s.leaves or before.snoozed_until <= clock_timestamp())
+                         order by before.seq, before.run
+                         limit 1), false))
+                  for no key update) b on true
      where (s.delivery is null or j.ctid is not null)
-       --full
        and (s.lane is null or l.ctid is not null and (l.raises or s.must_raise is not true))
-       --full
-), --full
-buried as (
+), buried as (
     insert into hookgate.dead
            (delivery, event, subscription, run, retention, lane, lane_label, seq, version, attempt, reason, error, elements)
     select delivery, event, subscription, run, retention, coalesce(lane, home),
@@ -109,23 +119,24 @@ buried as (
            done_seq = greatest(l.done_seq, case when s.leaves then s.seq end),
            -- When a job of the lane ends, snoozed jobs may run again.
            snoozed = case when s.leaves then 0 else l.snoozed + (s.snooze is not null)::int end,
-           state = case when not (s.releases or l.pausing) then l.state
+           state = case when s.next_at is not null then l.state
                         when s.halts then 'halted'
                         when l.pausing then 'paused'
                         when l.pending > (s.leaves or s.outside is true)::int then 'ready'
                         else 'idle' end,
            pausing = false,
-           worker = case when s.releases or l.pausing then null else l.worker end,
-           claim = case when s.releases or l.pausing then null else l.claim end,
-           due = case when not (s.releases or l.pausing) then l.due
+           worker = case when s.next_at is not null then l.worker end,
+           claim = case when s.next_at is not null then l.claim end,
+           due = case when s.next_at is not null or s.lane_wait is null then l.due
                       when s.unless_more and l.pending - s.leaves::int > 1 then clock_timestamp()
-                      else clock_timestamp() + coalesce(s.lane_wait, 0) * interval '1 millisecond' end,
+                      else clock_timestamp() + s.lane_wait * interval '1 millisecond' end,
            version = case when s.raises then s.version else l.version end,
            mark_seq = case when s.raises then s.mark else l.mark_seq end,
            -- now() would be too early: this may be the last statement of a handler's long transaction.
            touched_at = clock_timestamp()
       from step s
-     where l.ctid = s.lane_at and (s.delivery is not null or s.releases)
+     -- A step that only starts a lane's first job changes nothing here, because the claim has just written the row.
+     where l.ctid = s.lane_at and (s.delivery is not null or s.next_at is null)
 ), begun as (
     update hookgate.jobs j
        set state = 'running',
@@ -139,24 +150,7 @@ buried as (
                           or coalesce(case when s.raises then s.version else s.lane_version end > j.version, false),
            ambiguous = j.ambiguous or s.next_tied is true
       from step s
-     cross join lateral (
-               select b.ctid
-                 from hookgate.jobs b
-                where (b.delivery, b.event, b.subscription, b.run)
-                      = (s.next_delivery, s.next_event, s.subscription, s.next_run)
-                  and b.state <> 'running'
-                  -- Don't start the job if an earlier job was redriven, replayed or woken from a snooze after the lane
-                  -- was claimed. This check reads only the lane's first job. NOT EXISTS would be planned as a scan of
-                  -- the whole lane.
-                  and (s.next_first is not true or not coalesce(
-                       (select (before.seq, before.run) < (b.seq, b.run)
-                          from hookgate.jobs before
-                         where before.lane = b.lane and before.state <> 'running'
-                           and (before.snoozed_until is null or s.leaves or before.snoozed_until <= clock_timestamp())
-                         order by before.seq, before.run
-                         limit 1), false))
-                  for no key update) b
-     where j.ctid = b.ctid and not s.pausing
+     where j.ctid = s.next_at
     -- Returns the job's counters too, because it may have been cancelled and redriven since its claim read them.
     returning s.n, j.attempt, j.out_of_order, j.ambiguous, j.failures, j.snoozed_ms,
               (extract(epoch from clock_timestamp() - j.failing_since) * 1000)::bigint as failing_ms
@@ -172,12 +166,10 @@ buried as (
                  from hookgate.jobs a
                 where a.lane = s.lane and a.snoozed_until is not null
                   -- A statement can update a row only once, so the next job is left out if `begun` has started it.
-                  and ((a.delivery, a.event, a.run) is distinct from (s.next_delivery, s.next_event, s.next_run)
-                       or s.n not in (select n from begun))
+                  and a.ctid is distinct from s.next_at
                   for no key update) a
      where s.leaves and s.snoozed > 0 and j.ctid = a.ctid
-), --full
---log
+), --log
 logged as (
     insert into hookgate.attempts
            (retention, delivery, event, subscription, run, attempt, seq, outcome, started_at, ended_at, status, error,
@@ -193,13 +185,6 @@ logged as (
 gone as (
     delete from hookgate.jobs j using step s where j.ctid = s.job_at and s.leaves
 )
-select n
-       --full
-       , pausing is true as pausing, null::int as attempt, false as out_of_order, false as ambiguous, 0 as failures,
-       0::bigint as snoozed_ms, null::bigint as failing_ms
-       --full
-  from step
---full
+select * from begun
  union all
-select n, false, attempt, out_of_order, ambiguous, failures, snoozed_ms, failing_ms from begun
---full
+select n, null, false, false, 0, 0, null from step where next_at is null

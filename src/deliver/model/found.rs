@@ -14,9 +14,10 @@ use super::{history, postgres, reference};
 use crate::deliver::Worker;
 use crate::deliver::claim::Claim;
 use crate::deliver::execute::Ran;
-use crate::deliver::settle::{self, Decision, Ended, Settled};
-use crate::job::{LaneStep, Outcome, Transition};
+use crate::deliver::settle::{self, Ended};
+use crate::job::{Outcome, Transition};
 use crate::steer::lanes::Act;
+use crate::store::steps::Settled;
 
 /// Regression test: when a job was marked dead as poison, the snoozed jobs in its lane were not woken.
 #[tokio::test]
@@ -118,20 +119,9 @@ async fn claimed(stage: &mut Stage, jobs: usize) -> (World<'_>, Claim) {
 
 /// Records the claim's first job as successful.
 async fn settle_first(worker: &Worker, mut claim: Claim) -> Settled {
-    let job = claim.jobs().pop_front().expect("a job");
-    let ran = Ran {
-        outcome: Outcome::Ok,
-        transaction: None,
-        error: None,
-        status: None,
-        started_at: Utc::now(),
-        answer: None,
-        has_published: false,
-        may_undo: false,
-    };
-    let decision = Decision { job: Transition::Done, lane: LaneStep::GoesOn };
-    let next = claim.jobs().pop_front();
-    let ended = Ended { claim: &claim, job: &job, ran: &ran, decision, next: next.as_ref() };
+    let job = claim.jobs.pop_front().expect("a job");
+    let (ran, next) = (Ran::new(Outcome::Ok, None, Utc::now()), claim.jobs.pop_front());
+    let ended = Ended { claim: &claim, job: &job, ran: &ran, transition: Transition::Done, next: next.as_ref() };
     settle::settle(worker, &ended, None).await.expect("an answer")
 }
 
@@ -173,7 +163,7 @@ async fn a_job_that_came_back_while_the_one_after_it_was_to_be_started_is_not_ov
     while world.stage.waiting().await.expect("a count") == 0 {}
     world.stage.hold("commit").await.expect("a commit");
     let settled = settling.await.expect("no panic");
-    assert!(matches!(settled, Settled::Unknown), "{settled:?}");
+    assert!(matches!(settled, Settled::Released), "{settled:?}");
 }
 
 #[tokio::main(flavor = "current_thread")]
@@ -260,4 +250,21 @@ async fn the_snooze_of_the_next_job_ends_even_if_that_job_does_not_start() {
         BesideRedrive(9),
     ];
     history::run_operations(&mut stage, 6426, &history).await.expect("as the reference says");
+}
+
+/// Regression test: if a lane's next job had been cancelled, the lane stayed claimed for a moment although no job was
+/// running. An operator's skip was then refused with the wrong reason.
+#[tokio::test]
+async fn a_lane_whose_next_job_was_cancelled_is_released_with_the_result() {
+    use Operation::{BesideSettle, Lane, Look, Receive};
+
+    let mut stage = Stage::set(postgres::database().await.options()).await.expect("a stage");
+    let new = Sending::New { key: 1, takers: Takers::Ordered };
+    let history = [
+        Receive(vec![new, new]),
+        Look(0),
+        Lane(1, Act::Cancel),
+        BesideSettle { slot: 0, end: End::Ok, beside: Box::new(Lane(1, Act::Skip)) },
+    ];
+    history::run_operations(&mut stage, 11597, &history).await.expect("as the reference says");
 }

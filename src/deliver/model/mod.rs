@@ -6,7 +6,8 @@
 //! checks that the model detects deliberately added bugs.
 //!
 //! `HOOKGATE_MODEL_HISTORIES` and `HOOKGATE_MODEL_SECONDS` set the test's length, and `HOOKGATE_MODEL_SEED` sets the
-//! first seed. To reproduce a failure, set the failing seed and run one history.
+//! first seed. To reproduce a failure, set the failing seed and run one history. The test stops at the first failure,
+//! unless `HOOKGATE_MODEL_FAILURES` allows more.
 
 mod count;
 mod found;
@@ -53,7 +54,8 @@ fn random_histories_come_out_as_the_reference_says() {
         limit: Duration::from_secs(limit),
         next: AtomicU64::new(0),
         ledger: Mutex::default(),
-        failure: Mutex::default(),
+        most_failures: from_environment("HOOKGATE_MODEL_FAILURES", 1),
+        failures: Mutex::default(),
     };
     let began = Instant::now();
     std::thread::scope(|threads| {
@@ -62,18 +64,16 @@ fn random_histories_come_out_as_the_reference_says() {
         }
     });
     let ledger = run.ledger.into_inner().expect("no thread panicked");
-    let failure = run.failure.into_inner().expect("no thread panicked");
+    let failures = run.failures.into_inner().expect("no thread panicked");
     // Write directly to stderr, which the test harness does not capture, so that a passing run also shows its counts.
-    let violations = failure.as_ref().map_or(0, |_| 1);
+    let violations = failures.len();
     let told = writeln!(
         std::io::stderr(),
         "the model, from seed {seed}, in {:.0} s:\n{ledger}{violations:>12}  violations",
         began.elapsed().as_secs_f64()
     );
     assert!(told.is_ok());
-    if let Some(failure) = failure {
-        panic!("{failure}");
-    }
+    assert!(failures.is_empty(), "{}", failures.iter().map(Failure::to_string).collect::<String>());
     assert!(ledger.histories > 0, "no history came to its end");
 }
 
@@ -84,11 +84,12 @@ struct Run {
     limit: Duration,
     next: AtomicU64,
     ledger: Mutex<Ledger>,
-    failure: Mutex<Option<Box<Failure>>>,
+    most_failures: usize,
+    failures: Mutex<Vec<Failure>>,
 }
 
 impl Run {
-    /// Runs random test cases until a case fails, or the requested count or the time limit is reached.
+    /// Runs random test cases until the limit on cases, time or failures is reached.
     #[tokio::main(flavor = "current_thread")]
     async fn work(&self) {
         let mut stage = Stage::set(postgres::database().await.options()).await.expect("a stage");
@@ -96,7 +97,7 @@ impl Run {
         let began = Instant::now();
         loop {
             let n = self.next.fetch_add(1, Ordering::Relaxed);
-            let failed = self.failure.lock().expect("no thread panicked").is_some();
+            let failed = self.failures.lock().expect("no thread panicked").len() >= self.most_failures;
             // Ignore the time limit until this thread has completed one test case, so that even a slow machine tests
             // something.
             let is_over = own.histories > 0 && began.elapsed() >= self.limit;
@@ -106,8 +107,9 @@ impl Run {
             match history::run(&mut stage, self.seed.wrapping_add(n)).await {
                 Ok(ledger) => own.add(&ledger),
                 Err(failure) => {
-                    *self.failure.lock().expect("no thread panicked") = Some(failure);
-                    break;
+                    self.failures.lock().expect("no thread panicked").push(*failure);
+                    // The failed case may still hold locks, so continue in a new database.
+                    stage = Stage::set(postgres::database().await.options()).await.expect("a stage");
                 }
             }
             if own.histories.is_multiple_of(VACUUM_EVERY) {

@@ -11,9 +11,8 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use super::super::claim::{self, Claim, Claimed};
-use super::super::served::{Asked, Asking, Served};
-use super::super::{Settings, Shared, Wake, Worker};
+use super::super::claim::Claim;
+use super::super::{Settings, Shared, Wake, Worker, claiming};
 use super::operation::End;
 use super::reference::{self, Policy, Violation, Work};
 use crate::answers::Answers;
@@ -63,7 +62,6 @@ pub(super) struct Process {
 /// The result of one poll for jobs. The claimed jobs have not run yet.
 pub(super) struct Looked {
     pub(super) claims: Vec<Claim>,
-    pub(super) asked: Vec<Asked>,
     /// Whether the worker, if it claimed nothing, would sleep until the next notification or regular poll.
     pub(super) rests: bool,
 }
@@ -100,46 +98,34 @@ impl Process {
         self.worker.id
     }
 
-    /// Refreshes the worker's registry and its list of paused subscriptions, as happens before every claim.
+    /// Refreshes the worker's registry, as happens before every claim.
     pub(super) async fn read_registry(&mut self) -> Result<&Plan, Violation> {
-        self.worker.current(&mut self.plan).await.map_err(|error| error.to_string())
+        self.worker.current_plan(&mut self.plan).await.map_err(|error| error.to_string())
     }
 
     /// Spawns a task that claims work, as a real worker would. Returns `None` if no concurrency slot is free.
     pub(super) async fn look(&mut self) -> Result<Option<JoinHandle<sqlx::Result<Looked>>>, Violation> {
         let worker = Arc::clone(&self.worker);
-        let plan = self.read_registry().await?;
-        let ask = |served: &Arc<Served>| match served.ask(plan, &worker.breakers) {
-            Asking::This(this) => Some(this),
-            Asking::NotNow(_) => None,
-        };
-        let asked: Vec<Asked> = worker.serving().served.iter().filter_map(ask).collect();
-        if asked.is_empty() {
-            return Ok(None);
-        }
         // Advance the clock until the saved scan positions (low-water marks) expire, so that each queue is scanned from
         // the front.
         self.looks += 1;
         let now = Instant::now() + LEASE * self.looks;
+        let (mut demands, _) = worker.demands(self.read_registry().await?, now);
+        if demands.is_empty() {
+            return Ok(None);
+        }
         Ok(Some(tokio::spawn(async move {
-            let number = worker.live.number();
-            let Claimed { claims, got, again_in } = claim::claim(&worker, &asked, &number, None, now).await?;
-            asked.iter().zip(&got).for_each(|(asked, got)| asked.got(got));
-            Ok(Looked { claims, asked, rests: again_in.is_none() })
+            let (claims, again_in) = claiming::claim(&worker, &mut demands, None).await?;
+            Ok(Looked { claims, rests: again_in.is_none() })
         })))
     }
 
     /// Starts the work on a claim, as a worker does. When this returns, the first job's handler has started.
-    pub(super) async fn start(
-        &mut self,
-        claim: Claim,
-        asked: &mut [Asked],
-    ) -> Result<(JoinHandle<()>, Started), Violation> {
-        let asked = asked.iter_mut().find(|asked| asked.has(claim.subscription()));
-        let Some((served, place)) = asked.and_then(Asked::take_one) else {
+    pub(super) async fn start(&mut self, claim: Claim) -> Result<(JoinHandle<()>, Started), Violation> {
+        if Arc::strong_count(&claim.active.slots.claims) - 1 > PLACES {
             return Err("more was claimed than there are places".to_owned());
-        };
-        let mut task = self.worker.running.spawn(Arc::clone(&self.worker).start(served, claim, place));
+        }
+        let mut task = self.worker.start(claim);
         let started = tokio::select! {
             biased;
             started = self.started.recv() => started.ok_or("no handler can begin")?,

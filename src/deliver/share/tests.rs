@@ -17,24 +17,21 @@ fn key(queue: Queue) -> (i32, i16, bool) {
 
 /// Simulates one claim query. Returns the number of jobs taken from each queue.
 fn claim(shares: &mut Shares, sources: &[(i32, u16)], places: i64, work: &mut Work) -> Work {
-    let grabs = shares.ask(sources, places as usize);
-    let mut left = places;
-    let got: Vec<i64> = grabs
-        .iter()
-        .map(|grab| {
-            let there = work.get(&key(grab.queue)).copied().unwrap_or_default();
-            let got = there.min(grab.at_most).min(left);
-            left -= got;
-            got
-        })
-        .collect();
-    shares.got(sources, &grabs, &got, left == 0);
-    let mut taken = Work::new();
-    for (grab, got) in grabs.iter().zip(&got).filter(|(_, got)| **got > 0) {
-        *work.get_mut(&key(grab.queue)).unwrap() -= got;
-        *taken.entry(key(grab.queue)).or_default() += got;
+    let sources = weights(sources);
+    let (mut rows, mut taken) = (Vec::new(), Work::new());
+    for (queue, at_most) in shares.order(&sources, places) {
+        let Some(there) = work.get_mut(&key(queue)) else { continue };
+        let got = at_most.min(*there).min(places - rows.len() as i64);
+        *there -= got;
+        rows.extend((0..got).map(|_| queue));
+        taken.extend((got > 0).then_some((key(queue), got)));
     }
+    shares.charge(&sources, &rows);
     taken
+}
+
+fn weights(sources: &[(i32, u16)]) -> HashMap<i32, f64> {
+    sources.iter().map(|(id, weight)| (*id, f64::from(*weight))).collect()
 }
 
 /// Claims repeatedly, cycling through `sizes`, until a total of `until` jobs has been claimed.
@@ -149,11 +146,10 @@ fn everything_is_asked_for_so_a_claim_that_gets_nothing_has_seen_all() {
     let mut shares = Shares::new(LIVE);
     let sources = [(1, 1), (2, 100)];
     for places in [1, 2, 50] {
-        let grabs = shares.ask(&sources, places);
-        assert_eq!(grabs.len(), 12);
-        assert!(grabs.iter().all(|grab| grab.at_most >= 1));
-        let got: Vec<i64> = grabs.iter().map(|grab| grab.at_most.min(1)).collect();
-        shares.got(&sources, &grabs, &got, true);
+        let queues = shares.order(&weights(&sources), places);
+        assert_eq!(queues.len(), 12);
+        assert!(queues.iter().all(|(_, at_most)| *at_most >= 1));
+        shares.charge(&weights(&sources), &queues.iter().map(|(queue, _)| *queue).collect::<Vec<_>>());
     }
 }
 
@@ -169,4 +165,25 @@ fn a_new_weight_counts_from_the_next_claim() {
         first += claim(&mut shares, &[(1, 9), (2, 1)], 2, &mut work).get(&(1, 0, true)).copied().unwrap_or_default();
     }
     assert!((first - 360).abs() <= 6, "the first got {first} of 400");
+}
+
+#[test]
+fn a_large_claim_leaves_room_for_a_source_that_had_work_in_the_claim_before() {
+    let sources = [(1, 1), (2, 1)];
+    let mut shares = Shares::new(LIVE);
+    let mut work = work(&[((1, 0, false), 9_999)]);
+    claim(&mut shares, &sources, 4, &mut work);
+    work.insert((2, 0, false), 10);
+    claim(&mut shares, &sources, 4, &mut work);
+    claim(&mut shares, &sources, 500, &mut work);
+    assert_eq!(work[&(2, 0, false)], 0);
+}
+
+#[test]
+fn a_busy_source_gets_every_slot_that_idle_sources_leave() {
+    let sources: Vec<(i32, u16)> = (1..=20).map(|id| (id, 1)).collect();
+    let mut shares = Shares::new(LIVE);
+    let mut work: Work = sources.iter().map(|(id, _)| ((*id, 0, false), if *id == 7 { 9_999 } else { 1 })).collect();
+    let sizes: Vec<i64> = (0..8).map(|_| claim(&mut shares, &sources, 100, &mut work).values().sum()).collect();
+    assert_eq!(sizes[4..], [100; 4], "{sizes:?}");
 }

@@ -87,6 +87,27 @@ async fn an_attempt_row_that_cannot_be_written_keeps_nothing_from_being_rescued(
 }
 
 #[tokio::test]
+async fn a_rescued_lane_runs_before_lanes_that_became_due_after_it() {
+    let (database, pool) = database_with_effects().await;
+    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("lost").order(Order::Lane).concurrency(1));
+    let gateway = start(&database, "", vec![handler]).await;
+    Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
+    let interrupted = calls.next().await;
+    Signed::stripe_event("evt_2", "a.b", "in_2").send(gateway.ingest_addr().unwrap()).await;
+    let stranger = "worker = '00000000-0000-4000-8000-000000000001'";
+    execute(&pool, &format!("update hookgate.lanes set {stranger} where worker is not null")).await;
+    let ready = "select count(*) from hookgate.lanes where state = 'ready'";
+    eventually("the lane is rescued", 2, async || number(&pool, ready).await).await;
+    let delivery = interrupted.delivery;
+    interrupted.succeed();
+    let again = calls.next().await;
+    assert_eq!((again.delivery, again.attempt), (delivery, 2));
+    again.succeed();
+    calls.next().await.succeed();
+    gateway.shutdown().await;
+}
+
+#[tokio::test]
 async fn a_worker_that_resumes_during_a_rescue_keeps_its_claims() {
     for (order, claims) in [(Order::None, "hookgate.jobs"), (Order::Lane, "hookgate.lanes")] {
         let (database, pool) = database_with_effects().await;

@@ -13,7 +13,7 @@ use crate::store::workers;
 impl World<'_> {
     pub(super) async fn look_in_vain(&mut self, process: usize, later: bool) -> Result<bool, Violation> {
         let Some(Doing::Look(_, task)) = self.start(&Operation::Look(process)).await? else { return Ok(false) };
-        let Looked { claims, asked, .. } = task.await.map_err(text)?.map_err(text)?;
+        let Looked { claims, .. } = task.await.map_err(text)?.map_err(text)?;
         let vain = self.reference.ready_in_vain();
         let (wait, when) = match later {
             true => (Duration::from_secs(24 * 3600), reference::When::Later),
@@ -21,17 +21,17 @@ impl World<'_> {
         };
         let mut suspected = self.suspected(process)?;
         for claim in &claims {
-            let (token, held) = (claim.token(), self.held(claim.held())?);
+            let (token, held) = (claim.token, self.held(claim.held)?);
             let job = self.reference.first(held).ok_or_else(|| format!("{held:?} was claimed and is empty"))?;
             let mut work = Work { token, held, job, rest: Default::default(), suspect: false, wrote: false };
             self.reference.claim(&mut work, &BTreeSet::new())?;
             if work.suspect && std::mem::replace(&mut suspected, true) {
                 return Err(format!("suspects: {job:?} was claimed beside another one"));
             }
-            give_back(&self.processes[process].worker, claim.held(), token, Back::NotStarted(wait)).await;
+            give_back(&self.processes[process].worker, claim.held, token, Back::NotStarted(wait)).await;
             self.reference.hand_back(held, token, reference::Back::NotStarted(when));
         }
-        drop((claims, asked));
+        drop(claims);
         self.heard[process] = true;
         self.judge_put_off(vain, suspected).await?;
         Ok(true)
@@ -66,7 +66,7 @@ impl World<'_> {
 
     pub(super) async fn beat(&mut self, process: usize) -> Result<(), Violation> {
         let (worker, pool) = (Arc::clone(&self.processes[process].worker), self.stage.pool.clone());
-        if !workers::beat(&mut self.stage.observer, worker.id, &worker.attended()).await.map_err(text)? {
+        if !workers::beat(&mut self.stage.observer, worker.id, &worker.handler_names()).await.map_err(text)? {
             introduce(&worker, &pool).await.map_err(text)?;
         }
         self.lapsed.remove(&worker.id);

@@ -12,14 +12,14 @@ use crate::store::steps::Ending;
 use crate::telemetry::traces::{Kind, Span, SpanContext, TRACEPARENT, Tracer, attribute, number};
 
 /// A traced attempt. If the process exits during the attempt, no span is exported.
-pub(super) struct Attempted<'w> {
+pub(super) struct AttemptSpan<'w> {
     tracer: &'w Tracer,
     recorded: SpanContext,
     pub(super) context: SpanContext,
     started: SystemTime,
 }
 
-impl<'w> Attempted<'w> {
+impl<'w> AttemptSpan<'w> {
     pub(super) fn begin(tracer: &'w Tracer, delivery: &Delivery) -> Self {
         let recorded = tracer.recorded(delivery.id, sender(&delivery.headers));
         Self { tracer, recorded, context: recorded.child(), started: SystemTime::now() }

@@ -9,28 +9,28 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use chrono::{DateTime, Utc};
 use sqlx::PgConnection;
 
-use super::claim::{self, Claim};
+use super::active_handler::ActiveHandler;
+use super::claim::Claim;
+use super::demand::Demand;
 use super::execute::{self, Ran};
 use super::hand_back::{Back, give_back};
-use super::patience::answered;
-use super::served::{Asking, Served};
-use super::settle::{self, Decision, Ended, Settled, Unsettled};
-use super::{Worker, payload, work};
+use super::settle::{self, Ended, Unsettled};
+use super::{Worker, claiming, locked, payload, work};
 use crate::answers::Answer;
 use crate::breaker::{Availability, Report};
-use crate::database::single;
+use crate::database::{answered, single};
 use crate::handler::{HandlerError, Pulled, pull};
-use crate::job::{self, LaneStep, Outcome};
+use crate::job::Outcome;
 use crate::sealing;
 use crate::store::pulled::{self, Leased};
 use crate::store::workers::{self, Lease};
 use crate::store::{JobKey, Token};
-use crate::telemetry::outage;
 
 /// The limit on a claim's total payload size. Jobs beyond it are handed back, but the first job is always included.
 const MOST_BYTES: usize = 8 << 20;
@@ -87,44 +87,44 @@ impl From<HandlerError> for Verdict {
 }
 
 impl Worker {
-    fn pulled(&self, handler: &str) -> Result<Arc<Served>, Refused> {
-        let serving = self.serving();
-        let found = serving.served.iter().find(|served| served.is_pulled() && &*served.handler.name == handler);
+    fn pulled(&self, handler: &str) -> Result<Arc<ActiveHandler>, Refused> {
+        let list = self.handlers.load();
+        let found = list.all.iter().find(|active| active.is_pulled() && &*active.handler.name == handler);
         found.cloned().ok_or(Refused::NoHandler)
     }
 
     /// Claims up to `most` jobs, waiting a limited time for the first one. If the claim already exists, returns its
     /// jobs.
     pub(crate) async fn lend(&self, handler: &str, claim: &str, most: usize, wait: Duration) -> Result<Given, Refused> {
-        let (served, began) = (self.pulled(handler)?, Instant::now());
+        let (active, began) = (self.pulled(handler)?, Instant::now());
         let lease = Lease {
             // `n` is random, so the token differs if a worker reuses the id of a claim that was deleted.
             token: Token { worker: pull::claimant(handler, claim), n: rand::random::<i64>() },
             claim: claim.to_owned(),
             handler: handler.to_owned(),
-            length: served.handler.timeout,
+            length: active.handler.timeout,
         };
         let mut turn = None;
         loop {
-            served.attend();
+            *locked(&active.pulled_at) = Some(Instant::now());
             // Subscribe before searching for jobs, so that no later notification is missed.
             let mut changed = pin!(self.changed.notified());
             changed.as_mut().enable();
-            let until = self.soon(async |conn| workers::leased_until(conn, lease.token.worker).await).await?;
+            let until = self.query(async |conn| workers::leased_until(conn, lease.token.worker).await).await?;
             if let Some(until) = until {
-                return self.given(&served, &lease, until).await;
+                return self.load_lease(&active, &lease, until).await;
             }
-            let look = answered(self.patience(), self.look_for(&served, &lease, most));
-            let Some(again_in) = look.await? else { continue };
+            let search = answered(self.timeout(), self.search_for(&active, &lease, most));
+            let Some(again_in) = search.await? else { continue };
             let left = wait.saturating_sub(began.elapsed());
-            if left.is_zero() || self.stop.is_cancelled() || served.is_over() {
+            if left.is_zero() || self.stop.is_cancelled() || active.is_replaced.load(Ordering::Acquire) {
                 return Ok(Given::default());
             }
             if turn.is_none() {
                 // Only one of the waiting requests looks for jobs. Otherwise each new event would make all of them
                 // search the database.
                 tokio::select! {
-                    mine = served.turn.lock() => turn = Some(mine),
+                    mine = active.pull_turn.lock() => turn = Some(mine),
                     () = tokio::time::sleep(left) => return Ok(Given::default()),
                     () = self.stop.cancelled() => return Ok(Given::default()),
                 }
@@ -138,55 +138,55 @@ impl Worker {
         }
     }
 
-    /// Looks for jobs once. Returns `None` if the claim now exists, or else the time to wait before looking again.
-    async fn look_for(
+    /// Searches for jobs once. Returns `None` if the caller should check the claim again at once, or else the time to wait
+    /// before the next search, if known.
+    async fn search_for(
         &self,
-        served: &Arc<Served>,
+        active: &Arc<ActiveHandler>,
         lease: &Lease,
         most: usize,
     ) -> sqlx::Result<Option<Option<Duration>>> {
         // Run one search at a time, to leave database connections free for the gateway's own jobs.
         let mut plan = self.pulling.lock().await;
-        let plan = self.current(&mut plan).await?;
+        let plan = self.current_plan(&mut plan).await?;
         self.breakers.refresh().await;
-        let asked = match served.ask_remotely(most.min(served.handler.concurrency), plan, &self.breakers) {
-            Asking::This(asked) => [asked],
-            Asking::NotNow(again_in) => return Ok(Some(again_in)),
-        };
-        let claimed = claim::claim(self, &asked, &self.live.number(), Some(lease), Instant::now()).await?;
-        let Some(got) = claimed.got.first() else { return Ok(None) };
-        asked[0].got(got);
-        Ok(if claimed.claims.is_empty() { Some(super::sooner(got.dry_for, claimed.again_in)) } else { None })
+        let demand =
+            match Demand::new(active, most.min(active.handler.concurrency), plan, &self.breakers, Instant::now()) {
+                Ok(demand) => demand,
+                Err(again_in) => return Ok(Some(again_in)),
+            };
+        let (claims, again_in) = claiming::claim(self, &mut [demand], Some(lease)).await?;
+        Ok((claims.is_empty() && again_in != Some(Duration::ZERO)).then_some(again_in))
     }
 
     /// Loads a claim's jobs and their events. If a job's payload is damaged, the attempt is recorded as failed. A job
     /// is requeued if its payload is temporarily unreadable or would make the response too large.
-    async fn given(&self, served: &Served, lease: &Lease, until: DateTime<Utc>) -> Result<Given, Refused> {
-        let (handler, worker) = (&served.handler, lease.token.worker);
-        let held = self.soon(async |conn| pulled::all(conn, worker).await).await?;
+    async fn load_lease(
+        &self,
+        active: &Arc<ActiveHandler>,
+        lease: &Lease,
+        until: DateTime<Utc>,
+    ) -> Result<Given, Refused> {
+        let (handler, worker) = (&active.handler, lease.token.worker);
+        let held = self.query(async |conn| pulled::all(conn, worker).await).await?;
         if held.is_empty() {
             return Err(Refused::Over);
         }
         let (mut jobs, mut bytes) = (Vec::with_capacity(held.len()), 0);
-        let held: Vec<_> = held.into_iter().map(|leased| (self.reader.ask(&leased.job), leased)).collect();
-        for (small, leased) in held {
+        let held: Vec<_> = held.into_iter().map(|leased| (self.reader.request(&leased.job), leased)).collect();
+        for (mut requested, leased) in held {
             let (job, token) = (&leased.job, Token { worker, n: leased.claim });
-            let (payload, _room) = match small.await {
-                Ok(stored) => (Ok(stored), None),
-                Err(_) => match payload::load(self, job).await {
-                    Ok(loaded) => loaded,
-                    // The connection probably failed, so the other reads would fail too. Fail the whole request. The
-                    // worker receives the same jobs when it retries.
-                    Err(error) if error.as_database_error().is_none() && sealing::missing_key(&error).is_none() => {
-                        return Err(error.into());
-                    }
-                    Err(error) => {
-                        outage::failed("payload", &error);
-                        let held = Claim::leased(self, &leased, token).held();
-                        give_back(self, held, token, Back::NotStarted(work::unreadable(&error))).await;
-                        continue;
-                    }
-                },
+            let (payload, _memory) = match payload::receive(self, job, &mut requested).await {
+                Ok(loaded) => loaded,
+                // The connection probably failed, so the other reads would fail too. Fail the whole request. The worker
+                // receives the same jobs when it retries.
+                Err(error) if error.as_database_error().is_none() && sealing::missing_key(&error).is_none() => {
+                    return Err(error.into());
+                }
+                Err(error) => {
+                    give_back(self, job.held(), token, Back::NotStarted(work::unreadable(&error))).await;
+                    continue;
+                }
             };
             let event = match payload {
                 Ok(stored) => {
@@ -203,12 +203,9 @@ impl Worker {
                     bytes += event.body.len();
                     jobs.push((Ticket { key: job.key(), attempt: job.attempt, n: leased.claim }, event));
                 }
-                Ok(_) => {
-                    let held = Claim::leased(self, &leased, token).held();
-                    give_back(self, held, token, Back::NotStarted(Duration::ZERO)).await;
-                }
+                Ok(_) => give_back(self, job.held(), token, Back::NotStarted(Duration::ZERO)).await,
                 Err(verdict) => {
-                    self.end(served, &leased, token, verdict).await?;
+                    self.end(active, &leased, token, verdict).await?;
                 }
             }
         }
@@ -223,16 +220,16 @@ impl Worker {
         ticket: Ticket,
         verdict: Verdict,
     ) -> Result<(), Refused> {
-        let (served, worker) = (self.pulled(handler)?, pull::claimant(handler, claim));
+        let (active, worker) = (self.pulled(handler)?, pull::claimant(handler, claim));
         let ending = settle::ending(&verdict.outcome).as_str();
-        let leased = self.soon(async |conn| pulled::one(conn, worker, ticket.key).await).await?;
+        let leased = self.query(async |conn| pulled::one(conn, worker, ticket.key).await).await?;
         if let Some(leased) = leased.filter(|leased| (leased.claim, leased.job.attempt) == (ticket.n, ticket.attempt))
-            && self.end(&served, &leased, Token { worker, n: ticket.n }, verdict).await?
+            && self.end(&active, &leased, Token { worker, n: ticket.n }, verdict).await?
         {
             return Ok(());
         }
         let Ticket { key, attempt, .. } = ticket;
-        let before = self.soon(async |conn| pulled::outcome(conn, worker, key, attempt).await).await?;
+        let before = self.query(async |conn| pulled::outcome(conn, worker, key, attempt).await).await?;
         if before.as_deref() == Some(ending) { Ok(()) } else { Err(Refused::Lost) }
     }
 
@@ -245,42 +242,36 @@ impl Worker {
     ) -> Result<DateTime<Utc>, Refused> {
         let length = length.unwrap_or(self.pulled(handler)?.handler.timeout);
         let claimant = pull::claimant(handler, claim);
-        let until = self.soon(async |conn| workers::extend(conn, claimant, length).await).await?;
+        let until = self.query(async |conn| workers::extend(conn, claimant, length).await).await?;
         until.ok_or(Refused::Lost)
     }
 
     /// Runs one statement on an engine connection. Fails if the database does not answer in time.
-    async fn soon<T>(&self, statement: impl AsyncFnOnce(&mut PgConnection) -> sqlx::Result<T>) -> sqlx::Result<T> {
+    async fn query<T>(&self, statement: impl AsyncFnOnce(&mut PgConnection) -> sqlx::Result<T>) -> sqlx::Result<T> {
         let exchange = async {
             let mut conn = single(&self.pool).await?;
             let found = statement(&mut conn).await?;
             conn.done().await.map(|()| found)
         };
-        answered(self.patience(), exchange).await
+        answered(self.timeout(), exchange).await
     }
 
     /// Decides and stores the job's next state. Returns `false`, and changes nothing, if the claim was lost.
-    async fn end(&self, served: &Served, leased: &Leased, token: Token, verdict: Verdict) -> sqlx::Result<bool> {
-        let (handler, job, claim) = (&served.handler, &leased.job, Claim::leased(self, leased, token));
-        let Verdict { outcome, reason, result } = verdict;
-        let ran = Ran {
-            outcome,
-            transaction: None,
-            error: reason,
-            status: None,
-            started_at: leased.started_at,
-            answer: result,
-            has_published: false,
-            may_undo: false,
-        };
-        let transition =
-            job::decide(&ran.outcome, work::history(self, handler, &claim, job), &handler.policy, rand::random());
-        let lane = job::decide_lane(transition, claim.is_latest(), handler.policy.on_failure);
-        let ended = Ended { claim: &claim, job, ran: &ran, decision: Decision { job: transition, lane }, next: None };
-        match settle::settle(self, &ended, None).await {
-            Ok(Settled::Next(_) | Settled::Released) => {}
-            Ok(Settled::Fenced | Settled::Unknown) | Err(Unsettled::Escaped) => return Ok(false),
+    async fn end(
+        &self,
+        active: &Arc<ActiveHandler>,
+        leased: &Leased,
+        token: Token,
+        verdict: Verdict,
+    ) -> sqlx::Result<bool> {
+        let (handler, job) = (&active.handler, &leased.job);
+        let claim = Claim::new(self, active, job.held(), token, leased.sequence);
+        let ran = Ran { answer: verdict.result, ..Ran::new(verdict.outcome, verdict.reason, leased.started_at) };
+        let transition = work::decide(self, &claim, job, &ran);
+        match settle::settle(self, &Ended { claim: &claim, job, ran: &ran, transition, next: None }, None).await {
+            Ok(settled) if settled.is_stored() => {}
             Err(Unsettled::Database(error)) => return Err(error),
+            Ok(_) | Err(Unsettled::Escaped) => return Ok(false),
         }
         if let Some(name) = &handler.breaker {
             let report = match ran.outcome {
@@ -290,10 +281,7 @@ impl Worker {
             self.breakers.refresh().await;
             self.breakers.report(name, token, report, self.breakers.standing(name) != Availability::Closed).await;
         }
-        work::report(handler, job, &ran, transition);
-        if lane == LaneStep::Halts {
-            work::warn_of_halt(handler, job);
-        }
+        work::report(&claim, job, &ran, transition);
         // Wake the workers, because the next job in the lane may be ready now.
         self.wake.poke();
         Ok(true)

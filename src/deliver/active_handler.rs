@@ -1,0 +1,59 @@
+//! The state that a worker keeps for one handler. `handler_list.rs` has the list of all handlers.
+
+use std::sync::Mutex;
+use std::sync::atomic::AtomicBool;
+use std::time::Instant;
+
+use super::demand::Schedule;
+use super::locked;
+use super::slots::Slots;
+use super::standstill::Stages;
+use crate::handler::{Handler, Kind};
+use crate::store::unserved::TOLERATED;
+
+/// A handler that this worker runs.
+#[derive(Debug)]
+pub(super) struct ActiveHandler {
+    pub(super) handler: Handler,
+    pub(super) slots: Slots,
+    pub(super) stages: Stages,
+    pub(super) schedule: Mutex<Schedule>,
+    /// Ensures that only one of the pull workers' waiting requests polls for jobs at a time.
+    pub(super) pull_turn: tokio::sync::Mutex<()>,
+    /// When a pull worker last asked for this handler's jobs.
+    pub(super) pulled_at: Mutex<Option<Instant>>,
+    /// Set when a reload removes or replaces this handler. Its claimed jobs are then requeued instead of started.
+    pub(super) is_replaced: AtomicBool,
+}
+
+impl ActiveHandler {
+    /// Creates a handler's state. After a reload, `before` is the state that belongs to the handler's old settings.
+    pub(super) fn new(handler: Handler, shares: [u32; 3], before: Option<&Self>) -> Self {
+        Self {
+            slots: Slots::new(handler.concurrency, before.map(|before| &before.slots)),
+            handler,
+            stages: Stages::default(),
+            schedule: Mutex::new(Schedule::new(shares)),
+            pull_turn: tokio::sync::Mutex::default(),
+            pulled_at: Mutex::default(),
+            is_replaced: AtomicBool::new(false),
+        }
+    }
+
+    /// Whether workers outside of the gateway run the handler's jobs.
+    pub(super) fn is_pulled(&self) -> bool {
+        self.handler.kind == Kind::Pull
+    }
+
+    /// Whether the handler has a worker: either this process, or a pull worker that requested jobs recently.
+    pub(super) fn has_worker(&self) -> bool {
+        !self.is_pulled() || locked(&self.pulled_at).is_some_and(|at| at.elapsed() < TOLERATED)
+    }
+
+    /// How many more claims this process may make for the handler, if the worker has this number of handlers. A handler
+    /// with a rate limit prefetches nothing: the rate token is spent at the claim, so the job must start at once.
+    pub(super) fn free_slots(&self, handlers: usize) -> usize {
+        let ahead = if self.handler.limit().is_some() { 0 } else { self.slots.ahead(handlers) };
+        if self.is_pulled() { 0 } else { self.slots.free(ahead) }
+    }
+}

@@ -1,0 +1,211 @@
+//! The claim transaction (T2), in which a worker reserves ready lanes and jobs. The first job of each claim is marked
+//! as started.
+
+use std::collections::{HashMap, HashSet};
+use std::time::{Duration, Instant};
+
+use sqlx::PgConnection;
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::claim::Claim;
+use super::demand::Demand;
+use super::hand_back::Back;
+use super::permit::Permits;
+use super::{Worker, sooner, suspects};
+use crate::database::begin;
+use crate::store::jobs::{self, Job};
+use crate::store::lanes::{self, ClaimedLane, Sequence};
+use crate::store::steps::{self, Rank, Release, Settled, Step};
+use crate::store::workers::{self, Lease};
+use crate::store::{Held, JobKey, LaneKey, Token, newest, pick};
+
+/// How long a lane is postponed if its first job is suspected of crashing workers, and this process is already running
+/// another such job.
+const SUSPECTS_WAIT: Duration = Duration::from_millis(500);
+
+/// Claims work for these demands, as far as rate limits and breakers allow. Returns the claims, and the delay after
+/// which another search may find more work, if known. A delay of zero means that there is certainly more to find.
+///
+/// If `lease` is given, the claims belong to a pull worker. If that lease is already stored, nothing is claimed.
+///
+/// Transaction: the claims, the lease, the started jobs, their rate tokens and the breakers' probes commit together.
+pub(super) async fn claim(
+    worker: &Worker,
+    demands: &mut [Demand],
+    lease: Option<&Lease>,
+) -> sqlx::Result<(Vec<Claim>, Option<Duration>)> {
+    let (n, _in_use) = worker.own_claims.begin();
+    let token = lease.map_or(Token { worker: worker.id, n }, |lease| lease.token);
+    // A pull worker is a separate process, so its suspect does not count towards this process's limit.
+    let suspect = if lease.is_some() { suspects::slot() } else { worker.suspect.clone() }.try_acquire_owned().ok();
+    if suspect.is_some() {
+        demands.iter_mut().for_each(|demand| demand.group.rescues_below = i32::MAX);
+    }
+    let mut tx = begin(&worker.pool).await?;
+    let permits = Permits::lock(&mut tx, demands, token).await?;
+    let began = Instant::now();
+    let picked = pick::pick(&mut tx, &demands.iter().map(|demand| &demand.group).collect::<Vec<_>>()).await?;
+    let took = began.elapsed();
+    // The query can return a lane or job twice: as fresh work, and from its position in the queue.
+    let (mut seen, mut lanes, mut alone) = (HashSet::new(), Vec::new(), Vec::new());
+    for held in picked.iter().map(pick::Picked::held).filter(|held| seen.insert(*held)) {
+        match held {
+            Held::Lane(lane) => lanes.push(lane),
+            Held::Job(job) => alone.push(job),
+        }
+    }
+    let lane_claim = if lease.is_some() { 1 } else { worker.settings.lane_claim };
+    let mut claiming = Claiming { worker, demands, token, began, suspect, claims: Vec::new() };
+    if !lanes.is_empty() {
+        claiming.start_lanes(&mut tx, &lanes, lane_claim).await?;
+    }
+    if !alone.is_empty() {
+        claiming.start_alone(&mut tx, &alone).await?;
+    }
+    // Interleave the sources, so that a source with few claims does not wait behind a source with hundreds.
+    let mut counts: HashMap<i32, usize> = HashMap::new();
+    let mut turn = |claim: &Claim| *counts.entry(claim.jobs[0].subscription).and_modify(|n| *n += 1).or_insert(1);
+    let mut claims: Vec<(usize, Claim)> = claiming.claims.into_iter().map(|claim| (turn(&claim), claim)).collect();
+    claims.sort_by_key(|(turn, _)| *turn);
+    for demand in &mut *demands {
+        demand.started = demand.sources.keys().filter_map(|subscription| counts.get(subscription)).sum();
+    }
+    permits.consume(&mut tx, demands, token, &worker.breakers).await?;
+    let (mut again_in, mut front_in) = (None, None);
+    for demand in demands.iter().filter(|demand| demand.needs_early_retry(&worker.breakers)).collect::<Vec<_>>() {
+        if pick::hasten_one(&mut tx, &demand.sources.keys().copied().collect::<Vec<_>>()).await? {
+            again_in = Some(Duration::ZERO);
+        }
+    }
+    if let Some(lease) = lease.filter(|_| !claims.is_empty())
+        && !workers::lend(&mut tx, lease).await?
+    {
+        // The pull worker sent this claim request twice, and the other request stored its lease first.
+        return tx.rollback().await.map(|()| (Vec::new(), Some(Duration::ZERO)));
+    }
+    tx.commit().await?;
+    for demand in demands {
+        let (again, front) = demand.record(&picked, took);
+        (again_in, front_in) = (sooner(again_in, again), front_in.max(front));
+    }
+    Ok((claims.into_iter().map(|(_, claim)| claim).collect(), sooner(again_in, front_in)))
+}
+
+/// Collects the claims of one transaction.
+struct Claiming<'a> {
+    worker: &'a Worker,
+    demands: &'a [Demand],
+    token: Token,
+    began: Instant,
+    /// The permit to run a suspect, until one of the claims takes it.
+    suspect: Option<OwnedSemaphorePermit>,
+    claims: Vec<Claim>,
+}
+
+impl<'a> Claiming<'a> {
+    fn demand(&self, subscription: i32) -> Option<&'a Demand> {
+        self.demands.iter().find(|demand| demand.sources.contains_key(&subscription))
+    }
+
+    /// Builds a claim on these jobs, which must not be empty. A suspect is claimed without any other job. Returns `None`
+    /// if the first job is a suspect, and this process already has one.
+    fn admit(&mut self, held: Held, sequence: Sequence, mut jobs: Vec<Job>) -> Option<Claim> {
+        let Demand { active, probes, .. } = self.demand(jobs[0].subscription)?;
+        let suspect_at = jobs.iter().position(|job| job.rescues >= suspects::threshold(&active.handler));
+        let suspect = if suspect_at == Some(0) { Some(self.suspect.take()?) } else { None };
+        jobs.truncate(suspect_at.unwrap_or(usize::MAX).max(1));
+        let mut claim = Claim::new(self.worker, active, held, self.token, sequence);
+        (claim.made_at, claim.jobs, claim.is_probe, claim.suspect) =
+            (self.began, jobs.into(), probes.is_some(), suspect);
+        Some(claim)
+    }
+
+    /// Claims and starts jobs that have no lane. Suspects that may not run are requeued without counting an attempt.
+    async fn start_alone(&mut self, tx: &mut PgConnection, keys: &[JobKey]) -> sqlx::Result<()> {
+        let mut back = Vec::new();
+        for job in jobs::take(&mut *tx, keys, self.token).await? {
+            let key = job.key();
+            match self.admit(Held::Job(key), Sequence::Received, vec![job]) {
+                Some(claim) => self.claims.push(claim),
+                None => back.push(Back::NotStarted(Duration::ZERO).step(Held::Job(key), self.token, Some(key))),
+            }
+        }
+        steps::apply(tx, &back.iter().collect::<Vec<_>>(), false).await.map(drop)
+    }
+
+    /// Claims up to `most` jobs of each lane and starts the first. Releases the lanes whose first job can't run now.
+    async fn start_lanes(&mut self, tx: &mut PgConnection, keys: &[LaneKey], most: i64) -> sqlx::Result<()> {
+        let claimed = lanes::take(&mut *tx, keys, self.token).await?;
+        // With a rate limit or a probe, claim one job per lane: further jobs would bypass the limit or the breaker.
+        let is_bounded = |demand: &Demand| demand.active.handler.limit().is_some() || demand.probes.is_some();
+        let most = |lane: &ClaimedLane| if self.demand(lane.subscription).is_some_and(is_bounded) { 1 } else { most };
+        let mut heads = heads(&mut *tx, &claimed, most).await?;
+        let (mut steps, mut claims) = (Vec::new(), Vec::new());
+        for ClaimedLane { lane, sequence, in_order_to, .. } in claimed {
+            let (held, Heads { mut jobs, rank, due_in }) = (Held::Lane(lane), heads.remove(&lane).unwrap_or_default());
+            // Stop at the first job that is not due, to preserve the order. Also stop after `in_order_to`, because only
+            // the newest of the later jobs runs.
+            let is_later = |(n, job): (usize, &Job)| n > 0 && in_order_to.is_some_and(|last| job.seq > Some(last));
+            jobs.truncate(jobs.iter().enumerate().take_while(|at| at.1.is_due && !is_later(*at)).count());
+            let (claim, wait) = match jobs.is_empty() {
+                // No job can run yet, although a redrive or a snooze marked the lane as ready.
+                true => (None, ready_again(&mut *tx, &lane, due_in).await?),
+                false => self.admit(held, sequence, jobs).map_or((None, SUSPECTS_WAIT), |c| (Some(c), Duration::ZERO)),
+            };
+            let next = claim.as_ref().map(|claim| (claim.jobs[0].key(), rank));
+            steps.push(Step { next, ..Step::release(held, self.token, Release::After(wait)) });
+            claims.push(claim);
+        }
+        for (settled, claim) in
+            steps::apply(tx, &steps.iter().collect::<Vec<_>>(), false).await?.into_iter().zip(claims)
+        {
+            if let (Some(Settled::Next(started)), Some(mut claim)) = (settled, claim) {
+                claim.jobs[0].started(started);
+                self.claims.push(claim);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The first jobs of a claimed lane.
+#[derive(Default)]
+struct Heads {
+    jobs: Vec<Job>,
+    rank: Rank,
+    /// Seconds until the lane's newest job is due. Only used with `order = "latest"`.
+    due_in: Option<f64>,
+}
+
+/// Loads the first jobs of each claimed lane. `most` gives the limit for a lane.
+async fn heads(
+    tx: &mut PgConnection,
+    claimed: &[ClaimedLane],
+    most: impl Fn(&ClaimedLane) -> i64,
+) -> sqlx::Result<HashMap<LaneKey, Heads>> {
+    let keys = |of| claimed.iter().filter(|lane| lane.sequence == of).map(|lane| lane.lane).collect::<Vec<_>>();
+    let (sorted, latest) = (keys(Sequence::Sorted), keys(Sequence::Newest));
+    if !sorted.is_empty() {
+        newest::sort(&mut *tx, &sorted).await?;
+    }
+    let mut heads: HashMap<LaneKey, Heads> = HashMap::new();
+    if !latest.is_empty() {
+        for newest::Newest { job, due_in, is_tied } in newest::take(&mut *tx, &latest).await? {
+            let (lane, rank) = (job.lane.unwrap_or_default(), Rank::Newest { ambiguous: is_tied });
+            heads.insert(lane, Heads { jobs: vec![job], rank, due_in: Some(due_in) });
+        }
+    }
+    let others = claimed.iter().filter(|lane| lane.sequence != Sequence::Newest);
+    let (others, limits): (Vec<LaneKey>, Vec<i64>) = others.map(|lane| (lane.lane, most(lane))).unzip();
+    for job in jobs::heads(tx, &others, &limits).await? {
+        heads.entry(job.lane.unwrap_or_default()).or_default().jobs.push(job);
+    }
+    Ok(heads)
+}
+
+/// Decides when a lane without a runnable job may be claimed again: normally when its next job is due. An empty lane
+/// needs no delay, because the lane's job counter shows whether a job has arrived in the meantime.
+async fn ready_again(tx: &mut PgConnection, key: &LaneKey, due_in: Option<f64>) -> sqlx::Result<Duration> {
+    let due_in = if due_in.is_some() { due_in } else { jobs::earliest_due(tx, key).await? };
+    Ok(due_in.map_or(Duration::ZERO, |wait| Duration::from_secs_f64(wait.clamp(0.05, 3600.0))))
+}

@@ -1,0 +1,139 @@
+//! Decides what the next claim query asks for on behalf of one handler: how many jobs, and from which queues. After the
+//! query, its result is recorded here for the next decision.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use chrono::DateTime;
+
+use super::active_handler::ActiveHandler;
+use super::low_water::LowWater;
+use super::share::Shares;
+use super::{locked, sooner, suspects};
+use crate::breaker::{Availability, Breakers};
+use crate::handler::Handler;
+use crate::job::Policy;
+use crate::registry::Plan;
+use crate::store::pick::{Group, Picked, Queue, Scan};
+
+/// The minimum interval between early retries. An early retry may have to be repeated, because the chosen job may not
+/// be claimable.
+const HASTEN_EVERY: Duration = Duration::from_secs(5);
+
+/// The delay before the next search, if a search reached a row limit and may therefore have missed runnable jobs.
+const SEARCH_AGAIN: Duration = Duration::from_millis(25);
+
+/// The facts that a worker remembers from its earlier claim queries for one handler.
+#[derive(Debug)]
+pub(super) struct Schedule {
+    shares: Shares,
+    low_water: LowWater,
+    /// Until this time, the handler's rate limit or breaker prevents jobs from starting.
+    blocked_until: Option<Instant>,
+    /// Whether the next query gives half of the slots to fresh jobs. During a backlog, every second query does.
+    favours_fresh: bool,
+    /// The last time that a retry was moved forward.
+    hastened: Option<Instant>,
+    /// The last time that a job was claimed, or that a failing destination was due for a test.
+    last_tried: Instant,
+}
+
+impl Schedule {
+    pub(super) fn new(shares: [u32; 3]) -> Self {
+        let (shares, low_water, last_tried) = (Shares::new(shares), LowWater::default(), Instant::now());
+        Self { shares, low_water, blocked_until: None, favours_fresh: false, hastened: None, last_tried }
+    }
+}
+
+/// One handler's part of a claim query.
+#[derive(Debug)]
+pub(super) struct Demand {
+    pub(super) active: Arc<ActiveHandler>,
+    /// The weight of each of the handler's subscriptions.
+    pub(super) sources: HashMap<i32, f64>,
+    pub(super) group: Group,
+    /// The name of the handler's circuit breaker, if the next job would be that breaker's probe.
+    pub(super) probes: Option<Arc<str>>,
+    /// The number of jobs that the claim transaction has started.
+    pub(super) started: usize,
+    /// How long the handler's rate limit or circuit breaker prevents more jobs, as found by the claim transaction.
+    pub(super) blocked_for: Option<Duration>,
+    made_at: Instant,
+}
+
+impl Demand {
+    /// Prepares a query for up to `slots` jobs. If the handler can't take any job now, the error is the delay before
+    /// trying again, if known.
+    pub(super) fn new(
+        active: &Arc<ActiveHandler>,
+        slots: usize,
+        plan: &Plan,
+        breakers: &Breakers,
+        now: Instant,
+    ) -> Result<Self, Option<Duration>> {
+        let (handler, schedule) = (&active.handler, locked(&active.schedule));
+        let probes = match handler.breaker.as_ref().map(|name| breakers.standing(name)) {
+            Some(Availability::Open(left)) => return Err(Some(left)),
+            Some(Availability::Due) => handler.breaker.clone(),
+            _ => None,
+        };
+        if let Some(until) = schedule.blocked_until.filter(|until| *until > now) {
+            return Err(Some(until - now));
+        }
+        let sources: HashMap<i32, f64> = plan.of_handler(&handler.name).map(|s| (s.id, s.weight.into())).collect();
+        if slots == 0 || sources.is_empty() {
+            return Err(None);
+        }
+        let slots = if probes.is_some() { 1 } else { slots as i64 };
+        let queues = schedule.shares.order(&sources, slots);
+        let fresh = queues.iter().filter(|(queue, _)| schedule.favours_fresh && queue.class == 0);
+        let fresh = fresh.map(|&(queue, _)| Scan { queue, at_most: (slots + 1) / 2, from: None });
+        let from = |queue| schedule.low_water.of(queue, now).or(Some(DateTime::UNIX_EPOCH));
+        let scans = fresh.chain(queues.iter().map(|&(queue, at_most)| Scan { queue, at_most, from: from(queue) }));
+        let group = Group { slots, rescues_below: suspects::threshold(handler), scans: scans.collect() };
+        Ok(Self { active: Arc::clone(active), sources, group, probes, started: 0, blocked_for: None, made_at: now })
+    }
+
+    /// Whether to cut one job's retry delay short, so that the job tests a failing destination. The destination may
+    /// have recovered long before the next retry is due.
+    pub(super) fn needs_early_retry(&self, breakers: &Breakers) -> bool {
+        let (Handler { policy, breaker, .. }, mut schedule) = (&self.active.handler, locked(&self.active.schedule));
+        // A user's own retry schedule is overridden only for a breaker's probe.
+        let times = |of: &Policy| (of.attempts, of.backoff_base, of.backoff_cap, of.retry.len());
+        let name = breaker.as_ref().filter(|_| times(policy) == times(&Policy::default()));
+        let interval = name.and_then(|name| breakers.retest_interval(name));
+        let is_due = interval.is_some_and(|interval| schedule.last_tried.elapsed() >= interval);
+        if is_due || self.started > 0 {
+            schedule.last_tried = Instant::now();
+        }
+        let is_allowed = self.group.slots > 0 && schedule.hastened.is_none_or(|last| last.elapsed() >= HASTEN_EVERY);
+        let is_needed = self.started == 0 && is_allowed && (is_due || self.probes.is_some());
+        if is_needed {
+            schedule.hastened = Some(Instant::now());
+        }
+        is_needed
+    }
+
+    /// Records the rows that the claim query returned, and how long it took. Returns two delays, if known: until another
+    /// search may find more work, and until a search will no longer skip the front of any queue.
+    pub(super) fn record(&self, picked: &[Picked], took: Duration) -> (Option<Duration>, Option<Duration>) {
+        let mine: Vec<&Picked> = picked.iter().filter(|row| self.sources.contains_key(&row.subscription)).collect();
+        let in_turn = || mine.iter().filter(|row| !row.is_fresh);
+        let mut schedule = locked(&self.active.schedule);
+        schedule.shares.charge(&self.sources, &in_turn().map(|row| row.queue()).collect::<Vec<Queue>>());
+        schedule.favours_fresh = !schedule.favours_fresh && mine.iter().any(|row| row.is_old && row.queue().class == 0);
+        schedule.blocked_until = self.blocked_for.and_then(|wait| Instant::now().checked_add(wait));
+        let is_full = mine.len() as i64 >= self.group.slots;
+        let (mut is_cut, mut front_in) = (is_full && !mine.is_empty(), None);
+        for scan in self.group.scans.iter().filter(|scan| scan.from.is_some()) {
+            let due = || in_turn().filter(|row| row.queue() == scan.queue).map(|row| row.due);
+            // If the query filled all slots, it may have stopped before a queue that returned no rows.
+            if !is_full || due().next().is_some() {
+                front_in = front_in.max(schedule.low_water.learn(scan.queue, due().min(), self.made_at, took));
+            }
+            is_cut |= due().count() as i64 >= scan.at_most;
+        }
+        (sooner(self.blocked_for, is_cut.then_some(SEARCH_AGAIN)), front_in)
+    }
+}

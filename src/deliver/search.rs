@@ -1,0 +1,142 @@
+//! The worker's main loop: search for due jobs, claim them, and start a task for each claim.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tokio::task::JoinHandle;
+
+use super::claim::Claim;
+use super::demand::Demand;
+use super::hand_back::{Back, give_back};
+use super::{Worker, claiming, sooner, work};
+use crate::database::{answered, single};
+use crate::registry::{self, Plan};
+use crate::telemetry::{self, outage};
+
+/// The minimum sleep between two searches for work, even if a job is due sooner.
+const SHORTEST_SLEEP: Duration = Duration::from_millis(5);
+
+/// The minimum time between searches for work while no handler has room for another claim.
+const WHILE_FULL: Duration = Duration::from_millis(50);
+
+/// How long the worker pauses after it failed to claim jobs.
+const AFTER_FAILURE: Duration = Duration::from_secs(1);
+
+impl Worker {
+    /// Claims and runs jobs until `stop` is cancelled. Claimed jobs that have not started are then handed back at once.
+    /// Running jobs get the time `grace` to finish. After that they are cancelled and requeued as interrupted.
+    pub(crate) async fn run(self: Arc<Self>, grace: Duration) {
+        let (mut plan, mut round) = (None, 0);
+        while !self.stop.is_cancelled() {
+            round += 1;
+            let searched = self.search(&mut plan, round).await;
+            outage::noted("claim", &searched);
+            match searched {
+                Ok((claims, again_in)) if claims.is_empty() => self.wait_for_work(again_in).await,
+                // Search again immediately, because more jobs may be ready.
+                Ok((claims, _)) => claims.into_iter().for_each(|claim| drop(self.start(claim))),
+                Err(_) => {
+                    metrics::counter!(telemetry::CLAIM_FAILURES).increment(1);
+                    // Back off after the error. Notifications of new jobs do not end this pause early.
+                    let _stopped = tokio::time::timeout(AFTER_FAILURE, self.stop.cancelled()).await;
+                }
+            }
+        }
+        self.running.close();
+        if tokio::time::timeout(grace, self.running.wait()).await.is_err() {
+            tracing::warn!(left = self.running.len(), "worker.grace_over: handlers that still run are stopped");
+            // Stop the handlers: an open transaction would hold its connection and keep the process from exiting.
+            self.abort.cancel();
+            // A handler that blocks its thread can't be cancelled. Crash recovery requeues its job after this worker's
+            // heartbeats have stopped.
+            if tokio::time::timeout(self.timeout(), self.running.wait()).await.is_err() {
+                tracing::error!(
+                    left = self.running.len(),
+                    "worker.blocked: some handlers block their thread and can't be stopped; the process ends without them"
+                );
+            }
+        }
+    }
+
+    /// Sleeps until the worker is notified of new jobs, or until `again_in` or the poll interval has elapsed.
+    async fn wait_for_work(&self, again_in: Option<Duration>) {
+        let (poll, began) = (self.settings.poll, Instant::now());
+        let sleep =
+            tokio::time::sleep(again_in.map_or(poll, |soon| soon.clamp(SHORTEST_SLEEP, poll.max(SHORTEST_SLEEP))));
+        tokio::pin!(sleep);
+        loop {
+            tokio::select! {
+                () = self.wake.poked() => self.changed.notify_waiters(),
+                () = self.stop.cancelled() => return,
+                () = &mut sleep => return,
+            }
+            // Every finished job wakes this loop. While all handlers are full, nothing can be claimed, so wake-ups are
+            // ignored for the duration `WHILE_FULL`. After that, the worker polls anyway to notice operators' changes.
+            let list = self.handlers.load();
+            if began.elapsed() >= WHILE_FULL || list.all.iter().any(|active| active.free_slots(list.all.len()) > 0) {
+                return;
+            }
+        }
+    }
+
+    /// Claims work for every handler that has free slots and is not blocked by a breaker or a rate limit. Also returns
+    /// the time until more work is expected, if known.
+    async fn search(&self, plan: &mut Option<Plan>, round: usize) -> sqlx::Result<(Vec<Claim>, Option<Duration>)> {
+        if !self.heartbeats.cover(Instant::now()) {
+            // The last heartbeat is too old to claim jobs safely. Retry soon, because this call may have consumed a
+            // notification of new jobs, and the next regular poll may be much later.
+            return Ok((Vec::new(), Some(AFTER_FAILURE)));
+        }
+        let plan = answered(self.timeout(), self.current_plan(plan)).await?;
+        self.breakers.refresh().await;
+        let (mut demands, blocked_for) = self.demands(plan, Instant::now());
+        if demands.is_empty() {
+            return Ok((Vec::new(), blocked_for));
+        }
+        // Rotate the order of handlers, so that the same handler does not always get a shared resource first.
+        let first = round % demands.len();
+        demands.rotate_left(first);
+        let (claims, again_in) = answered(self.timeout(), claiming::claim(self, &mut demands, None)).await?;
+        if demands.iter().any(|demand| demand.probes.is_some() && demand.blocked_for.is_some()) {
+            self.breakers.doubt();
+        }
+        Ok((claims, sooner(blocked_for, again_in)))
+    }
+
+    /// Returns the demands of the handlers that can take jobs now, and the time until one of the others can, if known.
+    pub(super) fn demands(&self, plan: &Plan, now: Instant) -> (Vec<Demand>, Option<Duration>) {
+        let (list, mut demands, mut blocked_for) = (self.handlers.load(), Vec::new(), None);
+        for active in list.all.iter().filter(|active| !active.is_pulled()) {
+            match Demand::new(active, active.free_slots(list.all.len()), plan, &self.breakers, now) {
+                Ok(demand) => demands.push(demand),
+                Err(wait) => blocked_for = sooner(blocked_for, wait),
+            }
+        }
+        (demands, blocked_for)
+    }
+
+    /// Spawns the task that runs a claim's jobs.
+    pub(super) fn start(self: &Arc<Self>, mut claim: Claim) -> JoinHandle<()> {
+        let (worker, held, token) = (Arc::clone(self), claim.held, claim.token);
+        self.running.spawn(async move {
+            let back = Back::Interrupted("its worker stopped before it ended");
+            tokio::select! {
+                () = work::work(&worker, &mut claim) => {}
+                () = worker.abort.cancelled() => Box::pin(give_back(&worker, held, token, back)).await,
+            }
+            // Drop the claim before waking the worker, so that the next search sees the free slot.
+            drop(claim);
+            worker.wake.poke_local();
+        })
+    }
+
+    /// Returns the registry, and reloads it first if it has changed. A new source may add subscriptions for this
+    /// worker's handlers.
+    pub(super) async fn current_plan<'a>(&self, plan: &'a mut Option<Plan>) -> sqlx::Result<&'a Plan> {
+        let generation = crate::store::registry::generation(&mut *single(&self.pool).await?).await?;
+        match plan.take().filter(|plan| plan.generation == generation) {
+            Some(current) => Ok(plan.insert(current)),
+            None => Ok(plan.insert(registry::load(&self.pool).await?)),
+        }
+    }
+}

@@ -1,0 +1,60 @@
+//! Stores the steps of many jobs with one commit. All steps that arrive during one commit share the next commit.
+
+use std::time::Duration;
+
+use sqlx::PgPool;
+use tokio::sync::{mpsc, oneshot};
+
+use crate::database::{Kept, answered};
+use crate::store::steps::{self, Settled, Step};
+
+/// The maximum number of steps in one commit. Larger batches do not improve throughput.
+const MOST_STEPS: usize = 250;
+
+/// A step, and the channel for its result.
+type Entry = (Step, oneshot::Sender<sqlx::Result<Option<Settled>>>);
+
+/// A handle to the task that writes the batches.
+#[derive(Debug)]
+pub(super) struct Settler(mpsc::UnboundedSender<Entry>);
+
+impl Settler {
+    /// Starts the task. It ends when the `Settler` is dropped.
+    pub(super) fn start(pool: &PgPool, timeout: Duration) -> Self {
+        let (sender, entries) = mpsc::unbounded_channel();
+        tokio::spawn(write_batches(Kept::new(pool), timeout, entries));
+        Self(sender)
+    }
+
+    /// Commits a step with the next batch. Returns `None` if the batch left the step out, for example because its lane
+    /// was locked. The caller must then apply the step in a transaction of its own.
+    pub(super) async fn store(&self, step: Step) -> sqlx::Result<Option<Settled>> {
+        let (reply, settled) = oneshot::channel();
+        // Sending and receiving fail only if the task has exited, in which case no result can be stored.
+        self.0.send((step, reply)).map_err(|_| sqlx::Error::WorkerCrashed)?;
+        settled.await.unwrap_or(Err(sqlx::Error::WorkerCrashed))
+    }
+}
+
+async fn write_batches(mut kept: Kept, timeout: Duration, mut entries: mpsc::UnboundedReceiver<Entry>) {
+    let mut batch = Vec::new();
+    while entries.recv_many(&mut batch, MOST_STEPS).await > 0 {
+        let steps: Vec<&Step> = batch.iter().map(|(step, _)| step).collect();
+        let written = answered(timeout, async {
+            let mut single = kept.single().await?;
+            let settled = steps::apply(&mut single, &steps, true).await?;
+            single.done().await.map(|()| settled)
+        })
+        .await;
+        kept.note(&written);
+        for (n, (_, reply)) in batch.drain(..).enumerate() {
+            let _ = reply.send(match &written {
+                Ok(settled) => Ok(settled[n]),
+                // Postgres rejected the batch. Each step is retried alone, so that one bad step does not fail the others.
+                Err(sqlx::Error::Database(_)) => Ok(None),
+                Err(error) => Err(std::io::Error::other(error.to_string()).into()),
+            });
+        }
+        kept.rest(entries.is_empty());
+    }
+}
