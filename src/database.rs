@@ -4,8 +4,8 @@
 
 mod answered;
 mod connections;
-pub(crate) mod partitions;
-mod said;
+mod error_text;
+pub(crate) mod partition_creation;
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use crate::{Error, config};
 
 pub(crate) use answered::{answered, is_spent, polled, serves};
 pub(crate) use connections::{Kept, Single, acquire, begin, begin_on, begin_snapshot, begin_with, single, single_on};
-pub(crate) use said::without_rows;
+pub(crate) use error_text::without_rows;
 
 /// Migrations can't be reverted. The docs say which locks each migration takes, and whether the previous release can
 /// still run afterwards.
@@ -134,7 +134,7 @@ pub(crate) async fn migrate(pool: &PgPool) -> Result<(), Error> {
     }
     drop(conn);
     migrator().run(pool).await.map_err(Error::migration)?;
-    partitions::ensure(pool).await.map_err(Error::database("the day partitions can't be made"))
+    partition_creation::ensure(pool).await.map_err(Error::database("the day partitions can't be made"))
 }
 
 /// Fails if the database has pending migrations. The error explains how to apply them.

@@ -13,14 +13,14 @@ use crate::Error;
 use crate::config::{self, Config, Pattern, ProcessRole, Severity, events, events_of_handler};
 use crate::database::{self, Pools};
 use crate::embedded::{Embedded, Options};
-use crate::handler::{Handler, Kind, State, forward, pull, refuse_two_answers};
-use crate::maintenance::data_keys::{self, Rewrapped};
+use crate::handler::{Handler, Kind, State, forward, pull_handler, refuse_two_answers};
+use crate::maintenance::key_rotation::{self, Rewrapped};
 use crate::outbound::{Names, Resolver};
 use crate::receive::keys::Seam;
 
 mod ingest;
-mod intake;
-mod operator;
+mod intake_setup;
+mod operator_role;
 mod parts;
 mod process_state;
 mod provided;
@@ -140,7 +140,7 @@ impl Builder {
             return Err(Error::contradiction("there is no `secrets.sealing_key` to seal with"));
         }
         let database = self.provided.open(&config).await?;
-        let rewrapped = data_keys::rewrap(&database.pools.operator, &config.secrets.keys, forget).await;
+        let rewrapped = key_rotation::rewrap(&database.pools.operator, &config.secrets.keys, forget).await;
         database.close(config.server.shutdown_grace).await;
         rewrapped.map_err(Error::database("nothing could be sealed anew"))
     }
@@ -219,7 +219,7 @@ impl Program {
                     .map_err(|error| Error::contradiction(format!("[[forward]] `{}`: {error}", forward.name)))?,
             );
         }
-        handlers.extend(config.pulls.iter().map(pull::configured));
+        handlers.extend(config.pulls.iter().map(pull_handler::configured));
         for handler in &mut handlers {
             of_provider(handler, config);
         }

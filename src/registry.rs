@@ -13,10 +13,10 @@ use std::sync::Arc;
 use sqlx::{PgConnection, PgPool};
 
 use crate::condition::Filter;
-use crate::config::{OUTBOX, Pattern, own};
+use crate::config::{OUTBOX, Pattern, builtin_source};
 use crate::database::{begin, single};
 use crate::store::pauses;
-use crate::store::registry::{self as store, HandlerRow, Routing, SourceRow};
+use crate::store::registry_queries::{self as store, HandlerRow, Routing, SourceRow};
 pub(crate) use routing::{Placement, Received};
 
 /// A copy of the registry at one generation. The recording transaction (T1) uses the copy to decide which jobs to
@@ -145,7 +145,10 @@ pub(crate) async fn declare_on(
 ) -> sqlx::Result<()> {
     store::lock(&mut *tx).await?;
     let mut changed = false;
-    let own = handlers.iter().any(|handler| handler.from == own::SOURCE).then(|| internal_source(own::SOURCE));
+    let own = handlers
+        .iter()
+        .any(|handler| handler.from == builtin_source::SOURCE)
+        .then(|| internal_source(builtin_source::SOURCE));
     for source in sources.iter().chain(&own) {
         changed |= store::upsert_source(&mut *tx, source, release).await?;
     }
@@ -171,7 +174,7 @@ pub(crate) async fn declare_on(
 pub(crate) fn internal_source(name: &str) -> SourceRow {
     SourceRow {
         name: name.to_owned(),
-        provider: own::PROVIDER.to_owned(),
+        provider: builtin_source::PROVIDER.to_owned(),
         tenant: None,
         retention: "standard".to_owned(),
         on_conflict: "park".to_owned(),
@@ -182,7 +185,7 @@ pub(crate) fn internal_source(name: &str) -> SourceRow {
 /// Whether a handler's `from` pattern matches a source. Wildcards never match internal sources. Otherwise a wildcard
 /// handler would receive events that it does not expect, including its own published messages.
 fn takes(from: &str, source: &str) -> bool {
-    if [OUTBOX, own::SOURCE].contains(&source) {
+    if [OUTBOX, builtin_source::SOURCE].contains(&source) {
         return from == source;
     }
     from.parse::<Pattern>().is_ok_and(|glob| glob.matches(source))

@@ -5,7 +5,7 @@
 //! secret that is copied to another row or source can't be decrypted. A key's id is the first 8 bytes of its SHA-256
 //! hash. The id is enough to select the right key, but does not help to guess the key's 32 random bytes.
 
-mod data_keys;
+mod payload_keys;
 mod sealed_payload;
 
 use std::fmt;
@@ -18,8 +18,8 @@ use chacha20poly1305::{XChaCha20Poly1305, XNonce};
 use hookgate_providers::Secret;
 use sha2::{Digest, Sha256};
 
-pub(crate) use data_keys::DataKey;
-pub use data_keys::DataKeys;
+pub(crate) use payload_keys::DataKey;
+pub use payload_keys::DataKeys;
 pub(crate) use sealed_payload::{SealedRequest, StoredAnswer, TooLarge, missing_key, sealed_text};
 
 const NONCE: usize = 24;

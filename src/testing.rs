@@ -50,7 +50,7 @@ use crate::gateway::Builder;
 use crate::handler::{Context, ContextParts, Delivery, Handler, Journal, Rehearsal, State};
 use crate::outbound::Names;
 use crate::receive::keys::Seam;
-use crate::store::{JobKey, Token, handler_tx, outbox};
+use crate::store::{JobKey, Token, handler_tx, outbox_queries};
 pub use outcome::Outcome;
 pub use torture::{Torn, torture};
 
@@ -184,7 +184,7 @@ pub struct Answer {
 }
 
 impl Message {
-    fn of(message: outbox::Message) -> Self {
+    fn of(message: outbox_queries::Message) -> Self {
         let payload = serde_json::from_str(&message.payload).unwrap_or_default();
         Self { topic: message.topic, key: message.ordering_key, payload }
     }

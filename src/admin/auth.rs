@@ -11,7 +11,7 @@ use http::{HeaderMap, Method, Uri, header};
 use secrecy::{ExposeSecret, SecretString};
 use subtle::{Choice, ConstantTimeEq};
 
-use super::error::ApiError;
+use super::api_error::ApiError;
 use super::{Operator, login};
 use crate::config::TokenHash;
 

@@ -1,6 +1,6 @@
 //! The `count` with which an operator confirms the size of a bulk action.
 
-use super::error::ApiError;
+use super::api_error::ApiError;
 
 /// The most items that a replay, erasure or release may affect without the operator confirming their number.
 pub(super) const UNCONFIRMED: i64 = 1_000;

@@ -8,14 +8,14 @@ use hookgate_providers::{Provider, Request, document, element, elements, find};
 use uuid::Uuid;
 
 use super::Operator;
+use super::api_error::ApiError;
 use super::cursor::{self, Page};
-use super::deliveries::EXAMINED;
-use super::error::ApiError;
+use super::delivery_routes::EXAMINED;
 use super::parameters::Parameters;
 use crate::config::OUTBOX;
 use crate::headers;
 use crate::store::deliveries::{self, Stored};
-use crate::store::search::deliveries::{self as search, Filter, Range, Summary};
+use crate::store::search::delivery_queries::{self as search, Filter, Range, Summary};
 
 /// The time limit for one page. When it expires, the matches so far are returned and the next page resumes the search.
 const TIME: Duration = Duration::from_secs(2);

@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::error::ApiError;
+use super::api_error::ApiError;
 use crate::store::{JobKey, LaneKey};
 
 /// A page of a list. If `next` is set there may be more rows, even if this page is short or empty.

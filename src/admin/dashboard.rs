@@ -8,7 +8,7 @@ use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, HeaderName, StatusCode, header};
 use sha2::{Digest, Sha256};
 
-use super::error::ApiError;
+use super::api_error::ApiError;
 
 /// Embeds the given files in the binary as `(path, contents)` pairs. Paths are relative to `dashboard/`.
 macro_rules! files {

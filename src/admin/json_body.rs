@@ -8,7 +8,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use super::error::ApiError;
+use super::api_error::ApiError;
 use super::openapi::{Description, Reads};
 
 /// A type that can be parsed from the JSON body of an API request.

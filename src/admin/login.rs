@@ -20,8 +20,8 @@ use serde::{Deserialize, Serialize};
 use sha2::Sha256;
 use subtle::ConstantTimeEq;
 
+use super::api_error::ApiError;
 use super::auth::{self, Caller, OperatorToken};
-use super::error::ApiError;
 use super::json_body::{Asking, Body};
 use super::openapi::{Answers, Description};
 use super::{Operator, Settings};

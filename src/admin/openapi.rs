@@ -13,9 +13,9 @@ use schemars::generate::{SchemaGenerator, SchemaSettings};
 use schemars::{JsonSchema, Schema};
 use serde_json::{Map, Value, json};
 
-use super::error::ProblemShown;
+use super::api_error::ProblemShown;
 use super::routes::Route;
-use super::{login, request_keys, route_table};
+use super::{idempotent_requests, login, route_table};
 
 pub(super) use typed::{Accepted, Answers, Created, Reads, Typed};
 
@@ -187,7 +187,7 @@ fn operation(route: &Route, schemas: &mut Schemas) -> Value {
         may_fail: false,
     };
     (route.describe)(&mut said);
-    if request_keys::covers(route) {
+    if idempotent_requests::covers(route) {
         said.idempotency_key("A second request with this key gets the first answer, and changes nothing");
     }
     let Description { segments, headers, body, mut answers, may_fail, .. } = said;
@@ -250,7 +250,7 @@ fn problems(route: &Route, may_fail: bool) -> Vec<StatusCode> {
     if route.path.ends_with("/deliveries/{id}/body") {
         statuses.extend([StatusCode::GONE]);
     }
-    if request_keys::covers(route) {
+    if idempotent_requests::covers(route) {
         statuses.extend([StatusCode::GONE, StatusCode::UNPROCESSABLE_ENTITY]);
     }
     statuses

@@ -10,7 +10,7 @@ use http::request::Parts;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::error::ApiError;
+use super::api_error::ApiError;
 
 /// The default number of rows in a page. Clients may request up to `LONGEST_PAGE`.
 const PAGE: i64 = 50;

@@ -4,7 +4,7 @@ use axum::extract::{FromRequestParts, RawPathParams};
 use http::request::Parts;
 use serde_json::{Value, json};
 
-use super::error::ApiError;
+use super::api_error::ApiError;
 use super::openapi::{Description, Reads};
 
 /// A type that can be parsed from one segment of a URL path.

@@ -8,9 +8,9 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::Operator;
-use super::error::ApiError;
+use super::api_error::ApiError;
 use super::parameters::Parameters;
-use crate::receive::refusals::{Count, Refusal};
+use crate::receive::refusal_log::{Count, Refusal};
 
 #[derive(Debug, Serialize, JsonSchema)]
 #[schemars(rename = "Refusals")]

@@ -11,11 +11,11 @@ use axum::middleware::{Next, from_fn};
 use axum::response::Response;
 use axum::routing::{self, MethodRouter};
 
+use super::api_error::ApiError;
 use super::auth::{Caller, Role};
-use super::error::ApiError;
 use super::openapi::{Description, Typed};
 use super::parameters::{Parameter, Parameters};
-use super::{Operator, request_keys};
+use super::{Operator, idempotent_requests};
 
 /// The path prefix of all API routes.
 pub(super) const API: &str = "/api/v1";
@@ -78,8 +78,8 @@ impl Routes {
             describe: H::describe,
         };
         let mut handler = routing::post(handler);
-        if request_keys::covers(&route) {
-            handler = handler.route_layer(from_fn(request_keys::once));
+        if idempotent_requests::covers(&route) {
+            handler = handler.route_layer(from_fn(idempotent_requests::once));
         }
         self.guarded(path, route, handler)
     }

@@ -3,7 +3,7 @@
 use secrecy::SecretString;
 
 use super::auth::{OperatorToken, Role};
-use super::sources::Configured;
+use super::source_routes::Configured;
 use crate::config::{Config, TokenRole};
 
 /// The tokens that are accepted, and the sources and forwards that this process is configured with.

@@ -5,9 +5,9 @@ use serde::Serialize;
 
 use crate::store::replays::ReplayRow;
 use crate::store::search::Stamp;
-use crate::store::search::deliveries::{CopyRow, Summary};
-use crate::store::search::delivery_jobs::{AnswerRow, AttemptRow, JobRow};
-use crate::store::search::holds::DecisionRow;
+use crate::store::search::approval_queries::DecisionRow;
+use crate::store::search::delivery_job_queries::{AnswerRow, AttemptRow, JobRow};
+use crate::store::search::delivery_queries::{CopyRow, Summary};
 
 /// An event in the history of a delivery.
 #[derive(Debug, PartialEq, Serialize, JsonSchema)]

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::Invocation;
 use super::api_client::{Api, Client};
-use super::deliveries::{Filters, text};
+use super::delivery_commands::{Filters, text};
 use super::exit::{Exit, Failure};
 use super::serve::print_stderr;
 use crate::plural::counted;

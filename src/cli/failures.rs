@@ -8,9 +8,9 @@ use serde_json::{Value, json};
 
 use super::Invocation;
 use super::api_client::{Api, Client};
-use super::deliveries::{ago, refuse_unknown_source, text, time};
+use super::delivery_commands::{ago, refuse_unknown_source, text, time};
 use super::exit::{Exit, Failure};
-use super::lanes;
+use super::lane_commands;
 use super::table::Table;
 use crate::config::parse_duration;
 
@@ -75,7 +75,7 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
         if items.iter().any(|item| item["stopped"].is_null()) {
             screen.line("After you fix the cause, `hookgate replay ID` runs a dead or retrying event now.");
         }
-        for advice in items.iter().filter_map(lanes::advice).collect::<BTreeSet<_>>() {
+        for advice in items.iter().filter_map(lane_commands::advice).collect::<BTreeSet<_>>() {
             screen.line(advice);
         }
     }

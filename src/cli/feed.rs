@@ -8,7 +8,7 @@ use serde_json::Value;
 use uuid::Uuid;
 
 use super::api_client::Client;
-use super::deliveries::text;
+use super::delivery_commands::text;
 use super::exit::Failure;
 
 /// Time between two requests to the API.

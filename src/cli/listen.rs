@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::Invocation;
 use super::api_client::{self, Api, Client};
-use super::deliveries::text;
+use super::delivery_commands::text;
 use super::exit::{Exit, Failure};
 use super::feed::{Feed, POLL_INTERVAL, Start};
 use super::serve::print_stderr;

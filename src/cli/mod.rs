@@ -5,46 +5,46 @@
 //! binary offers all of these commands and runs the user's handlers.
 
 mod api_client;
-mod audit;
-mod breakers;
+mod approval_commands;
+mod audit_commands;
+mod breaker_commands;
 mod bulk_replay;
-mod check;
-mod deliveries;
+mod bulk_replay_commands;
+mod check_commands;
+mod delivery_commands;
 mod demo;
 mod dev;
-mod erase;
+mod erase_commands;
 mod exit;
 mod explain;
 mod export;
 mod failures;
 mod feed;
-mod handlers;
-mod held;
+mod handler_commands;
 mod help;
 mod id;
 mod init;
+mod job_commands;
 mod job_count;
-mod jobs;
-mod lanes;
-mod legal_holds;
+mod lane_commands;
+mod legal_hold_commands;
 mod listen;
 mod migrate;
 mod mock;
-mod openapi;
-mod pause;
+mod openapi_commands;
+mod pause_commands;
 mod probe;
 mod providers;
-mod refusals;
-mod reload;
-mod replay;
-mod replays;
+mod refusal_commands;
+mod reload_commands;
+mod replay_commands;
 mod rewrap;
-mod runs;
+mod run_commands;
 mod sample;
 mod screen;
 mod send;
 mod serve;
-mod sources;
+mod source_commands;
 mod status;
 mod table;
 mod tail;
@@ -98,7 +98,7 @@ enum Command {
     /// Run a gateway
     Serve(serve::Args),
     /// Reload a running gateway's configuration and secrets
-    Reload(reload::Args),
+    Reload(reload_commands::Args),
     /// Bring the database's schema up to date
     Migrate,
     /// Make a token for the operator API, and its hash for the configuration
@@ -108,56 +108,56 @@ enum Command {
     /// Re-encrypt keys and secrets with a new `secrets.sealing_key`, to retire the old one
     Rewrap(rewrap::Args),
     /// Print the resolved configuration without secrets, and its contradictions
-    Check(check::Args),
+    Check(check_commands::Args),
     /// See whether webhooks flow, and which problems need attention
     Status(status::Args),
     /// See the events whose handlers fail, with the causes
     Failures(failures::Args),
     /// See received deliveries and their results
     #[command(subcommand)]
-    Deliveries(deliveries::Command),
+    Deliveries(delivery_commands::Command),
     /// Print a gateway's events as they arrive
     Tail(tail::Args),
     /// See which requests were refused and why, and release them
-    Refusals(refusals::Args),
+    Refusals(refusal_commands::Args),
     /// Run the handlers of one delivery again, or of many
-    Replay(replay::Args),
+    Replay(replay_commands::Args),
     /// See bulk replays, and pause, resume or cancel one
     #[command(subcommand)]
-    Replays(replays::Command),
+    Replays(bulk_replay_commands::Command),
     /// Permanently erase the content of deliveries
-    Erase(erase::Args),
+    Erase(erase_commands::Args),
     /// Protect deliveries from expiry and erasure
     #[command(subcommand)]
-    LegalHolds(legal_holds::Command),
+    LegalHolds(legal_hold_commands::Command),
     /// List a task's calls, with the delivery that each one created or repeated
-    Runs(runs::Args),
+    Runs(run_commands::Args),
     /// See unfinished jobs, and cancel them
     #[command(subcommand)]
-    Jobs(jobs::Command),
+    Jobs(job_commands::Command),
     /// See the jobs that wait for approval, and approve or reject them
     #[command(subcommand)]
-    Held(held::Command),
+    Held(approval_commands::Command),
     /// See the handlers, retire one, or hand its jobs over to another
     #[command(subcommand)]
-    Handlers(handlers::Command),
+    Handlers(handler_commands::Command),
     /// Pause handlers; webhooks are still received
-    Pause(pause::Pause),
+    Pause(pause_commands::Pause),
     /// Let paused handlers start again
-    Resume(pause::Resume),
+    Resume(pause_commands::Resume),
     /// Say why a captured request is refused, and what to change
     Explain(explain::Args),
     /// See the sources, and pair with providers that send the secret themselves
     #[command(subcommand)]
-    Sources(sources::Command),
+    Sources(source_commands::Command),
     /// See which destinations failed, and open or close their circuit breakers
     #[command(subcommand)]
-    Breakers(breakers::Command),
+    Breakers(breaker_commands::Command),
     /// See which lanes are blocked, and let them continue
     #[command(subcommand)]
-    Lanes(lanes::Command),
+    Lanes(lane_commands::Command),
     /// See what operators changed
-    Audit(audit::Args),
+    Audit(audit_commands::Args),
     /// See which providers are built in
     #[command(subcommand)]
     Providers(providers::Command),
@@ -202,32 +202,32 @@ pub(crate) async fn run(builder: Builder, args: impl IntoIterator<Item = OsStrin
         Command::Send(args) => send::run(&invocation, &args).await,
         Command::Listen(args) => listen::run(&invocation, &args).await,
         Command::Serve(args) => serve::run(&invocation, builder, &args).await,
-        Command::Reload(args) => reload::run(&invocation, &args).await,
+        Command::Reload(args) => reload_commands::run(&invocation, &args).await,
         Command::Migrate => migrate::run(&invocation, builder).await,
         Command::Rewrap(args) => rewrap::run(&invocation, &args, builder).await,
-        Command::Check(args) => check::run(&invocation, &args),
+        Command::Check(args) => check_commands::run(&invocation, &args),
         Command::Status(args) => status::run(&invocation, &args).await,
         Command::Failures(args) => failures::run(&invocation, &args).await,
-        Command::Deliveries(command) => deliveries::run(&invocation, &command).await,
+        Command::Deliveries(command) => delivery_commands::run(&invocation, &command).await,
         Command::Tail(args) => tail::run(&invocation, &args).await,
-        Command::Refusals(args) => refusals::run(&invocation, &args).await,
-        Command::Replay(args) => replay::run(&invocation, &args).await,
-        Command::Replays(command) => replays::run(&invocation, &command).await,
-        Command::Erase(args) => erase::run(&invocation, &args).await,
-        Command::LegalHolds(command) => legal_holds::run(&invocation, &command).await,
-        Command::Runs(args) => runs::run(&invocation, &args).await,
-        Command::Jobs(command) => jobs::run(&invocation, &command).await,
-        Command::Held(command) => held::run(&invocation, &command).await,
-        Command::Handlers(command) => handlers::run(&invocation, &command).await,
-        Command::Pause(wanted) => pause::pause(&invocation, &wanted).await,
-        Command::Resume(wanted) => pause::resume(&invocation, &wanted).await,
+        Command::Refusals(args) => refusal_commands::run(&invocation, &args).await,
+        Command::Replay(args) => replay_commands::run(&invocation, &args).await,
+        Command::Replays(command) => bulk_replay_commands::run(&invocation, &command).await,
+        Command::Erase(args) => erase_commands::run(&invocation, &args).await,
+        Command::LegalHolds(command) => legal_hold_commands::run(&invocation, &command).await,
+        Command::Runs(args) => run_commands::run(&invocation, &args).await,
+        Command::Jobs(command) => job_commands::run(&invocation, &command).await,
+        Command::Held(command) => approval_commands::run(&invocation, &command).await,
+        Command::Handlers(command) => handler_commands::run(&invocation, &command).await,
+        Command::Pause(wanted) => pause_commands::pause(&invocation, &wanted).await,
+        Command::Resume(wanted) => pause_commands::resume(&invocation, &wanted).await,
         Command::Explain(args) => explain::run(&invocation, &args),
-        Command::Sources(command) => sources::run(&invocation, &command).await,
-        Command::Breakers(command) => breakers::run(&invocation, &command).await,
-        Command::Lanes(command) => lanes::run(&invocation, &command).await,
-        Command::Audit(args) => audit::run(&invocation, &args).await,
+        Command::Sources(command) => source_commands::run(&invocation, &command).await,
+        Command::Breakers(command) => breaker_commands::run(&invocation, &command).await,
+        Command::Lanes(command) => lane_commands::run(&invocation, &command).await,
+        Command::Audit(args) => audit_commands::run(&invocation, &args).await,
         Command::Token => token::run(&invocation),
-        Command::Openapi => openapi::run(&invocation),
+        Command::Openapi => openapi_commands::run(&invocation),
         Command::Providers(command) => providers::run(&invocation, &command),
         Command::Probe(args) => probe::run(&invocation, &args).await,
         Command::Mock(args) => mock::run(&invocation, &args).await,

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::Invocation;
 use super::api_client::{Api, Client};
-use super::deliveries::{ago, text};
+use super::delivery_commands::{ago, text};
 use super::exit::{Exit, Failure};
 use super::table::Table;
 use crate::config::show_duration;

@@ -10,10 +10,10 @@ use chrono::{DateTime, Utc};
 use serde_json::Value;
 
 use super::api_client::Client;
-use super::deliveries::text;
+use super::delivery_commands::text;
 use super::exit::Failure;
 use super::screen::Screen;
-use super::{lanes, refusals};
+use super::{lane_commands, refusal_commands};
 
 /// Time between two requests to the API.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
@@ -78,8 +78,10 @@ impl Watch {
         let items = answer["items"].as_array().map(Vec::as_slice).unwrap_or_default();
         let is_asked = |item: &&Value| self.source.is_none() || item["source"].as_str() == self.source.as_deref();
         let told = items.iter().take(fresh).rev().filter(is_asked).filter(|item| self.is_since_start(item, "at"));
-        told.map(|item| line(item, "at", &format!("refused, {}: {}", text(item, "reason"), refusals::help(item))))
-            .collect()
+        told.map(|item| {
+            line(item, "at", &format!("refused, {}: {}", text(item, "reason"), refusal_commands::help(item)))
+        })
+        .collect()
     }
 
     /// Records the deliveries of this poll, which must be sorted newest first. Returns output lines for new deliveries
@@ -188,7 +190,7 @@ fn describe_attempt(attempt: &Value, shown: &Value) -> String {
     let next = match job.map(|job| text(job, "state")).as_deref() {
         Some("dead") => format!("; dead: `hookgate replay {}` tries again", text(shown, "id")),
         Some(_) if job.is_some_and(|job| job["stopped"].is_string()) => {
-            format!(". {}", job.and_then(lanes::advice).unwrap_or_default())
+            format!(". {}", job.and_then(lane_commands::advice).unwrap_or_default())
         }
         Some("waiting") => format!("; next try at {}", clock(job.unwrap_or(&Value::Null), "due")),
         _ => String::new(),

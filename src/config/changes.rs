@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 use serde_json::Value;
 
-use super::error::Complaints;
+use super::config_error::Complaints;
 use super::{Config, ConfigError, Forward, Secret, Signing, Source, StaticHeader, Token};
 
 /// The configuration sections that can be reloaded without a restart. Changes to `handler_defaults` affect the handlers

@@ -1,21 +1,21 @@
 //! Finds settings that are valid alone but contradict each other.
 
+mod api_sources;
 mod capacity;
-mod commands;
 mod coverage;
 mod destinations;
-mod events;
 mod order;
 mod providers;
-mod sealing;
+mod sealing_key;
 mod times;
+mod unmatched_patterns;
 mod wiring;
 
 use std::fmt;
 
-pub(crate) use events::of_handler as events_of_handler;
+pub(crate) use unmatched_patterns::of_handler as events_of_handler;
 
-use super::error::Complaints;
+use super::config_error::Complaints;
 use super::{Config, ConfigError, HandlerPolicy, Name, Pattern};
 
 /// An error, warning or note about a combination of settings.
@@ -57,12 +57,12 @@ impl Config {
         capacity::check(self, &mut found);
         wiring::check(self, &mut found);
         destinations::check(self, &mut found);
-        events::check(self, &mut found);
+        unmatched_patterns::check(self, &mut found);
         order::check(self, &mut found);
         providers::check(self, &mut found);
-        commands::check(self, &mut found);
+        api_sources::check(self, &mut found);
         coverage::check(self, &mut found);
-        sealing::check(self, &mut found);
+        sealing_key::check(self, &mut found);
         found.0.sort_by_key(|problem| std::cmp::Reverse(problem.severity));
         found.0
     }

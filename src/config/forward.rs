@@ -1,10 +1,10 @@
 //! `[[forward]]`: a built-in handler that posts received events to a URL, or publishes them to a NATS server.
 
 mod auth_header;
-mod nats;
+mod nats_settings;
 mod permanent;
 mod reserved;
-mod retry_safety;
+mod retry_safety_settings;
 mod shown;
 mod signing;
 mod transport;
@@ -18,17 +18,17 @@ use reqwest::Url;
 use secrecy::ExposeSecret;
 use serde::{Deserialize, Serialize, Serializer};
 
-use super::error::Complaints;
+use super::config_error::Complaints;
 use super::secret::{Keyring, Place, Reference, SecretSetting};
 use super::{HandlerPolicy, Mode, Name, OnFailure, Order, Pattern, Rate, Source, duration, places, policy};
 use crate::condition::{Condition, Filter, When};
 pub(super) use auth_header::Auth;
 use auth_header::Basic;
-pub(crate) use nats::NATS_PORT;
+pub(crate) use nats_settings::NATS_PORT;
 pub use permanent::Permanent;
 pub(crate) use reserved::{is_of_a_hop, is_ours};
-pub(crate) use retry_safety::with_key;
-pub use retry_safety::{Method, Repeats};
+pub(crate) use retry_safety_settings::with_key;
+pub use retry_safety_settings::{Method, Repeats};
 use signing::Sign;
 pub use signing::Signing;
 use transport::TlsSettings;
@@ -214,11 +214,11 @@ impl ForwardSettings {
             Place::Literal(text) => text.expose_secret().to_owned(),
             _ => complaints.take(keyring.fetch_any(&format!("{prefix}.to"), self.to))?.expose().to_owned(),
         };
-        let is_nats = nats::is_meant(&to);
-        let to = if is_nats { nats::server(&prefix, &to) } else { destination(&prefix, "to", &to) };
+        let is_nats = nats_settings::is_meant(&to);
+        let to = if is_nats { nats_settings::server(&prefix, &to) } else { destination(&prefix, "to", &to) };
         let (to, is_signed) = (complaints.take(to), self.secret.is_some());
         let repeats = to.as_ref().and_then(|to| {
-            let wanted = retry_safety::Wanted {
+            let wanted = retry_safety_settings::Wanted {
                 prefix: &prefix,
                 to,
                 method: self.method,
@@ -233,7 +233,7 @@ impl ForwardSettings {
         // A NATS server authenticates its clients, so messages need no signature.
         let sign = if is_nats { Sign::None } else { self.sign };
         let subject = match self.subject {
-            subject if is_nats => Some(complaints.take(nats::subject(&prefix, subject))?),
+            subject if is_nats => Some(complaints.take(nats_settings::subject(&prefix, subject))?),
             Some(_) => {
                 complaints.push(format!(
                     "`{prefix}.subject` is for NATS: write nats://host:4222 in `{prefix}.to`, or remove it"
@@ -244,7 +244,7 @@ impl ForwardSettings {
         };
         if let Some(repeats) = repeats.as_ref().filter(|_| is_nats) {
             let set = [("secret", is_signed), ("proxy", self.proxy.is_some()), ("respond", self.respond)];
-            complaints.take(nats::only_http(&prefix, &set, repeats));
+            complaints.take(nats_settings::only_http(&prefix, &set, repeats));
         }
         let secret = self.secret.filter(|_| !is_nats);
         let wanted = signing::Wanted { prefix: &prefix, from: &self.from, sign, secret };

@@ -7,16 +7,16 @@ use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
 
-use super::database::DatabaseSettings;
-use super::error::{Complaints, ConfigError};
+use super::config_error::{Complaints, ConfigError};
+use super::database_settings::DatabaseSettings;
 use super::forward::{ForwardDefaults, ForwardSettings};
-use super::operator::OperatorSettings;
-use super::pull::PullSettings;
-use super::sealing::SecretsSettings;
+use super::operator_settings::OperatorSettings;
+use super::pull_settings::PullSettings;
+use super::sealing_settings::SecretsSettings;
 use super::secret::Keyring;
 use super::sheet::Sheet;
 use super::source::{SourceDefaults, SourceSettings};
-use super::traces::TracesSettings;
+use super::trace_settings::TracesSettings;
 use super::{
     Breaker, Config, HandlerPolicy, Intake, Log, Mode, Name, Outbound, Quarantine, Recorder, Registry, Retention,
     Server, Source, Worker, env_file, policy,

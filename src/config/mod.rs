@@ -5,37 +5,37 @@
 //! is shown. When settings contradict each other, one sentence names both. No other part of hookgate reads the
 //! environment.
 
-mod breaker;
+mod breaker_settings;
+pub(crate) mod builtin_source;
 mod changes;
 mod check;
-mod database;
+mod config_error;
+mod database_settings;
 mod duration;
 pub(crate) mod env_file;
-mod error;
 pub(crate) mod events;
 mod forward;
-mod intake;
+mod intake_settings;
 mod load;
 mod name;
-mod operator;
-pub(crate) mod own;
+mod operator_settings;
 mod phrase;
 pub(crate) mod places;
 mod policy;
 mod print;
 mod provider;
-mod pull;
-mod quarantine;
+mod pull_settings;
+mod quarantine_settings;
 mod rate;
-mod reply;
-mod sealing;
+mod reply_settings;
+mod sealing_settings;
 mod secret;
 mod sections;
 mod server_tls;
 mod sheet;
 mod size;
 mod source;
-mod traces;
+mod trace_settings;
 mod url_key;
 
 use std::collections::BTreeMap;
@@ -44,29 +44,29 @@ use serde::Serialize;
 
 pub use crate::condition::Pattern;
 pub use crate::outbound::Network;
-pub use breaker::Breaker;
+pub use breaker_settings::Breaker;
 pub(crate) use changes::Changes;
 pub(crate) use check::events_of_handler;
 pub use check::{Problem, Severity};
-pub use database::{Database, DatabaseUrl};
+pub use config_error::ConfigError;
+pub use database_settings::{Database, DatabaseUrl};
 pub use duration::{parse as parse_duration, show as show_duration};
-pub use error::ConfigError;
 pub use forward::{Connection, Forward, ForwardTls, Http2, Method, Permanent, Repeats, Signing, StaticHeader};
 pub(crate) use forward::{NATS_PORT, is_of_a_hop, is_ours, with_key};
-pub use intake::{Intake, IntakeLog};
+pub use intake_settings::{Intake, IntakeLog};
 pub use load::{DEFAULT_TOML, LoadOptions};
 pub use name::Name;
 pub(crate) use name::OUTBOX;
-pub(crate) use operator::TokenHash;
-pub use operator::{Operator, Token, TokenRole};
+pub(crate) use operator_settings::TokenHash;
+pub use operator_settings::{Operator, Token, TokenRole};
 pub(crate) use phrase::from_other_toml;
 pub(crate) use policy::{GIVE_UP_AFTER, LONGEST_WINDOW, UNBOUNDED, bounds, listed};
 pub use policy::{HandlerPolicy, OnFailure, Order};
-pub use pull::Pull;
-pub use quarantine::Quarantine;
+pub use pull_settings::Pull;
+pub use quarantine_settings::Quarantine;
 pub use rate::Rate;
-pub use reply::Reply;
-pub use sealing::Secrets;
+pub use reply_settings::Reply;
+pub use sealing_settings::Secrets;
 pub(crate) use secret::fault;
 pub use secret::{Reference, Secret};
 pub use sections::{
@@ -75,7 +75,7 @@ pub use sections::{
 pub use server_tls::{PemFile, ServerTls};
 pub use size::{parse as parse_size, show as show_size};
 pub use source::{OnConflict, ReplayGuard, Source};
-pub use traces::Traces;
+pub use trace_settings::Traces;
 
 /// The fully loaded configuration, with all values parsed and all secrets fetched. Serialising it hides the secrets.
 #[derive(Debug, Clone, Serialize)]

@@ -5,8 +5,8 @@ use std::time::Duration;
 use hookgate_providers::{IdNames, OneOrMore, Overrides, Provider, Secret as Key, SignedForm, Warning};
 use serde::{Deserialize, Serialize, Serializer};
 
-use super::error::Complaints;
-use super::reply::{Reply, ReplySettings};
+use super::config_error::Complaints;
+use super::reply_settings::{Reply, ReplySettings};
 use super::secret::{Keyring, Secret, SecretSetting};
 use super::{Name, Network, Rate, RetentionClass, duration, provider, size, url_key};
 

@@ -99,7 +99,7 @@ impl Worker {
         let (active, began) = (self.pulled(handler)?, Instant::now());
         let lease = Lease {
             // `n` is random, so the token differs if a worker reuses the id of a claim that was deleted.
-            token: Token { worker: pull::claimant(handler, claim), n: rand::random::<i64>() },
+            token: Token { worker: pull_handler::claimant(handler, claim), n: rand::random::<i64>() },
             claim: claim.to_owned(),
             handler: handler.to_owned(),
             length: active.handler.timeout,

@@ -32,7 +32,7 @@ pub(super) async fn apply(tx: &mut PgConnection, steps: &[&Step]) -> sqlx::Resul
 /// to the sender. The transaction continues, because committing the job's effects matters more.
 pub(super) async fn keep(tx: &mut PgConnection, keys: &DataKeys, key: JobKey, answer: &Answer) -> sqlx::Result<bool> {
     let mut savepoint = tx.begin().await?;
-    match answers::insert(&mut savepoint, keys, key, answer).await {
+    match answer_queries::insert(&mut savepoint, keys, key, answer).await {
         Ok(kept) => savepoint.commit().await.map(|()| kept),
         Err(error) if error.as_database_error().is_some() => {
             tracing::error!(error = without_rows(&error), delivery = %key.delivery, "answer.not_kept");

@@ -5,20 +5,20 @@ use std::sync::Arc;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
-use super::intake::intake;
-use super::operator::Seen;
+use super::intake_setup::intake;
+use super::operator_role::Seen;
 use super::process_state::ProcessState;
 use super::running::Running;
 use crate::receive::body::Limits;
 use crate::receive::command::Commands;
 use crate::receive::database_clock::{self, DatabaseClock};
 use crate::receive::keys::{KeyStore, Outbound, Seam};
-use crate::receive::pairing::{self, Pairing};
+use crate::receive::pairing_handshake::{self, Pairing};
 use crate::receive::quarantine::Quarantine;
-use crate::receive::record::{Recorder, Settings};
+use crate::receive::recorder::{Recorder, Settings};
 use crate::receive::release::Receiving;
 use crate::receive::write::Writer;
-use crate::receive::{self, Ingest, respond, uses};
+use crate::receive::{self, Ingest, respond, secret_usage};
 use crate::serve::{self, Certificates};
 use crate::store::partitions;
 use crate::{Error, database, hops, registry};
@@ -40,9 +40,9 @@ pub(super) async fn start(
     let pool = &process.pools.ingest;
     running.background(respond::look_out(Arc::clone(&process.answers), Arc::clone(&process.data_keys), pool.clone()));
     running.background(database_clock::keep(Arc::clone(&ingest.clock), pool.clone()));
-    running.background(pairing::keep(Arc::clone(&ingest.pairing)));
+    running.background(pairing_handshake::keep(Arc::clone(&ingest.pairing)));
     let (uses, operators) = (Arc::clone(&ingest.uses), process.pools.operator.clone());
-    running.background(uses::keep(Arc::clone(&uses), operators.clone()));
+    running.background(secret_usage::keep(Arc::clone(&uses), operators.clone()));
     if let Some(certificates) = &certificates {
         running.background(Arc::clone(certificates).keep());
     }

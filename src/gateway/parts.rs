@@ -5,25 +5,25 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use tokio::sync::Mutex;
 
-use super::operator::Seen;
+use super::operator_role::Seen;
 use super::process_state::{ProcessState, Reloadable};
 use super::reload::Reload;
 use super::running::Running;
-use super::{Database, Listeners, Program, ingest, operator, worker};
+use super::{Database, Listeners, Program, ingest, operator_role, worker};
 use crate::answers::Answers;
 use crate::config::{Config, OUTBOX, OnConflict, ProcessRole};
 use crate::database::{self, Pools, single};
 use crate::embedded::Embedded;
 use crate::handler::{Handler, State};
-use crate::maintenance::data_keys::{self, Unusable};
+use crate::maintenance::key_rotation::{self, Unusable};
 use crate::outbound::Resolver;
 use crate::receive::endpoints::Endpoints;
 use crate::receive::keys::Seam;
 use crate::sealing::DataKeys;
-use crate::steer::erase;
+use crate::steer::erase_actions;
 use crate::steer::replay::bulk;
 use crate::store::breakers;
-use crate::store::registry::{HandlerRow, SourceRow};
+use crate::store::registry_queries::{HandlerRow, SourceRow};
 use crate::telemetry::traces::Tracer;
 use crate::{Error, admin, maintenance, outbox, registry, wake};
 
@@ -42,7 +42,7 @@ pub(super) async fn start(
         database::migrate(&pools.operator).await?;
     } else {
         database::refuse_other_schema(&pools.operator).await?;
-        database::partitions::ensure(&pools.operator)
+        database::partition_creation::ensure(&pools.operator)
             .await
             .map_err(Error::database("the day partitions can't be made"))?;
     }
@@ -82,13 +82,13 @@ pub(super) async fn start(
     let config = Mutex::new(process.config.clone());
     let reload = Arc::new(Reload { program, config, pools, reloadable, worker });
     running.reload = Some(Arc::clone(&reload));
-    running.background(maintenance::incidents::watch(process.pools.operator.clone(), seen.receiving.clone()));
+    running.background(maintenance::incident_reports::watch(process.pools.operator.clone(), seen.receiving.clone()));
     if runs(ProcessRole::Operator) {
-        operator::start(&process, &mut running, listeners.operator, seen, reload)?;
+        operator_role::start(&process, &mut running, listeners.operator, seen, reload)?;
     }
     let ProcessState { config, pools, wake, data_keys, reloadable, tracer, .. } = process;
     running.background(bulk::run(pools.operator.clone(), Arc::clone(&data_keys), Arc::clone(&wake)));
-    running.background(erase::run(pools.operator.clone(), Arc::clone(&data_keys)));
+    running.background(erase_actions::run(pools.operator.clone(), Arc::clone(&data_keys)));
     running.background(outbox::run(pools.operator.clone(), Arc::clone(&data_keys), Arc::clone(&wake), tracer));
     if config.database.listen {
         running.background(wake::announce(pools.operator.clone(), wake));
@@ -98,7 +98,7 @@ pub(super) async fn start(
         rescues: config.worker.rescues,
         retention: reloadable.retention,
     };
-    running.background(data_keys::keep(data_keys, pools.operator.clone()));
+    running.background(key_rotation::keep(data_keys, pools.operator.clone()));
     running.background(maintenance::run(pools.operator, keeping));
     Ok(running)
 }
@@ -107,7 +107,7 @@ pub(super) async fn start(
 async fn open_payloads(keys: &DataKeys, config: &Config, pools: &Pools) -> Result<(), Error> {
     let kept = &config.retention;
     let longest = kept.short.max(kept.standard).max(kept.long);
-    data_keys::start(keys, &pools.operator, longest).await.map_err(|why| match why {
+    key_rotation::start(keys, &pools.operator, longest).await.map_err(|why| match why {
         Unusable::Database(error) => Error::database("the data keys can't be read")(error),
         Unusable::Unreadable { .. } => Error::contradiction(why.to_string()),
     })

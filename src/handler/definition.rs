@@ -9,7 +9,7 @@ use crate::condition::Condition;
 use crate::config::{OnFailure, Order, Rate};
 use crate::job::Policy;
 use crate::registry::Placement;
-use crate::store::registry::{HandlerRow, Routing};
+use crate::store::registry_queries::{HandlerRow, Routing};
 
 /// The kind of code that a handler runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

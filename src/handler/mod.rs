@@ -7,27 +7,25 @@
 //! transaction commit together with the job's completion, or not at all.
 
 mod app_state;
-mod check;
 mod compensation;
 mod context;
 mod definition;
 mod delivery;
 mod dependency;
-mod error;
 pub(crate) mod forward;
 mod from_delivery;
 mod function;
+mod handler_error;
 mod journal;
 mod options;
 mod publish;
-pub(crate) mod pull;
+pub(crate) mod pull_handler;
 mod rehearsal;
 mod step;
+mod validation;
 
 pub use crate::config::{OnFailure, Order};
 pub(crate) use app_state::State;
-pub use check::DefinitionError;
-pub(crate) use check::refuse_two_answers;
 pub use compensation::{Compensation, compensation};
 pub use context::Context;
 pub(crate) use context::ContextParts;
@@ -35,15 +33,17 @@ pub use definition::Handler;
 pub(crate) use definition::{Approval, Kind};
 pub use delivery::Delivery;
 pub use dependency::{Dependency, DependencyCall};
-pub use error::{Fail, HandlerError};
 pub use from_delivery::{FromDelivery, Raw};
 pub use function::HandlerFn;
+pub use handler_error::{Fail, HandlerError};
 pub(crate) use journal::Journal;
 pub use options::{Named, On, on};
 pub use publish::Publish;
-pub(crate) use pull::Pulled;
+pub(crate) use pull_handler::Pulled;
 pub(crate) use rehearsal::Rehearsal;
 pub use step::Step;
+pub use validation::DefinitionError;
+pub(crate) use validation::refuse_two_answers;
 
 use futures_util::future::BoxFuture;
 

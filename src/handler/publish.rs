@@ -10,7 +10,7 @@ use super::{Context, HandlerError};
 use crate::config::OUTBOX;
 use crate::hops;
 use crate::store::derived_keys as keys;
-use crate::store::outbox::{self, Message};
+use crate::store::outbox_queries::{self, Message};
 
 /// The longest topic, in bytes.
 const LONGEST_TOPIC: usize = 200;
@@ -99,7 +99,7 @@ impl Publish<'_> {
         };
         match cx.journal().clone() {
             Journal::Stored { data_keys, .. } => {
-                outbox::add(cx.tx().await?, &data_keys, &message).await?;
+                outbox_queries::add(cx.tx().await?, &data_keys, &message).await?;
             }
             Journal::Rehearsed(rehearsal) => {
                 cx.tx().await?;

@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::journal::StepState;
 use crate::store::durable_steps::{Begun, Wanted};
-use crate::store::outbox::Message;
+use crate::store::outbox_queries::Message;
 
 /// A simulated delay, in seconds, after which every idempotency key has expired: a century.
 const LONG_AGO: f64 = 100.0 * 365.0 * 86_400.0;

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use chrono::{DateTime, Utc};
 use sqlx::PgPool;
 
-use crate::database::{partitions, single};
+use crate::database::{partition_creation, single};
 use crate::store::{clock_corrections, partitions as days};
 
 /// Clock jumps up to this size are ignored, because they delay jobs only briefly.
@@ -55,7 +55,7 @@ pub(super) async fn follow(pool: &PgPool, followed: &mut Followed) -> sqlx::Resu
     }
     let set = followed.set(now, at);
     if set != Set::Not {
-        partitions::ensure(pool).await?;
+        partition_creation::ensure(pool).await?;
     }
     if set == Set::Back {
         let mut rows = 0;

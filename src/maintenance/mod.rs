@@ -4,13 +4,13 @@
 //! Any number of gateways may run maintenance at once. Every step is safe to repeat, and none blocks incoming webhooks.
 
 mod clock;
-pub(crate) mod data_keys;
-mod handlers;
-pub(crate) mod incidents;
+pub(crate) mod incident_reports;
 mod kept_days;
+pub(crate) mod key_rotation;
 mod lane_counters;
-mod legal_holds;
+mod legal_hold_retention;
 mod retention;
+mod unserved_handlers;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use arc_swap::ArcSwap;
 use sqlx::PgPool;
 
 use crate::config::Retention;
-use crate::database::{answered, begin, partitions, single};
+use crate::database::{answered, begin, partition_creation, single};
 use crate::deliver::rescue::{self, Contact};
 use crate::store::{breakers, compensations, erasures, lanes, refusals, request_keys};
 use crate::telemetry::outage;
@@ -77,7 +77,7 @@ async fn watch_forever(pool: &PgPool, settings: &Settings) {
     let mut tick = tokio::time::interval(settings.lease / 4);
     loop {
         tick.tick().await;
-        noted("handlers", handlers::unserved(pool, settings.lease)).await;
+        noted("handlers", unserved_handlers::unserved(pool, settings.lease)).await;
     }
 }
 
@@ -94,12 +94,13 @@ async fn follow_clock(pool: &PgPool, settings: &Settings) {
 
 async fn keep_forever(pool: &PgPool, settings: &Settings) {
     let mut tick = tokio::time::interval(SLOW);
-    let (mut sweep, mut kept, mut held) = (Sweep::default(), kept_days::Kept::default(), legal_holds::Held::default());
+    let (mut sweep, mut kept, mut held) =
+        (Sweep::default(), kept_days::Kept::default(), legal_hold_retention::Held::default());
     loop {
         tick.tick().await;
         // A failed step does not stop the others.
         let retention = settings.retention.load_full();
-        noted("partitions", partitions::ensure(pool)).await;
+        noted("partitions", partition_creation::ensure(pool)).await;
         noted("lanes", purge_lanes(pool, retention.receipts)).await;
         noted("breakers", forget_breakers(pool)).await;
         noted("audit", lane_counters::correct(pool)).await;
@@ -122,7 +123,7 @@ async fn expire_forever(pool: &PgPool) {
     let mut tick = tokio::time::interval(EXPIRE);
     loop {
         tick.tick().await;
-        noted("held", crate::steer::held::expire(pool)).await;
+        noted("held", crate::steer::approval_actions::expire(pool)).await;
     }
 }
 

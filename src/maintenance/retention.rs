@@ -10,7 +10,7 @@ use chrono::TimeDelta;
 use sqlx::PgPool;
 
 use super::kept_days::{Keeper, Kept};
-use super::legal_holds::Held;
+use super::legal_hold_retention::Held;
 use crate::config::{Retention, RetentionClass};
 use crate::database::{begin, single};
 use crate::sqlstate::Refusal;

@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Semaphore;
 
-use super::record::Pending;
+use super::recorder::Pending;
 use super::write::Writer;
 pub(super) use known::is_past;
 use together::Step;

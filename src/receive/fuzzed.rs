@@ -22,7 +22,7 @@ use crate::registry::Plan;
 use crate::store::deliveries::Stored;
 use crate::store::jobs::Job;
 use crate::store::record::{Batch, NewJob};
-use crate::store::registry::{Snapshot, SubscriptionRow};
+use crate::store::registry_queries::{Snapshot, SubscriptionRow};
 
 const NOW: i64 = 1_764_500_000;
 /// A secret whose format is valid for every signature scheme.

@@ -8,7 +8,7 @@ use hookgate_providers::{Reply, Secret};
 use tokio::time::Instant;
 
 use super::keys::KeyStore;
-use super::pairing::{Offer, Pairing};
+use super::pairing_handshake::{Offer, Pairing};
 use super::rate_limit::Pace;
 use super::reply;
 use super::verify::Source;

@@ -1,4 +1,4 @@
-//! The readiness flag that shows whether recording has failed recently. The recording itself is in `record.rs` and
+//! The readiness flag that shows whether recording has failed recently. The recording itself is in `recorder.rs` and
 //! `write.rs`.
 
 use std::sync::{Mutex, PoisonError};

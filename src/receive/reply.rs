@@ -9,7 +9,7 @@ use hookgate_providers::{Coding, MAX_EVENTS, Reply};
 use http::{HeaderValue, StatusCode, header};
 
 use super::body::Unread;
-use super::record::{NotDurable, Recorded};
+use super::recorder::{NotDurable, Recorded};
 use crate::answers::Answer;
 use crate::{config, hops};
 

@@ -11,12 +11,12 @@ use sqlx::PgPool;
 use tokio::time::Instant;
 
 use super::Call;
-use super::patience::{answered, give_back};
-use super::record::Recorded;
+use super::database_timeouts::{answered, give_back};
+use super::recorder::Recorded;
 use crate::answers::{Answer, AnswerKey, Answers, Waited};
 use crate::database::{acquire, single_on};
 use crate::sealing::DataKeys;
-use crate::store::answers as store;
+use crate::store::answer_queries as store;
 use crate::telemetry;
 
 /// The gateway responds before the provider's timeout, to allow for network latency. The safety margin is `MARGIN` or

@@ -5,7 +5,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 use hookgate_providers::{MAX_SECRETS, Secret};
 
-use super::uses::mark;
+use super::secret_usage::mark;
 use crate::store::pairing;
 
 /// A source's secrets, which may change at any time.

@@ -70,7 +70,7 @@ pub(crate) enum Accepted {
         verified: Verified,
         /// The stored number of the secret that verified the request.
         secret: i16,
-        /// The id under which the secret's last use is stored (see `uses.rs`). `None` if the request was verified
+        /// The id under which the secret's last use is stored (see `secret_usage.rs`). `None` if the request was verified
         /// without a secret.
         mark: Option<i32>,
     },

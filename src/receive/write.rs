@@ -1,4 +1,4 @@
-//! Records a batch of requests from `record.rs` in one transaction (**T1**): decides which jobs to create, writes the
+//! Records a batch of requests from `recorder.rs` in one transaction (**T1**): decides which jobs to create, writes the
 //! rows, and handles database errors.
 
 use std::collections::{HashMap, HashSet};
@@ -13,14 +13,14 @@ use uuid::Uuid;
 
 use super::arrival::Arrival;
 use super::database_clock::DatabaseClock;
+use super::database_timeouts::{answered, give_back, serving};
 use super::duplicates::{self, Duplicates};
-use super::patience::{answered, give_back, serving};
 use super::readiness::Recording;
-use super::record::{NotDurable, Pending, Recorded};
+use super::recorder::{NotDurable, Pending, Recorded};
 use super::reply::Status;
-use super::trouble::{Trouble, trouble};
+use super::write_error::{Trouble, trouble};
 use crate::config::Retention;
-use crate::database::{acquire, partitions, single_on, without_rows};
+use crate::database::{acquire, partition_creation, single_on, without_rows};
 use crate::registry::{self, Plan, PlannedSource};
 use crate::sealing::{DataKeys, TooLarge};
 use crate::store::record::{self as store, Batch, Written};
@@ -99,7 +99,7 @@ impl Writer {
                 Ok(written) => self.answer(batch, &written),
                 Err(error) => match (trouble(&error), tries) {
                     (Trouble::NoPartition, Tries { partitions: false, .. }) => {
-                        outage::noted("partitions", &answered(partitions::ensure(&self.pool)).await);
+                        outage::noted("partitions", &answered(partition_creation::ensure(&self.pool)).await);
                         todo.push((batch, Tries { partitions: true, ..tries }));
                     }
                     (Trouble::Contention | Trouble::Unreachable, Tries { again: false, .. }) => {

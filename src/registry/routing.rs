@@ -4,7 +4,7 @@
 use hookgate_providers::{Locate, Placed, Places, Provider, Request, find, place};
 
 use crate::headers;
-use crate::store::registry::Routing;
+use crate::store::registry_queries::Routing;
 
 impl Routing {
     /// Returns the handler's own locations for the ordering key and version, which override the source's, or `None` if

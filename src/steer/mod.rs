@@ -5,23 +5,23 @@
 //! Promise: every change commits together with its line in the audit trail. Commands for many jobs work in batches of
 //! limited size. If jobs are left, the result says so, and the command can be repeated.
 
-pub(crate) mod breakers;
-mod cancel;
-pub(crate) mod erase;
-pub(crate) mod held;
-pub(crate) mod lanes;
-pub(crate) mod legal_holds;
-mod pause;
+pub(crate) mod approval_actions;
+pub(crate) mod breaker_actions;
+mod cancel_actions;
+pub(crate) mod erase_actions;
+pub(crate) mod lane_actions;
+pub(crate) mod legal_hold_actions;
+mod pause_actions;
 mod redrive;
 pub(crate) mod replay;
 mod retire;
 
 use sqlx::PgConnection;
 
-use crate::store::registry;
+use crate::store::registry_queries;
 
-pub(crate) use cancel::{Cancelled, Chosen, cancel, count_cancellable};
-pub(crate) use pause::{Paused, pause, resume};
+pub(crate) use cancel_actions::{Cancelled, Chosen, cancel, count_cancellable};
+pub(crate) use pause_actions::{Paused, pause, resume};
 pub(crate) use redrive::{Redriven, redrive};
 pub(crate) use retire::{Retired, retire, sweep};
 
@@ -54,11 +54,13 @@ pub(crate) enum SteerError {
 /// Returns an error if the handler or the source is unknown, or if the handler was never subscribed to the source.
 async fn must_exist(conn: &mut PgConnection, handler: Option<&str>, source: Option<&str>) -> Result<(), SteerError> {
     let (is_handler, is_source) =
-        registry::known(&mut *conn, handler.unwrap_or_default(), source.unwrap_or_default()).await?;
+        registry_queries::known(&mut *conn, handler.unwrap_or_default(), source.unwrap_or_default()).await?;
     match (handler, source) {
         (Some(handler), _) if !is_handler => Err(SteerError::UnknownHandler(handler.to_owned())),
         (_, Some(source)) if !is_source => Err(SteerError::UnknownSource(source.to_owned())),
-        (Some(handler), Some(source)) if registry::places(conn, Some(handler), Some(source)).await?.is_empty() => {
+        (Some(handler), Some(source))
+            if registry_queries::places(conn, Some(handler), Some(source)).await?.is_empty() =>
+        {
             Err(SteerError::NotSubscribed { handler: handler.to_owned(), source_name: source.to_owned() })
         }
         _ => Ok(()),

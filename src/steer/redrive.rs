@@ -19,7 +19,7 @@ use crate::store::deliveries::{self, Locked, Stored};
 use crate::store::derived_keys::of_job;
 use crate::store::handover::{self as store, Movable};
 use crate::store::record::NewJob;
-use crate::store::registry::{self, Place, SubscriptionRow};
+use crate::store::registry_queries::{self, Place, SubscriptionRow};
 use crate::store::replays;
 use crate::store::{JobKey, durable_steps, lanes, session};
 use crate::telemetry;
@@ -76,7 +76,7 @@ pub(crate) async fn redrive(
         };
         after = last.key();
         let mut tx = begin(pool).await?;
-        registry::hold(&mut tx).await?;
+        registry_queries::hold(&mut tx).await?;
         let whole = picked.len() as i64 == BATCH;
         let batch = Batch { keys, old: &old, new: &new, from, to };
         let (moved, made) = batch.move_all(&mut tx, &picked).await?;
@@ -120,13 +120,13 @@ async fn load_subscriptions(
     must_exist(&mut conn, Some(from), None).await?;
     must_exist(&mut conn, Some(to), None).await?;
     let mut old = Vec::new();
-    for place in registry::places(&mut conn, Some(from), None).await? {
+    for place in registry_queries::places(&mut conn, Some(from), None).await? {
         let (movable, _) = store::count(&mut conn, &[place.subscription]).await?;
         if movable > 0 {
             old.push(place);
         }
     }
-    let snapshot = registry::snapshot(&mut conn).await?;
+    let snapshot = registry_queries::snapshot(&mut conn).await?;
     let taken = snapshot.subscriptions.into_iter().filter(|s| s.active && s.handler == to);
     let new: HashMap<i32, SubscriptionRow> = taken.map(|subscription| (subscription.source, subscription)).collect();
     let missing: Vec<String> =

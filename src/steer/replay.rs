@@ -28,7 +28,7 @@ use crate::sealing::DataKeys;
 use crate::store::audit::audit;
 use crate::store::deliveries::{self, Locked, Stored};
 use crate::store::record::NewJob;
-use crate::store::registry::{self, SubscriptionRow};
+use crate::store::registry_queries::{self, SubscriptionRow};
 use crate::store::replays::{self, Standing};
 use crate::store::{commands, session};
 use crate::telemetry;
@@ -129,7 +129,7 @@ async fn within(
     actor: &str,
 ) -> Result<Replayed, ReplayError> {
     // This lock makes a concurrent handler retirement wait, so that the retirement also cancels the jobs queued here.
-    registry::hold(&mut *tx).await?;
+    registry_queries::hold(&mut *tx).await?;
     session::plan_by_index(&mut *tx).await?;
     // This lock serializes concurrent replays of a delivery, so the second replay sees the jobs that the first created.
     let locked = deliveries::lock(&mut *tx, ids).await?;
@@ -138,7 +138,7 @@ async fn within(
     {
         return Err(ReplayError::Erased(at));
     }
-    let snapshot = registry::snapshot(&mut *tx).await?;
+    let snapshot = registry_queries::snapshot(&mut *tx).await?;
     let standings = replays::standings(&mut *tx, ids).await?;
 
     let (mut done, mut all) = (Replayed::default(), Vec::new());

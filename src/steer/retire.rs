@@ -3,13 +3,13 @@
 use serde_json::json;
 use sqlx::PgPool;
 
-use super::cancel::{Cancelled, Order, end};
+use super::cancel_actions::{Cancelled, Order, end};
 use super::{SteerError, must_exist};
 use crate::database::{begin, single};
 use crate::store::audit::audit;
 use crate::store::cancel::{Selection, count};
 use crate::store::compensations;
-use crate::store::registry;
+use crate::store::registry_queries;
 use crate::store::unserved;
 
 /// The result of retiring a handler.
@@ -31,14 +31,14 @@ pub(crate) struct Retired {
 pub(crate) async fn retire(pool: &PgPool, handler: &str, actor: &str, force: bool) -> Result<Retired, SteerError> {
     let mut tx = begin(pool).await?;
     must_exist(&mut tx, Some(handler), None).await?;
-    registry::lock(&mut tx).await?;
+    registry_queries::lock(&mut tx).await?;
     let steps = if force { 0 } else { compensations::awaited(&mut tx, handler).await? };
     if steps > 0 {
         return Err(SteerError::Undoes { handler: handler.to_owned(), steps });
     }
-    let changed = registry::retire(&mut tx, handler).await?;
+    let changed = registry_queries::retire(&mut tx, handler).await?;
     if changed {
-        registry::raise(&mut tx).await?;
+        registry_queries::raise(&mut tx).await?;
         let detail = json!({ "before": "active", "after": "retired" });
         audit(&mut tx, actor, "handler.retire", handler, &detail).await?;
     }
@@ -56,7 +56,7 @@ pub(crate) async fn sweep(pool: &PgPool) -> sqlx::Result<()> {
 }
 
 async fn end_all(pool: &PgPool, handler: &str, actor: &str) -> sqlx::Result<Cancelled> {
-    let places = registry::places(&mut *single(pool).await?, Some(handler), None).await?;
+    let places = registry_queries::places(&mut *single(pool).await?, Some(handler), None).await?;
     let subscriptions = Some(places.iter().map(|place| place.subscription).collect());
     let wanted = Selection { subscriptions, ..Selection::default() };
     let asked = json!({ "handler": handler });

@@ -4,7 +4,7 @@ use chrono::{DateTime, Utc};
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
-use super::answers::Decided;
+use super::answer_queries::Decided;
 use super::attempts::{UNANSWERED, UNCLEAR};
 use super::derived_keys::of_job;
 use super::{data_keys, durable_steps};

@@ -7,7 +7,7 @@ use sqlx::PgConnection;
 use uuid::Uuid;
 
 use super::JobKey;
-use super::outbox::Message;
+use super::outbox_queries::Message;
 use crate::config::OUTBOX;
 use crate::sealing::DataKeys;
 

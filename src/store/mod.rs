@@ -6,7 +6,7 @@
 //!
 //! Lock order, everywhere: `dead` → `lanes` (sorted by key) → `jobs`. Receipts are sorted before they are inserted.
 
-pub(crate) mod answers;
+pub(crate) mod answer_queries;
 pub(crate) mod attempts;
 pub(crate) mod audit;
 pub(crate) mod breakers;
@@ -37,7 +37,7 @@ pub(crate) mod lanes;
 pub(crate) mod legal_holds;
 pub(crate) mod newest;
 pub(crate) mod once;
-pub(crate) mod outbox;
+pub(crate) mod outbox_queries;
 pub(crate) mod pairing;
 pub(crate) mod partitions;
 pub(crate) mod pauses;
@@ -46,7 +46,7 @@ pub(crate) mod pulled;
 pub(crate) mod receipts;
 pub(crate) mod record;
 pub(crate) mod refusals;
-pub(crate) mod registry;
+pub(crate) mod registry_queries;
 pub(crate) mod repeats;
 pub(crate) mod replays;
 pub(crate) mod request_keys;

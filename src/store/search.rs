@@ -3,20 +3,20 @@
 //! The row types are serialised directly as API resources, except that `admin/` first masks headers, bodies and URL
 //! targets. The caller uses a read-only transaction with a statement timeout.
 
-pub(crate) mod audit;
+pub(crate) mod approval_queries;
+pub(crate) mod audit_queries;
 pub(crate) mod backlog;
-pub(crate) mod breakers;
-pub(crate) mod declared;
-pub(crate) mod deliveries;
-pub(crate) mod delivery_jobs;
-pub(crate) mod holds;
-pub(crate) mod jobs;
-pub(crate) mod lanes;
-pub(crate) mod pairing;
-pub(crate) mod refusals;
+pub(crate) mod breaker_queries;
+pub(crate) mod delivery_job_queries;
+pub(crate) mod delivery_queries;
+pub(crate) mod job_queries;
+pub(crate) mod lane_queries;
+pub(crate) mod pairing_queries;
+pub(crate) mod refusal_queries;
+pub(crate) mod registry_listing;
 pub(crate) mod replayable;
-pub(crate) mod runs;
-pub(crate) mod traffic;
+pub(crate) mod run_queries;
+pub(crate) mod traffic_queries;
 
 use std::borrow::Cow;
 

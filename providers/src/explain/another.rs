@@ -2,7 +2,7 @@
 
 use super::finding::Finding;
 use super::trial::Trial;
-use super::{Refused, place};
+use super::{Refused, signature_fields};
 use crate::Provider;
 
 /// The maximum number of providers named in a finding.
@@ -23,12 +23,13 @@ pub(super) fn signed(trial: &Trial<'_>) -> Option<Finding> {
 /// Finds other providers whose signature headers are all present in the request.
 pub(super) fn carried(refused: &Refused<'_>) -> Option<Finding> {
     let request = &refused.request;
-    let own = place::of(refused.provider, request);
+    let own = signature_fields::of(refused.provider, request);
     let is_own = |name: &String| own.iter().any(|places| places.headers.contains(name));
     let is_carried = |provider: &Provider| {
-        place::of(provider, request).iter().any(|places| {
-            let is_distinctive =
-                |name: &String| !COMMON.contains(&name.as_str()) && !is_own(name) && place::carries(request, name);
+        signature_fields::of(provider, request).iter().any(|places| {
+            let is_distinctive = |name: &String| {
+                !COMMON.contains(&name.as_str()) && !is_own(name) && signature_fields::carries(request, name)
+            };
             !places.headers.is_empty()
                 && places.missing(request).next().is_none()
                 && places.headers.iter().any(is_distinctive)

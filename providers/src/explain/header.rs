@@ -1,9 +1,9 @@
 //! Diagnoses refusals that are caused by missing, repeated or renamed headers.
 
 use super::finding::Finding;
-use super::place::Places;
+use super::signature_fields::Places;
 use super::trial::Trial;
-use super::{Refused, place};
+use super::{Refused, signature_fields};
 use crate::{ALL, Headers, Reject, Request};
 
 /// The longest header name that findings may show.
@@ -38,7 +38,7 @@ fn family(trial: &Trial<'_>) -> Option<Finding> {
 /// Detects a header that a proxy or a framework has renamed.
 fn renamed(trial: &Trial<'_>) -> Option<Finding> {
     let request = trial.refused.request;
-    place::of(trial.refused.provider, &request).into_iter().find_map(|places| {
+    signature_fields::of(trial.refused.provider, &request).into_iter().find_map(|places| {
         let rename = |name: &str| {
             let is_it = |wanted: &&String| name != **wanted && is_likely(name, wanted);
             places.missing(&request).find(is_it).cloned()
@@ -83,7 +83,7 @@ fn repeated(trial: &Trial<'_>) -> Option<Finding> {
 
 fn several(refused: &Refused<'_>) -> Option<String> {
     let request = &refused.request;
-    let places = place::of(refused.provider, request);
+    let places = signature_fields::of(refused.provider, request);
     let mut names = places.iter().flat_map(|places| &places.headers);
     names.find(|name| request.headers.iter().filter(|(header, _)| header == name).count() > 1).cloned()
 }
@@ -94,7 +94,7 @@ pub(super) fn facts(refused: &Refused<'_>, reject: Reject) -> Option<Finding> {
     match reject {
         Reject::HeaderRepeated => Some(Finding::Repeated { name: several(refused), one_is_right: false }),
         Reject::SignatureMissing | Reject::SignedHeaderMissing | Reject::TimestampMissing | Reject::IdMissing => {
-            let ways = place::of(refused.provider, request);
+            let ways = signature_fields::of(refused.provider, request);
             let names = |places: &Places| -> Vec<String> {
                 places.missing(request).chain(&places.elsewhere).cloned().collect()
             };
@@ -104,7 +104,7 @@ pub(super) fn facts(refused: &Refused<'_>, reject: Reject) -> Option<Finding> {
             Some(Finding::Missing { wanted: ways.map(names).collect(), carried: carried(request) })
         }
         Reject::SignatureMalformed | Reject::TimestampMalformed | Reject::IdMalformed | Reject::TooManySignatures => {
-            let places = place::of(refused.provider, request).into_iter().next().unwrap_or_default();
+            let places = signature_fields::of(refused.provider, request).into_iter().next().unwrap_or_default();
             Some(Finding::Malformed { reject, headers: places.headers })
         }
         _ => None,

@@ -13,9 +13,9 @@ mod clock;
 mod damage;
 mod finding;
 mod header;
-mod place;
 pub(crate) mod rewrite;
-mod secret;
+mod secret_readings;
+mod signature_fields;
 mod trial;
 mod unpack;
 mod url;
@@ -24,7 +24,7 @@ mod written;
 pub use body::BodyChange;
 pub use finding::Finding;
 pub use rewrite::Style as JsonStyle;
-pub use secret::SecretReading;
+pub use secret_readings::SecretReading;
 pub use url::UrlPart;
 
 use trial::Trial;
@@ -97,8 +97,8 @@ fn findings(refused: &Refused<'_>, reject: Reject) -> Vec<Finding> {
         _ => {}
     }
     let mut findings = Vec::new();
-    findings.extend(secret::retired(&trial));
-    findings.extend(secret::readings(&trial));
+    findings.extend(secret_readings::retired(&trial));
+    findings.extend(secret_readings::readings(&trial));
     findings.extend(body::changed(&trial));
     findings.extend(url::changed(&trial));
     findings.extend(header::changed(&trial));

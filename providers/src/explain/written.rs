@@ -5,7 +5,7 @@ use base64::alphabet::{STANDARD, URL_SAFE};
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 
 use super::finding::Finding;
-use super::place;
+use super::signature_fields;
 use super::trial::Trial;
 use crate::{Headers, Secret, Unsigned, sign};
 
@@ -17,7 +17,7 @@ const SHORTEST: usize = 12;
 pub(super) fn otherwise(trial: &Trial<'_>) -> Option<Finding> {
     let request = trial.refused.request;
     let names: Vec<String> =
-        place::of(trial.refused.provider, &request).into_iter().flat_map(|places| places.headers).collect();
+        signature_fields::of(trial.refused.provider, &request).into_iter().flat_map(|places| places.headers).collect();
     let carried: Vec<(&str, &[u8])> =
         request.headers.iter().filter(|(name, _)| names.iter().any(|known| known == name)).collect();
     if carried.is_empty() {

@@ -8,8 +8,8 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::Description;
+use crate::admin::api_error::ApiError;
 use crate::admin::auth::{Caller, MayAdmin, MayOperate, MayWork};
-use crate::admin::error::ApiError;
 use crate::admin::parameters::Parameters;
 
 /// An argument type of a route handler. The type documents which part of the request it reads.

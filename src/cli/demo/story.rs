@@ -12,7 +12,7 @@ use uuid::Uuid;
 use super::cast::{COPIED, Sender};
 use super::verdict::{Act, Sent};
 use crate::cli::api_client::{self, Client};
-use crate::cli::deliveries::text;
+use crate::cli::delivery_commands::text;
 use crate::cli::exit::Failure;
 use crate::cli::sample::{Signed, Wish, signed};
 use crate::cli::screen::Screen;

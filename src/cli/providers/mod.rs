@@ -1,14 +1,14 @@
 //! `providers`: lists the built-in providers, and shows each provider's details and quirks.
 
-mod facts;
 mod hmac;
+mod properties;
 
 use hookgate_providers::{ALL, Provider, Warning, find};
 
 use super::Invocation;
 use super::exit::{Exit, Failure};
 use super::table::Table;
-use facts::LONGEST_LABEL;
+use properties::LONGEST_LABEL;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Command {
@@ -79,7 +79,7 @@ fn list(invocation: &Invocation, query: &[String]) -> Result<(), Failure> {
     }
     invocation.screen.table(&table);
     invocation.screen.line("\nFor any other sender that signs with an HMAC, run `hookgate init hmac`.");
-    invocation.screen.value(&found.into_iter().map(facts::value).collect());
+    invocation.screen.value(&found.into_iter().map(properties::value).collect());
     Ok(())
 }
 
@@ -101,10 +101,10 @@ fn forgery_warnings(provider: &Provider) -> String {
 fn show(invocation: &Invocation, provider: &Provider) {
     let screen = invocation.screen;
     screen.line(format!("{} ({})", provider.title, provider.name));
-    for (label, text) in facts::facts(provider) {
+    for (label, text) in properties::facts(provider) {
         screen.line(format!("  {label:<LONGEST_LABEL$} {text}"));
     }
-    screen.value(&facts::value(provider));
+    screen.value(&properties::value(provider));
 }
 
 #[cfg(test)]

@@ -7,17 +7,17 @@ use tracing_subscriber::filter::LevelFilter;
 
 use super::{Findings, Taker};
 use crate::config::phrase::nearest;
-use crate::config::{Config, Forward, Network, OUTBOX, Order, ProcessRole, ServerTls, own};
+use crate::config::{Config, Forward, Network, OUTBOX, Order, ProcessRole, ServerTls, builtin_source};
 
 pub(super) fn check(config: &Config, found: &mut Findings) {
     listeners(config, found);
     public_urls(config, found);
     addresses(config, found);
     roles(config, found);
-    if config.sources.keys().any(|name| name.as_str() == own::SOURCE) {
+    if config.sources.keys().any(|name| name.as_str() == builtin_source::SOURCE) {
         found.error(format!(
             "`source.{0}` has the name of the built-in source with hookgate's own events: give it another",
-            own::SOURCE
+            builtin_source::SOURCE
         ));
     }
     let mut names = BTreeSet::new();
@@ -162,7 +162,7 @@ fn responds(forward: &Forward, config: &Config, found: &mut Findings) {
 }
 
 fn origin(taker: &Taker<'_>, config: &Config, found: &mut Findings) {
-    if taker.from.as_str() == own::SOURCE {
+    if taker.from.as_str() == builtin_source::SOURCE {
         return own_events(taker, found);
     }
     if taker.from.as_str() == OUTBOX || config.sources.keys().any(|name| taker.from.matches(name.as_str())) {
@@ -182,7 +182,7 @@ fn origin(taker: &Taker<'_>, config: &Config, found: &mut Findings) {
 /// Checks a handler that subscribes to the events that hookgate itself emits. Each pattern must match one of their
 /// types.
 fn own_events(taker: &Taker<'_>, found: &mut Findings) {
-    let kinds = own::EVENTS.map(|(kind, _)| kind);
+    let kinds = builtin_source::EVENTS.map(|(kind, _)| kind);
     for pattern in taker.events.iter().filter(|pattern| !kinds.iter().any(|kind| pattern.matches(kind))) {
         found.error(format!(
             "`{}.events` has \"{pattern}\", and hookgate's own events are {}",

@@ -7,7 +7,7 @@ use hookgate_providers::{Headers, Provider, Secret as Key, SignError, signature_
 use serde::{Deserialize, Serialize};
 
 use super::StaticHeader;
-use crate::config::error::Complaints;
+use crate::config::config_error::Complaints;
 use crate::config::secret::{Keyring, Secret, SecretSetting};
 use crate::config::{Name, Pattern, Source};
 

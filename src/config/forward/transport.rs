@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use super::auth_header::Basic;
 use super::{StaticHeader, written_out};
+use crate::config::config_error::Complaints;
 use crate::config::duration;
-use crate::config::error::Complaints;
 use crate::config::secret::{Keyring, Secret, SecretSetting};
 
 /// How a forward connects to its destination.

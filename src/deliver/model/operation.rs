@@ -4,7 +4,7 @@
 //! valid when operations are removed, which makes it possible to shrink a failing history.
 
 use super::reference::Key;
-use crate::steer::lanes::Act;
+use crate::steer::lane_actions::Act;
 
 /// A single step in a randomly generated test case.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -164,7 +164,7 @@ fn handlers(policy: Policy) -> Vec<Handler> {
 }
 
 /// The handlers' rows in the registry.
-pub(super) fn rows(policy: Policy) -> Vec<crate::store::registry::HandlerRow> {
+pub(super) fn rows(policy: Policy) -> Vec<crate::store::registry_queries::HandlerRow> {
     handlers(policy).iter().map(Handler::row).collect()
 }
 

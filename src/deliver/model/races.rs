@@ -9,7 +9,7 @@ use super::world::{Beside, Doing, Message, Seen, World, text};
 use crate::receive::arrival::Arrival;
 use crate::receive::reply::Status;
 use crate::registry::Plan;
-use crate::steer::lanes::Act;
+use crate::steer::lane_actions::Act;
 use crate::store::record::{self, Batch};
 use sqlx::PgConnection;
 

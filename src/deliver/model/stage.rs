@@ -21,10 +21,10 @@ use crate::config::Retention;
 use crate::database::ENGINE;
 use crate::receive::arrival::{Arrival, Known, Wire, lane};
 use crate::receive::database_clock::DatabaseClock;
-use crate::receive::record::{NotDurable, Recorded, Recorder, Settings};
+use crate::receive::recorder::{NotDurable, Recorded, Recorder, Settings};
 use crate::receive::write::Writer;
 use crate::registry::{self, Plan};
-use crate::store::registry::SourceRow;
+use crate::store::registry_queries::SourceRow;
 use crate::store::session::BY_INDEX;
 use crate::store::{JobKey, LaneKey, partitions};
 

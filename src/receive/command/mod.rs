@@ -8,7 +8,7 @@
 //! caller, the operation and the idempotency key. Commands never go into the intake log, because a reused key must be
 //! reported to the caller at once.
 
-mod calls;
+mod call_log;
 mod pointer;
 mod state;
 
@@ -29,18 +29,18 @@ use uuid::Uuid;
 
 use super::arrival::{Known, receipt_key};
 use super::body::Memory;
+use super::database_timeouts::{answered, give_back};
 use super::duplicates::is_past;
-use super::patience::{answered, give_back};
-use super::record::Recorded;
+use super::recorder::Recorded;
 use super::reply::{self, Status};
-use super::spans::Spans;
+use super::request_spans::Spans;
 use super::write::Writer;
 use super::{Answered, Call, Ingest};
 use crate::database::{acquire, single_on};
 use crate::store::calls::Called;
 use crate::store::search::Stamp;
 use crate::store::{commands, receipts, storable};
-use calls::Calls;
+use call_log::Calls;
 pub(crate) use pointer::Pointer;
 use state::{CommandStatus, Found};
 

@@ -4,7 +4,7 @@ use chrono::TimeDelta;
 use uuid::Uuid;
 
 use crate::receive::arrival::Arrival;
-use crate::receive::record::Recorded;
+use crate::receive::recorder::Recorded;
 use crate::receive::reply::Status;
 use crate::receive::write::Writer;
 use crate::registry::{Plan, PlannedSource};

@@ -8,8 +8,8 @@ use uuid::Uuid;
 
 use super::known::{EventId, Found, Known, is_past};
 use crate::database::{acquire, begin_on};
-use crate::receive::patience::{answered, give_back};
-use crate::receive::record::{NotDurable, Pending, Recorded};
+use crate::receive::database_timeouts::{answered, give_back};
+use crate::receive::recorder::{NotDurable, Pending, Recorded};
 use crate::receive::write::Writer;
 use crate::registry::Plan;
 use crate::store::copies::{self, Act, Copy};

@@ -10,12 +10,12 @@ use uuid::Uuid;
 
 use super::log::{Apart, Entry, Kept, Log, Position};
 use super::occupancy::Held;
-use crate::database::partitions::ensure_day;
+use crate::database::partition_creation::ensure_day;
 use crate::database::single;
 use crate::receive::arrival::Arrival;
+use crate::receive::database_timeouts::answered;
 use crate::receive::endpoints::Endpoints;
-use crate::receive::patience::answered;
-use crate::receive::record::{NotDurable, Pending, Recorded};
+use crate::receive::recorder::{NotDurable, Pending, Recorded};
 use crate::receive::write::Writer;
 use crate::store::{erase, erasures, partitions};
 use crate::telemetry::outage;

@@ -26,7 +26,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use super::arrival::Arrival;
 use super::body::Memory;
 use super::endpoints::Endpoints;
-use super::record::{NotDurable, Recorded, Recorder};
+use super::recorder::{NotDurable, Recorded, Recorder};
 use super::reply::Status;
 use super::write::Writer;
 use append::Appender;

@@ -12,8 +12,8 @@
 //! Senders can trigger fetches. So `hookgate-providers` first checks everything it can without the key.
 
 mod freshness;
+mod key_cache;
 mod outbound;
-mod shelf;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -23,9 +23,9 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use crate::telemetry;
+use key_cache::{Flight, Found, Newer, Shelf};
 use outbound::Wanted;
 pub(crate) use outbound::{Failure, Outbound, Seam};
-use shelf::{Flight, Found, Newer, Shelf};
 
 /// The maximum number of concurrent fetches. Any sender can trigger a fetch by naming a key on a provider's host.
 const AT_ONCE: usize = 16;

@@ -6,7 +6,7 @@ use sqlx::PgConnection;
 use uuid::Uuid;
 
 use super::{Only, Part, Replayed, Request};
-use crate::steer::held;
+use crate::steer::approval_actions;
 use crate::store::dead::{self, Asking};
 use crate::store::replays::{self, Queued, WorkState};
 use crate::store::{lanes, waiting};
@@ -109,7 +109,7 @@ pub(super) async fn apply(
         let key = (job.delivery, job.event, job.subscription);
         // A job may be waiting for approval because an earlier attempt may have taken effect. Replaying that one
         // delivery counts as approval, but a bulk replay does not.
-        let approved = bulk.is_none() && held::approve_tried(&mut *tx, key, actor).await?;
+        let approved = bulk.is_none() && approval_actions::approve_tried(&mut *tx, key, actor).await?;
         if hastened.contains(&key) || approved {
             done.hastened.push(handler);
         } else {

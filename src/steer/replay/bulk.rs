@@ -20,7 +20,7 @@ use crate::store::audit::audit;
 use crate::store::bulk_replays::{self as store, BulkReplay, Due, NewBulkReplay};
 use crate::store::search::like;
 use crate::store::search::replayable::{self, Chosen, Range};
-use crate::store::{registry, session};
+use crate::store::{registry_queries, session};
 use crate::telemetry::outage;
 use crate::wake::Wake;
 
@@ -112,7 +112,7 @@ impl Wanted {
 
     /// Returns the first unknown source or handler name in the request.
     pub(crate) async fn unknown(&self, conn: &mut PgConnection) -> sqlx::Result<Option<Unknown>> {
-        let snapshot = registry::snapshot(&mut *conn).await?;
+        let snapshot = registry_queries::snapshot(&mut *conn).await?;
         let unknown = |field, name: &String| Some(Unknown { field, name: name.clone() });
         if let Some(name) = &self.filter.source
             && !snapshot.sources.iter().any(|(known, ..)| known == name)
@@ -120,7 +120,7 @@ impl Wanted {
             return Ok(unknown("filter.source", name));
         }
         if let Some(name) = &self.filter.handler
-            && registry::places(conn, Some(name), None).await?.is_empty()
+            && registry_queries::places(conn, Some(name), None).await?.is_empty()
         {
             return Ok(unknown("filter.handler", name));
         }
@@ -130,14 +130,14 @@ impl Wanted {
 
     /// Resolves the request's names to ids. A name that no longer exists matches nothing.
     pub(super) async fn chosen(&self, conn: &mut PgConnection) -> sqlx::Result<Chosen> {
-        let snapshot = registry::snapshot(&mut *conn).await?;
+        let snapshot = registry_queries::snapshot(&mut *conn).await?;
         let source =
             self.filter.source.as_ref().map(|name| {
                 snapshot.sources.iter().find(|(known, ..)| known == name).map_or(0, |(_, source, ..)| *source)
             });
         let of = match &self.filter.handler {
             Some(name) => {
-                let places = registry::places(conn, Some(name), None).await?;
+                let places = registry_queries::places(conn, Some(name), None).await?;
                 Some(places.iter().map(|place| place.subscription).collect())
             }
             None => None,

@@ -9,7 +9,7 @@ use serde::Serialize;
 use sqlx::PgConnection;
 
 use super::bulk::Wanted;
-use crate::store::registry;
+use crate::store::registry_queries;
 use crate::store::search::Stamp;
 use crate::store::search::replayable::{self, Range};
 
@@ -55,7 +55,7 @@ pub(crate) async fn plan(
 ) -> sqlx::Result<Option<Plan>> {
     let started = Instant::now();
     let names: BTreeMap<i32, String> =
-        registry::snapshot(&mut *conn).await?.subscriptions.into_iter().map(|s| (s.id, s.handler)).collect();
+        registry_queries::snapshot(&mut *conn).await?.subscriptions.into_iter().map(|s| (s.id, s.handler)).collect();
     let chosen = wanted.chosen(&mut *conn).await?;
     let (mut plan, mut parts) = (Plan::default(), BTreeMap::<(String, String), (i64, i64)>::new());
     loop {

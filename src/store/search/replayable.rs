@@ -35,7 +35,7 @@ pub(crate) struct Range {
 }
 
 /// Selects up to $3 rows of a [`Range`] ($1, $2), oldest first. Uses one subquery per retention class, as in
-/// [`super::deliveries`].
+/// [`super::delivery_queries`].
 pub(in crate::store) fn oldest_first(columns: &str) -> String {
     let arms: Vec<String> = CLASSES
         .iter()

@@ -1,8 +1,8 @@
 //! Executes operators' actions in the model-based test, such as pausing a handler or approving a job.
 
-use super::{Key, LaneError, Operation, Violation, World, lanes, text};
-use crate::steer::held::Decision;
-use crate::steer::{self, held};
+use super::{Key, LaneError, Operation, Violation, World, lane_actions, text};
+use crate::steer::approval_actions::Decision;
+use crate::steer::{self, approval_actions};
 use crate::store::pauses::Scope;
 
 impl World<'_> {
@@ -31,7 +31,7 @@ impl World<'_> {
     pub(super) fn judge_act(
         &mut self,
         key: Key,
-        act: lanes::Act,
+        act: lane_actions::Act,
         left: Result<i64, LaneError>,
     ) -> Result<(), Violation> {
         let found = match left {
@@ -66,7 +66,9 @@ impl World<'_> {
         .await
         .map_err(text)?;
         let decision = if approves { Decision::Approve } else { Decision::Reject };
-        held::decide(&self.stage.pool, id, decision, "model", Some("as the history says")).await.map_err(text)?;
+        approval_actions::decide(&self.stage.pool, id, decision, "model", Some("as the history says"))
+            .await
+            .map_err(text)?;
         self.stage.wakes[0].poke();
         if approves {
             self.reference.approve(job)
@@ -81,7 +83,7 @@ impl World<'_> {
         while self.step(&Operation::Decide { job: 0, approves: true }).await? {}
         self.step(&Operation::PauseHandler(false)).await?;
         for key in self.reference.held_up() {
-            self.step(&Operation::Lane(key, lanes::Act::Resume)).await?;
+            self.step(&Operation::Lane(key, lane_actions::Act::Resume)).await?;
         }
         Ok(())
     }

@@ -5,7 +5,7 @@ use super::{
     Started, Violation, Work, World, rescue, text,
 };
 use crate::sealing::DataKeys;
-use crate::steer::{lanes, replay};
+use crate::steer::{lane_actions, replay};
 use crate::store;
 
 impl World<'_> {
@@ -52,7 +52,7 @@ impl World<'_> {
             }),
             Operation::Lane(key, act) => self.reference.lanes.contains_key(key).then(|| {
                 let (pool, lane, key, act) = (self.stage.pool.clone(), self.stage.names.lane(*key), *key, *act);
-                let task = tokio::spawn(async move { lanes::act(&pool, &lane, act, "model").await });
+                let task = tokio::spawn(async move { lane_actions::act(&pool, &lane, act, "model").await });
                 Doing::Lane { key, act, task }
             }),
             _ => None,

@@ -1,0 +1,96 @@
+//! `/held`: jobs that wait for a person to approve or reject them. `crate::steer::approval_actions` applies the decisions.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::Operator;
+use super::api_error::ApiError;
+use super::auth::MayOperate;
+use super::bulk_replay_routes::Number;
+use super::cursor::{self, Page};
+use super::json_body::{Asking, Body};
+use super::parameters::{CURSOR, HANDLER, LIMIT, Parameter, Parameters};
+use super::path::{Acted, Segment};
+use super::pause_routes::reason;
+use crate::steer::approval_actions::{self, Decision, HeldError};
+use crate::store::search::approval_queries::{self as search, HoldRow, STATES};
+
+pub(super) const SEARCH: &[Parameter] =
+    &[Parameter::word("state", &STATES, "Held jobs in this state; `waiting` by default"), HANDLER, LIMIT, CURSOR];
+
+pub(super) async fn list(
+    State(operator): State<Arc<Operator>>,
+    parameters: Parameters,
+) -> Result<Json<Page<HoldRow>>, ApiError> {
+    let limit = parameters.limit()?;
+    let state = parameters.word("state")?.unwrap_or(STATES[0]);
+    let below = parameters.get("cursor").map(cursor::number).transpose()?.unwrap_or(i64::MAX);
+    let mut reading = operator.read().await?;
+    let handler = parameters.get("handler");
+    let mut items = search::list(&mut reading, &operator.data_keys, state, handler, below, limit + 1).await?;
+    let more = items.len() as i64 > limit;
+    items.truncate(limit as usize);
+    let next = items.last().filter(|_| more).map(|last| cursor::of_number(last.id));
+    Ok(Json(Page { items, next }))
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "DecisionRequest")]
+pub(super) struct Asked {
+    /// The reason to store with the decision, at most 500 characters.
+    reason: String,
+}
+
+impl Asking for Asked {
+    const EXAMPLE: &'static str = r#"{"reason": "agreed by phone"}"#;
+}
+
+impl Segment for Decision {
+    fn schema() -> Value {
+        json!({"type": "string", "enum": ["approve", "reject"]})
+    }
+
+    fn read(text: &str) -> Result<Self, ApiError> {
+        match text {
+            "approve" => Ok(Self::Approve),
+            "reject" => Ok(Self::Reject),
+            _ => Err(ApiError::NotFound("the action on a held job must be approve or reject")),
+        }
+    }
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(rename = "DecisionMade")]
+pub(super) struct Answer {
+    id: i64,
+    state: &'static str,
+}
+
+pub(super) async fn decide(
+    State(operator): State<Arc<Operator>>,
+    caller: MayOperate,
+    Acted(Number(id), decision): Acted<Number, Decision>,
+    Body(asked): Body<Asked>,
+) -> Result<Json<Answer>, ApiError> {
+    let state = decision.as_str();
+    let Some(reason) = reason(Some(&asked.reason))? else {
+        return Err(ApiError::Invalid("the reason is empty: explain the decision for other operators".to_owned()));
+    };
+    approval_actions::decide(&operator.pool, id, decision, &caller.name, Some(reason)).await.map_err(explain)?;
+    (operator.work_queued)();
+    Ok(Json(Answer { id, state }))
+}
+
+fn explain(error: HeldError) -> ApiError {
+    match error {
+        HeldError::NotFound => ApiError::NotFound("there is no held job with this id"),
+        HeldError::Decided { .. } | HeldError::Gone => ApiError::Conflict(error.to_string()),
+        HeldError::Database(error) => ApiError::Database(error),
+    }
+}

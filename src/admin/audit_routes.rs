@@ -1,0 +1,55 @@
+//! `/audit`: lists the changes that operators made.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+
+use super::api_error::ApiError;
+use super::cursor::Page;
+use super::parameters::{CURSOR, LIMIT, Parameter, Parameters};
+use super::{Operator, cursor};
+use crate::store::search::audit_queries::{self, AuditRow, Filter};
+use crate::store::search::like;
+
+/// The most audit entries that a filtered search scans for one page.
+const EXAMINED: i64 = 10_000;
+
+pub(super) const SEARCH: &[Parameter] = &[
+    Parameter::text("actor", "The name of a token, or `local`; `*` matches any characters"),
+    Parameter::text("action", "The action, such as `lane.*`"),
+    Parameter::text("object", "The changed object, such as `handler billing`; `*` matches any characters"),
+    Parameter::time("after", "Changes from this time on"),
+    Parameter::time("before", "Changes before this time"),
+    LIMIT,
+    CURSOR,
+];
+
+pub(super) async fn list(
+    State(operator): State<Arc<Operator>>,
+    parameters: Parameters,
+) -> Result<Json<Page<AuditRow>>, ApiError> {
+    let limit = parameters.limit()?;
+    let below = parameters.get("cursor").map(cursor::number).transpose()?.unwrap_or(i64::MAX);
+    let filter = Filter {
+        actor: parameters.get("actor").map(like),
+        action: parameters.get("action").map(like),
+        object: parameters.get("object").map(like),
+        after: parameters.time("after")?,
+        before: parameters.time("before")?,
+    };
+    let mut reading = operator.read().await?;
+    // A filtered search scans at most `EXAMINED` rows. If the page is not full, the next page starts where the scan
+    // ended.
+    let (end, examined) = match filter.is_open() {
+        true => (None, limit + 1),
+        false => (audit_queries::nth(&mut reading, below, EXAMINED).await?, EXAMINED),
+    };
+    let mut items = audit_queries::list(&mut reading, below, examined, &filter, limit + 1).await?;
+    let more = items.len() as i64 > limit;
+    items.truncate(limit as usize);
+    // If the scan already reached entries older than `after`, no further entry can match, so there is no next page.
+    let end = end.filter(|(_, at)| filter.after.is_none_or(|after| *at >= after)).map(|(id, _)| id);
+    let last = if more { items.last().map(|last| last.id) } else { end };
+    Ok(Json(Page { items, next: last.map(cursor::of_number) }))
+}

@@ -1,0 +1,351 @@
+//! `/deliveries`: searches deliveries, shows one in full, returns its body.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::body::Body;
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use hookgate_providers::{Coding, Headers, Provider, Request, document, element, find};
+use http::{HeaderValue, StatusCode, header};
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
+use sqlx::PgConnection;
+use uuid::Uuid;
+
+use super::Operator;
+use super::api_error::ApiError;
+use super::contents;
+use super::cursor::{self, Page};
+use super::masking::{self, HeaderLine};
+use super::openapi::{Answers, Description};
+use super::parameters::{AFTER, BEFORE, CURSOR, LIMIT, Parameter, Parameters, SOURCE};
+use super::path::{Path, Segment};
+use super::timeline::{Moment, Parts};
+use crate::headers;
+use crate::steer::replay::bulk::STATES;
+use crate::store::deliveries;
+use crate::store::replays;
+use crate::store::search::approval_queries;
+use crate::store::search::delivery_job_queries::{self, AnswerRow, AttemptRow, JobRow};
+use crate::store::search::delivery_queries::{self as search, CopyRow, Detail, Filter, Range, Summary};
+use crate::store::search::like;
+
+/// How many deliveries a filtered search examines for one page.
+pub(super) const EXAMINED: i64 = 5_000;
+/// How many deliveries a search examines for one page if it also reads their bodies.
+const EXAMINED_BODIES: i64 = 1_000;
+/// How many bytes of a body the preview shows.
+const PREVIEW: usize = 64 * 1024;
+/// The size limit for checking whether a body is valid JSON. Larger bodies are not parsed.
+const EXAMINED_BYTES: usize = 1024 * 1024;
+/// The maximum number of rows of each kind (jobs, attempts, …) in a delivery's details.
+pub(super) const ROWS: i64 = 1_000;
+
+pub(super) const SEARCH: &[Parameter] = &[
+    SOURCE,
+    Parameter::text("event", "An event type; `*` matches any characters"),
+    Parameter::word("state", &STATES, "Deliveries in this state"),
+    Parameter::word("retrying", &["true", "false"], "Whether a failed attempt will be retried"),
+    Parameter::word("held", &["true", "false"], "Whether a job is waiting for approval"),
+    Parameter::text("id", "hookgate's delivery id, or the provider's id"),
+    Parameter::text("operation", "A `hookgate-operation-id`: the webhook or command, its messages and compensations"),
+    Parameter::text("search", "An id, an ordering key, a part of the event type, or text in a body"),
+    Parameter::text("pointer", "Deliveries whose JSON has a value at this JSON pointer. It needs `after`"),
+    Parameter::text("equals", "The value to match at `pointer`, written without quotes"),
+    AFTER,
+    BEFORE,
+    LIMIT,
+    CURSOR,
+];
+
+pub(super) async fn list(
+    State(operator): State<Arc<Operator>>,
+    parameters: Parameters,
+) -> Result<Json<Page<Summary>>, ApiError> {
+    let mut filter = Filter {
+        source: parameters.get("source").map(str::to_owned),
+        // `*` alone needs no filter. As in a handler's pattern, it matches all events, including those without a type.
+        event: parameters.get("event").filter(|pattern| *pattern != "*").map(like),
+        state: parameters.word("state")?,
+        retrying: parameters.word("retrying")?.map(|word| word == "true"),
+        held: parameters.word("held")?.map(|word| word == "true"),
+        ..Filter::default()
+    };
+    let (range, limit) = (range(&parameters)?, parameters.limit()?);
+    let (id, text) = (parameters.get("id"), parameters.get("search"));
+    if text.is_some() && (id.is_some() || parameters.get("pointer").is_some()) {
+        return Err(ApiError::Invalid("search already covers ids and contents: leave out id and pointer".to_owned()));
+    }
+    let wanted = contents::Wanted::of(&parameters)?;
+    if let Some(operation) = parameters.get("operation").map(str::to_owned) {
+        if id.or(text).is_some() || wanted.is_some() {
+            return Err(ApiError::Invalid(
+                "operation can't be combined with other searches: leave out id, search and pointer".to_owned(),
+            ));
+        }
+        filter.operation = Some(operation.clone());
+        let belongs = move |stored: &deliveries::Stored| contents::belongs_to(stored, &operation);
+        return contents::page(&operator, range, &filter, belongs, limit).await.map(Json);
+    }
+    if let Some(wanted) = wanted {
+        return contents::page(&operator, range, &filter, move |stored| wanted.is_in(stored), limit).await.map(Json);
+    }
+    let mut reading = operator.read().await?;
+    if let Some(id) = id.or(text) {
+        let key = (operator.receipt_key)(id);
+        let ids = search::meant_by(&mut reading, Uuid::parse_str(id).ok(), &key).await?;
+        if !ids.is_empty() {
+            let found = search::among(&mut reading, &ids, range, &filter, limit + 1).await?;
+            return Ok(Json(cut(found, limit, None)));
+        }
+        // The id was not found in the deduplication records (receipts), perhaps because it is not a dedup key. Fall
+        // back to searching the deliveries themselves.
+        (filter.provider_id, filter.search) = (parameters.get("id").map(str::to_owned), text.map(str::to_owned));
+    }
+    Ok(Json(page(&mut reading, range, &filter, limit).await?))
+}
+
+pub(super) async fn conflicts(
+    State(operator): State<Arc<Operator>>,
+    parameters: Parameters,
+) -> Result<Json<Page<Summary>>, ApiError> {
+    let filter =
+        Filter { source: parameters.get("source").map(str::to_owned), conflicts_only: true, ..Filter::default() };
+    let (range, limit) = (range(&parameters)?, parameters.limit()?);
+    let mut reading = operator.read().await?;
+    Ok(Json(page(&mut reading, range, &filter, limit).await?))
+}
+
+/// Returns the range of delivery ids to search: between `after` and `before`, excluding earlier pages.
+fn range(parameters: &Parameters) -> Result<Range, ApiError> {
+    let mut range = Range {
+        from: parameters.bound("after")?.unwrap_or(Uuid::nil()),
+        below: parameters.bound("before")?.unwrap_or(Uuid::max()),
+    };
+    if let Some(text) = parameters.get("cursor") {
+        range.below = range.below.min(cursor::delivery(text)?);
+    }
+    Ok(range)
+}
+
+/// A page of the newest matching deliveries. The scan is limited, so the page may be short although more match.
+async fn page(
+    reading: &mut PgConnection,
+    mut range: Range,
+    filter: &Filter,
+    limit: i64,
+) -> Result<Page<Summary>, ApiError> {
+    // A filtered search scans at most `most` rows. If the page is not full, the next page starts where the scan ended.
+    let most = if filter.search.is_some() { EXAMINED_BODIES } else { EXAMINED };
+    let end = if filter.is_open() { None } else { search::nth_newest(reading, range, most).await? };
+    let examined = if filter.is_open() { limit + 1 } else { most };
+    range.from = end.unwrap_or(range.from);
+    let found = search::list(reading, range, examined, filter, limit + 1).await?;
+    Ok(cut(found, limit, end))
+}
+
+/// Builds a page from up to `limit` + 1 rows. The extra row only shows that there is a next page.
+fn cut(mut found: Vec<Summary>, limit: i64, examined_to: Option<Uuid>) -> Page<Summary> {
+    let more = found.len() as i64 > limit;
+    found.truncate(limit as usize);
+    let last = if more { found.last().map(|d| d.id) } else { examined_to };
+    Page { items: found, next: last.map(cursor::of_delivery) }
+}
+
+/// A delivery with all its details.
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(rename = "Delivery")]
+pub(super) struct Shown {
+    #[serde(flatten)]
+    summary: Summary,
+    method: String,
+    target: String,
+    /// The index (from 0) of the source's secret that verified the request.
+    secret_index: i16,
+    /// Whether duplicates of this delivery are detected. Detection needs an event id from the provider.
+    deduplicated: bool,
+    headers: Vec<HeaderLine>,
+    body: BodyShown,
+    jobs: Vec<JobRow>,
+    attempts: Vec<AttemptRow>,
+    answers: Vec<AnswerRow>,
+    received_again: Vec<CopyRow>,
+    conflicts: Vec<Uuid>,
+    /// Everything that happened to the delivery, oldest first.
+    timeline: Vec<Moment>,
+}
+
+/// A request body's metadata and preview. The preview of a compressed body shows its decoded content.
+#[derive(Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[schemars(rename = "Body")]
+pub(super) struct BodyShown {
+    /// The size of the received body in bytes.
+    size: usize,
+    content_type: Option<String>,
+    /// The hash of the bytes as received.
+    sha256: String,
+    /// The first 64 KB, decompressed if `Content-Encoding` says so.
+    preview: String,
+    /// The encoding of `preview`: `utf-8` or `base64`.
+    encoding: &'static str,
+    /// Whether the body is longer than the preview.
+    truncated: bool,
+    /// Whether the body contains JSON from which ids, event types and keys can be read. Null for a body above 1 MB.
+    parsed: Option<bool>,
+}
+
+pub(super) async fn show(
+    State(operator): State<Arc<Operator>>,
+    Path(DeliveryId(id)): Path<DeliveryId>,
+) -> Result<Json<Shown>, ApiError> {
+    let mut reading = operator.read().await?;
+    let Detail { summary, method, secret, deduplicated } =
+        search::detail(&mut reading, id).await?.ok_or(NO_DELIVERY)?;
+    let stored = deliveries::load(&mut reading, &operator.data_keys, id, None).await?.ok_or(NO_DELIVERY)?;
+    let provider = operator.settings().configured.provider(&summary.source, &summary.provider);
+    let conflicts = match &summary.provider_id {
+        Some(provider_id) => search::conflicts(&mut reading, id, &(operator.receipt_key)(provider_id)).await?,
+        None => Vec::new(),
+    };
+    let headers = headers::decode(&stored.headers);
+    let jobs = delivery_job_queries::jobs(&mut reading, &operator.data_keys, id, ROWS).await?;
+    let attempts = delivery_job_queries::attempts(&mut reading, &operator.data_keys, id, ROWS).await?;
+    let answers = delivery_job_queries::answers(&mut reading, id, ROWS).await?;
+    let copies = search::copies(&mut reading, id, ROWS).await?;
+    let replays = replays::of(&mut reading, id, ROWS).await?;
+    let parts = Parts {
+        summary: &summary,
+        secret,
+        copies: &copies,
+        jobs: &jobs,
+        attempts: &attempts,
+        answers: &answers,
+        replays,
+        holds: approval_queries::of(&mut reading, id, ROWS).await?,
+    };
+    let timeline = parts.timeline();
+    Ok(Json(Shown {
+        body: body_shown(&stored.body, stored.content_type.clone(), &stored.provider, &headers),
+        headers: masking::headers(&headers, provider.as_ref()),
+        target: masking::target(&stored.target, provider.as_ref()),
+        method,
+        secret_index: secret,
+        deduplicated,
+        jobs,
+        attempts,
+        answers,
+        received_again: copies,
+        timeline,
+        conflicts,
+        summary,
+    }))
+}
+
+pub(super) fn body_shown(body: &[u8], content_type: Option<String>, provider: &str, headers: &Headers) -> BodyShown {
+    let coding = Coding::of(headers).unwrap_or(Coding::Identity);
+    let mut shown = coding.decode_beginning(body, PREVIEW + 1);
+    if shown.is_empty() {
+        // Decompression failed, because the body is corrupt or its `Content-Encoding` is wrong. Show the raw bytes
+        // instead.
+        shown = Coding::Identity.decode_beginning(body, PREVIEW + 1);
+    }
+    let truncated = shown.len() > PREVIEW;
+    let shown = &shown[..shown.len().min(PREVIEW)];
+    let (encoding, preview) = match std::str::from_utf8(shown) {
+        Ok(text) => ("utf-8", text.to_owned()),
+        // Truncation split a multi-byte UTF-8 character, so drop the incomplete character.
+        Err(e) if truncated && e.error_len().is_none() => {
+            ("utf-8", String::from_utf8_lossy(&shown[..e.valid_up_to()]).into_owned())
+        }
+        Err(_) => ("base64", STANDARD.encode(shown)),
+    };
+    BodyShown {
+        size: body.len(),
+        content_type,
+        sha256: hex::encode(Sha256::digest(body)),
+        preview,
+        encoding,
+        truncated,
+        parsed: (body.len() <= EXAMINED_BYTES).then(|| carries_json(provider, headers, body)),
+    }
+}
+
+fn carries_json(provider: &str, headers: &Headers, body: &[u8]) -> bool {
+    let provider = find(provider).unwrap_or(&Provider::DEFAULT);
+    let document = document(provider, &Request { method: "POST", url: "", headers, body });
+    element(&document, "").is_some()
+}
+
+/// Returns the body as received. The sender controls these bytes, so they are served as a download that no browser
+/// executes.
+pub(super) async fn body(
+    State(operator): State<Arc<Operator>>,
+    Path(DeliveryId(id)): Path<DeliveryId>,
+) -> Result<Download, ApiError> {
+    let mut reading = operator.read().await?;
+    if let Some(at) = deliveries::erased_at(&mut reading, id).await? {
+        return Err(ApiError::Erased(at));
+    }
+    let stored = deliveries::load(&mut reading, &operator.data_keys, id, None).await?.ok_or(NO_DELIVERY)?;
+    Ok(Download { id, content_type: stored.content_type, body: stored.body.into() })
+}
+
+/// The body of a delivery as a file.
+#[derive(Debug)]
+pub(super) struct Download {
+    id: Uuid,
+    content_type: Option<String>,
+    body: Body,
+}
+
+impl IntoResponse for Download {
+    fn into_response(self) -> Response {
+        let mut response = Response::new(self.body);
+        let headers = response.headers_mut();
+        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
+        let file = HeaderValue::try_from(format!("attachment; filename=\"{}.bin\"", self.id));
+        headers.insert(header::CONTENT_DISPOSITION, file.unwrap_or(HeaderValue::from_static("attachment")));
+        if let Some(content_type) = self.content_type.and_then(|text| HeaderValue::try_from(text).ok()) {
+            headers.insert("hookgate-content-type", content_type);
+        }
+        response
+    }
+}
+
+impl Answers for Download {
+    fn describe(route: &mut Description<'_>) {
+        let says = "The bytes; `hookgate-content-type` is the received type";
+        route.answers(StatusCode::OK, says, Some(("application/octet-stream", json!({}))));
+    }
+}
+
+pub(super) const NO_DELIVERY: ApiError =
+    ApiError::NotFound("no delivery has this id, or it was purged after its retention period");
+
+/// A delivery's id in the path.
+#[derive(Debug)]
+pub(super) struct DeliveryId(pub(super) Uuid);
+
+impl Segment for DeliveryId {
+    fn schema() -> Value {
+        json!({"type": "string", "format": "uuid"})
+    }
+
+    fn read(text: &str) -> Result<Self, ApiError> {
+        delivery_id(text).map(Self)
+    }
+}
+
+pub(super) fn delivery_id(text: &str) -> Result<Uuid, ApiError> {
+    Uuid::parse_str(text).map_err(|_| {
+        ApiError::Invalid(
+            "the path needs hookgate's delivery id, a UUID; GET /api/v1/deliveries?id=… looks up a provider's id"
+                .to_owned(),
+        )
+    })
+}

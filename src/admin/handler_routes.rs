@@ -1,0 +1,113 @@
+//! `POST /handlers/{name}/retire` and `/redrive`. `crate::steer` does the work and writes the audit lines.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::Operator;
+use super::api_error::ApiError;
+use super::auth::MayOperate;
+use super::confirmation::confirm_jobs;
+use super::json_body::{Asking, Body};
+use super::path::Path;
+use crate::steer::{self, Chosen, Redriven, Retired};
+
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "RetireRequest")]
+pub(super) struct Retiring {
+    /// Retire the handler even if it may still be needed to undo external calls (durable steps) that jobs have made.
+    #[serde(default)]
+    force: bool,
+    /// The number of jobs that you expect to be affected. If it is wrong by more than 10%, the request fails with 409
+    /// and changes nothing.
+    count: Option<i64>,
+}
+
+impl Asking for Retiring {
+    const EXAMPLE: &'static str = r#"{"force": false}"#;
+    const IS_OPTIONAL: bool = true;
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub(super) struct Retirement {
+    handler: String,
+    /// Whether this request retired the handler. False if it was retired before.
+    changed: bool,
+    cancelled: i64,
+    /// The number of running jobs. They are not cancelled.
+    running: i64,
+    /// Whether more jobs remain to be cancelled. If true, repeat the request.
+    more: bool,
+}
+
+pub(super) async fn retire(
+    State(operator): State<Arc<Operator>>,
+    caller: MayOperate,
+    Path(name): Path<String>,
+    Body(Retiring { force, count }): Body<Retiring>,
+) -> Result<Json<Retirement>, ApiError> {
+    if let Some(count) = count {
+        let queued = Chosen { handler: Some(name.clone()), ..Chosen::default() };
+        confirm_jobs(steer::count_cancellable(&operator.pool, &queued).await?.cancelled, count)?;
+    }
+    let Retired { changed, jobs } = steer::retire(&operator.pool, &name, &caller.name, force).await?;
+    Ok(Json(Retirement { handler: name, changed, cancelled: jobs.cancelled, running: jobs.running, more: jobs.more }))
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "RedriveRequest")]
+pub(super) struct Asked {
+    /// The handler that takes the jobs over.
+    to: String,
+    /// Count the jobs without moving them.
+    #[serde(default)]
+    dry_run: bool,
+    /// The number of jobs that you expect to be affected. If it is wrong by more than 10%, the request fails with 409
+    /// and changes nothing.
+    count: Option<i64>,
+}
+
+impl Asking for Asked {
+    const EXAMPLE: &'static str = r#"{"to": "billing-2", "dry_run": true}"#;
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub(super) struct Handover {
+    from: String,
+    to: String,
+    dry_run: bool,
+    /// The number of jobs that were removed from the old handler. On a dry run: the number that were examined.
+    moved: i64,
+    /// The number of jobs that were created for the new handler.
+    made: i64,
+    /// Jobs that were not moved, for one of these reasons: the new handler does not take the event type, the payload is
+    /// gone, the job has not been approved, or the job made external calls that were not undone.
+    left: i64,
+    /// The number of the old handler's jobs that are running. These jobs are not moved.
+    running: i64,
+    /// Whether more jobs remain to be moved. If true, repeat the request.
+    more: bool,
+}
+
+pub(super) async fn redrive(
+    State(operator): State<Arc<Operator>>,
+    caller: MayOperate,
+    Path(name): Path<String>,
+    Body(asked): Body<Asked>,
+) -> Result<Json<Handover>, ApiError> {
+    let Asked { to, dry_run, count } = asked;
+    let redrive = |dry_run| steer::redrive(&operator.pool, &operator.data_keys, &name, &to, &caller.name, dry_run);
+    if let Some(count) = count {
+        confirm_jobs(redrive(true).await?.moved, count)?;
+    }
+    let Redriven { moved, made, left, running, more } = redrive(dry_run).await?;
+    if made > 0 {
+        (operator.work_queued)();
+    }
+    Ok(Json(Handover { from: name, to, dry_run, moved, made, left, running, more }))
+}

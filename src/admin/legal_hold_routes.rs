@@ -1,0 +1,79 @@
+//! `/legal-holds`: protects deliveries from expiry and erasure. `steer/legal_hold_actions.rs` applies the holds and writes the
+//! audit entries.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+use schemars::JsonSchema;
+use serde::Deserialize;
+use serde_json::json;
+use uuid::Uuid;
+
+use super::Operator;
+use super::api_error::ApiError;
+use super::auth::{MayAdmin, MayOperate};
+use super::bulk_replay_routes::{Number, limits, page};
+use super::cursor::Page;
+use super::erasure_routes::scope;
+use super::json_body::{Asking, Body};
+use super::openapi::Created;
+use super::parameters::Parameters;
+use super::path::Path;
+use super::pause_routes::reason;
+use crate::steer::legal_hold_actions;
+use crate::steer::replay::bulk::Filter;
+use crate::store::legal_holds::{self as store, LegalHold};
+
+#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+#[schemars(rename = "LegalHoldRequest")]
+pub(super) struct Asked {
+    /// Selects the deliveries. Set at least one field; `handler` and `state` are not allowed.
+    filter: Filter,
+    /// Why the deliveries must be kept, at most 500 characters.
+    reason: Option<String>,
+}
+
+impl Asking for Asked {
+    const EXAMPLE: &'static str = r#"{"filter": {"ordering_key": "cus_1"}, "reason": "case 12"}"#;
+}
+
+pub(super) async fn add(
+    State(operator): State<Arc<Operator>>,
+    caller: MayOperate,
+    Body(asked): Body<Asked>,
+) -> Result<Created<LegalHold>, ApiError> {
+    let Some(reason) = reason(asked.reason.as_deref())? else {
+        return Err(ApiError::Invalid("reason: say why these deliveries must be kept, such as \"case 12\"".to_owned()));
+    };
+    let mut reading = operator.read().await?;
+    let scope = scope(&mut reading, &asked.filter, Uuid::max()).await?;
+    if let Some(ids) = &asked.filter.ids
+        && let Some(missing) = store::missing(&mut reading, ids).await?
+    {
+        return Err(ApiError::Unknown(format!("filter.ids: there is no delivery {missing}")));
+    }
+    drop(reading);
+    let hold = legal_hold_actions::add(&operator.pool, &scope, &json!(asked.filter), reason, &caller.name).await?;
+    Ok(Created(hold))
+}
+
+pub(super) async fn list(
+    State(operator): State<Arc<Operator>>,
+    parameters: Parameters,
+) -> Result<Json<Page<LegalHold>>, ApiError> {
+    let (limit, below) = limits(&parameters)?;
+    let items = store::list(&mut *operator.read().await?, below, limit + 1).await?;
+    Ok(Json(page(items, limit, |hold| hold.id)))
+}
+
+pub(super) async fn release(
+    State(operator): State<Arc<Operator>>,
+    caller: MayAdmin,
+    Path(Number(id)): Path<Number>,
+) -> Result<Json<LegalHold>, ApiError> {
+    let hold = legal_hold_actions::release(&operator.pool, id, &caller.name).await?;
+    hold.map(Json)
+        .ok_or(ApiError::NotFound("there is no legal hold with this number; GET /api/v1/legal-holds lists them"))
+}

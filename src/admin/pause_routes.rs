@@ -1,0 +1,123 @@
+//! `/pauses`, `/pause` and `/resume`. A pause stops handlers from running, but webhooks are still received.
+//! `crate::steer` applies the change and writes the audit entry.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::Operator;
+use super::api_error::ApiError;
+use super::auth::MayOperate;
+use super::cursor::Page;
+use super::json_body::{Asking, Body};
+use crate::steer::{self, Paused};
+use crate::store::pauses::{self, PauseRow, Scope};
+
+/// The longest reason that is accepted, in characters.
+const REASON: usize = 500;
+
+/// The scope to pause or resume. An empty body is refused, so that nobody pauses everything by accident.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "PauseRequest")]
+pub(super) struct Asked {
+    /// Selects every handler on every source. Can't be combined with `source` or `handler`.
+    #[serde(default)]
+    all: bool,
+    source: Option<String>,
+    handler: Option<String>,
+    /// The reason for the pause, at most 500 characters. Omit it when resuming.
+    reason: Option<String>,
+}
+
+impl Asking for Asked {
+    const EXAMPLE: &'static str = r#"{"source": "stripe", "handler": "billing"}"#;
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(rename = "PauseChange")]
+pub(super) struct Answer {
+    /// Whether the request changed anything. False if the scope was already in the requested state.
+    changed: bool,
+    /// All pauses in force after the request.
+    pauses: Vec<PauseRow>,
+}
+
+impl From<Paused> for Answer {
+    fn from(done: Paused) -> Self {
+        Self { changed: done.changed, pauses: done.pauses }
+    }
+}
+
+pub(super) async fn list(State(operator): State<Arc<Operator>>) -> Result<Json<Page<PauseRow>>, ApiError> {
+    let items = pauses::list(&mut *operator.read().await?).await?;
+    Ok(Json(Page { items, next: None }))
+}
+
+pub(super) async fn pause(
+    State(operator): State<Arc<Operator>>,
+    caller: MayOperate,
+    Body(asked): Body<Asked>,
+) -> Result<Json<Answer>, ApiError> {
+    let reason = reason(asked.reason.as_deref())?;
+    let done = steer::pause(&operator.pool, scope(&asked)?, reason, &caller.name).await?;
+    // Wake the workers so that they see the pause, although no job was queued. Lanes that they have already claimed
+    // then stop before the next job.
+    (operator.work_queued)();
+    Ok(Json(done.into()))
+}
+
+pub(super) async fn resume(
+    State(operator): State<Arc<Operator>>,
+    caller: MayOperate,
+    Body(asked): Body<Asked>,
+) -> Result<Json<Answer>, ApiError> {
+    if asked.reason.is_some() {
+        return Err(ApiError::Invalid("a resume takes no reason: leave it out".to_owned()));
+    }
+    let done = steer::resume(&operator.pool, scope(&asked)?, &caller.name).await?;
+    (operator.work_queued)();
+    Ok(Json(done.into()))
+}
+
+fn scope(asked: &Asked) -> Result<Scope<'_>, ApiError> {
+    match (asked.all, asked.source.as_deref(), asked.handler.as_deref()) {
+        (true, None, None) => Ok(Scope::All),
+        (false, Some(source), None) => Ok(Scope::Source(source)),
+        (false, None, Some(handler)) => Ok(Scope::Handler(handler)),
+        (false, Some(source), Some(handler)) => Ok(Scope::Subscription { source, handler }),
+        (true, ..) => Err(ApiError::Invalid("\"all\" can't be combined with \"source\" or \"handler\"".to_owned())),
+        (false, None, None) => Err(ApiError::Invalid(
+            "specify a scope: {\"all\": true}, a \"source\", a \"handler\", or both names".to_owned(),
+        )),
+    }
+}
+
+/// Trims an operator's reason, and checks that it is not too long and has no NUL. A blank reason becomes `None`.
+pub(super) fn reason(text: Option<&str>) -> Result<Option<&str>, ApiError> {
+    match text.map(str::trim).filter(|text| !text.is_empty()) {
+        Some(text) if text.chars().count() > REASON || text.contains('\0') => {
+            Err(ApiError::Invalid(format!("the reason must be text of at most {REASON} characters")))
+        }
+        reason => Ok(reason),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn everything_is_paused_only_when_it_is_asked_for_by_name() {
+        let scoped =
+            |body: &str| Asked::read(body.as_bytes()).and_then(|asked| scope(&asked).map(|scope| format!("{scope:?}")));
+        assert_eq!(scoped(r#"{"all": true}"#).ok().as_deref(), Some("All"));
+        assert!(scoped(r#"{"source": "a", "handler": "b"}"#).is_ok_and(|scope| scope.starts_with("Subscription")));
+        for bad in ["", "{}", r#"{"all": false}"#, r#"{"all": true, "source": "a"}"#, r#"{"sauce": "a"}"#] {
+            assert!(scoped(bad).is_err(), "{bad}");
+        }
+    }
+}

@@ -1,0 +1,351 @@
+//! `/sources`: shows sources and manages pairing, the handshake in which a provider sends its secret. Operators can
+//! list paired secrets, forget them, and allow pairing for a limited time.
+//!
+//! No response contains a secret, not even an encrypted one.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::State;
+use hookgate_providers::{Coverage, MAX_SECRETS, Provider};
+use reqwest::Url;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::Operator;
+use super::api_error::ApiError;
+use super::auth::MayOperate;
+use super::cursor::Page;
+use super::json_body::{Asking, Body};
+use super::path::Path;
+use super::provider_info::Facts;
+use crate::breaker::names;
+use crate::config::{self, Config, parse_duration};
+use crate::receive::pairing_window;
+use crate::receive::secret_usage::mark;
+use crate::sealing::SealingKeys;
+use crate::store::search::Stamp;
+use crate::store::search::pairing_queries::{self, SecretRow, WindowRow};
+use crate::store::search::registry_listing::{self, SourceRow};
+use crate::store::secret_uses::{self, UseRow};
+
+/// How long a pairing window stays open if the request specifies no duration.
+const WINDOW: Duration = Duration::from_secs(600);
+const SHORTEST: Duration = Duration::from_secs(1);
+const LONGEST: Duration = Duration::from_secs(86_400);
+
+const NO_SOURCE: ApiError = ApiError::NotFound("there is no such source");
+
+/// The parts of this process's configuration that the API needs: the sources, the forwards' circuit breakers and the
+/// encryption keys.
+#[derive(Debug, Default)]
+pub struct Configured {
+    sources: BTreeMap<String, ConfiguredSource>,
+    pub(super) sealing: SealingKeys,
+    /// The names of the circuit breakers that the configured forwards use.
+    pub(super) breakers: BTreeSet<String>,
+    /// Maps each configured forward's name to its destination URL, with credentials and the query string removed.
+    pub(super) destinations: BTreeMap<String, String>,
+}
+
+#[derive(Debug)]
+struct ConfiguredSource {
+    /// Each secret's name and mark. The mark is the key for looking up when the secret was last used.
+    secrets: Vec<(Option<String>, i32)>,
+    provider: Provider,
+    address: Address,
+    /// How long the source's payloads are kept.
+    kept: Duration,
+}
+
+/// Where providers send their webhooks.
+#[derive(Debug, Clone, Serialize, JsonSchema)]
+struct Address {
+    /// The source's public URL. Null if neither the source nor the server has a `public_url`.
+    url: Option<String>,
+    /// The path of the source's URL, with any `url_key` masked.
+    path: String,
+}
+
+impl Address {
+    fn of(source: &config::Source, server: &config::Server) -> Self {
+        let key = if source.url_key.is_some() { "/***" } else { "" };
+        let path = format!("/in/{}{key}", source.name);
+        let base = source.public_url.as_ref().or(server.public_url.as_ref());
+        Self { url: base.map(|base| format!("{}{path}", base.trim_end_matches('/'))), path }
+    }
+}
+
+impl Configured {
+    pub(crate) fn of(config: &Config) -> Self {
+        let sources = config.sources.iter().map(|(name, source)| {
+            let names = source.secrets.iter().map(|secret| secret.name().map(ToString::to_string));
+            let secrets = names.zip(source.keys.iter().map(mark)).collect();
+            (
+                name.to_string(),
+                ConfiguredSource {
+                    secrets,
+                    provider: source.provider,
+                    address: Address::of(source, &config.server),
+                    kept: config.retention.of(source.retention),
+                },
+            )
+        });
+        let destinations = config.forwards.iter().map(|forward| (forward.name.to_string(), plain(&forward.shown_to())));
+        let guarded = config.forwards.iter().filter(|forward| forward.breaker);
+        let breakers = guarded.map(|forward| names::of_forward(forward.name.as_str(), &forward.to)).collect();
+        let sealing = config.secrets.keys.clone();
+        Self { sources: sources.collect(), sealing, breakers, destinations: destinations.collect() }
+    }
+
+    /// The provider's rules, with the source's own settings if the source is configured in this process.
+    pub(super) fn provider(&self, source: &str, provider: &str) -> Option<Provider> {
+        let here = self.sources.get(source).map(|source| source.provider);
+        here.or_else(|| hookgate_providers::find(provider).copied())
+    }
+}
+
+/// Returns only the scheme, host, port and path of a URL, because the rest may hold credentials.
+fn plain(url: &Url) -> String {
+    let host = url.host_str().unwrap_or_default();
+    let port = url.port().map(|port| format!(":{port}")).unwrap_or_default();
+    format!("{}://{host}{port}{}", url.scheme(), url.path())
+}
+
+/// A source in an API response.
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(rename = "Source")]
+pub(super) struct Shown {
+    #[serde(flatten)]
+    row: SourceRow,
+    /// The number of secrets that are configured for the source. Null if this process does not configure the source.
+    configured_secrets: Option<usize>,
+    /// The address to which the provider sends webhooks. Null if the source is not configured in this process.
+    address: Option<Address>,
+    /// How long payloads are kept. Null if this process does not configure the source.
+    retention_seconds: Option<u64>,
+    /// Whether the provider sends the secret in a handshake.
+    offers_secrets: bool,
+    /// The parts of a request that the signature protects. Null for a provider that this release does not know.
+    signed: Option<Signed>,
+    /// When each active secret last verified a request. Secrets from this process's configuration come first, then
+    /// paired secrets.
+    secret_uses: Vec<SecretUse>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+struct SecretUse {
+    /// The secret's number, as shown on deliveries. Configured secrets are numbered by position from 0, and paired
+    /// secrets from 100.
+    secret_index: i32,
+    /// The secret's name in the configuration.
+    name: Option<String>,
+    /// When the secret last verified a request. Null if no use has been recorded.
+    last_used_at: Option<Stamp>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+struct Signed {
+    body: bool,
+    id: bool,
+    event_type: bool,
+    time: bool,
+}
+
+impl From<Coverage> for Signed {
+    fn from(covers: Coverage) -> Self {
+        let Coverage { body, id, event_type, time } = covers;
+        Self { body, id, event_type, time }
+    }
+}
+
+/// A source with its paired secrets. Forgotten secrets are listed too, because stored deliveries refer to them.
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(rename = "SourceDetail")]
+pub(super) struct Detail {
+    #[serde(flatten)]
+    source: Shown,
+    /// Details about the source's provider. Null if this release does not know the provider.
+    provider_facts: Option<Facts>,
+    window: Option<WindowRow>,
+    secrets: Vec<ShownSecret>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(rename = "PairedSecret")]
+struct ShownSecret {
+    #[serde(flatten)]
+    row: SecretRow,
+    /// Which of this process's sealing keys encrypted the secret: `current`, `old` or `unknown`.
+    sealed_with: &'static str,
+}
+
+pub(super) async fn list(State(operator): State<Arc<Operator>>) -> Result<Json<Page<Shown>>, ApiError> {
+    let mut reading = operator.read().await?;
+    let rows = registry_listing::sources(&mut reading).await?;
+    let uses = secret_uses::all(&mut reading).await?;
+    let settings = operator.settings();
+    let items = rows.into_iter().map(|row| shown(&settings.configured, row, &uses)).collect();
+    Ok(Json(Page { items, next: None }))
+}
+
+pub(super) async fn show(
+    State(operator): State<Arc<Operator>>,
+    Path(name): Path<String>,
+) -> Result<Json<Detail>, ApiError> {
+    let mut reading = operator.read().await?;
+    let row =
+        registry_listing::sources(&mut reading).await?.into_iter().find(|row| row.name == name).ok_or(NO_SOURCE)?;
+    let window = pairing_queries::window(&mut reading, &name).await?;
+    let rows = pairing_queries::secrets(&mut reading, &name).await?;
+    let uses = secret_uses::all(&mut reading).await?;
+    let settings = operator.settings();
+    let secrets = rows.into_iter().map(|row| {
+        let sealed_with = settings.configured.sealing.standing(&row.key_id);
+        ShownSecret { row, sealed_with }
+    });
+    let secrets = secrets.collect();
+    let provider_facts = settings.configured.provider(&row.name, &row.provider).map(Facts::from);
+    Ok(Json(Detail { source: shown(&settings.configured, row, &uses), provider_facts, window, secrets }))
+}
+
+fn shown(configured: &Configured, row: SourceRow, uses: &[UseRow]) -> Shown {
+    let provider = configured.provider(&row.name, &row.provider);
+    let here = configured.sources.get(&row.name);
+    let uses: Vec<&UseRow> = uses.iter().filter(|one| one.source == row.name).collect();
+    let last = |mark: i32| uses.iter().find(|one| one.mark == mark).and_then(|one| one.used_at);
+    let own = here.iter().flat_map(|source| (0..).zip(&source.secrets));
+    let own = own.map(|(secret_index, (name, mark))| SecretUse {
+        secret_index,
+        name: name.clone(),
+        last_used_at: last(*mark),
+    });
+    let paired = uses.iter().filter(|one| one.mark <= i16::MAX.into());
+    let paired = paired.map(|one| SecretUse { secret_index: one.mark, name: None, last_used_at: one.used_at });
+    Shown {
+        secret_uses: own.chain(paired).collect(),
+        configured_secrets: here.map(|source| source.secrets.len()),
+        retention_seconds: here.map(|source| source.kept.as_secs()),
+        address: here.map(|source| source.address.clone()),
+        offers_secrets: provider.is_some_and(|provider| provider.offers_secrets()),
+        signed: provider.map(|provider| provider.covers.into()),
+        row,
+    }
+}
+
+#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "PairRequest")]
+pub(super) struct Asked {
+    /// How long the pairing window stays open: 1s to 1d, 10m by default.
+    r#for: Option<String>,
+}
+
+impl Asking for Asked {
+    const EXAMPLE: &'static str = r#"{"for": "10m"}"#;
+    const IS_OPTIONAL: bool = true;
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(rename = "PairingOpened")]
+pub(super) struct Opened {
+    source: String,
+    closes_at: Stamp,
+}
+
+/// Opens a pairing window: a limited time during which the provider can send the source one signing secret in a
+/// handshake.
+pub(super) async fn pair(
+    State(operator): State<Arc<Operator>>,
+    caller: MayOperate,
+    Path(name): Path<String>,
+    Body(asked): Body<Asked>,
+) -> Result<Json<Opened>, ApiError> {
+    let length = length(asked)?;
+    let row = {
+        let rows = registry_listing::sources(&mut *operator.read().await?).await?;
+        rows.into_iter().find(|row| row.name == name).ok_or(NO_SOURCE)?
+    };
+    let settings = operator.settings();
+    let configured = &settings.configured;
+    if !configured.provider(&name, &row.provider).is_some_and(|provider| provider.offers_secrets()) {
+        return Err(ApiError::Invalid(format!(
+            "provider \"{}\" sends no secret in a handshake: set the source's `secrets` to the value it shows",
+            row.provider
+        )));
+    }
+    if !configured.sealing.can_seal() {
+        return Err(ApiError::Invalid(
+            "`secrets.sealing_key` is not set, so a secret could not be kept: make a key with `openssl rand -base64 32`, refer \
+             to it as { env = \"HOOKGATE_SEALING_KEY\" } there, and start every gateway with it"
+                .to_owned(),
+        ));
+    }
+    let live = configured.sources.get(&name).map_or(0, |source| source.secrets.len()) as i64 + row.paired_secrets;
+    if live >= MAX_SECRETS as i64 {
+        return Err(ApiError::Invalid(format!(
+            "the source has {live} live secrets and at most {MAX_SECRETS} are tried: forget the oldest first"
+        )));
+    }
+    let closes_at = pairing_window::open(&operator.pool, &name, length, &caller.name).await?.ok_or(NO_SOURCE)?;
+    Ok(Json(Opened { source: name, closes_at: Stamp(closes_at) }))
+}
+
+fn length(asked: Asked) -> Result<Duration, ApiError> {
+    let Some(text) = asked.r#for else { return Ok(WINDOW) };
+    let length = parse_duration(&text).map_err(ApiError::Invalid)?;
+    if (SHORTEST..=LONGEST).contains(&length) {
+        return Ok(length);
+    }
+    Err(ApiError::Invalid(format!("a pairing window must last between 1s and 1d; `{text}` is outside this range")))
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "ForgetRequest")]
+pub(super) struct Named {
+    /// The number that identifies the paired secret. Numbering starts at 100.
+    secret: i16,
+}
+
+impl Asking for Named {
+    const EXAMPLE: &'static str = r#"{"secret": 100}"#;
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(rename = "SecretForgotten")]
+pub(super) struct Forgotten {
+    source: String,
+    secret: i16,
+}
+
+/// Erases a secret that the provider sent during pairing.
+pub(super) async fn forget(
+    State(operator): State<Arc<Operator>>,
+    caller: MayOperate,
+    Path(name): Path<String>,
+    Body(asked): Body<Named>,
+) -> Result<Json<Forgotten>, ApiError> {
+    let Named { secret } = asked;
+    if !pairing_window::forget(&operator.pool, &name, secret, &caller.name).await? {
+        return Err(ApiError::NotFound("the source has no paired secret of this number, or it is forgotten already"));
+    }
+    Ok(Json(Forgotten { source: name, secret }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_window_is_neither_endless_nor_over_at_once() {
+        let length = |body: &[u8]| Asked::read(body).and_then(length);
+        assert_eq!(length(b"").ok(), Some(WINDOW));
+        assert_eq!(length(br#"{"for": "90s"}"#).ok(), Some(Duration::from_secs(90)));
+        for bad in [r#"{"for": "0s"}"#, r#"{"for": "2d"}"#, r#"{"for": "soon"}"#, r#"{"until": "1h"}"#, "1h"] {
+            assert!(length(bad.as_bytes()).is_err(), "{bad}");
+        }
+    }
+}

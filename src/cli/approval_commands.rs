@@ -1,0 +1,112 @@
+//! `held`: lists the jobs that wait for approval, and approves or rejects them.
+
+use serde_json::{Value, json};
+
+use super::Invocation;
+use super::api_client::{Api, Client};
+use super::delivery_commands::text;
+use super::exit::{Exit, Failure};
+use super::table::Table;
+use crate::config::Name;
+
+#[derive(Debug, clap::Subcommand)]
+pub(super) enum Command {
+    /// List held jobs, newest first, or jobs that were already approved or rejected
+    List(List),
+    /// Let a held job run
+    Approve(Decision),
+    /// Reject a held job and mark it dead; `replay` can queue it again
+    Reject(Decision),
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct List {
+    /// Only jobs in this state
+    #[arg(long, value_parser = crate::store::search::approval_queries::STATES, default_value = "waiting")]
+    state: String,
+    /// Only jobs of this handler
+    #[arg(long)]
+    handler: Option<Name>,
+    /// How many jobs to show
+    #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
+    limit: u32,
+    #[command(flatten)]
+    api: Api,
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Decision {
+    /// The number that `list` shows
+    id: u32,
+    /// The reason, kept with your token's name
+    #[arg(long, value_name = "TEXT")]
+    reason: String,
+    #[command(flatten)]
+    api: Api,
+}
+
+pub(super) async fn run(invocation: &Invocation, command: &Command) -> Result<Exit, Failure> {
+    let (verb, told, Decision { id, reason, api }) = match command {
+        Command::List(wanted) => return list(invocation, wanted).await,
+        Command::Approve(decision) => ("approve", "is approved, and runs", decision),
+        Command::Reject(decision) => ("reject", "is rejected", decision),
+    };
+    let client = Client::connect(invocation, api)?;
+    let done = client.post(&format!("held/{id}/{verb}"), &json!({ "reason": reason })).await?;
+    invocation.screen.line(format!("Job {id} {told}."));
+    invocation.screen.value(&done);
+    Ok(Exit::Done)
+}
+
+async fn list(invocation: &Invocation, wanted: &List) -> Result<Exit, Failure> {
+    let client = Client::connect(invocation, &wanted.api)?;
+    let mut filters = vec![("state", wanted.state.clone())];
+    filters.extend(wanted.handler.as_ref().map(|name| ("handler", name.as_str().to_owned())));
+    let (items, next) = client.list("held", &filters, wanted.limit as usize).await?;
+    invocation.screen.table(&table(&items));
+    invocation.screen.value(&json!({"items": items, "more": next.is_some()}));
+    Ok(Exit::Done)
+}
+
+fn table(items: &[Value]) -> Table {
+    let mut table = Table::new(["ID", "HELD AT", "HANDLER", "EVENT", "DELIVERY", "STATE", "BY", "WHY"]);
+    for job in items {
+        let why = if job["reason"].is_null() { text(job, "why") } else { text(job, "reason") };
+        table.row([
+            text(job, "id"),
+            text(job, "held_at"),
+            text(job, "handler"),
+            text(job, "event_type"),
+            text(job, "delivery"),
+            text(job, "state"),
+            text(job, "decided_by"),
+            why,
+        ]);
+    }
+    table
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_row_tells_what_happened_or_who_decided() {
+        let job = |id: u32, more: Value| {
+            let mut job = json!({"id": id, "held_at": "T", "handler": "pay", "event_type": "order", "delivery": "d", "state": "waiting"});
+            job.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+            job
+        };
+        let tried = job(1, json!({"why": "no answer came"}));
+        let decided =
+            job(2, json!({"state": "rejected", "decided_by": "ann", "why": "no answer came", "reason": "a test"}));
+        assert_eq!(
+            table(&[tried, decided]).lines(None),
+            [
+                "ID  HELD AT  HANDLER  EVENT  DELIVERY  STATE     BY   WHY",
+                "1   T        pay      order  d         waiting   -    no answer came",
+                "2   T        pay      order  d         rejected  ann  a test",
+            ]
+        );
+    }
+}

@@ -1,0 +1,106 @@
+//! `audit`: shows what operators changed.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use super::Invocation;
+use super::api_client::{Api, Client};
+use super::delivery_commands::{ago, at_least_one, text, time};
+use super::exit::{Exit, Failure};
+use super::table::Table;
+use crate::config::parse_duration;
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Args {
+    /// Only changes made by the token with this name; * matches any characters
+    #[arg(long, value_name = "NAME")]
+    by: Option<String>,
+    /// Only changes of this kind, such as "lane.*"
+    #[arg(long)]
+    action: Option<String>,
+    /// Only changes of this object, such as "*billing*"
+    #[arg(long)]
+    object: Option<String>,
+    /// Only changes within this period before now, such as 30m, 1h or 2d
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, conflicts_with = "after")]
+    since: Option<Duration>,
+    /// Only changes from this time on (2026-01-31T12:00:00Z)
+    #[arg(long, value_name = "TIME")]
+    after: Option<String>,
+    /// Only changes before this time
+    #[arg(long, value_name = "TIME")]
+    before: Option<String>,
+    /// How many changes to show
+    #[arg(long, value_name = "N", default_value_t = 50, value_parser = at_least_one)]
+    limit: usize,
+    #[command(flatten)]
+    api: Api,
+}
+
+pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Failure> {
+    let client = Client::connect(invocation, &args.api)?;
+    let after = args.since.and_then(ago).or_else(|| args.after.clone());
+    let filters = [
+        ("actor", &args.by),
+        ("action", &args.action),
+        ("object", &args.object),
+        ("after", &after),
+        ("before", &args.before),
+    ];
+    let filters: Vec<_> = filters.into_iter().filter_map(|(name, value)| Some((name, value.clone()?))).collect();
+    let (items, next) = client.list("audit", &filters, args.limit).await?;
+    if items.is_empty() {
+        invocation.screen.line("No audit entries match.");
+    } else {
+        invocation.screen.table(&table(&items));
+    }
+    if next.is_some() {
+        invocation.screen.line(format!("\nThere may be more than these {}: --limit N shows them.", items.len()));
+    }
+    invocation.screen.value(&json!({"items": items, "more": next.is_some()}));
+    Ok(Exit::Done)
+}
+
+fn table(items: &[Value]) -> Table {
+    let mut table = Table::new(["WHEN", "WHO", "WHAT", "ON", "BEFORE", "AFTER", "MORE"]);
+    for item in items {
+        let detail = &item["detail"];
+        table.row([
+            time(item, "at"),
+            text(item, "actor"),
+            text(item, "action"),
+            text(item, "object"),
+            text(detail, "before"),
+            text(detail, "after"),
+            more(detail),
+        ]);
+    }
+    table
+}
+
+/// Formats the members of `detail` other than `before`, `after` and `was`. Skips null and false values.
+fn more(detail: &Value) -> String {
+    let members = detail.as_object().into_iter().flatten();
+    let others = members.filter(|(name, value)| {
+        !["before", "after", "was"].contains(&name.as_str()) && !value.is_null() && **value != json!(false)
+    });
+    let shown = others.map(|(name, value)| match value.as_str() {
+        Some(text) => format!("{name}: {text}"),
+        None => format!("{name}: {value}"),
+    });
+    shown.collect::<Vec<_>>().join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_tells_who_changed_what_from_what_to_what() {
+        let pause = json!({"at": "2026-01-31T12:00:00.000001Z", "actor": "anna", "action": "pause", "object": "handler mail",
+            "detail": {"reason": "a migration", "before": "running", "after": "paused", "was": "x", "force": false}});
+        let line = &table(&[pause]).lines(None)[1];
+        assert!(line.ends_with("anna  pause  handler mail  running  paused  reason: a migration"), "{line}");
+    }
+}

@@ -1,0 +1,221 @@
+//! `erase`: erases the content of deliveries, and shows the progress.
+
+use std::time::Duration;
+
+use chrono::Utc;
+use serde_json::{Value, json};
+use uuid::Uuid;
+
+use super::Invocation;
+use super::api_client::{Api, Client};
+use super::bulk_replay::whole_minute;
+use super::delivery_commands::{text, time};
+use super::exit::{Exit, Failure};
+use super::table::Table;
+use crate::config::parse_duration;
+use crate::plural::counted;
+
+/// How often the progress is read.
+const TICK: Duration = Duration::from_millis(500);
+
+/// The options that choose deliveries, for an erasure or a legal hold.
+#[derive(Debug, Default, clap::Args)]
+pub(super) struct Which {
+    /// Deliveries of this source
+    #[arg(long)]
+    source: Option<String>,
+    /// Event types that match this pattern, such as "invoice.*"
+    #[arg(long)]
+    event: Option<String>,
+    /// Deliveries received within this period before now, such as 30m, 1h or 2d
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, conflicts_with = "after")]
+    since: Option<Duration>,
+    /// Deliveries received from this time on (2026-01-31T12:00:00Z, or a delivery's id)
+    #[arg(long, value_name = "TIME")]
+    after: Option<String>,
+    /// Deliveries received before this time
+    #[arg(long, value_name = "TIME")]
+    before: Option<String>,
+    /// Deliveries with this ordering key
+    #[arg(long, value_name = "KEY")]
+    key: Option<String>,
+    /// The delivery with this id; may be given several times
+    #[arg(long = "id", value_name = "ID")]
+    ids: Vec<Uuid>,
+}
+
+/// The names of the options that select deliveries. The user must pass at least one.
+pub(super) const FILTERS: [&str; 7] = ["source", "event", "since", "after", "before", "key", "ids"];
+
+impl Which {
+    /// These options as the filter that the API expects.
+    pub(super) fn filter(&self) -> Value {
+        json!({
+            "source": self.source, "event": self.event, "ordering_key": self.key, "before": self.before,
+            "after": self.since.and_then(|ago| whole_minute(Utc::now(), ago)).or_else(|| self.after.clone()),
+            "ids": (!self.ids.is_empty()).then_some(&self.ids),
+        })
+    }
+}
+
+#[derive(Debug, clap::Args)]
+#[command(
+    args_conflicts_with_subcommands = true,
+    subcommand_negates_reqs = true,
+    group(clap::ArgGroup::new("which").required(true).multiple(true).args(FILTERS)),
+    after_help = "Erased content can't be restored. Ids, times and outcomes stay, and a resent event is still recognised as a duplicate. Deliveries under a legal hold are left alone."
+)]
+pub(super) struct Args {
+    #[command(subcommand)]
+    command: Option<Command>,
+    #[command(flatten)]
+    which: Which,
+    /// Also erase deliveries with waiting jobs, and cancel these jobs
+    #[arg(long)]
+    unfinished: bool,
+    /// The reason, shown with the erasure and in the audit trail
+    #[arg(long, value_name = "TEXT")]
+    reason: Option<String>,
+    /// Only count what would be erased
+    #[arg(long)]
+    plan: bool,
+    /// The number of deliveries, to confirm an erasure of more than 1,000
+    #[arg(long, value_name = "N", conflicts_with = "plan")]
+    count: Option<u64>,
+    #[command(flatten)]
+    api: Api,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Command {
+    /// List the newest erasures, with their progress
+    List {
+        #[command(flatten)]
+        api: Api,
+    },
+    /// Stop an erasure; erased content is not restored
+    Cancel {
+        /// The erasure's number
+        number: u32,
+        #[command(flatten)]
+        api: Api,
+    },
+}
+
+pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Failure> {
+    let screen = invocation.screen;
+    match &args.command {
+        None => {}
+        Some(Command::List { api }) => {
+            let page = Client::connect(invocation, api)?.get("erasures", &[]).await?;
+            screen.table(&table(page["items"].as_array().map(Vec::as_slice).unwrap_or_default()));
+            screen.value(&page);
+            return Ok(Exit::Done);
+        }
+        Some(Command::Cancel { number, api }) => {
+            let client = Client::connect(invocation, api)?;
+            let erasure = client.post(&format!("erasures/{number}/cancel"), &Value::Null).await?;
+            screen.table(&table(std::slice::from_ref(&erasure)));
+            screen.value(&erasure);
+            return Ok(Exit::Done);
+        }
+    }
+    let client = Client::connect(invocation, &args.api)?;
+    let asked = json!({
+        "filter": args.which.filter(), "unfinished": args.unfinished, "reason": args.reason, "plan": args.plan,
+        "count": args.count,
+    });
+    let answer = client.post("erasures", &asked).await?;
+    if args.plan {
+        screen.line(summary(&answer, args.unfinished));
+        screen.value(&answer);
+        return Ok(Exit::Done);
+    }
+    let erasure = watch(invocation, &client, answer).await?;
+    screen.value(&erasure);
+    Ok(if erasure["state"] == "done" { Exit::Done } else { Exit::No })
+}
+
+/// Waits until the erasure ends. The erasure runs in the gateways, and continues if this command exits.
+async fn watch(invocation: &Invocation, client: &Client, mut erasure: Value) -> Result<Value, Failure> {
+    let path = format!("erasures/{}", erasure["id"]);
+    invocation.screen.line(format!("Erasure {} continues in the gateway if this command exits.", erasure["id"]));
+    while erasure["state"] == "running" {
+        tokio::time::sleep(TICK).await;
+        erasure = client.get(&path, &[]).await?;
+    }
+    let mut said = format!(
+        "Erasure {} is {}: {} and {} are erased.",
+        erasure["id"],
+        text(&erasure, "state"),
+        counted(&erasure["erased"], "delivery", "deliveries"),
+        counted(&erasure["refusals"], "refused request", "refused requests")
+    );
+    if erasure["left_unfinished"] != 0 {
+        said += &format!(
+            " {} have unfinished jobs: erase again when these are done, or cancel waiting ones with --unfinished.",
+            erasure["left_unfinished"]
+        );
+    }
+    if erasure["left_held"] != 0 {
+        said += &format!(" {} are under a legal hold.", erasure["left_held"]);
+    }
+    invocation.screen.line(said);
+    Ok(erasure)
+}
+
+fn summary(plan: &Value, unfinished: bool) -> String {
+    let count = |key: &str| plan[key].as_i64().unwrap_or_default();
+    let mut said = match count("deliveries") {
+        0 => "There is no delivery to erase.".to_owned(),
+        deliveries => {
+            let (oldest, newest) = (time(plan, "oldest"), time(plan, "newest"));
+            let how =
+                if deliveries > 1_000 { format!("with --count {deliveries} instead of") } else { "without".to_owned() };
+            let deliveries = counted(deliveries, "delivery", "deliveries");
+            format!("{deliveries}, received from {oldest} to {newest}. Run it {how} --plan to erase them.")
+        }
+    };
+    match (count("unfinished"), unfinished) {
+        (0, _) => {}
+        (n, true) => said += &format!(" The unfinished jobs of {n} are cancelled."),
+        (n, false) => said += &format!(" {n} more have unfinished jobs and are left alone without --unfinished."),
+    }
+    if count("held") > 0 {
+        said += &format!(" {} more are under a legal hold.", count("held"));
+    }
+    said
+}
+
+fn table(items: &[Value]) -> Table {
+    let mut table = Table::new(["ERASURE", "STATE", "ERASED", "OF", "UNFINISHED", "HELD", "ASKED AT", "BY", "REASON"]);
+    for erasure in items {
+        table.row([
+            text(erasure, "id"),
+            text(erasure, "state"),
+            text(erasure, "erased"),
+            text(erasure, "expected"),
+            text(erasure, "left_unfinished"),
+            text(erasure, "left_held"),
+            time(erasure, "asked_at"),
+            text(erasure, "asked_by"),
+            text(erasure, "reason"),
+        ]);
+    }
+    table
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_plan_says_what_is_left_alone_and_how_to_go_on() {
+        let plan = |deliveries: i64| json!({"deliveries": deliveries, "unfinished": 2, "held": 3});
+        let said = summary(&plan(1), false);
+        assert!(said.contains("without --plan") && said.contains("2 more have unfinished jobs"), "{said}");
+        assert!(said.contains("3 more are under a legal hold"), "{said}");
+        assert!(summary(&plan(1_001), true).contains("with --count 1001 instead of --plan"));
+        assert!(summary(&plan(0), true).starts_with("There is no delivery to erase."));
+    }
+}

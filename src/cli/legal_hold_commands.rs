@@ -1,0 +1,85 @@
+//! `legal-holds`: adds, lists and releases holds, which protect deliveries from expiry and erasure.
+
+use serde_json::{Value, json};
+
+use super::Invocation;
+use super::api_client::{Api, Client};
+use super::delivery_commands::{text, time};
+use super::erase_commands::{FILTERS, Which};
+use super::exit::{Exit, Failure};
+use super::table::Table;
+
+#[derive(Debug, clap::Subcommand)]
+pub(super) enum Command {
+    /// Keep matching deliveries, including future ones, until the hold is released
+    Add(Add),
+    /// List the legal holds, newest first
+    List {
+        #[command(flatten)]
+        api: Api,
+    },
+    /// End a legal hold: retention and erasures apply to its deliveries again
+    Release {
+        /// The hold's number
+        number: u32,
+        #[command(flatten)]
+        api: Api,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+#[command(group(clap::ArgGroup::new("which").required(true).multiple(true).args(FILTERS)))]
+pub(super) struct Add {
+    #[command(flatten)]
+    which: Which,
+    /// Why the deliveries must be kept, such as the number of a case
+    #[arg(long, value_name = "TEXT")]
+    reason: String,
+    #[command(flatten)]
+    api: Api,
+}
+
+pub(super) async fn run(invocation: &Invocation, command: &Command) -> Result<Exit, Failure> {
+    let answer = match command {
+        Command::Add(add) => {
+            let asked = json!({"filter": add.which.filter(), "reason": add.reason});
+            Client::connect(invocation, &add.api)?.post("legal-holds", &asked).await?
+        }
+        Command::List { api } => Client::connect(invocation, api)?.get("legal-holds", &[]).await?,
+        Command::Release { number, api } => {
+            Client::connect(invocation, api)?.post(&format!("legal-holds/{number}/release"), &Value::Null).await?
+        }
+    };
+    invocation.screen.table(&table(answer["items"].as_array().map_or(std::slice::from_ref(&answer), Vec::as_slice)));
+    invocation.screen.value(&answer);
+    Ok(Exit::Done)
+}
+
+fn table(items: &[Value]) -> Table {
+    let mut table = Table::new(["HOLD", "FILTER", "MADE AT", "BY", "RELEASED AT", "REASON"]);
+    for hold in items {
+        let filter = hold["filter"].as_object().into_iter().flatten().filter(|(_, value)| !value.is_null());
+        let filter: Vec<String> = filter.map(|(name, _)| format!("{name} {}", text(&hold["filter"], name))).collect();
+        table.row([
+            text(hold, "id"),
+            filter.join(", "),
+            time(hold, "made_at"),
+            text(hold, "made_by"),
+            time(hold, "released_at"),
+            text(hold, "reason"),
+        ]);
+    }
+    table
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_hold_is_shown_with_its_filter() {
+        let hold = json!({"id": 7, "filter": {"ordering_key": "cus_1", "source": null}, "reason": "case 12"});
+        let lines = table(&[hold]).lines(None);
+        assert!(lines[1].contains("7") && lines[1].contains("ordering_key cus_1 ") && lines[1].contains("case 12"));
+    }
+}

@@ -1,0 +1,78 @@
+//! Records events of the gateway itself, as deliveries of the source `hookgate`. No request can reach this source.
+
+use std::sync::atomic::Ordering;
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use chrono::DateTime;
+use hookgate_providers::{Headers, Provider, Request, Secret, Unsigned, Verdict, Verified, find, sign, verify};
+use uuid::Uuid;
+
+use super::arrival::{Arrival, Known, Wire};
+use super::recorder::{NotDurable, Recorded};
+use super::release::Receiving;
+use super::request_spans::Spans;
+use crate::config::builtin_source::{PROVIDER, SOURCE};
+use crate::store::incidents::Heard;
+
+impl Receiving {
+    /// Lists this process's sources, each with the time of its last event and the numbers that identify its secrets.
+    pub(crate) fn heard(&self) -> Vec<Heard> {
+        let sources = self.ingest.upgrade().map(|ingest| ingest.endpoints.all()).unwrap_or_default();
+        let heard = sources.into_iter().map(|source| {
+            let at = source.heard_ms.load(Ordering::Relaxed);
+            Heard {
+                source: source.name.to_string(),
+                at: DateTime::from_timestamp_millis(at).filter(|_| at > 0),
+                marks: source.secrets.now().marks().to_vec(),
+            }
+        });
+        heard.collect()
+    }
+
+    /// Records an event through the normal ingest path. An event with a known id is a duplicate.
+    pub(crate) async fn report(&self, id: &str, body: &str) -> Result<Recorded, NotDurable> {
+        let ingest = self.ingest.upgrade().ok_or(NotDurable::Failed)?;
+        let stamp = ingest.clock.stamp();
+        let provider = find(PROVIDER).unwrap_or(&Provider::DEFAULT);
+        let (headers, verified) =
+            signed(provider, id, body.as_bytes(), stamp.1.timestamp()).ok_or(NotDurable::Failed)?;
+        let memory = ingest.limits.hold(body.as_bytes()).map_err(|_| NotDurable::Busy)?;
+        let wire = Wire::new("POST", "/", &headers, body.to_owned().into());
+        let known = Known { provider, verified: &verified, secret: 0 };
+        let arrival = Box::new(Arrival::new(stamp, SOURCE.into(), wire, known));
+        let mut spans = Spans::begin(ingest.tracer.as_ref(), &arrival, None);
+        let recorded = ingest.intake.record_or_spool(arrival, memory).await;
+        spans.recorded(&recorded);
+        recorded
+    }
+}
+
+/// Signs the event with a throwaway secret and then verifies it, because verification is the only way to get a
+/// `Verified`.
+fn signed(provider: &Provider, id: &str, body: &[u8], now: i64) -> Option<(Headers, Verified)> {
+    let random = [Uuid::new_v4().into_bytes(), Uuid::new_v4().into_bytes()].concat();
+    let secret = Secret::new(format!("whsec_{}", BASE64_STANDARD.encode(random))).ok()?;
+    let mut headers: Headers = [("content-type", "application/json")].into_iter().collect();
+    let unsigned = Unsigned { method: "POST", url: "", headers: &headers, body, id, now };
+    let added = sign(provider, &unsigned, &secret).ok()?;
+    headers.extend(added.iter());
+    let request = Request { method: "POST", url: "", headers: &headers, body };
+    match verify(provider, &request, &[secret], now) {
+        Ok(Verdict::Delivery(verified)) => Some((headers, verified)),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_own_event_has_its_id_and_type() {
+        let provider = find(PROVIDER).unwrap();
+        let (_, verified) = signed(provider, "incident_7", br#"{"type": "job.dead"}"#, 1_764_540_800).unwrap();
+        let event = &verified.events()[0];
+        assert_eq!((event.delivery_id.as_deref(), event.event_type.as_deref()), (Some("incident_7"), Some("job.dead")));
+    }
+}

@@ -1,0 +1,65 @@
+//! Stores a record of each command request (a call) that has a `Hookgate-Task` header. Many calls share one commit.
+//!
+//! The response waits until the call is stored. If storing fails, the caller still gets the response, because the
+//! command itself is recorded.
+
+use std::time::Duration;
+
+use sqlx::PgPool;
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinSet;
+
+use crate::database::{acquire, single_on};
+use crate::receive::database_timeouts::{answered, give_back};
+use crate::store::calls::{self, Called};
+use crate::telemetry::outage;
+
+/// The capacity of the queue of call records that wait to be stored. If the queue is full, new records are dropped.
+const QUEUE: usize = 1024;
+/// The maximum number of calls in one commit.
+const TOGETHER: usize = 250;
+/// The longest time for which a response is delayed while the record of its request is stored.
+const PATIENCE: Duration = Duration::from_secs(1);
+
+/// Passes calls to the task that stores them.
+#[derive(Debug)]
+pub(super) struct Calls(mpsc::Sender<(Called, oneshot::Sender<()>)>);
+
+impl Calls {
+    /// Starts the background task that stores calls. Once this value is dropped, the task stores the queued calls and
+    /// exits.
+    pub(super) fn start(pool: PgPool, tasks: &mut JoinSet<()>) -> Self {
+        let (sender, mut waiting) = mpsc::channel(QUEUE);
+        tasks.spawn(async move {
+            let mut taken = Vec::new();
+            while waiting.recv_many(&mut taken, TOGETHER).await > 0 {
+                let (calls, told): (Vec<Called>, Vec<oneshot::Sender<()>>) = taken.drain(..).unzip();
+                outage::noted("calls", &store(&pool, &calls).await);
+                drop(told);
+            }
+        });
+        Self(sender)
+    }
+
+    /// Stores a call. Returns when the call is stored, or could not be stored in time.
+    pub(super) async fn keep(&self, call: Called) {
+        let (told, stored) = oneshot::channel();
+        if self.0.try_send((call, told)).is_err() {
+            tracing::warn!("call.not_kept: too many calls wait to be stored");
+            return;
+        }
+        let _ = tokio::time::timeout(PATIENCE, stored).await;
+    }
+}
+
+async fn store(pool: &PgPool, all: &[Called]) -> sqlx::Result<()> {
+    let mut conn = acquire(pool).await?;
+    let stored = answered(async {
+        let mut single = single_on(pool, &mut conn).await?;
+        calls::insert(&mut single, all).await?;
+        single.done().await
+    })
+    .await;
+    give_back(conn, &stored);
+    stored
+}

@@ -1,0 +1,197 @@
+//! Accepts the secret that a provider offers in a handshake, if an operator has opened pairing. Keeps the paired secrets of every
+//! gateway current.
+//!
+//! Anybody can offer a secret, and whoever knows an accepted secret can sign events. So an operator must first open a
+//! time window, which accepts only one secret. The encrypted secret is committed before the handshake is answered,
+//! because the provider starts using the secret after the response.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use hookgate_providers::Secret;
+use serde_json::json;
+use sqlx::PgPool;
+use tokio::time::{Instant, sleep_until, timeout};
+
+use super::database_timeouts::answered;
+use super::endpoints::Endpoints;
+use super::secrets::{Live, LiveSecrets};
+use crate::database::{self, begin, single};
+use crate::sealing::SealingKeys;
+use crate::store::audit::audit;
+use crate::store::pairing::{self, Window, row_name};
+use crate::telemetry::outage;
+
+/// How often the paired secrets are read again.
+const REFRESH: Duration = Duration::from_secs(2);
+/// A failed verification triggers a reload of the paired secrets, but at most once per this interval. A request waits
+/// at most twice this long for the reload.
+const LOOK_AGAIN: Duration = Duration::from_secs(1);
+/// The timeout for storing an offered secret. When it expires, the provider gets an error.
+const PATIENCE: Duration = Duration::from_millis(2500);
+
+/// Stores and reloads the signing secrets that providers send in handshakes.
+#[derive(Debug)]
+pub(crate) struct Pairing {
+    pool: PgPool,
+    keys: SealingKeys,
+    endpoints: Arc<Endpoints>,
+    /// When the last read of the secrets began. Locked during a read, so that an older result never replaces a newer one.
+    read_at: tokio::sync::Mutex<Option<Instant>>,
+    /// The secrets whose decryption failure has already been logged.
+    told: Mutex<HashSet<(String, i16)>>,
+}
+
+/// The result of offering a secret.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Offer {
+    /// The secret was stored, either now or by an earlier handshake whose response was lost.
+    Taken,
+    /// No pairing window is open.
+    Closed,
+    /// The window has already accepted another secret.
+    Used,
+    /// This gateway has no key to encrypt the secret for storage.
+    NoKey,
+    /// The source already has the maximum number of live secrets.
+    Full,
+}
+
+impl Pairing {
+    pub(crate) fn new(pool: PgPool, keys: SealingKeys, endpoints: Arc<Endpoints>) -> Self {
+        Self { pool, keys, endpoints, read_at: tokio::sync::Mutex::default(), told: Mutex::default() }
+    }
+
+    /// Accepts or refuses a secret that a provider offers in a handshake. If this returns an error, the secret may or
+    /// may not have been stored, and the provider repeats the handshake.
+    pub(super) async fn offer(&self, source: &str, offered: &Secret) -> sqlx::Result<Offer> {
+        let Some(live) = self.endpoints.offering(source) else {
+            return Ok(Offer::Closed);
+        };
+        let offer = database::answered(PATIENCE, self.take(source, &live, offered)).await?;
+        match offer {
+            // The secret is committed, so the handshake succeeds even if this reload fails. The next reload picks up
+            // the secret.
+            Offer::Taken => outage::noted("pairing", &database::answered(LOOK_AGAIN, self.refresh()).await),
+            Offer::NoKey => tracing::error!(source, "pairing.no_key: set `secrets.sealing_key` on this gateway too"),
+            Offer::Closed | Offer::Used | Offer::Full => {}
+        }
+        Ok(offer)
+    }
+
+    /// Stores the encrypted secret, closes the pairing window and writes the audit entry, in one transaction.
+    async fn take(&self, source: &str, live: &LiveSecrets, offered: &Secret) -> sqlx::Result<Offer> {
+        let mut tx = begin(&self.pool).await?;
+        let window = match pairing::lock(&mut tx, source).await? {
+            Some(window) if window.is_open => window,
+            _ => return Ok(Offer::Closed),
+        };
+        if let Some(taken) = window.secret {
+            let again = self.stored(&mut tx, source, taken).await?.is_some_and(|stored| stored == *offered);
+            return Ok(if again { Offer::Taken } else { Offer::Used });
+        }
+        if !live.now().has_room() {
+            return Ok(Offer::Full);
+        }
+        let number = pairing::next_number(&mut tx, window.source).await?;
+        let Some(sealed) = self.keys.seal(offered, &row_name(source, number)) else {
+            return Ok(Offer::NoKey);
+        };
+        let Window { opened_by, .. } = &window;
+        pairing::take(&mut tx, &window, number, &sealed).await?;
+        let detail = json!({ "secret": number, "before": "open", "after": "closed" });
+        audit(&mut tx, opened_by, "source.paired", source, &detail).await?;
+        tx.commit().await?;
+        tracing::info!(source, number, "pairing.taken");
+        Ok(Offer::Taken)
+    }
+
+    async fn stored(&self, conn: &mut sqlx::PgConnection, source: &str, number: i16) -> sqlx::Result<Option<Secret>> {
+        let rows = pairing::all(conn, Some(&[source.to_owned()])).await?;
+        let row = rows.into_iter().find(|row| row.number == number);
+        Ok(row.and_then(|row| self.keys.open(&row.key_id, &row.sealed, &row_name(source, number)).ok()))
+    }
+
+    /// Reads the paired secrets of all sources. Returns whether any changed.
+    pub(crate) async fn refresh(&self) -> sqlx::Result<bool> {
+        if self.endpoints.all_offering().is_empty() {
+            return Ok(false);
+        }
+        let mut read_at = self.read_at.lock().await;
+        let began = Instant::now();
+        let changed = self.read().await?;
+        *read_at = Some(began);
+        Ok(changed)
+    }
+
+    /// Returns whether a refused request is worth verifying again, because the source's secrets now differ from
+    /// `judged_with`. First reloads the secrets, unless they were loaded after the request's arrival time, `since`.
+    pub(super) async fn look_again(&self, source: &str, judged_with: &Arc<Live>, since: Instant) -> bool {
+        let Some(live) = self.endpoints.offering(source) else {
+            return false;
+        };
+        // Without a timeout, callers would queue up behind each other during a database outage.
+        let _ = timeout(2 * LOOK_AGAIN, self.read_since(since)).await;
+        !Arc::ptr_eq(&live.now(), judged_with)
+    }
+
+    /// Reloads the secrets, unless a reload began after `since`. If the last reload was less than `LOOK_AGAIN` ago,
+    /// waits until another is allowed. Skipping the reload could miss a newly paired secret.
+    async fn read_since(&self, since: Instant) {
+        loop {
+            let mut read_at = self.read_at.lock().await;
+            match *read_at {
+                Some(at) if at >= since => return,
+                Some(at) if at.elapsed() < LOOK_AGAIN => {
+                    drop(read_at);
+                    sleep_until(at + LOOK_AGAIN).await;
+                }
+                _ => {
+                    *read_at = Some(Instant::now());
+                    let _ = self.read().await;
+                    return;
+                }
+            }
+        }
+    }
+
+    async fn read(&self) -> sqlx::Result<bool> {
+        let sources = self.endpoints.all_offering();
+        let names: Vec<String> = sources.iter().map(|source| source.name.to_string()).collect();
+        let rows = answered(async {
+            let mut conn = single(&self.pool).await?;
+            pairing::all(&mut conn, Some(&names)).await
+        })
+        .await?;
+        let mut paired: HashMap<&str, Vec<(i16, Secret)>> = HashMap::new();
+        for row in &rows {
+            match self.keys.open(&row.key_id, &row.sealed, &row_name(&row.source, row.number)) {
+                Ok(secret) => paired.entry(&row.source).or_default().push((row.number, secret)),
+                Err(why) => self.log_unreadable_once(row, why),
+            }
+        }
+        let mut changed = false;
+        for source in &sources {
+            changed |= source.secrets.pair(paired.remove(&*source.name).unwrap_or_default());
+        }
+        Ok(changed)
+    }
+
+    /// Logs an unreadable secret once, instead of after every read.
+    fn log_unreadable_once(&self, row: &pairing::Row, why: crate::sealing::Unopened) {
+        let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
+        if told.insert((row.source.clone(), row.number)) {
+            tracing::error!(source = row.source, number = row.number, "pairing.secret_unreadable: {why}");
+        }
+    }
+}
+
+/// Periodically reloads the paired secrets from the database, until the future is dropped.
+pub(crate) async fn keep(pairing: Arc<Pairing>) {
+    let mut tick = tokio::time::interval(REFRESH);
+    loop {
+        tick.tick().await;
+        outage::noted("pairing", &pairing.refresh().await);
+    }
+}

@@ -1,0 +1,99 @@
+//! Records when each secret last verified a request, so that operators know when an old secret can be removed.
+//!
+//! A request only updates a timestamp in memory. A background task writes the changes in one statement, at most once a
+//! minute. After a minute without writes, the next change is written immediately.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use chrono::{DateTime, Utc};
+use hookgate_providers::Secret;
+use sha2::{Digest, Sha256};
+use sqlx::PgPool;
+use tokio::sync::Notify;
+
+use super::database_timeouts::answered;
+use crate::database::single;
+use crate::store::secret_uses::{self, Use};
+use crate::telemetry::outage;
+
+/// The minimum interval between two writes. The last-use time that operators see can lag by this much.
+const EVERY: Duration = Duration::from_secs(60);
+
+/// Computes a configured secret's id in the database, which does not depend on the order of secrets in the
+/// configuration. The id contains 24 bits of the secret's hash: enough to distinguish a source's secrets, but too few
+/// to confirm a guessed secret.
+pub(crate) fn mark(secret: &Secret) -> i32 {
+    let mut hash = Sha256::new_with_prefix("hookgate: use of a secret\0");
+    hash.update(secret.expose());
+    let hash = hash.finalize();
+    i32::from_be_bytes([1, hash[0], hash[1], hash[2]])
+}
+
+/// The time of each secret's last use, keyed by the source's name and the secret's id (see `mark`).
+type Noted = HashMap<(Arc<str>, i32), DateTime<Utc>>;
+
+/// Buffers the secrets' last-use times until they are written to the database.
+#[derive(Debug, Default)]
+pub(crate) struct Uses {
+    noted: Mutex<Noted>,
+    /// Notified when there is something to store.
+    news: Notify,
+}
+
+impl Uses {
+    pub(super) fn note(&self, source: &Arc<str>, mark: i32, at: DateTime<Utc>) {
+        let mut noted = self.noted();
+        if noted.is_empty() {
+            self.news.notify_one();
+        }
+        let last = noted.entry((Arc::clone(source), mark)).or_insert(at);
+        *last = at.max(*last);
+    }
+
+    /// Writes the buffered last-use times to the database. If the write fails, the next call retries them.
+    pub(crate) async fn store(&self, pool: &PgPool) -> sqlx::Result<()> {
+        let taken = std::mem::take(&mut *self.noted());
+        if taken.is_empty() {
+            return Ok(());
+        }
+        let uses = taken.iter().map(|((source, mark), at)| Use { source: source.to_string(), mark: *mark, at: *at });
+        let uses: Vec<Use> = uses.collect();
+        let stored = answered(async {
+            let mut conn = single(pool).await?;
+            secret_uses::note(&mut conn, &uses).await?;
+            conn.done().await
+        });
+        let stored = stored.await;
+        if stored.is_err() {
+            taken.into_iter().for_each(|((source, mark), at)| self.note(&source, mark, at));
+        }
+        stored
+    }
+
+    fn noted(&self) -> MutexGuard<'_, Noted> {
+        self.noted.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Writes the secrets' last-use times to the database in a loop, until the future is dropped.
+pub(crate) async fn keep(uses: Arc<Uses>, pool: PgPool) {
+    loop {
+        uses.news.notified().await;
+        outage::noted("secret_uses", &uses.store(&pool).await);
+        tokio::time::sleep(EVERY).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mark_differs_from_the_number_of_any_paired_secret() {
+        let [one, other] = ["one", "other"].map(|text| mark(&Secret::new(text).unwrap()));
+        assert!(one != other && one >= 1 << 24 && other >= 1 << 24);
+        assert_eq!(one, mark(&Secret::new("one").unwrap()));
+    }
+}
