@@ -26,7 +26,7 @@ use super::path::{Acted, Path, Segment};
 use super::pause_routes::reason;
 use crate::steer::replay::Only;
 use crate::steer::replay::bulk::{self, Act, Filter, STATES, Start, Unknown, Wanted};
-use crate::steer::replay::preview::{Plan, plan};
+use crate::steer::replay::preview::{Preview, preview};
 use crate::store::bulk_replays::{self as store, BulkReplay};
 use crate::store::partitions::{first_id_at, now};
 use crate::store::search::replayable::Range;
@@ -85,16 +85,16 @@ pub(super) async fn start(
     }
     let moment = now(&mut reading).await?.checked_add_signed(TimeDelta::milliseconds(1)).unwrap_or_default();
     let range = range(&wanted.filter, first_id_at(moment))?;
-    let Some(plan) = plan(&mut reading, &wanted, range, rate).await? else {
+    let Some(preview) = preview(&mut reading, &wanted, range, rate).await? else {
         return Err(ApiError::Invalid(
             "filter: it matches too many deliveries to count in 20 s; narrow it with after and before".to_owned(),
         ));
     };
     drop(reading);
     if asked.plan {
-        return Ok(Started::Planned(plan));
+        return Ok(Started::Previewed(preview));
     }
-    let expected = plan.deliveries;
+    let expected = preview.deliveries;
     confirm(expected, force, asked.count)?;
     let how = Start { actor: &caller.name, reason, key, rate, expected };
     match bulk::start(&operator.pool, &wanted, range, how).await? {
@@ -178,7 +178,7 @@ impl Reads for IdempotencyKey {
 #[derive(Debug)]
 pub(super) enum Started {
     /// The deliveries were only counted.
-    Planned(Plan),
+    Previewed(Preview),
     /// An identical replay already exists, so no new one was started.
     Same(BulkReplay),
     New(BulkReplay),
@@ -187,7 +187,7 @@ pub(super) enum Started {
 impl IntoResponse for Started {
     fn into_response(self) -> Response {
         match self {
-            Self::Planned(plan) => Json(plan).into_response(),
+            Self::Previewed(preview) => Json(preview).into_response(),
             Self::Same(replay) => Json(replay).into_response(),
             Self::New(replay) => Accepted(replay).into_response(),
         }
@@ -196,7 +196,7 @@ impl IntoResponse for Started {
 
 impl Answers for Started {
     fn describe(route: &mut Description<'_>) {
-        let either = json!({"anyOf": [route.schema::<Plan>(), route.schema::<BulkReplay>()]});
+        let either = json!({"anyOf": [route.schema::<Preview>(), route.schema::<BulkReplay>()]});
         let says = "The counts if `plan` is set; otherwise an identical replay that was started earlier";
         route.answers(StatusCode::OK, says, Some(("application/json", either)));
         route.answers_json::<BulkReplay>(StatusCode::ACCEPTED);

@@ -55,7 +55,7 @@ impl Asking for Asked {
 #[derive(Debug)]
 pub(super) enum Started {
     /// The request was a dry run (`plan`), so the deliveries were counted but not erased.
-    Planned(erase_actions::Plan),
+    Previewed(erase_actions::Preview),
     /// An identical erasure is already running, so no new one was started.
     Same(Erasure),
     New(Erasure),
@@ -64,7 +64,7 @@ pub(super) enum Started {
 impl IntoResponse for Started {
     fn into_response(self) -> Response {
         match self {
-            Self::Planned(plan) => Json(plan).into_response(),
+            Self::Previewed(preview) => Json(preview).into_response(),
             Self::Same(erasure) => Json(erasure).into_response(),
             Self::New(erasure) => Accepted(erasure).into_response(),
         }
@@ -73,7 +73,7 @@ impl IntoResponse for Started {
 
 impl Answers for Started {
     fn describe(route: &mut Description<'_>) {
-        let either = json!({"anyOf": [route.schema::<erase_actions::Plan>(), route.schema::<Erasure>()]});
+        let either = json!({"anyOf": [route.schema::<erase_actions::Preview>(), route.schema::<Erasure>()]});
         let says = "The counts if `plan` is set; otherwise an identical erasure that is already running";
         route.answers(StatusCode::OK, says, Some(("application/json", either)));
         route.answers_json::<Erasure>(StatusCode::ACCEPTED);
@@ -96,16 +96,16 @@ pub(super) async fn start(
     {
         return Ok(Started::Same(there));
     }
-    let Some(plan) = erase_actions::plan(&mut reading, &scope, unfinished).await? else {
+    let Some(preview) = erase_actions::preview(&mut reading, &scope, unfinished).await? else {
         return Err(ApiError::Invalid(
             "filter: it matches too many deliveries to count in 20 s; narrow it with after and before".to_owned(),
         ));
     };
     drop(reading);
     if asked.plan {
-        return Ok(Started::Planned(plan));
+        return Ok(Started::Previewed(preview));
     }
-    let expected = plan.deliveries;
+    let expected = preview.deliveries;
     if expected > UNCONFIRMED && !is_confirmed(expected, asked.count) {
         return Err(ApiError::Conflict(format!(
             "this erases {expected} deliveries permanently: confirm it with \"count\": {expected} (--count {expected})"

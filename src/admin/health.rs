@@ -15,7 +15,7 @@ use super::Operator;
 use super::openapi::{Answers, Description};
 use crate::database;
 use crate::deliver::standstill;
-use crate::receive::intake::Look;
+use crate::receive::intake::LogStatus;
 use crate::store::{partitions, session, workers};
 use crate::telemetry::outage;
 
@@ -82,7 +82,7 @@ pub(super) async fn ready(State(operator): State<Arc<Operator>>) -> Readiness {
     let looked = database::answered(PATIENCE, run_checks(&operator)).await;
     outage::noted("readiness", &looked);
     let mut checks = looked.unwrap_or_else(|_| vec![failed("database", "did not answer within 1 s; the log says why")]);
-    let (log, spools) = operator.intake.as_ref().map(|held| spooling(&held.look())).unzip();
+    let (log, spools) = operator.intake.as_ref().map(|occupancy| spooling(&occupancy.status())).unzip();
     checks.extend(log);
     // If the database is unreachable but the intake log can still buffer requests, report the process as ready.
     // Otherwise the process would get no traffic.
@@ -143,8 +143,8 @@ async fn run_checks(operator: &Operator) -> sqlx::Result<Vec<Check>> {
 }
 
 /// Returns the intake log's readiness check, and whether the log has room to buffer more requests.
-fn spooling(log: &Look) -> (Check, bool) {
-    let Look { deliveries, set_aside, .. } = log;
+fn spooling(log: &LogStatus) -> (Check, bool) {
+    let LogStatus { deliveries, set_aside, .. } = log;
     let detail = format!("{deliveries} deliveries wait for the database, {set_aside} were set aside");
     match log.bytes < log.limit {
         true => (passed("intake", &detail), true),

@@ -7,9 +7,11 @@ use axum::extract::State;
 
 use super::Operator;
 use super::api_error::ApiError;
-use crate::receive::intake::Look;
+use crate::receive::intake::LogStatus;
 
-pub(super) async fn show(State(operator): State<Arc<Operator>>) -> Result<Json<Look>, ApiError> {
-    let held = operator.intake.as_ref();
-    held.map(|held| Json(held.look())).ok_or(ApiError::NotFound("this process has no intake log: see `intake.log`"))
+pub(super) async fn show(State(operator): State<Arc<Operator>>) -> Result<Json<LogStatus>, ApiError> {
+    let occupancy = operator.intake.as_ref();
+    occupancy
+        .map(|occupancy| Json(occupancy.status()))
+        .ok_or(ApiError::NotFound("this process has no intake log: see `intake.log`"))
 }

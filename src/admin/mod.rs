@@ -77,7 +77,7 @@ pub use settings::Settings;
 pub use source_routes::Configured;
 
 pub use crate::deliver::Pulls;
-pub use crate::receive::intake::Held;
+pub use crate::receive::intake::Occupancy as Held;
 pub use crate::receive::readiness::Recording;
 pub use crate::receive::refusal_log::Refusals;
 pub use crate::receive::release::Receiving;

@@ -24,7 +24,7 @@ use super::provider_info::Facts;
 use crate::breaker::names;
 use crate::config::{self, Config, parse_duration};
 use crate::receive::pairing_window;
-use crate::receive::secret_usage::mark;
+use crate::receive::secret_usage::usage_id_of;
 use crate::sealing::SealingKeys;
 use crate::store::search::Stamp;
 use crate::store::search::pairing_queries::{self, SecretRow, WindowRow};
@@ -52,7 +52,7 @@ pub struct Configured {
 
 #[derive(Debug)]
 struct ConfiguredSource {
-    /// Each secret's name and mark. The mark is the key for looking up when the secret was last used.
+    /// Each secret's name and usage id. The id is the key for looking up when the secret was last used.
     secrets: Vec<(Option<String>, i32)>,
     provider: Provider,
     address: Address,
@@ -82,7 +82,7 @@ impl Configured {
     pub(crate) fn of(config: &Config) -> Self {
         let sources = config.sources.iter().map(|(name, source)| {
             let names = source.secrets.iter().map(|secret| secret.name().map(ToString::to_string));
-            let secrets = names.zip(source.keys.iter().map(mark)).collect();
+            let secrets = names.zip(source.keys.iter().map(usage_id_of)).collect();
             (
                 name.to_string(),
                 ConfiguredSource {
@@ -215,15 +215,15 @@ fn shown(configured: &Configured, row: SourceRow, uses: &[UseRow]) -> Shown {
     let provider = configured.provider(&row.name, &row.provider);
     let here = configured.sources.get(&row.name);
     let uses: Vec<&UseRow> = uses.iter().filter(|one| one.source == row.name).collect();
-    let last = |mark: i32| uses.iter().find(|one| one.mark == mark).and_then(|one| one.used_at);
+    let last = |usage_id: i32| uses.iter().find(|one| one.usage_id == usage_id).and_then(|one| one.used_at);
     let own = here.iter().flat_map(|source| (0..).zip(&source.secrets));
-    let own = own.map(|(secret_index, (name, mark))| SecretUse {
+    let own = own.map(|(secret_index, (name, usage_id))| SecretUse {
         secret_index,
         name: name.clone(),
-        last_used_at: last(*mark),
+        last_used_at: last(*usage_id),
     });
-    let paired = uses.iter().filter(|one| one.mark <= i16::MAX.into());
-    let paired = paired.map(|one| SecretUse { secret_index: one.mark, name: None, last_used_at: one.used_at });
+    let paired = uses.iter().filter(|one| one.usage_id <= i16::MAX.into());
+    let paired = paired.map(|one| SecretUse { secret_index: one.usage_id, name: None, last_used_at: one.used_at });
     Shown {
         secret_uses: own.chain(paired).collect(),
         configured_secrets: here.map(|source| source.secrets.len()),

@@ -106,7 +106,7 @@ async fn ingest(process: &ProcessState, seam: Option<Seam>) -> Result<(Ingest, S
     let recording = Arc::clone(&writer.recording);
     let commands = Commands::new(Arc::clone(&writer), &mut writers);
     let intake = intake(config, recorder, writer, &reloadable.endpoints, &mut writers).await?;
-    let seen = Seen { recording, intake: intake.held(), ..Seen::default() };
+    let seen = Seen { recording, intake: intake.occupancy(), ..Seen::default() };
     // The quarantine uses the operator pool, so that refused requests can't take connections from valid ones.
     let (pool, keys) = (pools.operator.clone(), Arc::clone(data_keys));
     let (quarantine, keeping) = Quarantine::new(pool, keys, config.quarantine);

@@ -7,9 +7,10 @@ use tokio::net::TcpListener;
 use super::process_state::ProcessState;
 use super::reload::Reload;
 use super::running::Running;
-use crate::admin::{self, Held, Operator, Pulls, Recording, Refusals, Searches};
+use crate::admin::{self, Operator, Pulls, Recording, Refusals, Searches};
 use crate::config::ProcessRole;
 use crate::receive::arrival::receipt_key;
+use crate::receive::intake::Occupancy;
 use crate::receive::release::Receiving;
 use crate::{Error, serve, telemetry};
 
@@ -19,7 +20,7 @@ pub(super) struct Seen {
     pub(super) refusals: Arc<Refusals>,
     pub(super) receiving: Receiving,
     pub(super) recording: Arc<Recording>,
-    pub(super) intake: Option<Arc<Held>>,
+    pub(super) intake: Option<Arc<Occupancy>>,
 }
 
 /// Starts the operator listener. If `listener` is `None`, the embedding program serves the router itself.

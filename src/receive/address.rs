@@ -20,7 +20,7 @@ pub(crate) struct Address<'p> {
 
 /// The key and subpaths that a source expects after its name in the path.
 #[derive(Debug)]
-pub(crate) struct Door {
+pub(crate) struct PathRules {
     key: Option<UrlKey>,
     subpaths: bool,
 }
@@ -30,14 +30,14 @@ struct UrlKey([u8; 32]);
 
 /// Why a path under a known source is refused. The sender gets the same answer as for an unknown source.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Missed {
+pub(crate) enum PathError {
     /// The secret key in the URL is wrong or missing.
     WrongKey,
     /// The request has a subpath, but the source does not allow subpaths.
     NoSuchPath,
 }
 
-impl Missed {
+impl PathError {
     /// Returns the label that appears in metrics and in the operator API.
     pub(crate) fn as_str(self) -> &'static str {
         match self {
@@ -58,16 +58,16 @@ impl<'p> Address<'p> {
     }
 }
 
-impl Door {
+impl PathRules {
     pub(crate) fn new(key: Option<&str>, subpaths: bool) -> Self {
         Self { key: key.map(|key| UrlKey(Sha256::digest(key).into())), subpaths }
     }
 
     /// Checks the address's URL key and subpath. Returns the request target to store, with a placeholder instead of the
     /// key.
-    pub(crate) fn admit(&self, address: Address<'_>, target: &str) -> Result<String, Missed> {
+    pub(crate) fn check(&self, address: Address<'_>, target: &str) -> Result<String, PathError> {
         let Some(expected) = &self.key else {
-            self.admit_rest(address.behind)?;
+            self.check_subpath(address.behind)?;
             return Ok(target.to_owned());
         };
         let behind = address.behind.unwrap_or_default();
@@ -76,12 +76,12 @@ impl Door {
             None => (behind, None),
         };
         if !expected.is(key) {
-            return Err(Missed::WrongKey);
+            return Err(PathError::WrongKey);
         }
-        self.admit_rest(rest)?;
+        self.check_subpath(rest)?;
         let from = "/in/".len() + address.name.len() + 1;
         let kept = (target.get(..from), target.get(from + key.len()..));
-        let (Some(before), Some(after)) = kept else { return Err(Missed::NoSuchPath) };
+        let (Some(before), Some(after)) = kept else { return Err(PathError::NoSuchPath) };
         Ok(format!("{before}{KEY_REMOVED}{after}"))
     }
 
@@ -90,11 +90,11 @@ impl Door {
         key.map_or_else(|| target.to_owned(), |key| target.replacen(KEY_REMOVED, key, 1))
     }
 
-    fn admit_rest(&self, rest: Option<&str>) -> Result<(), Missed> {
+    fn check_subpath(&self, rest: Option<&str>) -> Result<(), PathError> {
         match rest {
             None => Ok(()),
             Some(rest) if self.subpaths && !rest.is_empty() && !has_path_traversal(rest) => Ok(()),
-            Some(_) => Err(Missed::NoSuchPath),
+            Some(_) => Err(PathError::NoSuchPath),
         }
     }
 }
@@ -139,9 +139,9 @@ mod tests {
 
     const KEY: &str = "0123456789abcdef";
 
-    fn admit(door: &Door, target: &str) -> Result<String, Missed> {
+    fn check(rules: &PathRules, target: &str) -> Result<String, PathError> {
         let path = target.split('?').next().unwrap_or_default();
-        door.admit(Address::of(path).expect("below /in/"), target)
+        rules.check(Address::of(path).expect("below /in/"), target)
     }
 
     #[test]
@@ -159,8 +159,8 @@ mod tests {
 
     #[test]
     fn a_key_is_wanted_where_there_is_one_and_never_kept() {
-        let door = Door::new(Some(KEY), false);
-        assert_eq!(admit(&door, "/in/a/0123456789abcdef?b=1").unwrap(), "/in/a/{url_key}?b=1");
+        let rules = PathRules::new(Some(KEY), false);
+        assert_eq!(check(&rules, "/in/a/0123456789abcdef?b=1").unwrap(), "/in/a/{url_key}?b=1");
         let wrong = [
             "/in/a",
             "/in/a/",
@@ -172,32 +172,32 @@ mod tests {
             "/in/a/x/../0123456789abcdef",
         ];
         for target in wrong {
-            assert_eq!(admit(&door, target), Err(Missed::WrongKey), "{target}");
+            assert_eq!(check(&rules, target), Err(PathError::WrongKey), "{target}");
         }
         for target in ["/in/a/0123456789abcdef/", "/in/a/0123456789abcdef/b"] {
-            assert_eq!(admit(&door, target), Err(Missed::NoSuchPath), "{target}");
+            assert_eq!(check(&rules, target), Err(PathError::NoSuchPath), "{target}");
         }
-        assert!(!format!("{door:?}").contains("0123"));
+        assert!(!format!("{rules:?}").contains("0123"));
     }
 
     #[test]
     fn what_follows_is_taken_where_subpaths_are() {
-        let (closed, open) = (Door::new(None, false), Door::new(None, true));
+        let (closed, open) = (PathRules::new(None, false), PathRules::new(None, true));
         for target in
             ["/in/a/b", "/in/a/b/c?d=..", "/in/a/b%20c/", "/in/a/..b", "/in/a/b%2fc", "/in/a/...", "/in/a/b//c"]
         {
-            assert_eq!(admit(&closed, target), Err(Missed::NoSuchPath), "{target}");
-            assert_eq!(admit(&open, target).as_deref(), Ok(target));
+            assert_eq!(check(&closed, target), Err(PathError::NoSuchPath), "{target}");
+            assert_eq!(check(&open, target).as_deref(), Ok(target));
         }
-        assert_eq!(admit(&open, "/in/a").as_deref(), Ok("/in/a"));
-        let both = Door::new(Some(KEY), true);
-        assert_eq!(admit(&both, "/in/a/0123456789abcdef/b?c").unwrap(), "/in/a/{url_key}/b?c");
-        assert_eq!(admit(&both, "/in/a/b/0123456789abcdef"), Err(Missed::WrongKey));
+        assert_eq!(check(&open, "/in/a").as_deref(), Ok("/in/a"));
+        let both = PathRules::new(Some(KEY), true);
+        assert_eq!(check(&both, "/in/a/0123456789abcdef/b?c").unwrap(), "/in/a/{url_key}/b?c");
+        assert_eq!(check(&both, "/in/a/b/0123456789abcdef"), Err(PathError::WrongKey));
     }
 
     #[test]
     fn a_path_that_leaves_its_source_is_nobodys() {
-        let open = Door::new(None, true);
+        let open = PathRules::new(None, true);
         let climbing = [
             "/in/a/",
             "/in/a/.",
@@ -214,7 +214,7 @@ mod tests {
             "/in/a/b%00",
         ];
         for target in climbing {
-            assert_eq!(admit(&open, target), Err(Missed::NoSuchPath), "{target}");
+            assert_eq!(check(&open, target), Err(PathError::NoSuchPath), "{target}");
         }
     }
 }

@@ -24,7 +24,7 @@ impl Receiving {
             Heard {
                 source: source.name.to_string(),
                 at: DateTime::from_timestamp_millis(at).filter(|_| at > 0),
-                marks: source.secrets.now().marks().to_vec(),
+                usage_ids: source.secrets.now().usage_ids().to_vec(),
             }
         });
         heard.collect()

@@ -171,14 +171,14 @@ impl Ingest {
         let kept_at = OnceLock::new();
         let call =
             |kept_target| Call { source: &source, parts, headers, origin, target, kept_target, started, kept_at };
-        let answered = match source.door.admit(address, target) {
+        let answered = match source.path_rules.check(address, target) {
             _ if !is_open => self.refused(&call(String::new()), reply::unknown_source(), "address_not_allowed", 0),
             Ok(kept_target) => {
                 let request = tracing::error_span!("request", source = %source.name);
                 self.admitted(&call(kept_target), body).instrument(request).await
             }
             // The sender gets the same 404 as for an unknown source. The operator sees the reason.
-            Err(missed) => self.refused(&call(String::new()), reply::unknown_source(), missed.as_str(), 0),
+            Err(error) => self.refused(&call(String::new()), reply::unknown_source(), error.as_str(), 0),
         };
         (Some(source), answered)
     }
@@ -217,8 +217,8 @@ impl Ingest {
         {
             self.keep(call, &body, why.as_str());
         }
-        if let Ok(Accepted::Delivery { mark: Some(mark), .. }) = &judged {
-            self.uses.note(&source.name, *mark, self.clock.now());
+        if let Ok(Accepted::Delivery { usage_id: Some(usage_id), .. }) = &judged {
+            self.uses.note(&source.name, *usage_id, self.clock.now());
         }
         match judged {
             // A forwarding loop. Checked only after verification, since anybody can forge the hop count header.

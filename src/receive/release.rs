@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::Ingest;
-use super::address::Door;
+use super::address::PathRules;
 use super::arrival::{Arrival, Known, Wire};
 use super::recorder::{NotDurable, Recorded};
 use super::request_spans::Spans;
@@ -153,7 +153,7 @@ pub(crate) async fn release(
 fn url(ingest: &Ingest, source: &Source, refusal: &Refusal) -> String {
     let base = source.public_url.as_ref().or(refusal.base.as_ref()).unwrap_or(&ingest.listens_at);
     let key = source.url_key.as_ref().map(|key| key.expose());
-    format!("{base}{}", Door::restore(&refusal.target, key))
+    format!("{base}{}", PathRules::restore(&refusal.target, key))
 }
 
 /// A refused request, with the settings and secrets needed to verify it again.

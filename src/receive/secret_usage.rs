@@ -24,14 +24,14 @@ const EVERY: Duration = Duration::from_secs(60);
 /// Computes a configured secret's id in the database, which does not depend on the order of secrets in the
 /// configuration. The id contains 24 bits of the secret's hash: enough to distinguish a source's secrets, but too few
 /// to confirm a guessed secret.
-pub(crate) fn mark(secret: &Secret) -> i32 {
+pub(crate) fn usage_id_of(secret: &Secret) -> i32 {
     let mut hash = Sha256::new_with_prefix("hookgate: use of a secret\0");
     hash.update(secret.expose());
     let hash = hash.finalize();
     i32::from_be_bytes([1, hash[0], hash[1], hash[2]])
 }
 
-/// The time of each secret's last use, keyed by the source's name and the secret's id (see `mark`).
+/// The time of each secret's last use, keyed by the source's name and the secret's id (see `usage_id_of`).
 type Noted = HashMap<(Arc<str>, i32), DateTime<Utc>>;
 
 /// Buffers the secrets' last-use times until they are written to the database.
@@ -43,12 +43,12 @@ pub(crate) struct Uses {
 }
 
 impl Uses {
-    pub(super) fn note(&self, source: &Arc<str>, mark: i32, at: DateTime<Utc>) {
+    pub(super) fn note(&self, source: &Arc<str>, usage_id: i32, at: DateTime<Utc>) {
         let mut noted = self.noted();
         if noted.is_empty() {
             self.news.notify_one();
         }
-        let last = noted.entry((Arc::clone(source), mark)).or_insert(at);
+        let last = noted.entry((Arc::clone(source), usage_id)).or_insert(at);
         *last = at.max(*last);
     }
 
@@ -58,7 +58,11 @@ impl Uses {
         if taken.is_empty() {
             return Ok(());
         }
-        let uses = taken.iter().map(|((source, mark), at)| Use { source: source.to_string(), mark: *mark, at: *at });
+        let uses = taken.iter().map(|((source, usage_id), at)| Use {
+            source: source.to_string(),
+            usage_id: *usage_id,
+            at: *at,
+        });
         let uses: Vec<Use> = uses.collect();
         let stored = answered(async {
             let mut conn = single(pool).await?;
@@ -67,7 +71,7 @@ impl Uses {
         });
         let stored = stored.await;
         if stored.is_err() {
-            taken.into_iter().for_each(|((source, mark), at)| self.note(&source, mark, at));
+            taken.into_iter().for_each(|((source, usage_id), at)| self.note(&source, usage_id, at));
         }
         stored
     }
@@ -91,9 +95,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mark_differs_from_the_number_of_any_paired_secret() {
-        let [one, other] = ["one", "other"].map(|text| mark(&Secret::new(text).unwrap()));
+    fn a_usage_id_differs_from_the_number_of_any_paired_secret() {
+        let [one, other] = ["one", "other"].map(|text| usage_id_of(&Secret::new(text).unwrap()));
         assert!(one != other && one >= 1 << 24 && other >= 1 << 24);
-        assert_eq!(one, mark(&Secret::new("one").unwrap()));
+        assert_eq!(one, usage_id_of(&Secret::new("one").unwrap()));
     }
 }

@@ -5,7 +5,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 use hookgate_providers::{MAX_SECRETS, Secret};
 
-use super::secret_usage::mark;
+use super::secret_usage::usage_id_of;
 use crate::store::pairing;
 
 /// A source's secrets, which may change at any time.
@@ -22,7 +22,7 @@ pub(crate) struct Live {
     /// Each secret's number, which is stored with a delivery to show which secret verified it.
     numbers: Vec<i16>,
     /// Each secret's id in the table of last-use times.
-    marks: Vec<i32>,
+    usage_ids: Vec<i32>,
 }
 
 impl LiveSecrets {
@@ -57,8 +57,9 @@ impl Live {
         let places = (0..).zip(configured.iter().cloned());
         let (numbers, secrets): (Vec<i16>, Vec<Secret>) = places.chain(paired).take(MAX_SECRETS).unzip();
         let each = numbers.iter().zip(&secrets);
-        let marks = each.map(|(number, secret)| if *number < pairing::FIRST { mark(secret) } else { (*number).into() });
-        Self { marks: marks.collect(), secrets, numbers }
+        let usage_ids =
+            each.map(|(number, secret)| if *number < pairing::FIRST { usage_id_of(secret) } else { (*number).into() });
+        Self { usage_ids: usage_ids.collect(), secrets, numbers }
     }
 
     pub(crate) fn secrets(&self) -> &[Secret] {
@@ -73,13 +74,13 @@ impl Live {
 
     /// Returns the id under which the last use of the secret at index `place` is stored. Returns `None` if the request
     /// was verified without a secret.
-    pub(super) fn mark(&self, place: usize) -> Option<i32> {
-        self.marks.get(place).copied()
+    pub(super) fn usage_id(&self, place: usize) -> Option<i32> {
+        self.usage_ids.get(place).copied()
     }
 
     /// Returns the ids under which the secrets' last-use times are stored.
-    pub(super) fn marks(&self) -> &[i32] {
-        &self.marks
+    pub(super) fn usage_ids(&self) -> &[i32] {
+        &self.usage_ids
     }
 
     /// The secrets that were paired in a handshake, newest first, with their numbers.

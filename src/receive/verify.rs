@@ -10,7 +10,7 @@ use hookgate_providers::{KeyRequest, Keys, Provider, Reject, Reply, Request, Ver
 use http::HeaderValue;
 use tokio::time::Instant;
 
-use super::address::Door;
+use super::address::PathRules;
 use super::decompress::Opening;
 use super::handshake;
 use super::keys::{KeyStore, Unavailable};
@@ -35,7 +35,7 @@ pub(crate) struct Source {
     pub(crate) max_body: usize,
     /// The configured public base URL, without a trailing slash. Used to verify signatures that cover the URL.
     pub(crate) public_url: Option<String>,
-    pub(crate) door: Door,
+    pub(crate) path_rules: PathRules,
     pub(crate) methods: Vec<&'static str>,
     pub(crate) allow: HeaderValue,
     pub(crate) acknowledgement: Acknowledgement,
@@ -72,7 +72,7 @@ pub(crate) enum Accepted {
         secret: i16,
         /// The id under which the secret's last use is stored (see `secret_usage.rs`). `None` if the request was verified
         /// without a secret.
-        mark: Option<i32>,
+        usage_id: Option<i32>,
     },
     Handshake(Reply),
 }
@@ -151,7 +151,7 @@ impl Source {
             secrets: Arc::new(LiveSecrets::new(source.keys.clone())),
             max_body: source.max_body.unwrap_or(server.max_body),
             public_url: public_url.map(|url| url.trim_end_matches('/').to_owned()),
-            door: Door::new(source.url_key.as_ref().map(config::Secret::expose), subpaths),
+            path_rules: PathRules::new(source.url_key.as_ref().map(config::Secret::expose), subpaths),
             allow: HeaderValue::from_str(&methods.join(", ")).unwrap_or(HeaderValue::from_static("POST")),
             methods,
             respond_within: source.respond_within.unwrap_or(within(source.provider.ack_deadline)),
@@ -208,7 +208,11 @@ impl Source {
                 Ok(Verdict::Handshake(reply)) => return Ok(Accepted::Handshake(reply)),
                 Ok(Verdict::Delivery(verified)) if self.provider.sends_events_by(request.method) => {
                     let place = verified.secret_index();
-                    return Ok(Accepted::Delivery { verified, secret: live.number(place), mark: live.mark(place) });
+                    return Ok(Accepted::Delivery {
+                        verified,
+                        secret: live.number(place),
+                        usage_id: live.usage_id(place),
+                    });
                 }
                 Ok(Verdict::Delivery(_)) => return Err(NotAccepted::NoEvent),
                 Ok(Verdict::NeedKey(wanted)) if asked.len() < ROUNDS => {

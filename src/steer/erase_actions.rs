@@ -43,7 +43,7 @@ const COUNTING: Duration = Duration::from_secs(20);
 /// The preview of an erasure.
 #[derive(Debug, Default, PartialEq, Serialize, JsonSchema)]
 #[schemars(rename = "ErasurePlan")]
-pub(crate) struct Plan {
+pub(crate) struct Preview {
     /// The number of deliveries to erase.
     pub(crate) deliveries: i64,
     /// The number of deliveries with unfinished jobs. They are skipped, unless the request sets `unfinished` to cancel
@@ -57,21 +57,21 @@ pub(crate) struct Plan {
 }
 
 /// Counts the deliveries that an erasure would affect. Returns `None` if there are too many to count in time.
-pub(crate) async fn plan(conn: &mut PgConnection, scope: &Scope, unfinished: bool) -> sqlx::Result<Option<Plan>> {
-    let (started, mut range, mut plan) = (Instant::now(), scope.range(), Plan::default());
+pub(crate) async fn preview(conn: &mut PgConnection, scope: &Scope, unfinished: bool) -> sqlx::Result<Option<Preview>> {
+    let (started, mut range, mut preview) = (Instant::now(), scope.range(), Preview::default());
     loop {
         let end = replayable::nth(&mut *conn, range, EXAMINED).await?;
         let count = content::count(&mut *conn, range, EXAMINED, scope).await?;
         let left = count.held + if unfinished { 0 } else { count.unfinished };
-        plan.deliveries += count.deliveries - left;
-        plan.unfinished += count.unfinished;
-        plan.held += count.held;
-        plan.oldest = plan.oldest.or(count.oldest);
-        plan.newest = count.newest.or(plan.newest);
+        preview.deliveries += count.deliveries - left;
+        preview.unfinished += count.unfinished;
+        preview.held += count.held;
+        preview.oldest = preview.oldest.or(count.oldest);
+        preview.newest = count.newest.or(preview.newest);
         match end {
             Some(_) if started.elapsed() > COUNTING => return Ok(None),
             Some(end) => range.after = end,
-            None => return Ok(Some(plan)),
+            None => return Ok(Some(preview)),
         }
     }
 }

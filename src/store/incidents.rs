@@ -30,7 +30,7 @@ pub(crate) struct Heard {
     /// When the source's last verified event arrived.
     pub(crate) at: Option<DateTime<Utc>>,
     /// The numbers that identify the source's active secrets in `secret_uses`.
-    pub(crate) marks: Vec<i32>,
+    pub(crate) usage_ids: Vec<i32>,
 }
 
 /// Whether any handler subscribes to this source.
@@ -48,8 +48,8 @@ pub(crate) async fn are_wanted(conn: &mut PgConnection, source: &str) -> sqlx::R
 /// incident reports, so that they are not sent reports of their own failures. Only the sources in `heard` are checked
 /// for missing traffic and unused secrets.
 pub(crate) async fn find(conn: &mut PgConnection, own: &str, heard: &[Heard]) -> sqlx::Result<Vec<Found>> {
-    let secrets = heard.iter().flat_map(|one| one.marks.iter().map(|mark| (one.source.as_str(), *mark)));
-    let (of, marks): (Vec<&str>, Vec<i32>) = secrets.unzip();
+    let secrets = heard.iter().flat_map(|one| one.usage_ids.iter().map(|usage_id| (one.source.as_str(), *usage_id)));
+    let (of, usage_ids): (Vec<&str>, Vec<i32>) = secrets.unzip();
     sqlx::query_as(
         "with recent as materialized (
              -- Compute the smallest UUIDv7 from ten minutes ago. Its first 48 bits are the Unix time in milliseconds.
@@ -124,7 +124,7 @@ pub(crate) async fn find(conn: &mut PgConnection, own: &str, heard: &[Heard]) ->
     .bind(own)
     .bind(heard.iter().map(|one| one.source.as_str()).collect::<Vec<_>>())
     .bind(of)
-    .bind(marks)
+    .bind(usage_ids)
     .bind(OUTBOX)
     .fetch_all(conn)
     .await

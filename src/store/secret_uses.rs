@@ -10,14 +10,15 @@ use super::search::Stamp;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Use {
     pub(crate) source: String,
-    pub(crate) mark: i32,
+    /// Identifies the secret. Stored in the column `mark`.
+    pub(crate) usage_id: i32,
     pub(crate) at: DateTime<Utc>,
 }
 
 /// Updates each secret's last-use time, unless a later time is already stored. Locks the rows in key order.
 pub(crate) async fn note(conn: &mut PgConnection, uses: &[Use]) -> sqlx::Result<()> {
     let sources: Vec<&str> = uses.iter().map(|one| one.source.as_str()).collect();
-    let (marks, times): (Vec<i32>, Vec<DateTime<Utc>>) = uses.iter().map(|one| (one.mark, one.at)).unzip();
+    let (usage_ids, times): (Vec<i32>, Vec<DateTime<Utc>>) = uses.iter().map(|one| (one.usage_id, one.at)).unzip();
     sqlx::query(
         "insert into hookgate.secret_uses as u (source, mark, used_at)
          select s.id, w.mark, w.used_at
@@ -27,7 +28,7 @@ pub(crate) async fn note(conn: &mut PgConnection, uses: &[Use]) -> sqlx::Result<
              on conflict (source, mark) do update set used_at = excluded.used_at where u.used_at < excluded.used_at",
     )
     .bind(sources)
-    .bind(marks)
+    .bind(usage_ids)
     .bind(times)
     .execute(conn)
     .await?;
@@ -38,14 +39,14 @@ pub(crate) async fn note(conn: &mut PgConnection, uses: &[Use]) -> sqlx::Result<
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, FromRow)]
 pub(crate) struct UseRow {
     pub(crate) source: String,
-    pub(crate) mark: i32,
+    pub(crate) usage_id: i32,
     pub(crate) used_at: Option<Stamp>,
 }
 
 /// Returns when each secret was last used, excluding deleted paired secrets.
 pub(crate) async fn all(conn: &mut PgConnection) -> sqlx::Result<Vec<UseRow>> {
     sqlx::query_as(
-        "select s.name as source, w.mark, u.used_at
+        "select s.name as source, w.mark as usage_id, u.used_at
            from (select source, mark from hookgate.secret_uses where mark >= 1 << 24
                   union all
                  select source, number::int from hookgate.paired_secrets where sealed is not null) w

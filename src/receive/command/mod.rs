@@ -209,8 +209,8 @@ pub(super) async fn get(ingest: &Ingest, call: &Call<'_>) -> Answered {
     let now = ingest.clock.now();
     let tenant = match authenticate(&source.provider, &request, live.secrets(), &Keys::new(), now.timestamp()) {
         Ok(place) => {
-            if let Some(mark) = live.mark(place) {
-                ingest.uses.note(&source.name, mark, now);
+            if let Some(usage_id) = live.usage_id(place) {
+                ingest.uses.note(&source.name, usage_id, now);
             }
             source.caller(live.number(place))
         }

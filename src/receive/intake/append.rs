@@ -7,7 +7,7 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::JoinSet;
 
 use super::log::{Entry, Log};
-use super::occupancy::Held;
+use super::occupancy::Occupancy;
 use crate::receive::body::Memory;
 
 /// The maximum number of entries in one append. Their senders all wait until the whole append is durable.
@@ -33,9 +33,14 @@ struct Waiting {
 impl Appender {
     /// Starts the background task that writes to the log. Once the appender is dropped, the task writes the queued
     /// entries and exits.
-    pub(super) fn start(log: Arc<dyn Log>, held: Arc<Held>, appended: Arc<Notify>, tasks: &mut JoinSet<()>) -> Self {
+    pub(super) fn start(
+        log: Arc<dyn Log>,
+        occupancy: Arc<Occupancy>,
+        appended: Arc<Notify>,
+        tasks: &mut JoinSet<()>,
+    ) -> Self {
         let (queue, waiting) = mpsc::unbounded_channel();
-        tasks.spawn(run(log, held, appended, waiting));
+        tasks.spawn(run(log, occupancy, appended, waiting));
         Self { queue }
     }
 
@@ -48,7 +53,12 @@ impl Appender {
     }
 }
 
-async fn run(log: Arc<dyn Log>, held: Arc<Held>, appended: Arc<Notify>, mut queue: mpsc::UnboundedReceiver<Waiting>) {
+async fn run(
+    log: Arc<dyn Log>,
+    occupancy: Arc<Occupancy>,
+    appended: Arc<Notify>,
+    mut queue: mpsc::UnboundedReceiver<Waiting>,
+) {
     let mut taken = Vec::with_capacity(BATCH);
     while queue.recv_many(&mut taken, BATCH).await > 0 {
         let entries = taken.iter().map(|waiting: &Waiting| waiting.entry.clone());
@@ -57,7 +67,7 @@ async fn run(log: Arc<dyn Log>, held: Arc<Held>, appended: Arc<Notify>, mut queu
             Ok(()) => appended.notify_one(),
             Err(error) => {
                 tracing::error!(%error, deliveries = taken.len(), "intake.append_failed: the requests get 503");
-                held.failed(taken.iter().map(|waiting| &waiting.entry));
+                occupancy.failed(taken.iter().map(|waiting| &waiting.entry));
             }
         }
         for Waiting { durable, .. } in taken.drain(..) {
@@ -75,7 +85,7 @@ mod tests {
     use tokio::sync::Semaphore;
 
     use super::*;
-    use crate::receive::intake::log::{Apart, Contents, Kept, LogError, Position};
+    use crate::receive::intake::log::{Contents, Kept, LogError, Position, SetAside};
 
     /// A log on a disk that never responds.
     #[derive(Debug)]
@@ -94,7 +104,7 @@ mod tests {
             Box::pin(pending())
         }
 
-        fn forget(&self, _: Position, _: Vec<Apart>) -> BoxFuture<'_, Result<(), LogError>> {
+        fn forget(&self, _: Position, _: Vec<SetAside>) -> BoxFuture<'_, Result<(), LogError>> {
             Box::pin(pending())
         }
     }
@@ -102,8 +112,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn what_waits_for_a_disk_takes_memory_when_its_sender_has_given_up_too() {
         let (all, mut tasks) = (Arc::new(Semaphore::new(1)), JoinSet::new());
-        let held = Arc::new(Held::new(100, Contents::default()));
-        let appender = Appender::start(Arc::new(Hanging), held, Arc::default(), &mut tasks);
+        let occupancy = Arc::new(Occupancy::new(100, Contents::default()));
+        let appender = Appender::start(Arc::new(Hanging), occupancy, Arc::default(), &mut tasks);
         let entry = Entry { source: "github".into(), received_at: DateTime::default(), bytes: Bytes::from("{}") };
         let memory = Arc::new(Arc::clone(&all).try_acquire_owned().unwrap());
         assert!(!appender.append(entry, memory, Duration::from_secs(1)).await);

@@ -8,8 +8,8 @@ use chrono::Days;
 use tokio::sync::{Notify, oneshot};
 use uuid::Uuid;
 
-use super::log::{Apart, Entry, Kept, Log, Position};
-use super::occupancy::Held;
+use super::log::{Entry, Kept, Log, Position, SetAside};
+use super::occupancy::Occupancy;
 use crate::database::partition_creation::ensure_day;
 use crate::database::single;
 use crate::receive::arrival::Arrival;
@@ -29,7 +29,7 @@ const RETRY: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub(super) struct Drain {
     pub(super) log: Arc<dyn Log>,
-    pub(super) held: Arc<Held>,
+    pub(super) occupancy: Arc<Occupancy>,
     pub(super) writer: Arc<Writer>,
     /// Used to look up each source's provider.
     pub(super) endpoints: Arc<Endpoints>,
@@ -90,21 +90,21 @@ impl Drain {
     /// number of entries that were recorded or permanently refused.
     async fn record(&self, kept: Vec<Kept>, after: Option<Position>) -> (Option<Position>, usize) {
         if let Some(first) = kept.first() {
-            self.held.first_is(first.entry.received_at);
-            self.held.show_age(self.writer.clock.now());
+            self.occupancy.set_oldest(first.entry.received_at);
+            self.occupancy.show_age(self.writer.clock.now());
         }
         let said = self.write(&kept).await;
         // Retry from the first failed entry onwards. Deduplication skips any later entries that were already recorded.
         let done = said.iter().position(|said| matches!(said, EntryOutcome::NotNow)).unwrap_or(kept.len());
         if said.iter().any(|said| matches!(said, EntryOutcome::Recorded)) {
-            self.held.database_is_back();
+            self.occupancy.database_is_back();
         }
         let after = match done.checked_sub(1) {
             Some(last) => self.forget(&kept[..=last], said, after).await,
             None => after,
         };
         if done < kept.len() {
-            self.held.database_is_away();
+            self.occupancy.database_is_away();
             self.wait_for_database().await;
         }
         (after, done)
@@ -198,7 +198,7 @@ impl Drain {
                     %source, %received_at, why,
                     "intake.set_aside: an entry can't be recorded; it is retried at the next start"
                 );
-                apart.push(Apart { position: kept.position, why });
+                apart.push(SetAside { position: kept.position, why });
             }
         }
         let (through, set_aside) = (done.last()?.position, apart.len() as u64);
@@ -217,8 +217,8 @@ impl Drain {
             tokio::time::sleep(PAUSE).await;
             return after;
         }
-        self.held.set_aside(set_aside);
-        self.held.release(done.iter().map(|kept| &kept.entry));
+        self.occupancy.set_aside(set_aside);
+        self.occupancy.release(done.iter().map(|kept| &kept.entry));
         (!forgotten).then_some(through)
     }
 
@@ -227,7 +227,7 @@ impl Drain {
     async fn wait_for_database(&self) {
         loop {
             tokio::time::sleep(PAUSE).await;
-            self.held.show_age(self.writer.clock.now());
+            self.occupancy.show_age(self.writer.clock.now());
             let asked = answered(async { partitions::now(&mut *single(&self.writer.pool).await?).await });
             if let Ok(now) = asked.await {
                 return self.writer.clock.sync(now);

@@ -15,7 +15,7 @@ use chrono::DateTime;
 use futures_util::future::BoxFuture;
 use redb::{Database, ReadableDatabase, ReadableTable, ReadableTableMetadata, TableDefinition};
 
-use super::log::{Apart, Contents, Entry, Kept, Log, LogError, Position};
+use super::log::{Contents, Entry, Kept, Log, LogError, Position, SetAside};
 
 /// Each entry's source, arrival time in microseconds, and size. Stored separately, so that counting entries does not
 /// read their payloads.
@@ -118,9 +118,9 @@ impl Log for Local {
         self.on_disk(move |store| store.read(after, limit))
     }
 
-    fn forget(&self, through: Position, apart: Vec<Apart>) -> BoxFuture<'_, Result<(), LogError>> {
+    fn forget(&self, through: Position, apart: Vec<SetAside>) -> BoxFuture<'_, Result<(), LogError>> {
         self.on_disk(move |store| match store.forget(through, &apart) {
-            Err(error) if apart.is_empty() => store.begin_anew(through).map_err(|_| error),
+            Err(error) if apart.is_empty() => store.replace_file(through).map_err(|_| error),
             outcome => outcome,
         })
     }
@@ -199,15 +199,15 @@ impl Store {
         Ok(found)
     }
 
-    fn forget(&mut self, Position(through): Position, apart: &[Apart]) -> Outcome<()> {
-        // Remember the next position in memory. After a restart it is known only from the file, which `begin_anew` may
+    fn forget(&mut self, Position(through): Position, apart: &[SetAside]) -> Outcome<()> {
+        // Remember the next position in memory. After a restart it is known only from the file, which `replace_file` may
         // remove.
         self.next = self.next.max(through + 1);
         let tx = self.database()?.begin_write()?;
         {
             let (mut heads, mut bytes, mut kept) =
                 (tx.open_table(HEADS)?, tx.open_table(BYTES)?, tx.open_table(APART)?);
-            for Apart { position: Position(position), why } in apart {
+            for SetAside { position: Position(position), why } in apart {
                 if let (Some(head), Some(bytes)) = (heads.get(position)?, bytes.get(position)?) {
                     let (source, received_at, _) = head.value();
                     let next = kept.last()?.map_or(0, |(last, _)| last.value() + 1);
@@ -222,7 +222,7 @@ impl Store {
 
     /// Replaces the file with an empty one. Fails if the old file has entries after `through`, or entries that were set
     /// aside.
-    fn begin_anew(&mut self, Position(through): Position) -> Outcome<()> {
+    fn replace_file(&mut self, Position(through): Position) -> Outcome<()> {
         self.database = None;
         let positions = self.behind(Some(through));
         let tx = self.database()?.begin_read()?;

@@ -26,7 +26,7 @@ pub(crate) trait Log: fmt::Debug + Send + Sync {
     /// Removes all entries up to and including `through` from the queue. The entries listed in `apart` are moved to
     /// separate storage for refused entries. If this call fails, nothing is moved, and deleted entries may reappear
     /// after a restart.
-    fn forget(&self, through: Position, apart: Vec<Apart>) -> BoxFuture<'_, Result<(), LogError>>;
+    fn forget(&self, through: Position, apart: Vec<SetAside>) -> BoxFuture<'_, Result<(), LogError>>;
 }
 
 /// A summary of the entries in the intake log, grouped by source.
@@ -73,7 +73,7 @@ impl Kept {
 
 /// An entry that the database refuses every time, and the reason.
 #[derive(Debug)]
-pub(crate) struct Apart {
+pub(crate) struct SetAside {
     pub(super) position: Position,
     pub(super) why: String,
 }

@@ -31,12 +31,12 @@ use super::reply::Status;
 use super::write::Writer;
 use append::Appender;
 use drain::Drain;
-use occupancy::Why;
+use occupancy::SpoolReason;
 
 pub(crate) use local::Local;
 pub(crate) use log::{Entry, Kept, Log, LogError};
-pub use occupancy::Held;
-pub(crate) use occupancy::Look;
+pub(crate) use occupancy::LogStatus;
+pub use occupancy::Occupancy;
 
 /// Stores verified requests durably, in the database or in the intake log. Used for every request, even if no log is
 /// configured.
@@ -50,7 +50,7 @@ pub(crate) struct Intake {
 #[derive(Debug)]
 struct Spool {
     appender: Appender,
-    held: Arc<Held>,
+    occupancy: Arc<Occupancy>,
     writer: Arc<Writer>,
     settings: Settings,
     /// Stops the task that drains the log when the intake is dropped, after the last request. Remaining entries are
@@ -87,22 +87,22 @@ impl Intake {
         settings: Settings,
         tasks: &mut JoinSet<()>,
     ) -> Result<Self, LogError> {
-        let held = Arc::new(Held::new(settings.size, log.contents().await?));
+        let occupancy = Arc::new(Occupancy::new(settings.size, log.contents().await?));
         let appended = Arc::new(Notify::new());
-        let appender = Appender::start(Arc::clone(&log), Arc::clone(&held), Arc::clone(&appended), tasks);
+        let appender = Appender::start(Arc::clone(&log), Arc::clone(&occupancy), Arc::clone(&appended), tasks);
         let (batch, with) = (settings.batch, Arc::clone(&writer));
-        let drain = Drain { log, held: Arc::clone(&held), writer: with, endpoints, appended, batch };
+        let drain = Drain { log, occupancy: Arc::clone(&occupancy), writer: with, endpoints, appended, batch };
         let end = CancellationToken::new();
         let _end = end.clone().drop_guard();
         tasks.spawn(async move {
             end.run_until_cancelled(drain.run()).await;
         });
-        Ok(Self { recorder, spool: Some(Spool { appender, held, writer, settings, _end }) })
+        Ok(Self { recorder, spool: Some(Spool { appender, occupancy, writer, settings, _end }) })
     }
 
     /// Returns the intake log's entry counters, or `None` if no log is configured.
-    pub(crate) fn held(&self) -> Option<Arc<Held>> {
-        self.spool.as_ref().map(|spool| Arc::clone(&spool.held))
+    pub(crate) fn occupancy(&self) -> Option<Arc<Occupancy>> {
+        self.spool.as_ref().map(|spool| Arc::clone(&spool.occupancy))
     }
 
     /// Records a request in the database, without falling back to the intake log. Used when the sender must learn at
@@ -122,8 +122,8 @@ impl Intake {
         };
         // If a handler must produce the response, the request can't wait in the log. The sender gets a 503 instead.
         let asks = spool.wants_an_answer(&mut arrival);
-        if spool.held.diverts(&arrival.source) {
-            return if asks { Err(NotDurable::Busy) } else { spool.keep(&arrival, memory, Why::Order).await };
+        if spool.occupancy.diverts(&arrival.source) {
+            return if asks { Err(NotDurable::Busy) } else { spool.keep(&arrival, memory, SpoolReason::Order).await };
         }
         if asks {
             return self.recorder.record(arrival, memory).await;
@@ -133,13 +133,13 @@ impl Intake {
         let (kept, its_memory) = (arrival.clone(), Arc::clone(&memory));
         let why = tokio::select! {
             outcome = self.recorder.record(arrival, memory) => match outcome {
-                Err(NotDurable::TooSlow) if self.recorder.is_large(&kept) => Why::Order,
-                Err(NotDurable::Failed | NotDurable::TooSlow) => Why::Away,
-                Err(NotDurable::Busy) if spool.settings.overload => Why::Order,
+                Err(NotDurable::TooSlow) if self.recorder.is_large(&kept) => SpoolReason::Order,
+                Err(NotDurable::Failed | NotDurable::TooSlow) => SpoolReason::Away,
+                Err(NotDurable::Busy) if spool.settings.overload => SpoolReason::Order,
                 outcome => return outcome,
             },
             // Another request has already found the database unreachable, so this one need not wait for its timeout.
-            () = spool.held.known_away() => Why::Away,
+            () = spool.occupancy.wait_until_unreachable() => SpoolReason::Away,
         };
         spool.keep(&kept, its_memory, why).await
     }
@@ -152,9 +152,9 @@ impl Spool {
         plan.source(&arrival.source).is_some_and(|source| arrival.responder(source, &plan).is_some())
     }
 
-    async fn keep(&self, arrival: &Arrival, memory: Memory, why: Why) -> Result<Recorded, NotDurable> {
+    async fn keep(&self, arrival: &Arrival, memory: Memory, why: SpoolReason) -> Result<Recorded, NotDurable> {
         let entry = arrival.to_entry(&self.writer.data_keys);
-        if !self.held.reserve(&entry, why) {
+        if !self.occupancy.reserve(&entry, why) {
             return Err(NotDurable::Busy);
         }
         if !self.appender.append(entry, memory, self.settings.timeout).await {

@@ -21,7 +21,7 @@ const REST: Duration = Duration::from_secs(5);
 /// Counts the entries in the intake log. An entry is counted from just before it is appended until it is in the
 /// database. This keeps later requests for the same source from bypassing the log and overtaking the entry.
 #[derive(Debug)]
-pub struct Held {
+pub struct Occupancy {
     state: Mutex<State>,
     /// Whether the database is known to be unreachable. Always false while the log is empty, because recovery is
     /// detected only by retrying the log's entries.
@@ -43,7 +43,7 @@ struct State {
 
 /// Why a request goes through the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Why {
+pub(super) enum SpoolReason {
     /// The database could not be reached or did not record the request.
     Away,
     /// The request must queue behind earlier requests for its source, or the database write queue is full.
@@ -53,7 +53,7 @@ pub(super) enum Why {
 /// The log's state as operators see it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
 #[schemars(rename = "IntakeLog")]
-pub(crate) struct Look {
+pub(crate) struct LogStatus {
     /// Whether the database is known to be unreachable.
     pub(crate) database_away: bool,
     pub(crate) deliveries: u64,
@@ -65,7 +65,7 @@ pub(crate) struct Look {
     pub(crate) sources: BTreeMap<String, Part>,
 }
 
-impl Held {
+impl Occupancy {
     /// Creates the counts from the log's existing contents. `limit` is the log's maximum size in bytes.
     pub(crate) fn new(limit: u64, Contents { sources, oldest }: Contents) -> Self {
         let deliveries: u64 = sources.values().map(|part| part.deliveries).sum();
@@ -90,14 +90,14 @@ impl Held {
     }
 
     /// Completes when the database is known to be unreachable.
-    pub(super) async fn known_away(&self) {
+    pub(super) async fn wait_until_unreachable(&self) {
         // `self` owns the channel's sender, so the wait can't fail.
         let _ = self.away.subscribe().wait_for(|away| *away).await;
     }
 
     /// Reserves space for an entry before it is appended. Returns `false` if the log is full, or if an append failed
     /// recently.
-    pub(super) fn reserve(&self, entry: &Entry, why: Why) -> bool {
+    pub(super) fn reserve(&self, entry: &Entry, why: SpoolReason) -> bool {
         let mut state = self.lock();
         let is_resting = state.failed.is_some_and(|failed| failed.elapsed() < REST);
         if is_resting || state.bytes + entry.bytes.len() as u64 > self.limit {
@@ -107,7 +107,7 @@ impl Held {
             tracing::warn!("intake.began: the database can't store requests; they are stored in the intake log");
         }
         state.add(entry);
-        if why == Why::Away {
+        if why == SpoolReason::Away {
             self.set_unreachable(true);
         }
         true
@@ -156,7 +156,7 @@ impl Held {
     }
 
     /// Stores the arrival time of the oldest entry in the log.
-    pub(super) fn first_is(&self, received_at: DateTime<Utc>) {
+    pub(super) fn set_oldest(&self, received_at: DateTime<Utc>) {
         self.lock().oldest = Some(received_at);
     }
 
@@ -167,10 +167,10 @@ impl Held {
     }
 
     /// Returns a snapshot of the intake log's state for operators.
-    pub(crate) fn look(&self) -> Look {
+    pub(crate) fn status(&self) -> LogStatus {
         let database_away = *self.away.borrow();
         let state = self.lock();
-        Look {
+        LogStatus {
             database_away,
             deliveries: state.sources.values().map(|part| part.deliveries).sum(),
             bytes: state.bytes,

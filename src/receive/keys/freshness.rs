@@ -4,21 +4,21 @@ use std::time::Duration;
 
 const SHORTEST: Duration = Duration::from_secs(5 * 60);
 const LONGEST: Duration = Duration::from_secs(24 * 3600);
-const UNSAID: Duration = Duration::from_secs(3600);
+const DEFAULT_LIFETIME: Duration = Duration::from_secs(3600);
 
 /// Derives the cache lifetime from `Cache-Control`. The minimum prevents one fetch per webhook if a host forbids
 /// caching.
 pub(super) fn fresh_for(cache_control: Option<&str>) -> Duration {
-    let Some(said) = cache_control else { return UNSAID };
+    let Some(header) = cache_control else { return DEFAULT_LIFETIME };
     let mut age = None;
-    for directive in said.split(',').map(|directive| directive.trim().to_ascii_lowercase()) {
+    for directive in header.split(',').map(|directive| directive.trim().to_ascii_lowercase()) {
         match directive.split_once('=') {
             Some(("max-age", seconds)) => age = seconds.trim_matches('"').parse().ok().or(age),
             None if matches!(&*directive, "no-store" | "no-cache") => return SHORTEST,
             _ => {}
         }
     }
-    age.map_or(UNSAID, Duration::from_secs).clamp(SHORTEST, LONGEST)
+    age.map_or(DEFAULT_LIFETIME, Duration::from_secs).clamp(SHORTEST, LONGEST)
 }
 
 #[cfg(test)]
@@ -38,8 +38,8 @@ mod tests {
             (Some("max-age=99999999999999999999999"), 3600),
             (Some("s-maxage=600"), 3600),
         ];
-        for (said, seconds) in table {
-            assert_eq!(fresh_for(said).as_secs(), seconds, "{said:?}");
+        for (header, seconds) in table {
+            assert_eq!(fresh_for(header).as_secs(), seconds, "{header:?}");
         }
     }
 }

@@ -20,7 +20,7 @@ const FAILED: Duration = Duration::from_secs(10);
 const RENEWED: Duration = Duration::from_secs(60);
 
 /// A fetch under way, which any number of requests can await.
-pub(super) type Flight = Shared<BoxFuture<'static, Result<Arc<[u8]>, Unavailable>>>;
+pub(super) type KeyFetch = Shared<BoxFuture<'static, Result<Arc<[u8]>, Unavailable>>>;
 
 /// The result of looking up a key in the cache.
 #[derive(Debug)]
@@ -30,7 +30,7 @@ pub(super) enum Found {
     /// The cached key is stale but usable. If `refresh` is set, the caller should refetch the key in the background.
     Stale { bytes: Arc<[u8]>, refresh: bool },
     /// The key is already being fetched, and the caller should await that fetch.
-    Awaited(Flight),
+    Awaited(KeyFetch),
     /// A fetch failed recently, and it is too early to retry.
     Failed,
     /// Nothing usable is cached, so fetch the key.
@@ -43,7 +43,7 @@ pub(super) enum Newer {
     /// A newer key set is already in the cache.
     There(Arc<[u8]>),
     /// The keys are already being refetched, and the caller should await that fetch.
-    Awaited(Flight),
+    Awaited(KeyFetch),
     /// Fetch the keys again.
     Due,
     /// The key may have been published since the last fetch, but the rate limit does not allow another fetch yet.
@@ -53,12 +53,12 @@ pub(super) enum Newer {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Shelf(HashMap<String, Entry>);
+pub(super) struct KeyCache(HashMap<String, Entry>);
 
 #[derive(Debug)]
 struct Entry {
     kept: Option<Kept>,
-    flight: Option<Flight>,
+    fetch: Option<KeyFetch>,
     tried: Instant,
     failed: Option<Instant>,
     used: Instant,
@@ -75,12 +75,12 @@ struct Kept {
 impl Entry {
     /// The fetch in progress, if any. A finished fetch is ignored: it can only still be registered if its task
     /// panicked.
-    fn flight(&self) -> Option<&Flight> {
-        self.flight.as_ref().filter(|flight| flight.peek().is_none())
+    fn running_fetch(&self) -> Option<&KeyFetch> {
+        self.fetch.as_ref().filter(|fetch| fetch.peek().is_none())
     }
 }
 
-impl Shelf {
+impl KeyCache {
     pub(super) fn lookup(&mut self, id: &str, now: Instant) -> Found {
         let Some(entry) = self.0.get_mut(id) else { return Found::Nothing };
         entry.used = now;
@@ -88,13 +88,13 @@ impl Shelf {
         match &entry.kept {
             Some(kept) if now < kept.fresh_until => return Found::Fresh(Arc::clone(&kept.bytes)),
             Some(kept) if now < kept.usable_until => {
-                let refresh = !failed && entry.flight().is_none();
+                let refresh = !failed && entry.running_fetch().is_none();
                 return Found::Stale { bytes: Arc::clone(&kept.bytes), refresh };
             }
             _ => {}
         }
-        match entry.flight() {
-            Some(flight) => Found::Awaited(flight.clone()),
+        match entry.running_fetch() {
+            Some(fetch) => Found::Awaited(fetch.clone()),
             None if failed => Found::Failed,
             None => Found::Nothing,
         }
@@ -108,8 +108,8 @@ impl Shelf {
             Some(kept) if kept.asked >= since => return Newer::Nothing,
             _ => {}
         }
-        match entry.flight() {
-            Some(flight) => Newer::Awaited(flight.clone()),
+        match entry.running_fetch() {
+            Some(fetch) => Newer::Awaited(fetch.clone()),
             None if now < entry.tried + RENEWED => Newer::NotYet,
             None => Newer::Due,
         }
@@ -127,7 +127,7 @@ impl Shelf {
         if self.0.values().filter(|entry| is_in_group(entry)).count() < ROOM {
             return true;
         }
-        let idle = self.0.iter().filter(|(_, entry)| is_in_group(entry) && entry.flight().is_none());
+        let idle = self.0.iter().filter(|(_, entry)| is_in_group(entry) && entry.running_fetch().is_none());
         let Some(last) = idle.min_by_key(|(_, entry)| entry.used).map(|(id, _)| id.clone()) else {
             return false;
         };
@@ -135,10 +135,10 @@ impl Shelf {
         true
     }
 
-    pub(super) fn start_fetch(&mut self, id: String, flight: Flight, now: Instant) {
+    pub(super) fn start_fetch(&mut self, id: String, fetch: KeyFetch, now: Instant) {
         let entry =
-            self.0.entry(id).or_insert_with(|| Entry { kept: None, flight: None, tried: now, failed: None, used: now });
-        entry.flight = Some(flight);
+            self.0.entry(id).or_insert_with(|| Entry { kept: None, fetch: None, tried: now, failed: None, used: now });
+        entry.fetch = Some(fetch);
         entry.tried = now;
     }
 
@@ -155,7 +155,7 @@ impl Shelf {
             self.evict_if_full(|entry| entry.kept.is_some());
         }
         let entry = self.0.get_mut(id).ok_or(Unavailable)?;
-        entry.flight = None;
+        entry.fetch = None;
         let Some(fetched) = fetched else {
             entry.failed = Some(now);
             return Err(Unavailable);
@@ -181,20 +181,20 @@ mod tests {
     const HOUR: Duration = Duration::from_secs(3600);
     const SECOND: Duration = Duration::from_secs(1);
 
-    fn under_way() -> Flight {
+    fn under_way() -> KeyFetch {
         std::future::pending().boxed().shared()
     }
 
-    fn fetch(shelf: &mut Shelf, id: &str, answer: Option<&str>, now: Instant) {
-        assert!(shelf.make_room(id));
-        shelf.start_fetch(id.to_owned(), under_way(), now);
+    fn fetch(cache: &mut KeyCache, id: &str, answer: Option<&str>, now: Instant) {
+        assert!(cache.make_room(id));
+        cache.start_fetch(id.to_owned(), under_way(), now);
         let fetched = answer.map(|text| Fetched { bytes: text.into(), fresh_for: HOUR, usable_for: 25 * HOUR });
-        let _ = shelf.finish_fetch(id, fetched, now);
+        let _ = cache.finish_fetch(id, fetched, now);
     }
 
-    fn lookup(shelf: &mut Shelf, id: &str, now: Instant) -> String {
+    fn lookup(cache: &mut KeyCache, id: &str, now: Instant) -> String {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        match shelf.lookup(id, now) {
+        match cache.lookup(id, now) {
             Found::Fresh(bytes) => format!("fresh {}", text(&bytes)),
             Found::Stale { bytes, refresh: true } => format!("stale {}, refresh", text(&bytes)),
             Found::Stale { bytes, refresh: false } => format!("stale {}", text(&bytes)),
@@ -204,8 +204,8 @@ mod tests {
         }
     }
 
-    fn newer(shelf: &Shelf, known: &Arc<[u8]>, since: Instant, now: Instant) -> &'static str {
-        match shelf.newer("k", known, since, now) {
+    fn newer(cache: &KeyCache, known: &Arc<[u8]>, since: Instant, now: Instant) -> &'static str {
+        match cache.newer("k", known, since, now) {
             Newer::There(_) => "there",
             Newer::Awaited(_) => "awaited",
             Newer::Due => "due",
@@ -214,104 +214,104 @@ mod tests {
         }
     }
 
-    fn kept(shelf: &Shelf) -> Arc<[u8]> {
-        Arc::clone(&shelf.0["k"].kept.as_ref().unwrap().bytes)
+    fn kept(cache: &KeyCache) -> Arc<[u8]> {
+        Arc::clone(&cache.0["k"].kept.as_ref().unwrap().bytes)
     }
 
     #[test]
     fn a_key_is_fresh_then_stale_then_gone() {
-        let (mut shelf, t0) = (Shelf::default(), Instant::now());
-        assert_eq!(lookup(&mut shelf, "k", t0), "nothing");
-        fetch(&mut shelf, "k", Some("v1"), t0);
-        assert_eq!(lookup(&mut shelf, "k", t0 + HOUR - SECOND), "fresh v1");
-        assert_eq!(lookup(&mut shelf, "k", t0 + HOUR), "stale v1, refresh");
-        assert_eq!(lookup(&mut shelf, "k", t0 + 25 * HOUR - SECOND), "stale v1, refresh");
-        assert_eq!(lookup(&mut shelf, "k", t0 + 25 * HOUR), "nothing");
-        fetch(&mut shelf, "k", Some("v2"), t0 + 2 * HOUR);
-        assert_eq!(lookup(&mut shelf, "k", t0 + 2 * HOUR), "fresh v2");
+        let (mut cache, t0) = (KeyCache::default(), Instant::now());
+        assert_eq!(lookup(&mut cache, "k", t0), "nothing");
+        fetch(&mut cache, "k", Some("v1"), t0);
+        assert_eq!(lookup(&mut cache, "k", t0 + HOUR - SECOND), "fresh v1");
+        assert_eq!(lookup(&mut cache, "k", t0 + HOUR), "stale v1, refresh");
+        assert_eq!(lookup(&mut cache, "k", t0 + 25 * HOUR - SECOND), "stale v1, refresh");
+        assert_eq!(lookup(&mut cache, "k", t0 + 25 * HOUR), "nothing");
+        fetch(&mut cache, "k", Some("v2"), t0 + 2 * HOUR);
+        assert_eq!(lookup(&mut cache, "k", t0 + 2 * HOUR), "fresh v2");
     }
 
     #[test]
     fn a_failure_stands_for_seconds_and_takes_nothing_away() {
-        let (mut shelf, t0) = (Shelf::default(), Instant::now());
-        fetch(&mut shelf, "k", None, t0);
-        assert_eq!(lookup(&mut shelf, "k", t0 + 9 * SECOND), "failed");
-        assert_eq!(lookup(&mut shelf, "k", t0 + 10 * SECOND), "nothing");
-        fetch(&mut shelf, "k", Some("v1"), t0);
-        fetch(&mut shelf, "k", None, t0 + HOUR);
-        assert_eq!(lookup(&mut shelf, "k", t0 + HOUR + SECOND), "stale v1", "the host was asked a moment ago");
-        assert_eq!(lookup(&mut shelf, "k", t0 + HOUR + 10 * SECOND), "stale v1, refresh");
+        let (mut cache, t0) = (KeyCache::default(), Instant::now());
+        fetch(&mut cache, "k", None, t0);
+        assert_eq!(lookup(&mut cache, "k", t0 + 9 * SECOND), "failed");
+        assert_eq!(lookup(&mut cache, "k", t0 + 10 * SECOND), "nothing");
+        fetch(&mut cache, "k", Some("v1"), t0);
+        fetch(&mut cache, "k", None, t0 + HOUR);
+        assert_eq!(lookup(&mut cache, "k", t0 + HOUR + SECOND), "stale v1", "the host was asked a moment ago");
+        assert_eq!(lookup(&mut cache, "k", t0 + HOUR + 10 * SECOND), "stale v1, refresh");
     }
 
     #[test]
-    fn one_flight_serves_all_and_one_that_crashed_serves_none() {
-        let (mut shelf, t0) = (Shelf::default(), Instant::now());
-        shelf.start_fetch("k".to_owned(), under_way(), t0);
-        assert_eq!(lookup(&mut shelf, "k", t0), "awaited");
+    fn requests_share_a_fetch_unless_it_crashed() {
+        let (mut cache, t0) = (KeyCache::default(), Instant::now());
+        cache.start_fetch("k".to_owned(), under_way(), t0);
+        assert_eq!(lookup(&mut cache, "k", t0), "awaited");
         let crashed = std::future::ready(Err(Unavailable)).boxed().shared();
         let _ = crashed.clone().now_or_never();
-        shelf.start_fetch("k".to_owned(), crashed, t0);
-        assert_eq!(lookup(&mut shelf, "k", t0), "nothing");
+        cache.start_fetch("k".to_owned(), crashed, t0);
+        assert_eq!(lookup(&mut cache, "k", t0), "nothing");
     }
 
     #[test]
     fn what_is_fresh_is_renewed_once_a_minute_at_most() {
-        let (mut shelf, t0) = (Shelf::default(), Instant::now());
-        fetch(&mut shelf, "k", Some("v1"), t0);
-        let known = kept(&shelf);
-        let at = |shelf: &Shelf, now| newer(shelf, &known, now, now);
-        assert_eq!(at(&shelf, t0 + 59 * SECOND), "not yet");
-        assert_eq!(at(&shelf, t0 + 60 * SECOND), "due");
-        fetch(&mut shelf, "k", None, t0 + 60 * SECOND);
-        assert_eq!(at(&shelf, t0 + 119 * SECOND), "not yet", "a failure counts too");
-        assert_eq!(at(&shelf, t0 + 120 * SECOND), "due");
+        let (mut cache, t0) = (KeyCache::default(), Instant::now());
+        fetch(&mut cache, "k", Some("v1"), t0);
+        let known = kept(&cache);
+        let at = |cache: &KeyCache, now| newer(cache, &known, now, now);
+        assert_eq!(at(&cache, t0 + 59 * SECOND), "not yet");
+        assert_eq!(at(&cache, t0 + 60 * SECOND), "due");
+        fetch(&mut cache, "k", None, t0 + 60 * SECOND);
+        assert_eq!(at(&cache, t0 + 119 * SECOND), "not yet", "a failure counts too");
+        assert_eq!(at(&cache, t0 + 120 * SECOND), "due");
     }
 
     #[test]
     fn a_key_is_unknown_only_to_an_answer_that_was_asked_for_after_its_request_came() {
-        let (mut shelf, t0) = (Shelf::default(), Instant::now());
-        fetch(&mut shelf, "k", Some("v1"), t0);
-        let known = kept(&shelf);
-        assert_eq!(newer(&shelf, &known, t0, t0 + SECOND), "nothing");
-        shelf.start_fetch("k".to_owned(), under_way(), t0 + HOUR);
-        assert_eq!(newer(&shelf, &known, t0 + HOUR + SECOND, t0 + HOUR + SECOND), "awaited");
-        fetch(&mut shelf, "k", Some("v2"), t0 + HOUR);
-        assert_eq!(newer(&shelf, &known, t0 + HOUR + SECOND, t0 + HOUR + SECOND), "there");
-        let known = kept(&shelf);
-        assert_eq!(newer(&shelf, &known, t0 + HOUR + SECOND, t0 + HOUR + SECOND), "not yet");
-        fetch(&mut shelf, "k", None, t0 + HOUR + 2 * SECOND);
-        assert_eq!(newer(&shelf, &known, t0 + HOUR + SECOND, t0 + HOUR + 3 * SECOND), "not yet", "it failed");
+        let (mut cache, t0) = (KeyCache::default(), Instant::now());
+        fetch(&mut cache, "k", Some("v1"), t0);
+        let known = kept(&cache);
+        assert_eq!(newer(&cache, &known, t0, t0 + SECOND), "nothing");
+        cache.start_fetch("k".to_owned(), under_way(), t0 + HOUR);
+        assert_eq!(newer(&cache, &known, t0 + HOUR + SECOND, t0 + HOUR + SECOND), "awaited");
+        fetch(&mut cache, "k", Some("v2"), t0 + HOUR);
+        assert_eq!(newer(&cache, &known, t0 + HOUR + SECOND, t0 + HOUR + SECOND), "there");
+        let known = kept(&cache);
+        assert_eq!(newer(&cache, &known, t0 + HOUR + SECOND, t0 + HOUR + SECOND), "not yet");
+        fetch(&mut cache, "k", None, t0 + HOUR + 2 * SECOND);
+        assert_eq!(newer(&cache, &known, t0 + HOUR + SECOND, t0 + HOUR + 3 * SECOND), "not yet", "it failed");
     }
 
     #[test]
     fn room_is_bounded_and_failures_push_nothing_out() {
-        let (mut shelf, t0) = (Shelf::default(), Instant::now());
-        fetch(&mut shelf, "honest", Some("v"), t0);
+        let (mut cache, t0) = (KeyCache::default(), Instant::now());
+        fetch(&mut cache, "honest", Some("v"), t0);
         for n in 0..10 * ROOM {
-            fetch(&mut shelf, &format!("bogus {n}"), None, t0 + SECOND);
+            fetch(&mut cache, &format!("bogus {n}"), None, t0 + SECOND);
         }
-        assert_eq!(shelf.0.len(), ROOM + 1);
-        assert_eq!(lookup(&mut shelf, "honest", t0 + SECOND), "fresh v");
+        assert_eq!(cache.0.len(), ROOM + 1);
+        assert_eq!(lookup(&mut cache, "honest", t0 + SECOND), "fresh v");
         for n in 0..ROOM {
-            assert!(shelf.make_room(&format!("slow {n}")));
-            shelf.start_fetch(format!("slow {n}"), under_way(), t0 + SECOND);
+            assert!(cache.make_room(&format!("slow {n}")));
+            cache.start_fetch(format!("slow {n}"), under_way(), t0 + SECOND);
         }
-        assert!(!shelf.make_room("one more"), "nothing that others wait for is dropped");
+        assert!(!cache.make_room("one more"), "nothing that others wait for is dropped");
     }
 
     #[test]
     fn a_full_cache_evicts_a_key_only_after_a_successful_fetch() {
-        let (mut shelf, t0) = (Shelf::default(), Instant::now());
-        fetch(&mut shelf, "oldest", Some("v"), t0);
+        let (mut cache, t0) = (KeyCache::default(), Instant::now());
+        fetch(&mut cache, "oldest", Some("v"), t0);
         for n in 1..ROOM {
-            fetch(&mut shelf, &format!("key {n}"), Some("v"), t0 + SECOND);
+            fetch(&mut cache, &format!("key {n}"), Some("v"), t0 + SECOND);
         }
-        fetch(&mut shelf, "bogus", None, t0 + SECOND);
-        fetch(&mut shelf, "key 1", Some("v2"), t0 + SECOND);
-        assert!(shelf.0.contains_key("oldest"));
-        assert_eq!(lookup(&mut shelf, "bogus", t0 + SECOND), "failed");
-        fetch(&mut shelf, "new", Some("v"), t0 + SECOND);
-        assert!(!shelf.0.contains_key("oldest"));
-        assert_eq!(shelf.0.values().filter(|entry| entry.kept.is_some()).count(), ROOM);
+        fetch(&mut cache, "bogus", None, t0 + SECOND);
+        fetch(&mut cache, "key 1", Some("v2"), t0 + SECOND);
+        assert!(cache.0.contains_key("oldest"));
+        assert_eq!(lookup(&mut cache, "bogus", t0 + SECOND), "failed");
+        fetch(&mut cache, "new", Some("v"), t0 + SECOND);
+        assert!(!cache.0.contains_key("oldest"));
+        assert_eq!(cache.0.values().filter(|entry| entry.kept.is_some()).count(), ROOM);
     }
 }

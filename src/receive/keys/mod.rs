@@ -23,7 +23,7 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use crate::telemetry;
-use key_cache::{Flight, Found, Newer, Shelf};
+use key_cache::{Found, KeyCache, KeyFetch, Newer};
 use outbound::Wanted;
 pub(crate) use outbound::{Failure, Outbound, Seam};
 
@@ -38,13 +38,13 @@ pub(crate) struct Unavailable;
 #[derive(Debug)]
 pub(crate) struct KeyStore {
     outbound: Outbound,
-    shelf: Mutex<Shelf>,
+    cache: Mutex<KeyCache>,
     slots: Arc<Semaphore>,
 }
 
 impl KeyStore {
     pub(crate) fn new(outbound: Outbound) -> Arc<Self> {
-        Arc::new(Self { outbound, shelf: Mutex::default(), slots: Arc::new(Semaphore::new(AT_ONCE)) })
+        Arc::new(Self { outbound, cache: Mutex::default(), slots: Arc::new(Semaphore::new(AT_ONCE)) })
     }
 
     /// Returns the key server's response to `request`, from the cache if possible.
@@ -63,17 +63,17 @@ impl KeyStore {
         since: Instant,
     ) -> Result<Option<Arc<[u8]>>, Unavailable> {
         let wanted = Wanted::of(request);
-        let flight = {
-            let mut shelf = self.shelf();
-            match shelf.newer(&wanted.id, known, since, Instant::now()) {
+        let fetch = {
+            let mut cache = self.cache();
+            match cache.newer(&wanted.id, known, since, Instant::now()) {
                 Newer::There(bytes) => return Ok(Some(bytes)),
                 Newer::Nothing => return Ok(None),
                 Newer::NotYet => return Err(Unavailable),
-                Newer::Awaited(flight) => flight,
-                Newer::Due => self.launch(&mut shelf, wanted)?,
+                Newer::Awaited(fetch) => fetch,
+                Newer::Due => self.spawn_fetch(&mut cache, wanted)?,
             }
         };
-        flight.await.map(Some)
+        fetch.await.map(Some)
     }
 
     /// Requests a URL, such as a subscription's confirmation link, and discards the response.
@@ -83,34 +83,34 @@ impl KeyStore {
     }
 
     async fn obtain(self: &Arc<Self>, wanted: Wanted) -> Result<Arc<[u8]>, Unavailable> {
-        let flight = {
-            let mut shelf = self.shelf();
-            match shelf.lookup(&wanted.id, Instant::now()) {
+        let fetch = {
+            let mut cache = self.cache();
+            match cache.lookup(&wanted.id, Instant::now()) {
                 Found::Fresh(bytes) => return Ok(bytes),
                 Found::Stale { bytes, refresh } => {
                     if refresh {
                         // The caller gets the stale key at once. The refresh only benefits later requests.
-                        let _ = self.launch(&mut shelf, wanted);
+                        let _ = self.spawn_fetch(&mut cache, wanted);
                     }
                     return Ok(bytes);
                 }
-                Found::Awaited(flight) => flight,
+                Found::Awaited(fetch) => fetch,
                 Found::Failed => return Err(Unavailable),
-                Found::Nothing => self.launch(&mut shelf, wanted)?,
+                Found::Nothing => self.spawn_fetch(&mut cache, wanted)?,
             }
         };
-        flight.await
+        fetch.await
     }
 
     /// Starts a fetch in its own task, which outlives the caller because other requests may wait for the same key. The
     /// cache stays locked until the fetch is registered, so the task can't store its result before then.
-    fn launch(self: &Arc<Self>, shelf: &mut Shelf, wanted: Wanted) -> Result<Flight, Unavailable> {
+    fn spawn_fetch(self: &Arc<Self>, cache: &mut KeyCache, wanted: Wanted) -> Result<KeyFetch, Unavailable> {
         let slot = Arc::clone(&self.slots).try_acquire_owned().map_err(|_| Unavailable)?;
-        if !shelf.make_room(&wanted.id) {
+        if !cache.make_room(&wanted.id) {
             return Err(Unavailable);
         }
         let (store, id) = (Arc::clone(self), wanted.id.clone());
-        let fetch = tokio::spawn(async move {
+        let task = tokio::spawn(async move {
             let fetched = store.outbound.fetch(&wanted).await;
             drop(slot);
             let outcome = if fetched.is_ok() { "fetched" } else { "failed" };
@@ -118,15 +118,15 @@ impl KeyStore {
             if let Err(failure) = &fetched {
                 tracing::warn!(host = wanted.host(), error = failure as &dyn std::error::Error, "key.fetch_failed");
             }
-            store.shelf().finish_fetch(&wanted.id, fetched.ok(), Instant::now())
+            store.cache().finish_fetch(&wanted.id, fetched.ok(), Instant::now())
         });
-        let flight = async move { fetch.await.unwrap_or(Err(Unavailable)) }.boxed().shared();
-        shelf.start_fetch(id, flight.clone(), Instant::now());
-        Ok(flight)
+        let fetch = async move { task.await.unwrap_or(Err(Unavailable)) }.boxed().shared();
+        cache.start_fetch(id, fetch.clone(), Instant::now());
+        Ok(fetch)
     }
 
-    fn shelf(&self) -> MutexGuard<'_, Shelf> {
+    fn cache(&self) -> MutexGuard<'_, KeyCache> {
         // A poisoned lock is safe to use, because each single update leaves the cache consistent.
-        self.shelf.lock().unwrap_or_else(PoisonError::into_inner)
+        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -21,7 +21,7 @@ const A_STATEMENT: i64 = 5_000;
 /// The preview of a bulk replay.
 #[derive(Debug, Default, PartialEq, Serialize, JsonSchema)]
 #[schemars(rename = "ReplayPlan")]
-pub(crate) struct Plan {
+pub(crate) struct Preview {
     /// The number of deliveries to replay.
     pub(crate) deliveries: i64,
     /// When the oldest and the newest of the deliveries to replay were received.
@@ -47,17 +47,17 @@ pub(crate) struct Part {
 }
 
 /// Counts the deliveries that a bulk replay would cover. Returns `None` if counting times out.
-pub(crate) async fn plan(
+pub(crate) async fn preview(
     conn: &mut PgConnection,
     wanted: &Wanted,
     mut range: Range,
     rate: i32,
-) -> sqlx::Result<Option<Plan>> {
+) -> sqlx::Result<Option<Preview>> {
     let started = Instant::now();
     let names: BTreeMap<i32, String> =
         registry_queries::snapshot(&mut *conn).await?.subscriptions.into_iter().map(|s| (s.id, s.handler)).collect();
     let chosen = wanted.chosen(&mut *conn).await?;
-    let (mut plan, mut parts) = (Plan::default(), BTreeMap::<(String, String), (i64, i64)>::new());
+    let (mut preview, mut parts) = (Preview::default(), BTreeMap::<(String, String), (i64, i64)>::new());
     loop {
         let end = replayable::nth(&mut *conn, range, A_STATEMENT).await?;
         for count in replayable::count(&mut *conn, range, A_STATEMENT, &chosen).await? {
@@ -68,9 +68,9 @@ pub(crate) async fn plan(
                     *replayed += count.replayed;
                 }
                 _ => {
-                    plan.deliveries += count.replayed;
-                    plan.oldest = plan.oldest.or(count.oldest);
-                    plan.newest = count.newest.or(plan.newest);
+                    preview.deliveries += count.replayed;
+                    preview.oldest = preview.oldest.or(count.oldest);
+                    preview.newest = count.newest.or(preview.newest);
                 }
             }
         }
@@ -80,11 +80,11 @@ pub(crate) async fn plan(
             None => break,
         }
     }
-    plan.seconds = plan.deliveries.div_euclid(i64::from(rate.max(1))) + 1;
-    plan.done = parts.iter().filter(|((_, state), _)| state == "done").map(|(_, (all, _))| all).sum();
-    plan.handlers = parts
+    preview.seconds = preview.deliveries.div_euclid(i64::from(rate.max(1))) + 1;
+    preview.done = parts.iter().filter(|((_, state), _)| state == "done").map(|(_, (all, _))| all).sum();
+    preview.handlers = parts
         .into_iter()
         .map(|((handler, state), (deliveries, replayed))| Part { handler, state, deliveries, replayed: replayed > 0 })
         .collect();
-    Ok(Some(plan))
+    Ok(Some(preview))
 }
