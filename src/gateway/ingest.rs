@@ -38,11 +38,15 @@ pub(super) async fn start(
     let ingest = Arc::new(ingest);
     seen.receiving = Receiving::of(&ingest);
     let pool = &process.pools.ingest;
-    running.background(respond::look_out(Arc::clone(&process.answers), Arc::clone(&process.data_keys), pool.clone()));
-    running.background(database_clock::keep(Arc::clone(&ingest.clock), pool.clone()));
-    running.background(pairing_handshake::keep(Arc::clone(&ingest.pairing)));
+    running.background(respond::poll_answers(
+        Arc::clone(&process.answers),
+        Arc::clone(&process.data_keys),
+        pool.clone(),
+    ));
+    running.background(database_clock::sync_forever(Arc::clone(&ingest.clock), pool.clone()));
+    running.background(pairing_handshake::refresh_forever(Arc::clone(&ingest.pairing)));
     let (uses, operators) = (Arc::clone(&ingest.uses), process.pools.operator.clone());
-    running.background(secret_usage::keep(Arc::clone(&uses), operators.clone()));
+    running.background(secret_usage::store_forever(Arc::clone(&uses), operators.clone()));
     if let Some(certificates) = &certificates {
         running.background(Arc::clone(certificates).keep());
     }

@@ -25,7 +25,7 @@ use crate::store::storable;
 use event::{ArrivedEvent, describe};
 use hashes::READABLE;
 pub(crate) use hashes::{NO_KEY, lane, receipt_key, storable_key};
-pub(crate) use new_job::Taker;
+pub(crate) use new_job::JobOptions;
 
 /// A request that is verified and has its id. It owns its data, so the recorder can store it even if the sender disconnects.
 #[derive(Clone)]
@@ -286,8 +286,8 @@ impl Arrival {
         self.fan_out(source, plan).map(move |(n, subscription)| {
             let (index, (key, version)) = (self.events[n].index, self.place_of(n, subscription));
             let place = (key.as_deref(), version);
-            let taker = Taker::from(&**subscription);
-            let job = taker.job((self.id, index), self.events.len() > 1, &source.retention, place);
+            let options = JobOptions::from(&**subscription);
+            let job = options.job((self.id, index), self.events.len() > 1, &source.retention, place);
             NewJob { wait_ms: subscription.routing.reorder_ms, ..job }
         })
     }

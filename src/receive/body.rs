@@ -20,7 +20,7 @@ const LARGE: usize = 256 << 10;
 
 /// Why a body was not read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Unread {
+pub(crate) enum BodyError {
     /// The body exceeds the source's size limit.
     TooLarge,
     /// The body did not arrive in time.
@@ -31,7 +31,7 @@ pub(crate) enum Unread {
     NoMemory,
 }
 
-impl Unread {
+impl BodyError {
     /// Returns the label that appears in metrics and in the operator API.
     pub(crate) fn as_str(self) -> &'static str {
         match self {
@@ -64,18 +64,18 @@ impl Limits {
     ///
     /// If `Content-Length` exceeds the limit, the request is refused before any byte is read. Memory is reserved only
     /// as bytes arrive. Otherwise senders could exhaust the budget merely by announcing large bodies.
-    pub(crate) async fn read(&self, parts: &Parts, body: Body, limit: usize) -> Result<(Bytes, Memory), Unread> {
+    pub(crate) async fn read(&self, parts: &Parts, body: Body, limit: usize) -> Result<(Bytes, Memory), BodyError> {
         if stated_length(&parts.headers).is_some_and(|length| length > limit as u64) {
-            return Err(Unread::TooLarge);
+            return Err(BodyError::TooLarge);
         }
         let _head = self.reserve(waiting_head(parts), 0)?;
         let mut permit = self.reserve(0, 0)?;
         let read = async {
             let mut body = Limited::new(body, limit);
-            let mut bytes = Growing::Small(Vec::new());
-            while let Some(frame) = timeout(self.stall_timeout, body.frame()).await.map_err(|_| Unread::TooSlow)? {
+            let mut bytes = BodyBuffer::Small(Vec::new());
+            while let Some(frame) = timeout(self.stall_timeout, body.frame()).await.map_err(|_| BodyError::TooSlow)? {
                 let frame = frame.map_err(|error| {
-                    if error.is::<http_body_util::LengthLimitError>() { Unread::TooLarge } else { Unread::Broken }
+                    if error.is::<http_body_util::LengthLimitError>() { BodyError::TooLarge } else { BodyError::Broken }
                 })?;
                 let Ok(data) = frame.into_data() else {
                     continue;
@@ -88,24 +88,24 @@ impl Limits {
             }
             Ok(bytes.into())
         };
-        let bytes = timeout(self.timeout, read).await.map_err(|_| Unread::TooSlow)??;
+        let bytes = timeout(self.timeout, read).await.map_err(|_| BodyError::TooSlow)??;
         Ok((bytes, Arc::new(permit)))
     }
 
     /// Reserves memory for a body that was read from the database.
-    pub(super) fn hold(&self, body: &[u8]) -> Result<Memory, Unread> {
+    pub(super) fn hold(&self, body: &[u8]) -> Result<Memory, BodyError> {
         self.reserve(body.len(), 0).map(Arc::new)
     }
 
     /// Reserves more memory for a body that already holds `held` pages. Fails if the body would then hold more pages
     /// than are left free. Large bodies are thus refused while there is still room for small ones.
-    fn reserve(&self, bytes: usize, held: usize) -> Result<OwnedSemaphorePermit, Unread> {
+    fn reserve(&self, bytes: usize, held: usize) -> Result<OwnedSemaphorePermit, BodyError> {
         let pages = bytes.div_ceil(PAGE);
         if held + 2 * pages > self.memory.available_permits() {
-            return Err(Unread::NoMemory);
+            return Err(BodyError::NoMemory);
         }
-        let pages = u32::try_from(pages).map_err(|_| Unread::TooLarge)?;
-        Arc::clone(&self.memory).try_acquire_many_owned(pages).map_err(|_| Unread::NoMemory)
+        let pages = u32::try_from(pages).map_err(|_| BodyError::TooLarge)?;
+        Arc::clone(&self.memory).try_acquire_many_owned(pages).map_err(|_| BodyError::NoMemory)
     }
 }
 
@@ -114,12 +114,12 @@ impl Limits {
 /// Large bodies use a memory map. On the heap they needed twice their size, because the allocator retains freed blocks
 /// of mixed sizes. A memory map uses only the pages written, grows without copying, and is returned to the operating
 /// system in full.
-enum Growing {
+enum BodyBuffer {
     Small(Vec<u8>),
     Large { map: MmapMut, len: usize },
 }
 
-impl Growing {
+impl BodyBuffer {
     fn len(&self) -> usize {
         match self {
             Self::Small(bytes) => bytes.len(),
@@ -128,12 +128,12 @@ impl Growing {
     }
 
     /// Appends to a body that will have at most `limit` bytes.
-    fn push(&mut self, data: &[u8], limit: usize) -> Result<(), Unread> {
+    fn push(&mut self, data: &[u8], limit: usize) -> Result<(), BodyError> {
         if let Self::Small(bytes) = self
             && bytes.len() + data.len() > LARGE
         {
             let map = MmapOptions::new().len(limit).no_reserve_swap().map_anon();
-            let mut map = map.map_err(|_| Unread::NoMemory)?;
+            let mut map = map.map_err(|_| BodyError::NoMemory)?;
             map[..bytes.len()].copy_from_slice(bytes);
             *self = Self::Large { len: bytes.len(), map };
         }
@@ -148,11 +148,11 @@ impl Growing {
     }
 }
 
-impl From<Growing> for Bytes {
-    fn from(body: Growing) -> Self {
+impl From<BodyBuffer> for Bytes {
+    fn from(body: BodyBuffer) -> Self {
         match body {
-            Growing::Small(bytes) => bytes.into(),
-            Growing::Large { map, len } => Self::from_owner(map).slice(..len),
+            BodyBuffer::Small(bytes) => bytes.into(),
+            BodyBuffer::Large { map, len } => Self::from_owner(map).slice(..len),
         }
     }
 }
@@ -195,7 +195,7 @@ mod tests {
     fn a_body_that_outgrows_the_heap_has_the_same_bytes() {
         for size in [0, 1, LARGE, LARGE + 1, 3 * LARGE] {
             let sent: Vec<u8> = (0..size).map(|n| (n % 251) as u8).collect();
-            let mut body = Growing::Small(Vec::new());
+            let mut body = BodyBuffer::Small(Vec::new());
             for part in sent.chunks(70_001) {
                 body.push(part, size).unwrap();
             }

@@ -63,7 +63,7 @@ impl DatabaseClock {
 ///
 /// Normally each recorded request corrects the estimate. But the monotonic clock stops while the machine is suspended,
 /// so the estimate lags afterwards. New signatures then seem to come from the future, and no request is recorded.
-pub(crate) async fn keep(clock: Arc<DatabaseClock>, pool: PgPool) {
+pub(crate) async fn sync_forever(clock: Arc<DatabaseClock>, pool: PgPool) {
     let mut ticks = tokio::time::interval(TICK);
     loop {
         ticks.tick().await;

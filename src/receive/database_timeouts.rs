@@ -28,7 +28,7 @@ pub(super) fn give_back<T>(conn: PoolConnection<Postgres>, outcome: &sqlx::Resul
 }
 
 /// Returns the connection if its server accepts writes. Otherwise closes the connection and returns `None`.
-pub(super) async fn serving(mut conn: PoolConnection<Postgres>) -> Option<PoolConnection<Postgres>> {
+pub(super) async fn keep_if_writable(mut conn: PoolConnection<Postgres>) -> Option<PoolConnection<Postgres>> {
     if matches!(database::serves(&mut conn, QUESTION).await, Ok(true)) {
         return Some(conn);
     }

@@ -16,31 +16,31 @@ const PATIENCE: Duration = Duration::from_secs(2);
 
 /// Lets the large bodies of a source be decompressed one at a time.
 #[derive(Debug)]
-pub(crate) struct Opening {
+pub(crate) struct DecompressionQueue {
     turn: Semaphore,
 }
 
-impl Opening {
+impl DecompressionQueue {
     pub(crate) fn new() -> Self {
         Self { turn: Semaphore::new(1) }
     }
 
-    /// Runs `judge`, which decompresses the request's body. Returns `None` if the wait for other large bodies times
+    /// Runs `verify`, which decompresses the request's body. Returns `None` if the wait for other large bodies times
     /// out.
-    pub(crate) async fn open<T>(
+    pub(crate) async fn run<T>(
         &self,
         provider: &Provider,
         request: &Request<'_>,
-        judge: impl FnOnce() -> T,
+        verify: impl FnOnce() -> T,
     ) -> Option<T> {
         if !is_large(provider, request) {
-            return Some(judge());
+            return Some(verify());
         }
         let _turn = timeout(PATIENCE, self.turn.acquire()).await.ok()?.ok()?;
         Some(match Handle::current().runtime_flavor() {
             // `block_in_place` would panic on a current-thread runtime, so call the function directly.
-            RuntimeFlavor::CurrentThread => judge(),
-            _ => tokio::task::block_in_place(judge),
+            RuntimeFlavor::CurrentThread => verify(),
+            _ => tokio::task::block_in_place(verify),
         })
     }
 }

@@ -3,7 +3,7 @@
 //! Promise: a 2xx is sent only after the delivery, its receipts and its jobs are committed in one transaction. For a
 //! refused request, none of these is written, and the response does not reveal the reason.
 //!
-//! Request handling starts at `Ingest::take`, and verification is in `Ingest::judge`.
+//! Request handling starts at `Ingest::handle_request`, and verification is in `Ingest::verify_request`.
 
 mod address;
 pub(crate) mod arrival;
@@ -115,7 +115,7 @@ async fn receive(
 ) -> Response {
     let started = Instant::now();
     let (parts, body) = request.into_parts();
-    let (source, (mut response, outcome)) = ingest.take(peer, started, &parts, body).await;
+    let (source, (mut response, outcome)) = ingest.handle_request(peer, started, &parts, body).await;
     if parts.method == http::Method::HEAD {
         *response.body_mut() = Body::empty();
     }
@@ -146,7 +146,8 @@ struct Call<'r> {
 }
 
 impl Ingest {
-    async fn take(
+    /// Finds the request's source, and checks the sender's address and the path before the body is read.
+    async fn handle_request(
         &self,
         peer: SocketAddr,
         started: Instant,
@@ -172,36 +173,37 @@ impl Ingest {
         let call =
             |kept_target| Call { source: &source, parts, headers, origin, target, kept_target, started, kept_at };
         let answered = match source.path_rules.check(address, target) {
-            _ if !is_open => self.refused(&call(String::new()), reply::unknown_source(), "address_not_allowed", 0),
+            _ if !is_open => self.refuse(&call(String::new()), reply::unknown_source(), "address_not_allowed", 0),
             Ok(kept_target) => {
                 let request = tracing::error_span!("request", source = %source.name);
-                self.admitted(&call(kept_target), body).instrument(request).await
+                self.read_and_process(&call(kept_target), body).instrument(request).await
             }
             // The sender gets the same 404 as for an unknown source. The operator sees the reason.
-            Err(error) => self.refused(&call(String::new()), reply::unknown_source(), error.as_str(), 0),
+            Err(error) => self.refuse(&call(String::new()), reply::unknown_source(), error.as_str(), 0),
         };
         (Some(source), answered)
     }
 
-    async fn admitted(&self, call: &Call<'_>, body: Body) -> Answered {
+    /// Reads and verifies a request to a known source, then records, answers or refuses it.
+    async fn read_and_process(&self, call: &Call<'_>, body: Body) -> Answered {
         let Call { source, parts, .. } = call;
         if let Some(Err(wait)) =
             source.peers.as_ref().map(|peers| peers.take(call.origin.client.into(), Instant::now()))
         {
-            return self.refused(call, reply::too_many(wait), "peer_rate", 0);
+            return self.refuse(call, reply::too_many(wait), "peer_rate", 0);
         }
         if !source.methods.contains(&parts.method.as_str()) {
-            return self.refused(call, reply::method_not_allowed(&source.allow), "method_not_allowed", 0);
+            return self.refuse(call, reply::method_not_allowed(&source.allow), "method_not_allowed", 0);
         }
         if source.provider.takes_commands() && parts.method != http::Method::POST {
             return Box::pin(command::get(self, call)).await;
         }
         if Coding::of(&call.headers).is_none() {
-            return self.refused(call, reply::unknown_coding(), "unknown_coding", 0);
+            return self.refuse(call, reply::unknown_coding(), "unknown_coding", 0);
         }
         let (body, memory) = match self.limits.read(parts, body, source.max_body).await {
             Ok(read) => read,
-            Err(why) => return self.refused(call, reply::unread(why), why.as_str(), 0),
+            Err(why) => return self.refuse(call, reply::body_error(why), why.as_str(), 0),
         };
         let base = source.public_url.as_ref().or(call.origin.base.as_ref()).unwrap_or(&self.listens_at);
         let url = format!("{base}{}", call.target);
@@ -211,26 +213,26 @@ impl Ingest {
             headers: &call.headers,
             body: &body,
         };
-        let judged = self.judge(source, &request, self.clock.now(), call.started).await;
-        if let Err(why) = &judged
+        let verdict = self.verify_request(source, &request, self.clock.now(), call.started).await;
+        if let Err(why) = &verdict
             && !why.is_of_handshake()
         {
-            self.keep(call, &body, why.as_str());
+            self.quarantine_request(call, &body, why.as_str());
         }
-        if let Ok(Accepted::Delivery { usage_id: Some(usage_id), .. }) = &judged {
+        if let Ok(Accepted::Delivery { usage_id: Some(usage_id), .. }) = &verdict {
             self.uses.note(&source.name, *usage_id, self.clock.now());
         }
-        match judged {
+        match verdict {
             // A forwarding loop. Checked only after verification, since anybody can forge the hop count header.
             Ok(Accepted::Delivery { .. }) if hops::so_far(call.headers.iter()) >= hops::MOST => {
                 self.circles.raise(&source.name);
-                self.refused(call, reply::in_a_circle(), "circle", body.len())
+                self.refuse(call, reply::loop_detected(), "circle", body.len())
             }
             Ok(Accepted::Delivery { verified, secret, .. }) => {
                 source.heard_ms.store(self.clock.now().timestamp_millis(), Ordering::Relaxed);
                 if let Some(Err(wait)) = source.deliveries.as_ref().map(|pace| pace.take(Instant::now())) {
-                    self.keep(call, &body, "rate");
-                    return self.refused(call, reply::too_many(wait), "rate", body.len());
+                    self.quarantine_request(call, &body, "rate");
+                    return self.refuse(call, reply::too_many(wait), "rate", body.len());
                 }
                 let known = Known { provider: &source.provider, verified: &verified, secret };
                 if source.provider.takes_commands() {
@@ -241,17 +243,17 @@ impl Ingest {
             Ok(Accepted::Handshake(reply)) => {
                 match Box::pin(handshake::answer(source, &self.keys, &self.pairing, reply)).await {
                     (response, outcome @ Outcome::Answered) => (response, outcome.as_str()),
-                    (response, outcome) => self.refused(call, response, outcome.as_str(), body.len()),
+                    (response, outcome) => self.refuse(call, response, outcome.as_str(), body.len()),
                 }
             }
             Err(why @ (NotAccepted::KeyUnavailable | NotAccepted::NotOpened)) => {
-                self.refused(call, reply::retry_later(), why.as_str(), body.len())
+                self.refuse(call, reply::retry_later(), why.as_str(), body.len())
             }
             Err(why @ NotAccepted::Refused(Reject::TooManyEvents)) => {
-                self.refused(call, reply::too_many_events(), why.as_str(), body.len())
+                self.refuse(call, reply::too_many_events(), why.as_str(), body.len())
             }
             Err(why) => {
-                let (response, _) = self.refused(call, reply::refused(&source.refusal), why.as_str(), body.len());
+                let (response, _) = self.refuse(call, reply::refused(&source.refusal), why.as_str(), body.len());
                 (response, "refused")
             }
         }
@@ -259,7 +261,7 @@ impl Ingest {
 
     /// Verifies a request against the source's current secrets, with `at` as the current time. Fetches public keys if
     /// needed.
-    async fn judge(
+    async fn verify_request(
         &self,
         source: &Source,
         request: &hookgate_providers::Request<'_>,
@@ -267,24 +269,24 @@ impl Ingest {
         started: Instant,
     ) -> Result<Accepted, NotAccepted> {
         let live = source.secrets.now();
-        let judged = source.judge(request, at, &self.keys).await;
+        let verdict = source.verify_signature(request, at, &self.keys).await;
         // Another gateway may have just received a new secret from the provider. Reload the paired secrets, and verify
         // again if they have changed.
-        if judged.as_ref().is_err_and(|why| why.is_of_secret())
-            && Box::pin(self.pairing.look_again(&source.name, &live, started)).await
+        if verdict.as_ref().is_err_and(|why| why.is_of_secret())
+            && Box::pin(self.pairing.secrets_changed(&source.name, &live, started)).await
         {
-            return source.judge(request, at, &self.keys).await;
+            return source.verify_signature(request, at, &self.keys).await;
         }
-        judged
+        verdict
     }
 
-    fn arrival(&self, call: &Call<'_>, body: bytes::Bytes, known: Known<'_>) -> Arrival {
+    fn build_arrival(&self, call: &Call<'_>, body: bytes::Bytes, known: Known<'_>) -> Arrival {
         let wire = Wire::new(call.parts.method.as_str(), &call.kept_target, &call.headers, body);
         Arrival::new(self.clock.stamp(), Arc::clone(&call.source.name), wire, known)
     }
 
     async fn record(&self, call: &Call<'_>, body: bytes::Bytes, memory: body::Memory, known: Known<'_>) -> Answered {
-        let arrival = Box::new(self.arrival(call, body, known).guarded(call.source.guard));
+        let arrival = Box::new(self.build_arrival(call, body, known).guarded(call.source.guard));
         let mut spans = Spans::begin(self.tracer.as_ref(), &arrival, Some(call.started));
         let recorded = self.intake.record_or_spool(arrival, memory).await;
         spans.recorded(&recorded);
@@ -302,7 +304,7 @@ impl Ingest {
 
     /// Queues a refused request for storage, so that operators can inspect it. Never waits: if the quarantine is full,
     /// the request is not kept.
-    fn keep(&self, call: &Call<'_>, body: &bytes::Bytes, why: &'static str) {
+    fn quarantine_request(&self, call: &Call<'_>, body: &bytes::Bytes, why: &'static str) {
         let Call { source, parts, headers, origin, kept_target, .. } = call;
         self.quarantine.keep(source, headers, body.len(), || {
             let stamp = self.clock.stamp();
@@ -317,7 +319,7 @@ impl Ingest {
     }
 
     /// Records for the operator why the request was refused.
-    fn refused(&self, call: &Call<'_>, response: Response, why: &'static str, read: usize) -> Answered {
+    fn refuse(&self, call: &Call<'_>, response: Response, why: &'static str, read: usize) -> Answered {
         let names = call.headers.iter().map(|(name, _)| name);
         let client = Some(call.origin.client);
         // If the request was quarantined, record the same timestamp here. `Refusals::released` uses that timestamp to
@@ -346,7 +348,7 @@ mod tests {
         fn size<'a, F: Future>(_: impl FnOnce(&'a Ingest, SocketAddr, Instant, &'a Parts, Body) -> F) -> usize {
             size_of::<F>()
         }
-        let size = size(Ingest::take);
+        let size = size(Ingest::handle_request);
         assert!(size < 4096, "{size} bytes are copied for each request");
     }
 }

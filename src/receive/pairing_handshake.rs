@@ -126,14 +126,14 @@ impl Pairing {
     }
 
     /// Returns whether a refused request is worth verifying again, because the source's secrets now differ from
-    /// `judged_with`. First reloads the secrets, unless they were loaded after the request's arrival time, `since`.
-    pub(super) async fn look_again(&self, source: &str, judged_with: &Arc<Live>, since: Instant) -> bool {
+    /// `verified_with`. First reloads the secrets, unless they were loaded after the request's arrival time, `since`.
+    pub(super) async fn secrets_changed(&self, source: &str, verified_with: &Arc<Live>, since: Instant) -> bool {
         let Some(live) = self.endpoints.offering(source) else {
             return false;
         };
         // Without a timeout, callers would queue up behind each other during a database outage.
         let _ = timeout(2 * LOOK_AGAIN, self.read_since(since)).await;
-        !Arc::ptr_eq(&live.now(), judged_with)
+        !Arc::ptr_eq(&live.now(), verified_with)
     }
 
     /// Reloads the secrets, unless a reload began after `since`. If the last reload was less than `LOOK_AGAIN` ago,
@@ -188,7 +188,7 @@ impl Pairing {
 }
 
 /// Periodically reloads the paired secrets from the database, until the future is dropped.
-pub(crate) async fn keep(pairing: Arc<Pairing>) {
+pub(crate) async fn refresh_forever(pairing: Arc<Pairing>) {
     let mut tick = tokio::time::interval(REFRESH);
     loop {
         tick.tick().await;

@@ -60,9 +60,9 @@ impl Receiving {
     /// Explains how the gateway would treat the request under the current configuration. Timestamps are checked against
     /// the original arrival time. Returns `None` if this process does not serve the request's source.
     pub(crate) async fn explain(&self, refusal: &Refusal) -> Option<Answer> {
-        let again = Again::of(&*self.ingest.upgrade()?, refusal)?;
+        let recheck = Recheck::of(&*self.ingest.upgrade()?, refusal)?;
         let _alone = self.explaining.lock().await;
-        tokio::task::spawn_blocking(move || again.explain()).await.ok()
+        tokio::task::spawn_blocking(move || recheck.explain()).await.ok()
     }
 
     /// Verifies a refused request against the current secrets and its original arrival time, and records it if it
@@ -85,14 +85,15 @@ impl Receiving {
         let received = headers::decode(&refusal.headers);
         let url = url(ingest, &source, &refusal);
         let request = Request { method: &refusal.method, url: &url, headers: &received, body: &refusal.body };
-        let (verified, secret) = match ingest.judge(&source, &request, refusal.received_at, Instant::now()).await {
-            Ok(Accepted::Delivery { .. }) if hops::so_far(received.iter()) >= hops::MOST => {
-                return Ok(Released::Refused("circle"));
-            }
-            Ok(Accepted::Delivery { verified, secret, .. }) => (verified, secret),
-            Ok(Accepted::Handshake(_)) => return Ok(Released::Handshake),
-            Err(why) => return Ok(Released::Refused(why.as_str())),
-        };
+        let (verified, secret) =
+            match ingest.verify_request(&source, &request, refusal.received_at, Instant::now()).await {
+                Ok(Accepted::Delivery { .. }) if hops::so_far(received.iter()) >= hops::MOST => {
+                    return Ok(Released::Refused("circle"));
+                }
+                Ok(Accepted::Delivery { verified, secret, .. }) => (verified, secret),
+                Ok(Accepted::Handshake(_)) => return Ok(Released::Handshake),
+                Err(why) => return Ok(Released::Refused(why.as_str())),
+            };
         let memory = ingest.limits.hold(&refusal.body).map_err(|_| NotDurable::Busy)?;
         let wire = Wire::new(&refusal.method, &refusal.target, &received, refusal.body.into());
         let known = Known { provider: &source.provider, verified: &verified, secret };
@@ -157,7 +158,7 @@ fn url(ingest: &Ingest, source: &Source, refusal: &Refusal) -> String {
 }
 
 /// A refused request, with the settings and secrets needed to verify it again.
-struct Again {
+struct Recheck {
     provider: Provider,
     secrets: Vec<Secret>,
     max_body: usize,
@@ -165,7 +166,7 @@ struct Again {
     refusal: Refusal,
 }
 
-impl Again {
+impl Recheck {
     fn of(ingest: &Ingest, refusal: &Refusal) -> Option<Self> {
         let source = ingest.endpoints.get(&refusal.source)?;
         Some(Self {

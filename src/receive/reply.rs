@@ -8,7 +8,7 @@ use bytes::Bytes;
 use hookgate_providers::{Coding, MAX_EVENTS, Reply};
 use http::{HeaderValue, StatusCode, header};
 
-use super::body::Unread;
+use super::body::BodyError;
 use super::recorder::{NotDurable, Recorded};
 use crate::answers::Answer;
 use crate::{config, hops};
@@ -159,12 +159,12 @@ pub(crate) fn too_many(wait: Duration) -> Response {
 }
 
 /// Builds the response for a request whose body could not be read.
-pub(crate) fn unread(why: Unread) -> Response {
+pub(crate) fn body_error(why: BodyError) -> Response {
     match why {
-        Unread::TooLarge => plain(StatusCode::PAYLOAD_TOO_LARGE, "payload too large"),
-        Unread::TooSlow => plain(StatusCode::REQUEST_TIMEOUT, "request timeout"),
-        Unread::Broken => plain(StatusCode::BAD_REQUEST, "bad request"),
-        Unread::NoMemory => retry_later(),
+        BodyError::TooLarge => plain(StatusCode::PAYLOAD_TOO_LARGE, "payload too large"),
+        BodyError::TooSlow => plain(StatusCode::REQUEST_TIMEOUT, "request timeout"),
+        BodyError::Broken => plain(StatusCode::BAD_REQUEST, "bad request"),
+        BodyError::NoMemory => retry_later(),
     }
 }
 
@@ -176,7 +176,7 @@ pub(crate) fn too_many_events() -> Response {
 
 /// The response to an event that has passed through too many gateways. It includes the hop count header, so that the
 /// sending gateway can see that another hookgate detected the loop.
-pub(crate) fn in_a_circle() -> Response {
+pub(crate) fn loop_detected() -> Response {
     let mut response = plain(StatusCode::LOOP_DETECTED, "loop detected");
     response.headers_mut().insert(hops::HEADER, HeaderValue::from(hops::MOST));
     response

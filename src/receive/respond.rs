@@ -46,13 +46,13 @@ pub(super) async fn await_answer(answers: &Answers, call: &Call<'_>, recorded: &
 
 /// Returns how long to wait for a handler's response, given the provider's timeout `deadline`. The time counts from
 /// when the request's headers arrived.
-pub(super) fn within(deadline: Duration) -> Duration {
+pub(super) fn wait_limit(deadline: Duration) -> Duration {
     deadline.saturating_sub(MARGIN.max(deadline / PART))
 }
 
 /// Polls the database for responses from handlers that ran in other processes. Polls only while a request in this
 /// process is waiting.
-pub(crate) async fn look_out(answers: Arc<Answers>, keys: Arc<DataKeys>, pool: PgPool) {
+pub(crate) async fn poll_answers(answers: Arc<Answers>, keys: Arc<DataKeys>, pool: PgPool) {
     loop {
         answers.one_more().await;
         loop {
@@ -101,7 +101,7 @@ mod tests {
     fn an_answer_has_to_be_there_a_while_before_the_provider_gives_up() {
         let table = [(3_000, 2_500), (15_000, 12_500), (1_000, 500), (300, 0)];
         for (deadline, expected) in table {
-            assert_eq!(within(Duration::from_millis(deadline)), Duration::from_millis(expected));
+            assert_eq!(wait_limit(Duration::from_millis(deadline)), Duration::from_millis(expected));
         }
     }
 }

@@ -82,7 +82,7 @@ impl Uses {
 }
 
 /// Writes the secrets' last-use times to the database in a loop, until the future is dropped.
-pub(crate) async fn keep(uses: Arc<Uses>, pool: PgPool) {
+pub(crate) async fn store_forever(uses: Arc<Uses>, pool: PgPool) {
     loop {
         uses.news.notified().await;
         outage::noted("secret_uses", &uses.store(&pool).await);

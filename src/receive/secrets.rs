@@ -113,7 +113,7 @@ mod tests {
         assert!(Arc::ptr_eq(&live.now(), &now));
         assert_eq!(now.secrets(), [secret(0), secret(1), secret(101), secret(100)]);
         assert_eq!((0..4).map(|place| now.number(place)).collect::<Vec<_>>(), [0, 1, 101, 100]);
-        assert_eq!(before.secrets().len(), 2, "whoever judges goes on with what it began with");
+        assert_eq!(before.secrets().len(), 2, "a verification keeps the snapshot that it began with");
         assert!(live.pair(Vec::new()));
         assert_eq!(live.now(), before);
     }

@@ -11,13 +11,13 @@ use http::HeaderValue;
 use tokio::time::Instant;
 
 use super::address::PathRules;
-use super::decompress::Opening;
+use super::decompress::DecompressionQueue;
 use super::handshake;
 use super::keys::{KeyStore, Unavailable};
 use super::origin::Origin;
 use super::rate_limit::{Paced, PacedPeers};
 use super::reply::Acknowledgement;
-use super::respond::within;
+use super::respond::wait_limit;
 use super::secrets::LiveSecrets;
 use crate::config::{self, Network, ReplayGuard};
 use crate::store::repeats::Guard;
@@ -57,7 +57,7 @@ pub(crate) struct Source {
     /// The secret part of the source's URL. Stored request targets contain a placeholder instead.
     pub(super) url_key: Option<config::Secret>,
     allow_from: Vec<Network>,
-    opening: Opening,
+    decompression: DecompressionQueue,
     /// The names of the source's secrets. With `provider = "api"`, each secret is a caller's token, and its name
     /// identifies that caller.
     callers: Vec<String>,
@@ -154,7 +154,7 @@ impl Source {
             path_rules: PathRules::new(source.url_key.as_ref().map(config::Secret::expose), subpaths),
             allow: HeaderValue::from_str(&methods.join(", ")).unwrap_or(HeaderValue::from_static("POST")),
             methods,
-            respond_within: source.respond_within.unwrap_or(within(source.provider.ack_deadline)),
+            respond_within: source.respond_within.unwrap_or(wait_limit(source.provider.ack_deadline)),
             acknowledgement,
             refusal: Acknowledgement::of_provider(&source.provider.refusal),
             guard: guard(source),
@@ -165,7 +165,7 @@ impl Source {
             heard_ms: AtomicI64::new(0),
             url_key: source.url_key.clone(),
             allow_from: source.allow_from.clone(),
-            opening: Opening::new(),
+            decompression: DecompressionQueue::new(),
             callers: source
                 .secrets
                 .iter()
@@ -191,7 +191,7 @@ impl Source {
     }
 
     /// Verifies the request against the source's current secrets, fetching the provider's public keys if needed.
-    pub(crate) async fn judge(
+    pub(crate) async fn verify_signature(
         &self,
         request: &Request<'_>,
         now: DateTime<Utc>,
@@ -203,7 +203,7 @@ impl Source {
             let verify = || {
                 hookgate_providers::verify_with_keys(&self.provider, request, live.secrets(), &keys, now.timestamp())
             };
-            let verdict = self.opening.open(&self.provider, request, verify).await;
+            let verdict = self.decompression.run(&self.provider, request, verify).await;
             match verdict.ok_or(NotAccepted::NotOpened)? {
                 Ok(Verdict::Handshake(reply)) => return Ok(Accepted::Handshake(reply)),
                 Ok(Verdict::Delivery(verified)) if self.provider.sends_events_by(request.method) => {

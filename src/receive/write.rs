@@ -13,12 +13,12 @@ use uuid::Uuid;
 
 use super::arrival::Arrival;
 use super::database_clock::DatabaseClock;
-use super::database_timeouts::{answered, give_back, serving};
+use super::database_timeouts::{answered, give_back, keep_if_writable};
 use super::duplicates::{self, Duplicates};
 use super::readiness::Recording;
 use super::recorder::{NotDurable, Pending, Recorded};
 use super::reply::Status;
-use super::write_error::{Trouble, trouble};
+use super::write_error::{WriteError, classify};
 use crate::config::Retention;
 use crate::database::{acquire, partition_creation, single_on, without_rows};
 use crate::registry::{self, Plan, PlannedSource};
@@ -81,7 +81,7 @@ impl Writer {
     pub(crate) async fn warm(&self) {
         // Run concurrently. Sequential calls would get the same connection from the pool every time.
         let connections = 0..self.pool.options().get_max_connections();
-        join_all(connections.map(async |_| self.once(&mut Vec::new(), Tries::default()).await)).await;
+        join_all(connections.map(async |_| self.try_write(&mut Vec::new(), Tries::default()).await)).await;
     }
 
     /// Writes a batch and answers every request in it.
@@ -95,24 +95,24 @@ impl Writer {
         // A stack of batches still to be written, since halves may be halved again.
         let mut todo = vec![(batch, Tries::default())];
         while let Some((mut batch, tries)) = todo.pop() {
-            match self.once(&mut batch, tries).await {
+            match self.try_write(&mut batch, tries).await {
                 Ok(written) => self.answer(batch, &written),
-                Err(error) => match (trouble(&error), tries) {
-                    (Trouble::NoPartition, Tries { partitions: false, .. }) => {
+                Err(error) => match (classify(&error), tries) {
+                    (WriteError::NoPartition, Tries { partitions: false, .. }) => {
                         outage::noted("partitions", &answered(partition_creation::ensure(&self.pool)).await);
                         todo.push((batch, Tries { partitions: true, ..tries }));
                     }
-                    (Trouble::Contention | Trouble::Unreachable, Tries { again: false, .. }) => {
+                    (WriteError::Contention | WriteError::Unreachable, Tries { again: false, .. }) => {
                         todo.push((batch, Tries { again: true, ..tries }));
                     }
-                    (Trouble::BadData, _) if batch.len() > 1 => {
+                    (WriteError::BadData, _) if batch.len() > 1 => {
                         let mut first = batch;
                         let second = first.split_off(first.len() / 2);
                         todo.push((second, tries));
                         todo.push((first, tries));
                     }
-                    (Trouble::BadData, _) => self.refuse(batch, &error),
-                    (Trouble::NoPartition | Trouble::Contention | Trouble::Unreachable, _) => {
+                    (WriteError::BadData, _) => self.refuse(batch, &error),
+                    (WriteError::NoPartition | WriteError::Contention | WriteError::Unreachable, _) => {
                         // Fail the remaining batches too. Otherwise they would be recorded before the failed
                         // deliveries, which the intake log retries later.
                         let rest = todo.drain(..).flat_map(|(rest, _)| rest);
@@ -143,9 +143,9 @@ impl Writer {
 
     /// Writes one batch of requests. If the cached registry turns out to be outdated, reloads it and writes the batch
     /// again.
-    async fn once(&self, pending: &mut Vec<Pending>, tries: Tries) -> sqlx::Result<Written> {
+    async fn try_write(&self, pending: &mut Vec<Pending>, tries: Tries) -> sqlx::Result<Written> {
         loop {
-            let mut conn = if tries.again { self.serving().await? } else { acquire(&self.pool).await? };
+            let mut conn = if tries.again { self.writable_connection().await? } else { acquire(&self.pool).await? };
             // Acquiring a connection may have taken seconds. Skip requests that timed out meanwhile, because they could
             // otherwise be recorded after a newer event.
             pending.retain(|pending| !pending.is_refused());
@@ -182,9 +182,9 @@ impl Writer {
 
     /// Acquires a connection to a server that accepts writes. After one connection is lost, others in the pool may be
     /// broken too. So this tests connections until one works, and closes those that fail.
-    pub(super) async fn serving(&self) -> sqlx::Result<PoolConnection<Postgres>> {
+    pub(super) async fn writable_connection(&self) -> sqlx::Result<PoolConnection<Postgres>> {
         for _ in 0..self.pool.options().get_max_connections() {
-            if let Some(conn) = serving(acquire(&self.pool).await?).await {
+            if let Some(conn) = keep_if_writable(acquire(&self.pool).await?).await {
                 return Ok(conn);
             }
         }
@@ -195,7 +195,7 @@ impl Writer {
     /// while the next batch is written.
     fn answer(self: &Arc<Self>, batch: Vec<Pending>, written: &Written) {
         let plan = self.plan();
-        let new = New::of(written);
+        let new = NewRows::of(written);
         note_repeats(&batch, &written.repeats);
         let (mut woke, mut known) = (false, Vec::new());
         for mut pending in batch {
@@ -279,7 +279,7 @@ fn note_repeats(batch: &[Pending], repeats: &[Repeat]) {
 }
 
 /// A summary of what one write transaction stored, grouped by delivery.
-struct New {
+struct NewRows {
     /// Deliveries that were stored, including those without events.
     deliveries: HashSet<Uuid>,
     events: HashMap<Uuid, usize>,
@@ -287,7 +287,7 @@ struct New {
     parked: HashMap<Uuid, usize>,
 }
 
-impl New {
+impl NewRows {
     fn of(written: &Written) -> Self {
         let mut events = HashMap::with_capacity(written.new.len());
         for (delivery, _) in &written.new {

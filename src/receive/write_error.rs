@@ -4,7 +4,7 @@ use crate::sqlstate::Refusal;
 
 /// The category of a database error, which determines how a failed write is handled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Trouble {
+pub(crate) enum WriteError {
     /// The database rejected a row. The writer isolates that row and stores the rest of the batch.
     BadData,
     /// The partition for this day is missing: create it.
@@ -17,11 +17,11 @@ pub(crate) enum Trouble {
 }
 
 /// Classifies an error. An unknown error counts as a server failure, so the batch is not split to search for a bad row.
-pub(crate) fn trouble(error: &sqlx::Error) -> Trouble {
+pub(crate) fn classify(error: &sqlx::Error) -> WriteError {
     match Refusal::of(error) {
-        Some(Refusal::NoPartition) => Trouble::NoPartition,
-        Some(Refusal::Conflict | Refusal::Locked) => Trouble::Contention,
-        Some(refusal) if refusal.is_of_the_value() => Trouble::BadData,
-        _ => Trouble::Unreachable,
+        Some(Refusal::NoPartition) => WriteError::NoPartition,
+        Some(Refusal::Conflict | Refusal::Locked) => WriteError::Contention,
+        Some(refusal) if refusal.is_of_the_value() => WriteError::BadData,
+        _ => WriteError::Unreachable,
     }
 }

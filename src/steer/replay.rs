@@ -22,7 +22,7 @@ use uuid::Uuid;
 
 use crate::config::Pattern;
 use crate::database::begin;
-use crate::receive::arrival::{Taker, storable_key};
+use crate::receive::arrival::{JobOptions, storable_key};
 use crate::registry::Received;
 use crate::sealing::DataKeys;
 use crate::store::audit::audit;
@@ -262,7 +262,7 @@ pub(super) fn job(stored: Option<&Stored>, locked: &Locked, event: i32, subscrip
     let placed = placed.unwrap_or_default();
     let key = placed.ordering_key.map(|key| storable_key(&key)).or(key);
     let place = (key.as_deref(), placed.version.or(version));
-    Taker::from(subscription).job((locked.id, event), locked.events > 1, &locked.retention, place)
+    JobOptions::from(subscription).job((locked.id, event), locked.events > 1, &locked.retention, place)
 }
 
 /// Whether a condition filtered the event out for this subscription when it arrived.

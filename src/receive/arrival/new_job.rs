@@ -9,26 +9,26 @@ use crate::store::registry_queries::SubscriptionRow;
 
 /// The options of a subscription that decide what its jobs look like.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Taker {
+pub(crate) struct JobOptions {
     id: i32,
     ordered: bool,
     latest: bool,
     whole: bool,
 }
 
-impl From<&Subscription> for Taker {
+impl From<&Subscription> for JobOptions {
     fn from(of: &Subscription) -> Self {
         Self { id: of.id, ordered: of.ordered, latest: of.latest, whole: of.whole }
     }
 }
 
-impl From<&SubscriptionRow> for Taker {
+impl From<&SubscriptionRow> for JobOptions {
     fn from(of: &SubscriptionRow) -> Self {
         Self { id: of.id, ordered: of.ordering != "none", latest: of.ordering == "latest", whole: of.whole }
     }
 }
 
-impl Taker {
+impl JobOptions {
     /// Builds the job for one event of a delivery, with this ordering key and version and no reordering delay.
     pub(crate) fn job(
         self,

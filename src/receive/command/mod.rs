@@ -161,10 +161,10 @@ pub(super) async fn post(ingest: &Ingest, call: &Call<'_>, body: Bytes, memory: 
             let stamp = ingest.clock.stamp();
             let word = word(&problem);
             commands.keep(call, stamp, tenant, None, (word, None)).await;
-            return ingest.refused(call, problem.into_response(), word, size);
+            return ingest.refuse(call, problem.into_response(), word, size);
         }
     };
-    let arrival = Box::new(ingest.arrival(call, body, known).commanded(&command));
+    let arrival = Box::new(ingest.build_arrival(call, body, known).commanded(&command));
     let (stamp, pointer) = ((arrival.id, arrival.received_at), command.pointer);
     let mut spans = Spans::begin(ingest.tracer.as_ref(), &arrival, Some(call.started));
     let recorded = ingest.intake.record_or_refuse(arrival, memory).await;
@@ -176,7 +176,7 @@ pub(super) async fn post(ingest: &Ingest, call: &Call<'_>, body: Bytes, memory: 
     if recorded.status == Status::Conflict {
         let word = word(&Problem::KeyReused);
         commands.keep(call, stamp, tenant, Some(&pointer.key), (word, None)).await;
-        return ingest.refused(call, Problem::KeyReused.into_response(), word, size);
+        return ingest.refuse(call, Problem::KeyReused.into_response(), word, size);
     }
     let outcome = if recorded.status == Status::Duplicate { "duplicate" } else { "accepted" };
     commands.keep(call, stamp, tenant, Some(&pointer.key), (outcome, Some(recorded.delivery))).await;
@@ -215,7 +215,7 @@ pub(super) async fn get(ingest: &Ingest, call: &Call<'_>) -> Answered {
             source.caller(live.number(place))
         }
         Err(why) => {
-            let (response, _) = ingest.refused(call, reply::refused(&source.refusal), why.as_str(), 0);
+            let (response, _) = ingest.refuse(call, reply::refused(&source.refusal), why.as_str(), 0);
             return (response, "refused");
         }
     };

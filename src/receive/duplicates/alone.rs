@@ -38,7 +38,7 @@ pub(super) async fn settle(writer: &Arc<Writer>, mut pending: Pending) {
     // Retry once after any error. This is safe, because a failed transaction is rolled back.
     let mut outcome = look_up(acquire(&writer.pool).await, &parts).await;
     if outcome.is_err() {
-        outcome = look_up(writer.serving().await, &parts).await;
+        outcome = look_up(writer.writable_connection().await, &parts).await;
     }
     outage::noted("duplicate", &outcome);
     match outcome {

@@ -56,7 +56,7 @@ pub(super) async fn settle(writer: &Writer, mut arrivals: Vec<Pending>, step: St
     if outcome.is_err() {
         // Retry once after any error. This is safe, because a failed transaction is rolled back.
         arrivals.retain(|pending| !pending.is_given_up());
-        outcome = batch.look_up(writer.serving().await, &arrivals).await;
+        outcome = batch.look_up(writer.writable_connection().await, &arrivals).await;
     }
     outage::noted("duplicate", &outcome);
     let Ok(settled) = outcome else {

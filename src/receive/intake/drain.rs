@@ -93,14 +93,14 @@ impl Drain {
             self.occupancy.set_oldest(first.entry.received_at);
             self.occupancy.show_age(self.writer.clock.now());
         }
-        let said = self.write(&kept).await;
+        let outcomes = self.write(&kept).await;
         // Retry from the first failed entry onwards. Deduplication skips any later entries that were already recorded.
-        let done = said.iter().position(|said| matches!(said, EntryOutcome::NotNow)).unwrap_or(kept.len());
-        if said.iter().any(|said| matches!(said, EntryOutcome::Recorded)) {
+        let done = outcomes.iter().position(|outcome| matches!(outcome, EntryOutcome::NotNow)).unwrap_or(kept.len());
+        if outcomes.iter().any(|outcome| matches!(outcome, EntryOutcome::Recorded)) {
             self.occupancy.database_is_back();
         }
         let after = match done.checked_sub(1) {
-            Some(last) => self.forget(&kept[..=last], said, after).await,
+            Some(last) => self.forget(&kept[..=last], outcomes, after).await,
             None => after,
         };
         if done < kept.len() {
@@ -113,51 +113,53 @@ impl Drain {
     /// Writes a batch of log entries to the database. This is safe even if some of them were recorded before.
     async fn write(&self, kept: &[Kept]) -> Vec<EntryOutcome> {
         let mut pending = Vec::with_capacity(kept.len());
-        let mut told: Vec<Result<oneshot::Receiver<_>, String>> = Vec::with_capacity(kept.len());
+        let mut receivers: Vec<Result<oneshot::Receiver<_>, String>> = Vec::with_capacity(kept.len());
         for kept in kept {
             let provider = self.endpoints.provider(&kept.entry.source);
             let arrival = Arrival::from_log(kept, provider, &self.writer.data_keys).and_then(|mut arrival| {
                 self.writer.prepare(&mut arrival).map_err(|why| why.to_string())?;
                 Ok(arrival)
             });
-            told.push(arrival.map(|arrival| {
-                let (waiting, told) = Pending::from_log(arrival);
+            receivers.push(arrival.map(|arrival| {
+                let (waiting, receiver) = Pending::from_log(arrival);
                 pending.push(waiting);
-                told
+                receiver
             }));
         }
         let ids: Vec<Uuid> = pending.iter().map(|waiting| waiting.arrival.id).collect();
         self.create_old_partitions(ids.iter().copied()).await;
         self.writer.write(pending).await;
-        let mut said = Vec::with_capacity(told.len());
-        for told in told {
-            said.push(match told {
-                Ok(told) => EntryOutcome::of(told.await),
+        let mut outcomes = Vec::with_capacity(receivers.len());
+        for receiver in receivers {
+            outcomes.push(match receiver {
+                Ok(receiver) => EntryOutcome::of(receiver.await),
                 Err(why) => EntryOutcome::Never(why),
             });
         }
         // Erasure orders must also cover the deliveries that were just recorded. If the orders can't be updated, keep
         // the entries in the log and retry. Deduplication prevents them from being recorded twice.
-        if said.iter().any(|said| matches!(said, EntryOutcome::Recorded)) && !self.rescan_erasures(&ids).await {
-            said.iter_mut()
-                .filter(|said| matches!(said, EntryOutcome::Recorded))
-                .for_each(|said| *said = EntryOutcome::NotNow);
+        if outcomes.iter().any(|outcome| matches!(outcome, EntryOutcome::Recorded)) && !self.rescan_erasures(&ids).await
+        {
+            outcomes
+                .iter_mut()
+                .filter(|outcome| matches!(outcome, EntryOutcome::Recorded))
+                .for_each(|outcome| *outcome = EntryOutcome::NotNow);
         }
-        said
+        outcomes
     }
 
     /// Makes erasures rescan this range of ids, which they may have scanned before these deliveries were recorded.
     /// Returns `false` if the update fails.
     async fn rescan_erasures(&self, ids: &[Uuid]) -> bool {
         let (Some(first), Some(last)) = (ids.iter().min(), ids.iter().max()) else { return true };
-        let told = answered(async {
+        let updated = answered(async {
             let mut conn = single(&self.writer.pool).await?;
             erasures::look_again(&mut conn, *first, *last).await?;
             conn.done().await
         });
-        let told = told.await;
-        outage::noted("late_erasures", &told);
-        told.is_ok()
+        let updated = updated.await;
+        outage::noted("late_erasures", &updated);
+        updated.is_ok()
     }
 
     /// Whether an operator's erasure order covers an entry that the database refused. Only the source and arrival time
@@ -182,10 +184,10 @@ impl Drain {
 
     /// Deletes recorded entries from the log, and sets aside entries that the database will never accept. Returns the
     /// position after which reading continues.
-    async fn forget(&self, done: &[Kept], said: Vec<EntryOutcome>, after: Option<Position>) -> Option<Position> {
+    async fn forget(&self, done: &[Kept], outcomes: Vec<EntryOutcome>, after: Option<Position>) -> Option<Position> {
         let mut apart = Vec::new();
-        for (kept, said) in done.iter().zip(said) {
-            if let EntryOutcome::Never(why) = said {
+        for (kept, outcome) in done.iter().zip(outcomes) {
+            if let EntryOutcome::Never(why) = outcome {
                 let Entry { source, received_at, .. } = &kept.entry;
                 if self.is_erased(&kept.entry).await {
                     tracing::info!(
@@ -237,8 +239,8 @@ impl Drain {
 }
 
 impl EntryOutcome {
-    fn of(told: Result<Result<Recorded, NotDurable>, oneshot::error::RecvError>) -> Self {
-        match told {
+    fn of(result: Result<Result<Recorded, NotDurable>, oneshot::error::RecvError>) -> Self {
+        match result {
             Ok(Ok(_)) => Self::Recorded,
             Ok(Err(NotDurable::Unstorable)) => {
                 Self::Never("the database refuses its data; the log has the error".into())
