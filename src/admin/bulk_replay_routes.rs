@@ -39,8 +39,7 @@ pub(super) const MOST_IDS: usize = 1_000;
 
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
-#[schemars(rename = "BulkReplayRequest")]
-pub(super) struct Asked {
+pub(super) struct BulkReplayRequest {
     /// Selects the deliveries. Set at least one field.
     filter: Filter,
     /// Selects the jobs to run by their state.
@@ -64,12 +63,12 @@ pub(super) async fn start(
     State(operator): State<Arc<Operator>>,
     caller: MayOperate,
     key: IdempotencyKey,
-    Body(asked): Body<Asked>,
+    Body(asked): Body<BulkReplayRequest>,
 ) -> Result<Started, ApiError> {
     let asked = asked.checked()?;
     let (reason, rate) = (reason(asked.reason.as_deref())?, asked.rate.unwrap_or(RATE));
     let key = key.0.as_deref();
-    let Asked { filter, only, handlers, force, .. } = asked;
+    let BulkReplayRequest { filter, only, handlers, force, .. } = asked;
     let wanted = Wanted { filter, only, handlers, force };
     let request = wanted.to_json();
 
@@ -121,11 +120,11 @@ fn existing_replay(there: BulkReplay, request: &Value) -> Result<Started, ApiErr
     )))
 }
 
-impl Asking for Asked {
+impl Asking for BulkReplayRequest {
     const EXAMPLE: &'static str = r#"{"filter": {"source": "stripe", "state": "dead"}, "plan": true}"#;
 }
 
-impl Asked {
+impl BulkReplayRequest {
     fn checked(self) -> Result<Self, ApiError> {
         let invalid = |text: &str| Err(ApiError::Invalid(text.to_owned()));
         if self.filter == Filter::default() {
@@ -325,8 +324,8 @@ mod tests {
             (r#"{"filter": {"source": "a"}, "force": true, "only": "failed"}"#, "force"),
             (r#"{"filter": {"source": "a"}, "only": "some"}"#, "some"),
         ] {
-            let error = Asked::read(body.as_bytes())
-                .and_then(Asked::checked)
+            let error = BulkReplayRequest::read(body.as_bytes())
+                .and_then(BulkReplayRequest::checked)
                 .err()
                 .map(|error| error.to_string())
                 .unwrap_or_default();

@@ -19,8 +19,7 @@ use crate::steer::replay::{self, ReplayError, Replayed};
 /// The options of a replay. With `{}` or an empty body, the replay runs the handlers that have not succeeded yet.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[schemars(rename = "ReplayRequest")]
-pub(super) struct Asked {
+pub(super) struct ReplayRequest {
     /// Only these handlers run, even if a condition excluded the event.
     handlers: Option<Vec<String>>,
     /// Also run the handlers that have already finished this delivery.
@@ -28,14 +27,14 @@ pub(super) struct Asked {
     force: bool,
 }
 
-impl Asking for Asked {
+impl Asking for ReplayRequest {
     const EXAMPLE: &'static str = r#"{"handlers": ["billing"], "force": true}"#;
     const IS_OPTIONAL: bool = true;
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
 #[schemars(rename = "Replayed")]
-pub(super) struct Answer {
+pub(super) struct ReplayResponse {
     /// The number of the replay, if `force` ran a finished job again.
     run: Option<i32>,
     /// Handlers that got a new job.
@@ -53,21 +52,23 @@ struct Skipped {
     why: &'static str,
 }
 
-pub(super) async fn one(
+pub(super) async fn post_replay(
     State(operator): State<Arc<Operator>>,
     caller: MayOperate,
     Path(DeliveryId(id)): Path<DeliveryId>,
-    Body(asked): Body<Asked>,
-) -> Result<Accepted<Answer>, ApiError> {
+    Body(asked): Body<ReplayRequest>,
+) -> Result<Accepted<ReplayResponse>, ApiError> {
     let request = replay::Request { handlers: asked.handlers, force: asked.force };
-    let done = replay::one(&operator.pool, &operator.data_keys, id, &request, &caller.name).await.map_err(explain)?;
+    let done = replay::replay_delivery(&operator.pool, &operator.data_keys, id, &request, &caller.name)
+        .await
+        .map_err(to_api_error)?;
     (operator.work_queued)();
     let Replayed { run, queued, redriven, hastened, skipped } = done;
     let skipped = skipped.into_iter().map(|(handler, why)| Skipped { handler, why }).collect();
-    Ok(Accepted(Answer { run, queued, redriven, hastened, skipped }))
+    Ok(Accepted(ReplayResponse { run, queued, redriven, hastened, skipped }))
 }
 
-fn explain(error: ReplayError) -> ApiError {
+fn to_api_error(error: ReplayError) -> ApiError {
     match error {
         ReplayError::NotFound => NO_DELIVERY,
         ReplayError::Erased(at) => ApiError::Erased(at),

@@ -21,7 +21,7 @@ pub(super) fn api() -> Routes {
         .get("/deliveries/{id}/body", "Sends the body as it was received", &[], delivery_routes::body)
         .get("/deliveries/{id}/jobs", "Lists a delivery's jobs, at most 1,000", &[], delivery_job_routes::jobs)
         .get("/deliveries/{id}/attempts", "Lists a delivery's attempts, newest first, at most 1,000", &[], delivery_job_routes::attempts)
-        .post(Operate, "/deliveries/{id}/replay", "Runs a delivery's handlers again", replay_routes::one)
+        .post(Operate, "/deliveries/{id}/replay", "Runs a delivery's handlers again", replay_routes::post_replay)
         .get("/replays", "Lists bulk replays, newest first", &[LIMIT, CURSOR], bulk_replay_routes::list)
         .post(Operate, "/replays", "Replays many deliveries, or counts them", bulk_replay_routes::start)
         .get("/replays/{id}", "Shows a bulk replay with its progress", &[], bulk_replay_routes::show)

@@ -101,7 +101,7 @@ struct Part<'a> {
 }
 
 /// Replays a delivery. Transaction: jobs, the replay's record and the audit line commit together.
-pub(crate) async fn one(
+pub(crate) async fn replay_delivery(
     pool: &PgPool,
     keys: &DataKeys,
     delivery: Uuid,
@@ -109,7 +109,7 @@ pub(crate) async fn one(
     actor: &str,
 ) -> Result<Replayed, ReplayError> {
     let mut tx = begin(pool).await?;
-    let done = within(&mut tx, keys, &[delivery], request, None, actor).await?;
+    let done = replay_in_transaction(&mut tx, keys, &[delivery], request, None, actor).await?;
     let detail = json!({ "force": request.force, "result": &done });
     audit(&mut tx, actor, "delivery.replay", &delivery.to_string(), &detail).await?;
     tx.commit().await?;
@@ -120,7 +120,7 @@ pub(crate) async fn one(
 /// Replays deliveries within the caller's transaction, oldest first. In a bulk replay (`bulk` is set), requeued dead
 /// jobs use the replays' share of concurrency. A bulk replay also skips missing deliveries and handlers, instead of
 /// returning an error.
-async fn within(
+async fn replay_in_transaction(
     tx: &mut PgConnection,
     keys: &DataKeys,
     ids: &[Uuid],
@@ -156,7 +156,7 @@ async fn within(
             None
         };
 
-        let mut parts = plan(locked, stored.as_ref(), &chosen, &standings, request, &mut done);
+        let mut parts = select_parts(locked, stored.as_ref(), &chosen, &standings, request, &mut done);
         if request.handlers.is_none()
             && !standings.is_empty()
             && parts.iter().any(|part| part.standing.is_none())
@@ -182,7 +182,7 @@ impl Replayed {
 
 /// Builds a `Part` for each handler and each event of this delivery. A handler that processes whole requests instead
 /// gets one `Part` per existing job, plus one for all events that it never received.
-fn plan<'a>(
+fn select_parts<'a>(
     locked: &Locked,
     stored: Option<&Stored>,
     chosen: &[&'a SubscriptionRow],

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
 
-use super::{Only, ReplayError, Request, within};
+use super::{Only, ReplayError, Request, replay_in_transaction};
 use crate::database::{answered, begin, polled, single};
 use crate::sealing::DataKeys;
 use crate::store::audit::audit;
@@ -338,7 +338,7 @@ async fn replay(
     if !store::advance(&mut tx, due.id, from, to, batch.len()).await? {
         return Ok(false);
     }
-    let done = match within(&mut tx, keys, batch, request, Some(only), &due.asked_by).await {
+    let done = match replay_in_transaction(&mut tx, keys, batch, request, Some(only), &due.asked_by).await {
         Ok(done) => done,
         Err(ReplayError::Database(error)) => return Err(error),
         Err(refused) => return Err(sqlx::Error::Protocol(refused.to_string())),

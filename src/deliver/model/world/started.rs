@@ -44,10 +44,9 @@ impl World<'_> {
                 let plan = self.reference.plan(event, *force);
                 let (pool, delivery) = (self.stage.pool.clone(), self.reference.events[event].delivery);
                 let request = replay::Request { force: *force, ..replay::Request::default() };
-                let task =
-                    tokio::spawn(
-                        async move { replay::one(&pool, &DataKeys::default(), delivery, &request, "model").await },
-                    );
+                let task = tokio::spawn(async move {
+                    replay::replay_delivery(&pool, &DataKeys::default(), delivery, &request, "model").await
+                });
                 Doing::Replay { event, plan, task }
             }),
             Operation::Lane(key, act) => self.reference.lanes.contains_key(key).then(|| {
