@@ -1,4 +1,4 @@
-//! `/held`: jobs that wait for a person to approve or reject them. `crate::steer::approval_actions` applies the decisions.
+//! `/held`: jobs that wait for a person to approve or reject them. `steer/approval_actions.rs` applies the decisions.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! `/legal-holds`: protects deliveries from expiry and erasure. `steer/legal_hold_actions.rs` applies the holds and writes the
-//! audit entries.
+//! `/legal-holds`: protects deliveries from expiry and erasure. `steer/legal_hold_actions.rs` applies the holds and
+//! writes the audit entries.
 
 use std::sync::Arc;
 

@@ -90,8 +90,8 @@ fn event(incident: &Incident) -> (String, Value) {
         "event_action": "trigger",
         "dedup_key": id,
         "payload": {
-            "summary": text, "source": builtin_source::SOURCE, "severity": severity, "timestamp": at, "component": about, "class": kind,
-            "custom_details": detail,
+            "summary": text, "source": builtin_source::SOURCE, "severity": severity, "timestamp": at,
+            "component": about, "class": kind, "custom_details": detail,
         },
     });
     (id, body)

@@ -70,8 +70,8 @@ pub(crate) enum Accepted {
         verified: Verified,
         /// The stored number of the secret that verified the request.
         secret: i16,
-        /// The id under which the secret's last use is stored (see `secret_usage.rs`). `None` if the request was verified
-        /// without a secret.
+        /// The id under which the secret's last use is stored (see `secret_usage.rs`). `None` if the request was
+        /// verified without a secret.
         usage_id: Option<i32>,
     },
     Handshake(Reply),

@@ -200,8 +200,8 @@ impl Store {
     }
 
     fn forget(&mut self, Position(through): Position, apart: &[SetAside]) -> Outcome<()> {
-        // Remember the next position in memory. After a restart it is known only from the file, which `replace_file` may
-        // remove.
+        // Remember the next position in memory. After a restart it is known only from the file, which `replace_file`
+        // may remove.
         self.next = self.next.max(through + 1);
         let tx = self.database()?.begin_write()?;
         {
