@@ -13,13 +13,13 @@ use super::own_claims::InUse;
 use crate::store::jobs::Job;
 use crate::store::lanes::Sequence;
 use crate::store::steps::Mark;
-use crate::store::{Held, Token};
+use crate::store::{ClaimTarget, Token};
 
 /// A claim. While this value exists, it counts against its handler's slots and is not treated as a stray.
 #[derive(Debug)]
 pub(super) struct Claim {
     pub(super) active: Arc<ActiveHandler>,
-    pub(super) held: Held,
+    pub(super) target: ClaimTarget,
     pub(super) token: Token,
     pub(super) made_at: Instant,
     pub(super) sequence: Sequence,
@@ -37,13 +37,13 @@ impl Claim {
     pub(super) fn new(
         worker: &Worker,
         active: &Arc<ActiveHandler>,
-        held: Held,
+        target: ClaimTarget,
         token: Token,
         sequence: Sequence,
     ) -> Self {
-        let _guards = (worker.own_claims.register(token.n, Some(held)), Arc::clone(&active.slots.claims));
+        let _guards = (worker.own_claims.register(token.n, Some(target)), Arc::clone(&active.slots.claims));
         let (active, made_at, jobs) = (Arc::clone(active), Instant::now(), VecDeque::new());
-        Self { active, held, token, made_at, sequence, jobs, is_probe: false, suspect: None, _guards }
+        Self { active, target, token, made_at, sequence, jobs, is_probe: false, suspect: None, _guards }
     }
 
     /// Returns the value to record as the lane's newest processed version after this job has been handled.

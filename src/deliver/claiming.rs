@@ -17,7 +17,7 @@ use crate::store::jobs::{self, Job};
 use crate::store::lanes::{self, ClaimedLane, Sequence};
 use crate::store::steps::{self, Rank, Release, Settled, Step};
 use crate::store::workers::{self, Lease};
-use crate::store::{Held, JobKey, LaneKey, Token, newest, pick};
+use crate::store::{ClaimTarget, JobKey, LaneKey, Token, newest, pick};
 
 /// How long a lane is postponed if its first job is suspected of crashing workers, and this process is already running
 /// another such job.
@@ -48,10 +48,10 @@ pub(super) async fn claim(
     let took = began.elapsed();
     // The query can return a lane or job twice: as fresh work, and from its position in the queue.
     let (mut seen, mut lanes, mut alone) = (HashSet::new(), Vec::new(), Vec::new());
-    for held in picked.iter().map(pick::Picked::held).filter(|held| seen.insert(*held)) {
-        match held {
-            Held::Lane(lane) => lanes.push(lane),
-            Held::Job(job) => alone.push(job),
+    for target in picked.iter().map(pick::Picked::target).filter(|target| seen.insert(*target)) {
+        match target {
+            ClaimTarget::Lane(lane) => lanes.push(lane),
+            ClaimTarget::Job(job) => alone.push(job),
         }
     }
     let lane_claim = if lease.is_some() { 1 } else { worker.settings.lane_claim };
@@ -109,12 +109,12 @@ impl<'a> Claiming<'a> {
 
     /// Builds a claim on these jobs, which must not be empty. A suspect is claimed without any other job. Returns `None`
     /// if the first job is a suspect, and this process already has one.
-    fn admit(&mut self, held: Held, sequence: Sequence, mut jobs: Vec<Job>) -> Option<Claim> {
+    fn admit(&mut self, target: ClaimTarget, sequence: Sequence, mut jobs: Vec<Job>) -> Option<Claim> {
         let Demand { active, probes, .. } = self.demand(jobs[0].subscription)?;
         let suspect_at = jobs.iter().position(|job| job.rescues >= suspects::threshold(&active.handler));
         let suspect = if suspect_at == Some(0) { Some(self.suspect.take()?) } else { None };
         jobs.truncate(suspect_at.unwrap_or(usize::MAX).max(1));
-        let mut claim = Claim::new(self.worker, active, held, self.token, sequence);
+        let mut claim = Claim::new(self.worker, active, target, self.token, sequence);
         (claim.made_at, claim.jobs, claim.is_probe, claim.suspect) =
             (self.began, jobs.into(), probes.is_some(), suspect);
         Some(claim)
@@ -125,9 +125,9 @@ impl<'a> Claiming<'a> {
         let mut back = Vec::new();
         for job in jobs::take(&mut *tx, keys, self.token).await? {
             let key = job.key();
-            match self.admit(Held::Job(key), Sequence::Received, vec![job]) {
+            match self.admit(ClaimTarget::Job(key), Sequence::Received, vec![job]) {
                 Some(claim) => self.claims.push(claim),
-                None => back.push(Back::NotStarted(Duration::ZERO).step(Held::Job(key), self.token, Some(key))),
+                None => back.push(Back::NotStarted(Duration::ZERO).step(ClaimTarget::Job(key), self.token, Some(key))),
             }
         }
         steps::apply(tx, &back.iter().collect::<Vec<_>>(), false).await.map(drop)
@@ -142,7 +142,8 @@ impl<'a> Claiming<'a> {
         let mut heads = heads(&mut *tx, &claimed, most).await?;
         let (mut steps, mut claims) = (Vec::new(), Vec::new());
         for ClaimedLane { lane, sequence, in_order_to, .. } in claimed {
-            let (held, Heads { mut jobs, rank, due_in }) = (Held::Lane(lane), heads.remove(&lane).unwrap_or_default());
+            let (target, Heads { mut jobs, rank, due_in }) =
+                (ClaimTarget::Lane(lane), heads.remove(&lane).unwrap_or_default());
             // Stop at the first job that is not due, to preserve the order. Also stop after `in_order_to`, because only
             // the newest of the later jobs runs.
             let is_later = |(n, job): (usize, &Job)| n > 0 && in_order_to.is_some_and(|last| job.seq > Some(last));
@@ -150,10 +151,12 @@ impl<'a> Claiming<'a> {
             let (claim, wait) = match jobs.is_empty() {
                 // No job can run yet, although a redrive or a snooze marked the lane as ready.
                 true => (None, ready_again(&mut *tx, &lane, due_in).await?),
-                false => self.admit(held, sequence, jobs).map_or((None, SUSPECTS_WAIT), |c| (Some(c), Duration::ZERO)),
+                false => {
+                    self.admit(target, sequence, jobs).map_or((None, SUSPECTS_WAIT), |c| (Some(c), Duration::ZERO))
+                }
             };
             let next = claim.as_ref().map(|claim| (claim.jobs[0].key(), rank));
-            steps.push(Step { next, ..Step::release(held, self.token, Release::After(wait)) });
+            steps.push(Step { next, ..Step::release(target, self.token, Release::After(wait)) });
             claims.push(claim);
         }
         for (settled, claim) in

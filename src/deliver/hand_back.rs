@@ -8,7 +8,7 @@ use super::Worker;
 use super::savepoints;
 use crate::database::{answered, begin, single};
 use crate::store::steps::{Attempt, Fate, Release, Step, Waiting};
-use crate::store::{Held, JobKey, Token, jobs, lanes, workers};
+use crate::store::{ClaimTarget, JobKey, Token, jobs, lanes, workers};
 use crate::telemetry::outage;
 
 /// Whether the claim's job had begun to run.
@@ -24,10 +24,10 @@ pub(crate) enum Back {
 
 impl Back {
     /// Builds the update that releases the claim. `running` is the job that is marked as started.
-    pub(super) fn step(self, held: Held, token: Token, running: Option<JobKey>) -> Step {
-        let (waiting, release, attempt) = match (self, held) {
+    pub(super) fn step(self, target: ClaimTarget, token: Token, running: Option<JobKey>) -> Step {
+        let (waiting, release, attempt) = match (self, target) {
             // Delay the whole lane. The job then needs no delay of its own.
-            (Self::NotStarted(wait), Held::Lane(_)) if !wait.is_zero() => {
+            (Self::NotStarted(wait), ClaimTarget::Lane(_)) if !wait.is_zero() => {
                 (Waiting::NotStarted(Duration::ZERO), Release::After(wait), None)
             }
             (Self::NotStarted(wait), _) => (Waiting::NotStarted(wait), Release::InPlace, None),
@@ -35,28 +35,28 @@ impl Back {
                 (Waiting::Interrupted, Release::InPlace, running.map(|_| Attempt::lost(why)))
             }
         };
-        Step { job: running.map(|key| (key, Fate::Back(waiting))), attempt, ..Step::release(held, token, release) }
+        Step { job: running.map(|key| (key, Fate::Back(waiting))), attempt, ..Step::release(target, token, release) }
     }
 }
 
 /// Releases a claim and requeues its running job, if there is one. Returns `false` if the claim was already lost.
 /// Transaction: the released claim and the requeued job commit together.
-async fn hand_back(pool: &PgPool, held: Held, token: Token, back: Back) -> sqlx::Result<bool> {
+async fn hand_back(pool: &PgPool, target: ClaimTarget, token: Token, back: Back) -> sqlx::Result<bool> {
     let mut tx = begin(pool).await?;
-    let running = match held {
-        Held::Job(key) => Some(key),
-        Held::Lane(lane) if !lanes::lock_held(&mut tx, &lane, token).await? => {
+    let running = match target {
+        ClaimTarget::Job(key) => Some(key),
+        ClaimTarget::Lane(lane) if !lanes::lock_held(&mut tx, &lane, token).await? => {
             return tx.rollback().await.map(|()| false);
         }
-        Held::Lane(lane) => jobs::running_in(&mut tx, &[lane]).await?.pop().map(|running| running.key),
+        ClaimTarget::Lane(lane) => jobs::running_in(&mut tx, &[lane]).await?.pop().map(|running| running.key),
     };
-    let settled = savepoints::apply(&mut tx, &[&back.step(held, token, running)]).await?;
+    let settled = savepoints::apply(&mut tx, &[&back.step(target, token, running)]).await?;
     tx.commit().await.map(|()| settled[0].is_some())
 }
 
 /// Tries once to release a claim. After a failure, the next [`sweep`] releases the claim.
-pub(super) async fn give_back(worker: &Worker, held: Held, token: Token, back: Back) {
-    if let Err(error) = answered(worker.timeout(), hand_back(&worker.pool, held, token, back)).await {
+pub(super) async fn give_back(worker: &Worker, target: ClaimTarget, token: Token, back: Back) {
+    if let Err(error) = answered(worker.timeout(), hand_back(&worker.pool, target, token, back)).await {
         outage::failed("hand_back", &error);
     }
 }
@@ -66,15 +66,15 @@ pub(super) async fn give_back(worker: &Worker, held: Held, token: Token, back: B
 /// claim has already ended.
 pub(super) async fn sweep(worker: &Worker, pool: &PgPool) -> sqlx::Result<()> {
     const WHY: &str = "its worker lost sight of it";
-    let held = {
+    let claimed = {
         let mut conn = single(pool).await?;
         workers::held_by(&mut conn, worker.id).await?
     };
     // Check the in-memory set only after reading the database. Claims are added to the set before they commit,
     // so a new claim never looks orphaned.
-    for (held, n) in held.into_iter().filter(|(held, n)| !worker.own_claims.contains(*n, *held)) {
+    for (target, n) in claimed.into_iter().filter(|(target, n)| !worker.own_claims.contains(*n, *target)) {
         let token = Token { worker: worker.id, n };
-        if hand_back(pool, held, token, Back::Interrupted(WHY)).await? {
+        if hand_back(pool, target, token, Back::Interrupted(WHY)).await? {
             tracing::warn!(claim = n, "claim.stray: handed back");
             worker.wake.poke();
         }

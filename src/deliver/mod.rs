@@ -10,6 +10,7 @@
 mod active_handler;
 mod attempt_span;
 #[cfg(test)]
+#[path = "../../tests/engine/backlog_benchmark.rs"]
 mod backlog_benchmark;
 mod bucket;
 mod claim;
@@ -21,6 +22,7 @@ mod handler_list;
 mod heartbeat;
 mod low_water;
 #[cfg(test)]
+#[path = "../../tests/engine/model/mod.rs"]
 pub(crate) mod model;
 mod own_claims;
 mod payload;

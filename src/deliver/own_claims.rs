@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use super::locked;
-use crate::store::Held;
+use crate::store::ClaimTarget;
 
 /// A claim number with one of its lanes or jobs. `None` stands for everything that a running transaction may claim.
-type Entry = (i64, Option<Held>);
+type Entry = (i64, Option<ClaimTarget>);
 
 /// The lanes and jobs that this process is working on.
 #[derive(Debug, Default)]
@@ -26,16 +26,16 @@ impl OwnClaims {
         (n, self.register(n, None))
     }
 
-    pub(super) fn register(self: &Arc<Self>, n: i64, held: Option<Held>) -> InUse {
-        locked(&self.in_use).insert((n, held));
-        InUse((n, held), Arc::clone(self))
+    pub(super) fn register(self: &Arc<Self>, n: i64, target: Option<ClaimTarget>) -> InUse {
+        locked(&self.in_use).insert((n, target));
+        InUse((n, target), Arc::clone(self))
     }
 
     /// Whether a task holds this lane or job under claim number `n`, or the claim transaction `n` is still running.
     /// Once the result is false, it stays false.
-    pub(super) fn contains(&self, n: i64, held: Held) -> bool {
+    pub(super) fn contains(&self, n: i64, target: ClaimTarget) -> bool {
         let in_use = locked(&self.in_use);
-        in_use.contains(&(n, None)) || in_use.contains(&(n, Some(held)))
+        in_use.contains(&(n, None)) || in_use.contains(&(n, Some(target)))
     }
 }
 
@@ -56,7 +56,7 @@ mod tests {
     #[test]
     fn a_claim_is_in_use_until_its_own_task_is_gone() {
         let own = Arc::new(OwnClaims::default());
-        let ((n, transaction), [one, other]) = (own.begin(), [1, 2].map(|n| Held::Lane([n; 16])));
+        let ((n, transaction), [one, other]) = (own.begin(), [1, 2].map(|n| ClaimTarget::Lane([n; 16])));
         assert_ne!(n, own.begin().0);
         assert!(own.contains(n, one), "the transaction may have claimed it");
         let (first, second) = (own.register(n, Some(one)), own.register(n, Some(other)));

@@ -25,7 +25,7 @@ use super::{Worker, claiming, locked, payload, work};
 use crate::answers::Answer;
 use crate::breaker::{Availability, Report};
 use crate::database::{answered, single};
-use crate::handler::{HandlerError, Pulled, pull};
+use crate::handler::{HandlerError, Pulled, pull_handler};
 use crate::job::Outcome;
 use crate::sealing;
 use crate::store::pulled::{self, Leased};
@@ -168,13 +168,13 @@ impl Worker {
         until: DateTime<Utc>,
     ) -> Result<Given, Refused> {
         let (handler, worker) = (&active.handler, lease.token.worker);
-        let held = self.query(async |conn| pulled::all(conn, worker).await).await?;
-        if held.is_empty() {
+        let leased = self.query(async |conn| pulled::all(conn, worker).await).await?;
+        if leased.is_empty() {
             return Err(Refused::Over);
         }
-        let (mut jobs, mut bytes) = (Vec::with_capacity(held.len()), 0);
-        let held: Vec<_> = held.into_iter().map(|leased| (self.reader.request(&leased.job), leased)).collect();
-        for (mut requested, leased) in held {
+        let (mut jobs, mut bytes) = (Vec::with_capacity(leased.len()), 0);
+        let leased: Vec<_> = leased.into_iter().map(|leased| (self.reader.request(&leased.job), leased)).collect();
+        for (mut requested, leased) in leased {
             let (job, token) = (&leased.job, Token { worker, n: leased.claim });
             let (payload, _memory) = match payload::receive(self, job, &mut requested).await {
                 Ok(loaded) => loaded,
@@ -184,7 +184,7 @@ impl Worker {
                     return Err(error.into());
                 }
                 Err(error) => {
-                    give_back(self, job.held(), token, Back::NotStarted(work::unreadable(&error))).await;
+                    give_back(self, job.target(), token, Back::NotStarted(work::unreadable(&error))).await;
                     continue;
                 }
             };
@@ -203,7 +203,7 @@ impl Worker {
                     bytes += event.body.len();
                     jobs.push((Ticket { key: job.key(), attempt: job.attempt, n: leased.claim }, event));
                 }
-                Ok(_) => give_back(self, job.held(), token, Back::NotStarted(Duration::ZERO)).await,
+                Ok(_) => give_back(self, job.target(), token, Back::NotStarted(Duration::ZERO)).await,
                 Err(verdict) => {
                     self.end(active, &leased, token, verdict).await?;
                 }
@@ -220,7 +220,7 @@ impl Worker {
         ticket: Ticket,
         verdict: Verdict,
     ) -> Result<(), Refused> {
-        let (active, worker) = (self.pulled(handler)?, pull::claimant(handler, claim));
+        let (active, worker) = (self.pulled(handler)?, pull_handler::claimant(handler, claim));
         let ending = settle::ending(&verdict.outcome).as_str();
         let leased = self.query(async |conn| pulled::one(conn, worker, ticket.key).await).await?;
         if let Some(leased) = leased.filter(|leased| (leased.claim, leased.job.attempt) == (ticket.n, ticket.attempt))
@@ -241,7 +241,7 @@ impl Worker {
         length: Option<Duration>,
     ) -> Result<DateTime<Utc>, Refused> {
         let length = length.unwrap_or(self.pulled(handler)?.handler.timeout);
-        let claimant = pull::claimant(handler, claim);
+        let claimant = pull_handler::claimant(handler, claim);
         let until = self.query(async |conn| workers::extend(conn, claimant, length).await).await?;
         until.ok_or(Refused::Lost)
     }
@@ -265,7 +265,7 @@ impl Worker {
         verdict: Verdict,
     ) -> sqlx::Result<bool> {
         let (handler, job) = (&active.handler, &leased.job);
-        let claim = Claim::new(self, active, job.held(), token, leased.sequence);
+        let claim = Claim::new(self, active, job.target(), token, leased.sequence);
         let ran = Ran { answer: verdict.result, ..Ran::new(verdict.outcome, verdict.reason, leased.started_at) };
         let transition = work::decide(self, &claim, job, &ran);
         match settle::settle(self, &Ended { claim: &claim, job, ran: &ran, transition, next: None }, None).await {

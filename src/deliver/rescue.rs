@@ -14,7 +14,7 @@ use crate::database::{answered, begin, single, without_rows};
 use crate::job;
 use crate::store::jobs::{self, Lost};
 use crate::store::steps::{Attempt, Fate, Release, Step, Waiting};
-use crate::store::{Held, JobKey, LaneKey, Token, compensations, lanes, partitions, workers};
+use crate::store::{ClaimTarget, JobKey, LaneKey, Token, compensations, lanes, partitions, workers};
 use crate::telemetry::{self, outage};
 
 /// The maximum number of lanes, and separately of single jobs, that one transaction recovers.
@@ -159,12 +159,12 @@ async fn orphaned(tx: &mut PgConnection, worker: Uuid, rescues: u32) -> sqlx::Re
     let running = if keys.is_empty() { Vec::new() } else { jobs::running_in(&mut *tx, &keys).await? };
     let lanes = orphans.iter().map(|orphan| {
         let lost = running.iter().find(|lost| lost.lane == Some(orphan.lane));
-        rescued(Held::Lane(orphan.lane), Token { worker, n: orphan.claim }, lost, rescues, orphan.halts)
+        rescued(ClaimTarget::Lane(orphan.lane), Token { worker, n: orphan.claim }, lost, rescues, orphan.halts)
     });
     let mut steps: Vec<Step> = lanes.collect();
     for lost in jobs::lock_orphans(tx, worker, BATCH).await? {
         if let Some(n) = lost.claim {
-            steps.push(rescued(Held::Job(lost.key), Token { worker, n }, Some(&lost), rescues, false));
+            steps.push(rescued(ClaimTarget::Job(lost.key), Token { worker, n }, Some(&lost), rescues, false));
         }
     }
     Ok(steps)
@@ -172,7 +172,7 @@ async fn orphaned(tx: &mut PgConnection, worker: Uuid, rescues: u32) -> sqlx::Re
 
 /// Builds the update that revokes a dead worker's claim. `lost` is the job that was running. If `halts` is set and that
 /// job is marked dead, its lane halts.
-fn rescued(held: Held, token: Token, lost: Option<&Lost>, rescues: u32, halts: bool) -> Step {
+fn rescued(target: ClaimTarget, token: Token, lost: Option<&Lost>, rescues: u32, halts: bool) -> Step {
     const TEXT: &str = "its worker fell silent";
     let fate = lost.map(|lost| match job::decide_rescue(lost.rescues.unsigned_abs(), rescues) {
         // Forwarding runs no user code, so the crash is not blamed on this job.
@@ -183,7 +183,7 @@ fn rescued(held: Held, token: Token, lost: Option<&Lost>, rescues: u32, halts: b
     let is_dead = matches!(fate, Some(Fate::Dead(..)));
     let release = if halts && is_dead { Release::Halted } else { Release::InPlace };
     let (job, attempt) = (lost.map(|lost| lost.key).zip(fate), lost.map(|_| Attempt::lost(TEXT)));
-    Step { job, attempt, ..Step::release(held, token, release) }
+    Step { job, attempt, ..Step::release(target, token, release) }
 }
 
 #[cfg(test)]

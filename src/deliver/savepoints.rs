@@ -7,7 +7,7 @@ use crate::answers::Answer;
 use crate::database::without_rows;
 use crate::sealing::DataKeys;
 use crate::store::steps::{self, Settled, Step};
-use crate::store::{JobKey, answers};
+use crate::store::{JobKey, answer_queries};
 use crate::telemetry;
 
 /// Applies these job updates under a savepoint. If Postgres refuses them, retries without writing the attempt log.

@@ -117,12 +117,12 @@ impl Worker {
 
     /// Spawns the task that runs a claim's jobs.
     pub(super) fn start(self: &Arc<Self>, mut claim: Claim) -> JoinHandle<()> {
-        let (worker, held, token) = (Arc::clone(self), claim.held, claim.token);
+        let (worker, target, token) = (Arc::clone(self), claim.target, claim.token);
         self.running.spawn(async move {
             let back = Back::Interrupted("its worker stopped before it ended");
             tokio::select! {
                 () = work::work(&worker, &mut claim) => {}
-                () = worker.abort.cancelled() => Box::pin(give_back(&worker, held, token, back)).await,
+                () = worker.abort.cancelled() => Box::pin(give_back(&worker, target, token, back)).await,
             }
             // Drop the claim before waking the worker, so that the next search sees the free slot.
             drop(claim);
@@ -133,7 +133,7 @@ impl Worker {
     /// Returns the registry, and reloads it first if it has changed. A new source may add subscriptions for this
     /// worker's handlers.
     pub(super) async fn current_plan<'a>(&self, plan: &'a mut Option<Plan>) -> sqlx::Result<&'a Plan> {
-        let generation = crate::store::registry::generation(&mut *single(&self.pool).await?).await?;
+        let generation = crate::store::registry_queries::generation(&mut *single(&self.pool).await?).await?;
         match plan.take().filter(|plan| plan.generation == generation) {
             Some(current) => Ok(plan.insert(current)),
             None => Ok(plan.insert(registry::load(&self.pool).await?)),

@@ -18,7 +18,7 @@ use crate::job::{self, LaneStep, Outcome, Transition};
 use crate::store::jobs::Job;
 use crate::store::lanes::{self, Sequence};
 use crate::store::steps::{Attempt, ERROR_LIMIT, Ending, Fate, Rank, Release, Settled, Step, Waiting};
-use crate::store::{Held, JobKey, compensations, handler_tx, holds, storable};
+use crate::store::{ClaimTarget, JobKey, compensations, handler_tx, holds, storable};
 
 /// How long a transaction may sit idle while storing a result. It holds a lane's lock, which can block ingest and crash
 /// recovery.
@@ -97,10 +97,10 @@ async fn commit_alone(
         }
         None => begin(&worker.pool).await?,
     };
-    let settled = match step.held {
-        Held::Lane(lane) if !lanes::lock_held(&mut tx, &lane, step.token).await? => Settled::Fenced,
-        Held::Lane(_) => savepoints::apply(&mut tx, &[step]).await?[0].unwrap_or(Settled::Repeated),
-        Held::Job(_) => savepoints::apply(&mut tx, &[step]).await?[0].unwrap_or(Settled::Fenced),
+    let settled = match step.target {
+        ClaimTarget::Lane(lane) if !lanes::lock_held(&mut tx, &lane, step.token).await? => Settled::Fenced,
+        ClaimTarget::Lane(_) => savepoints::apply(&mut tx, &[step]).await?[0].unwrap_or(Settled::Repeated),
+        ClaimTarget::Job(_) => savepoints::apply(&mut tx, &[step]).await?[0].unwrap_or(Settled::Fenced),
     };
     if !settled.is_stored() {
         // Roll back explicitly. Dropping `tx` would delay the rollback, and other workers would skip the locked lane in
@@ -128,7 +128,7 @@ async fn commit_alone(
 fn step(worker: &Worker, ended: &Ended<'_>) -> Step {
     let Ended { claim, job, ran, transition, next } = ended;
     let sealed = |text: &str| worker.data_keys.seal_text(job.delivery, text);
-    let in_lane = matches!(claim.held, Held::Lane(_));
+    let in_lane = matches!(claim.target, ClaimTarget::Lane(_));
     let fate = match *transition {
         Transition::Done => Fate::Done,
         Transition::Dead(death) => Fate::Dead(death, death.error_text(ran.error.as_deref()).map(|text| sealed(&text))),
@@ -147,7 +147,7 @@ fn step(worker: &Worker, ended: &Ended<'_>) -> Step {
         LaneStep::Halts => Release::Halted,
     };
     Step {
-        held: claim.held,
+        target: claim.target,
         token: claim.token,
         job: Some((job.key(), fate)),
         attempt: (!matches!(ran.outcome, Outcome::Held { tried: false, .. })).then(|| Attempt {

@@ -97,7 +97,7 @@ pub(super) async fn work(worker: &Worker, claim: &mut Claim) {
                 return tracing::warn!(%handler, delivery = %job.delivery, "attempt.fenced: the claim was lost meanwhile");
             }
             (Some(Settled::Repeated), _) => {
-                return Box::pin(give_back(worker, claim.held, claim.token, Back::NotStarted(Duration::ZERO))).await;
+                return Box::pin(give_back(worker, claim.target, claim.token, Back::NotStarted(Duration::ZERO))).await;
             }
             // The claim has ended, or the database refused to store anything. In the second case, the periodic cleanup
             // of strays requeues the job.
@@ -118,8 +118,8 @@ async fn not_started(worker: &Worker, claim: &Claim, job: &Job, wait: Duration) 
         worker.breakers.report(name, claim.token, Report::Unclear, true).await;
     }
     let back = Back::NotStarted(wait);
-    if !matches!(worker.settler.store(back.step(claim.held, claim.token, Some(job.key()))).await, Ok(Some(_))) {
-        give_back(worker, claim.held, claim.token, back).await;
+    if !matches!(worker.settler.store(back.step(claim.target, claim.token, Some(job.key()))).await, Ok(Some(_))) {
+        give_back(worker, claim.target, claim.token, back).await;
     }
 }
 

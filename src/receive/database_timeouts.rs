@@ -8,7 +8,7 @@ use sqlx::pool::PoolConnection;
 use crate::database;
 
 /// The client-side query timeout: the `statement_timeout` of ingest sessions, plus one second for the network. Tests
-/// use a longer timeout, because the model test (`deliver/model`) delays ingest on purpose and may run on slow
+/// use a longer timeout, because the model test (`tests/engine/model`) delays ingest on purpose and may run on slow
 /// machines.
 const ANSWER: Duration = Duration::from_secs(if cfg!(test) { 60 } else { 3 });
 /// The timeout for a connection's health check. The query is trivial, so this only has to cover network latency.

@@ -7,7 +7,7 @@ use chrono::{DateTime, Utc};
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
-use super::{Held, JobKey, LaneKey, Token};
+use super::{ClaimTarget, JobKey, LaneKey, Token};
 
 /// The columns of a job that a worker needs.
 #[derive(Debug, Clone, PartialEq, FromRow)]
@@ -55,8 +55,8 @@ impl Job {
     }
 
     /// The object of the claim under which this job runs.
-    pub(crate) fn held(&self) -> Held {
-        self.lane.map_or(Held::Job(self.key()), Held::Lane)
+    pub(crate) fn target(&self) -> ClaimTarget {
+        self.lane.map_or(ClaimTarget::Job(self.key()), ClaimTarget::Lane)
     }
 
     /// Updates this in-memory job with the values that the database returned when the attempt started.

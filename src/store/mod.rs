@@ -85,7 +85,7 @@ pub(crate) type LaneKey = [u8; 16];
 
 /// The lane or job that a worker has claimed. A result is stored only if the worker's token matches the claimed row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) enum Held {
+pub(crate) enum ClaimTarget {
     /// A whole lane: its jobs run one after another.
     Lane(LaneKey),
     /// A single job that does not belong to a lane.

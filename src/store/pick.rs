@@ -5,7 +5,7 @@ use chrono::{DateTime, Utc};
 use sqlx::{FromRow, PgConnection};
 use uuid::Uuid;
 
-use super::{Held, JobKey, LaneKey};
+use super::{ClaimTarget, JobKey, LaneKey};
 use crate::config::GIVE_UP_AFTER;
 
 /// A queue of claimable work.
@@ -58,9 +58,9 @@ impl Picked {
         Queue { subscription: self.subscription, class: self.class, in_lanes: self.lane.is_some() }
     }
 
-    pub(crate) fn held(&self) -> Held {
+    pub(crate) fn target(&self) -> ClaimTarget {
         let Self { delivery, event, subscription, run, .. } = *self;
-        self.lane.map_or(Held::Job(JobKey { delivery, event, subscription, run }), Held::Lane)
+        self.lane.map_or(ClaimTarget::Job(JobKey { delivery, event, subscription, run }), ClaimTarget::Lane)
     }
 }
 

@@ -10,7 +10,7 @@ use serde::ser::{Serialize, SerializeMap, Serializer};
 use sqlx::{FromRow, PgConnection, Row as _};
 
 use super::jobs::Started;
-use super::{Held, JobKey, Token, storable};
+use super::{ClaimTarget, JobKey, Token, storable};
 use crate::job::{Death, HELD};
 
 /// The longest error text that is stored, in bytes.
@@ -24,7 +24,7 @@ static UNLOGGED: LazyLock<String> = LazyLock::new(|| STEPS.split("--log\n").step
 /// An update to a claimed job or lane, such as starting a job, storing its result or returning it to the queue.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Step {
-    pub(crate) held: Held,
+    pub(crate) target: ClaimTarget,
     pub(crate) token: Token,
     /// The job that was started under this claim, and its result.
     pub(crate) job: Option<(JobKey, Fate)>,
@@ -40,13 +40,13 @@ pub(crate) struct Step {
 
 impl Step {
     /// A step that only ends the claim.
-    pub(crate) fn release(held: Held, token: Token, release: Release) -> Self {
-        Self { held, token, job: None, attempt: None, release, mark: None, next: None }
+    pub(crate) fn release(target: ClaimTarget, token: Token, release: Release) -> Self {
+        Self { target, token, job: None, attempt: None, release, mark: None, next: None }
     }
 
     /// Whether this step does nothing but complete a successful job that has no lane.
     fn is_plain(&self) -> bool {
-        matches!((&self.held, &self.job), (Held::Job(_), Some((_, Fate::Done))))
+        matches!((&self.target, &self.job), (ClaimTarget::Job(_), Some((_, Fate::Done))))
     }
 }
 
@@ -223,7 +223,7 @@ impl Serialize for Row<'_> {
         row.serialize_entry("n", n)?;
         row.serialize_entry("worker", &step.token.worker)?;
         row.serialize_entry("claim", &step.token.n)?;
-        if let Held::Lane(lane) = step.held {
+        if let ClaimTarget::Lane(lane) = step.target {
             row.serialize_entry("lane", &format!("\\x{}", hex::encode(lane)))?;
         }
         row.serialize_entry("leaves", &matches!(step.job, Some((_, Fate::Done | Fate::Dead(..)))))?;

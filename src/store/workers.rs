@@ -7,7 +7,7 @@ use chrono::{DateTime, Utc};
 use sqlx::PgConnection;
 use uuid::Uuid;
 
-use super::{Held, JobKey, Token};
+use super::{ClaimTarget, JobKey, Token};
 
 /// The data with which a worker registers.
 #[derive(Debug, Clone)]
@@ -194,7 +194,7 @@ pub(crate) async fn alive(conn: &mut PgConnection, lease: Duration) -> sqlx::Res
 }
 
 /// Returns the lanes and jobs that `worker` has claimed, each with its claim number.
-pub(crate) async fn held_by(conn: &mut PgConnection, worker: Uuid) -> sqlx::Result<Vec<(Held, i64)>> {
+pub(crate) async fn held_by(conn: &mut PgConnection, worker: Uuid) -> sqlx::Result<Vec<(ClaimTarget, i64)>> {
     let lanes: Vec<(Vec<u8>, i64)> = sqlx::query_as("select lane, claim from hookgate.lanes where worker = $1")
         .bind(worker)
         .fetch_all(&mut *conn)
@@ -204,9 +204,9 @@ pub(crate) async fn held_by(conn: &mut PgConnection, worker: Uuid) -> sqlx::Resu
             .bind(worker)
             .fetch_all(conn)
             .await?;
-    let lanes = lanes.into_iter().filter_map(|(lane, n)| Some((Held::Lane(lane.try_into().ok()?), n)));
-    let jobs = jobs
-        .into_iter()
-        .map(|(delivery, event, subscription, run, n)| (Held::Job(JobKey { delivery, event, subscription, run }), n));
+    let lanes = lanes.into_iter().filter_map(|(lane, n)| Some((ClaimTarget::Lane(lane.try_into().ok()?), n)));
+    let jobs = jobs.into_iter().map(|(delivery, event, subscription, run, n)| {
+        (ClaimTarget::Job(JobKey { delivery, event, subscription, run }), n)
+    });
     Ok(lanes.chain(jobs).collect())
 }

@@ -118,7 +118,7 @@ fn no_two_source_files_share_a_name() {
     while let Some(folder) = folders.pop() {
         for path in fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
             let name = path.file_name().unwrap().to_string_lossy().into_owned();
-            if name.starts_with('.') || name == "mod.rs" || name == "tests.rs" || path.ends_with("src/deliver/model") {
+            if name.starts_with('.') || name == "mod.rs" || name == "tests.rs" {
                 continue;
             }
             if path.is_dir() {

@@ -86,7 +86,7 @@ impl World<'_> {
                 let Looked { claims, rests } = task.await.map_err(text)?.map_err(text)?;
                 let mut found = Vec::new();
                 for claim in claims {
-                    let (token, held) = (claim.token, self.held(claim.held)?);
+                    let (token, held) = (claim.token, self.held(claim.target)?);
                     let (task, started) = self.processes[process].start(claim).await?;
                     let job = self.job(&started, held)?;
                     let work = Work { token, held, job, rest: Default::default(), suspect: false, wrote: false };
@@ -122,10 +122,10 @@ impl World<'_> {
         })
     }
 
-    pub(super) fn held(&self, held: store::Held) -> Result<Held, Violation> {
+    pub(super) fn held(&self, held: store::ClaimTarget) -> Result<Held, Violation> {
         Ok(match held {
-            store::Held::Lane(lane) => Held::Lane(self.stage.names.key(&hex::encode(lane))?),
-            store::Held::Job(key) => Held::Job(self.stage.names.job_of(key)?),
+            store::ClaimTarget::Lane(lane) => Held::Lane(self.stage.names.key(&hex::encode(lane))?),
+            store::ClaimTarget::Job(key) => Held::Job(self.stage.names.job_of(key)?),
         })
     }
 

@@ -5,6 +5,8 @@
 //! [`reference`] computes the expected results. `docs/RELIABILITY.md` lists what is covered, and `tests/mutants/run`
 //! checks that the model detects deliberately added bugs.
 //!
+//! The test needs the engine's private items, so it is compiled as the module `deliver::model` of the library's tests.
+//!
 //! `HOOKGATE_MODEL_HISTORIES` and `HOOKGATE_MODEL_SECONDS` set the test's length, and `HOOKGATE_MODEL_SEED` sets the
 //! first seed. To reproduce a failure, set the failing seed and run one history. The test stops at the first failure,
 //! unless `HOOKGATE_MODEL_FAILURES` allows more.
@@ -14,7 +16,7 @@ mod found;
 mod history;
 mod operation;
 #[expect(dead_code, reason = "the integration tests' own, which need more of it")]
-#[path = "../../../tests/it/support/postgres.rs"]
+#[path = "../../it/support/postgres.rs"]
 pub(crate) mod postgres;
 mod process;
 mod races;

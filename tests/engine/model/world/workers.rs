@@ -21,14 +21,14 @@ impl World<'_> {
         };
         let mut suspected = self.suspected(process)?;
         for claim in &claims {
-            let (token, held) = (claim.token, self.held(claim.held)?);
+            let (token, held) = (claim.token, self.held(claim.target)?);
             let job = self.reference.first(held).ok_or_else(|| format!("{held:?} was claimed and is empty"))?;
             let mut work = Work { token, held, job, rest: Default::default(), suspect: false, wrote: false };
             self.reference.claim(&mut work, &BTreeSet::new())?;
             if work.suspect && std::mem::replace(&mut suspected, true) {
                 return Err(format!("suspects: {job:?} was claimed beside another one"));
             }
-            give_back(&self.processes[process].worker, claim.held, token, Back::NotStarted(wait)).await;
+            give_back(&self.processes[process].worker, claim.target, token, Back::NotStarted(wait)).await;
             self.reference.hand_back(held, token, reference::Back::NotStarted(when));
         }
         drop(claims);
