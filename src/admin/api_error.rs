@@ -1,4 +1,5 @@
-//! The API's errors as RFC 9457 problem details. Internal error texts are not shown to clients.
+//! Defines the API's errors, and renders them as RFC 9457 problem details. Internal error texts are not shown to
+//! clients.
 
 use axum::Json;
 use axum::response::{IntoResponse, Response};

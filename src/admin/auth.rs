@@ -75,7 +75,7 @@ impl<S: Sync> FromRequestParts<S> for Caller {
     }
 }
 
-/// Proof that the caller has at least the role `operate`. Route handlers that change state take this proof as an
+/// Proof that the caller has at least the role `operate`. A route handler that needs this role takes the proof as an
 /// argument. The route table can require a higher role.
 #[derive(Debug)]
 pub(super) struct MayOperate {
@@ -124,7 +124,8 @@ impl<S: Sync> FromRequestParts<S> for MayAdmin {
     }
 }
 
-/// Refuses callers without a valid token or session. Every role may read.
+/// Middleware that identifies the caller by bearer token or session cookie, and refuses unknown callers. If no tokens
+/// are configured, every caller is an admin named `local`. Roles are checked later, for each route.
 pub(super) async fn identify(
     State(operator): State<Arc<Operator>>,
     mut request: Request,

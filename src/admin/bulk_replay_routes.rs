@@ -1,4 +1,5 @@
-//! `/replays`: replays of many deliveries. `steer/replay/bulk.rs` does the work and writes the audit lines.
+//! `/replays`: starts, lists and controls replays of many deliveries. `steer/replay/bulk.rs` does the work and writes
+//! the audit entries.
 
 use std::sync::Arc;
 
@@ -224,7 +225,7 @@ fn confirm(expected: i64, force: bool, count: Option<i64>) -> Result<(), ApiErro
 
 const NO_REPLAY: ApiError = ApiError::NotFound("there is no replay with this number; GET /api/v1/replays lists them");
 
-/// A path parameter that holds the numeric id of a replay, an erasure or a legal hold.
+/// A path parameter that holds the numeric id of a replay, an erasure, a legal hold or a held job.
 #[derive(Debug)]
 pub(super) struct Number(pub(super) i64);
 

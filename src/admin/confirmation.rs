@@ -1,8 +1,9 @@
-//! The `count` with which an operator confirms the size of a bulk action.
+//! Checks the `count` with which an operator confirms the size of a bulk action.
 
 use super::api_error::ApiError;
 
-/// The most items that a replay, erasure or release may affect without the operator confirming their number.
+/// The most items that a replay, an erasure or a release from quarantine may affect without the operator confirming
+/// their number.
 pub(super) const UNCONFIRMED: i64 = 1_000;
 
 /// Whether the operator's `count` is within 10% of `expected`. The margin allows for rows that changed meanwhile.

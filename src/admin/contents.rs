@@ -57,7 +57,8 @@ impl Wanted {
         }
     }
 
-    /// Whether any event of the delivery has the wanted value. In a batch, the pointer is relative to each event.
+    /// Whether any event of the delivery has the wanted value. If the body holds several events, the pointer is
+    /// relative to each event.
     pub(super) fn is_in(&self, stored: &Stored) -> bool {
         let headers = headers::decode(&stored.headers);
         let provider = find(&stored.provider).unwrap_or(&Provider::DEFAULT);

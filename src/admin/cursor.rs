@@ -1,4 +1,5 @@
-//! Cursor-based pagination. A cursor is opaque to clients, and encodes the key after which the next page starts.
+//! Encodes and decodes the cursors of paginated lists. A cursor is opaque to clients, and holds the key after which the
+//! next page starts.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;

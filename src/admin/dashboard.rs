@@ -1,4 +1,5 @@
-//! The dashboard: the files of `dashboard/`, compiled in. They run in the browser and use the API like any client.
+//! Serves the dashboard's files, which are compiled in from `dashboard/`. The dashboard runs in the browser and uses
+//! the API like any other client.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;

@@ -37,7 +37,8 @@ use crate::store::search::like;
 
 /// How many deliveries a filtered search examines for one page.
 pub(super) const EXAMINED: i64 = 5_000;
-/// How many deliveries a search examines for one page if it also reads their bodies.
+/// How many deliveries one page examines if the parameter `search` is given. The limit is lower than `EXAMINED`,
+/// because this search also reads the bodies.
 const EXAMINED_BODIES: i64 = 1_000;
 /// How many bytes of a body the preview shows.
 const PREVIEW: usize = 64 * 1024;
@@ -149,7 +150,8 @@ async fn page(
     Ok(cut(found, limit, end))
 }
 
-/// Builds a page from up to `limit` + 1 rows. The extra row only shows that there is a next page.
+/// Builds a page from up to `limit` + 1 rows. The extra row only shows that there is a next page. Without an extra row,
+/// the next page starts at `examined_to`, the id at which a limited scan stopped.
 fn cut(mut found: Vec<Summary>, limit: i64, examined_to: Option<Uuid>) -> Page<Summary> {
     let more = found.len() as i64 > limit;
     found.truncate(limit as usize);

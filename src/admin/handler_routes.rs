@@ -1,4 +1,5 @@
-//! `POST /handlers/{name}/retire` and `/redrive`. `crate::steer` does the work and writes the audit lines.
+//! `POST /handlers/{name}/retire` and `/redrive`: retire a handler, or move its jobs to another handler. `crate::steer`
+//! does the work and writes the audit entries.
 
 use std::sync::Arc;
 

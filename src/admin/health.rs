@@ -105,7 +105,8 @@ impl Answers for Readiness {
     }
 }
 
-/// Runs the checks in order. Later checks are left out if the schema is missing, because they would fail.
+/// Runs the checks in order. Stops early if the database is read-only or lacks migrations, because later checks depend
+/// on both.
 async fn run_checks(operator: &Operator) -> sqlx::Result<Vec<Check>> {
     let mut checks = Vec::new();
     if !session::may_write(&mut *database::single(&operator.pool).await?).await? {

@@ -1,7 +1,9 @@
-//! `Idempotency-Key` on the routes that change something: a repeated request gets the first answer and changes nothing.
+//! Implements `Idempotency-Key` for routes that change state: a repeated request gets the first response and changes
+//! nothing.
 //!
-//! Keys, fingerprints and problems come from `hookgate-idempotency`. An operator's command may commit several
-//! transactions. The key is therefore claimed before the command starts, as in that crate's effect mode.
+//! Key parsing, request fingerprints and error responses come from the crate `hookgate-idempotency`. An operator's
+//! action may commit several transactions, so the key can't be stored atomically with the action. Instead, the key is
+//! claimed before the action starts, as in that crate's effect mode.
 
 use std::sync::Arc;
 
@@ -53,7 +55,7 @@ pub(super) async fn once(
     let body = to_bytes(body, LARGEST_BODY).await.map_err(|_| Problem::BodyTooLarge(LARGEST_BODY))?;
     let fingerprint = Covers::default().of(&parts, &body);
     let request = Request::from_parts(parts, body.into());
-    // Run in a separate task, so that the command completes and its response is stored even if the caller disconnects.
+    // Run in a separate task, so that the action completes and its response is stored even if the caller disconnects.
     let run = async move {
         let mut conn = single(&operator.pool).await?;
         if !store::claim(&mut conn, id, fingerprint).await? {

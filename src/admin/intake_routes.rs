@@ -1,4 +1,4 @@
-//! `/intake`: the deliveries that wait in this process's intake log.
+//! `/intake`: shows how many deliveries wait in this process's intake log.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! JSON bodies of requests. Errors name the member that is wrong.
+//! Parses the JSON bodies of requests. Errors name the member that is wrong.
 
 use axum::body::Bytes;
 use axum::extract::{FromRequest, Request};

@@ -1,9 +1,10 @@
-//! Sessions of browsers. `POST /login` exchanges a token for a cookie that scripts can't read.
+//! Manages browser sessions. `POST /login` exchanges a token for a cookie that scripts can't read.
 //!
 //! Sessions are not stored. The cookie holds its expiry time and a MAC of that time, keyed with the token's secret. The
-//! cookie is therefore valid on every gateway that has the token, until the token is removed or changed. A gateway may
-//! have only the token's hash, which is not a safe key: anyone with the configuration can read the hash. In that case
-//! the MAC also uses `secrets.sealing_key` or, if that key is not set, a random per-process secret.
+//! cookie is therefore valid on every gateway that has the token, until the token is removed or changed.
+//!
+//! A gateway may have only the token's hash, which is not a safe key: anyone with the configuration can read the hash.
+//! In that case the MAC also uses `secrets.sealing_key` or, if that key is not set, a random per-process secret.
 
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;

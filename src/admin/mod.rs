@@ -1,9 +1,12 @@
-//! The operator listener: the dashboard, a JSON API, metrics and health checks. `/openapi.json` and docs/API.md
-//! describe it for its users.
+//! Serves the operator listener: the dashboard, a JSON API, metrics and health checks. `/openapi.json` and docs/API.md
+//! describe the API for its users.
 //!
-//! It promises four things. `GET` changes nothing: reads run in read-only transactions. A search can't slow down
-//! ingest: rows and statement time are limited. Secrets and signatures are never shown. Errors are problem documents
-//! that say what to do.
+//! The API guarantees four things:
+//!
+//! - `GET` changes nothing, because reads run in read-only transactions.
+//! - A search can't slow down ingest, because the rows that it scans and its statement time are limited.
+//! - Secrets and signatures are never shown.
+//! - Errors are problem documents (RFC 9457) that say what to do.
 
 mod api_error;
 mod approval_routes;
@@ -89,7 +92,8 @@ const LARGEST_BODY: usize = 64 * 1024;
 
 /// Everything that the operator listener needs.
 pub struct Operator {
-    /// The listener's own small pool, so that the dashboard and ingest never wait for each other's connections.
+    /// The pool that the listener shares with background tasks, such as heartbeats and maintenance. Ingest has a
+    /// separate pool, so the dashboard and ingest never wait for each other's connections.
     pub pool: PgPool,
     /// Limits how many read requests can use the connection pool at once.
     pub searches: Searches,
@@ -109,7 +113,8 @@ pub struct Operator {
     pub lease: Duration,
     /// Whether `/readyz` should fail if no worker is alive.
     pub expects_worker: bool,
-    /// Computes a receipt's key from a provider's dedup key, as ingest does.
+    /// Hashes a provider's event id as ingest does for deduplication. The API uses the hash to find deliveries by that
+    /// id.
     pub receipt_key: fn(&str) -> [u8; 16],
     /// The keys that decrypt stored payloads.
     pub data_keys: Arc<DataKeys>,
@@ -158,8 +163,8 @@ pub fn router(operator: Arc<Operator>) -> Router {
         .layer(from_fn_with_state(operator.clone(), auth::refuse_other_sites))
         .layer(map_response(add_security_headers))
         .layer(
-            // Use `TraceLayer` only to create the tracing span. Its callbacks are disabled because hookgate logs and
-            // counts requests itself.
+            // Use `TraceLayer` only to create the tracing span. Its callbacks are disabled, so it does not log each
+            // request.
             TraceLayer::new_for_http().make_span_with(span).on_request(()).on_response(()).on_eos(()).on_failure(()),
         )
         .layer(CompressionLayer::new())

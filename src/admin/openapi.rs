@@ -1,7 +1,7 @@
-//! The API's description as OpenAPI 3.1, for programs and agents that are written against it.
+//! Generates the API's OpenAPI 3.1 description, for programs and agents that call the API.
 //!
-//! The description is generated from the route table and the handlers' types, so it always matches the actual requests
-//! and responses. A handler whose types have no schema does not compile.
+//! The description comes from the route table and the route handlers' types, so it always matches the actual requests
+//! and responses. A route handler whose types have no schema does not compile.
 
 mod typed;
 

@@ -1,5 +1,5 @@
-//! Query parameters. The route table lists the parameters that each route accepts. An unknown or repeated parameter is
-//! refused with an error that names it.
+//! Declares and parses query parameters. The route table lists the parameters that each route accepts. An unknown or
+//! repeated parameter is refused with an error that names it.
 
 use std::str::FromStr;
 
@@ -73,7 +73,7 @@ impl Parameter {
     }
 }
 
-/// The query parameters of a request. Handlers take them as an argument.
+/// The query parameters of a request. Route handlers take them as an argument.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Parameters {
     given: Vec<(String, String)>,

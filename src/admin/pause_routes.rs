@@ -1,5 +1,5 @@
-//! `/pauses`, `/pause` and `/resume`. A pause stops handlers from running, but webhooks are still received.
-//! `crate::steer` applies the change and writes the audit entry.
+//! `/pauses`, `/pause` and `/resume`: list, start and end pauses. A pause stops handlers from running, but webhooks are
+//! still received. `crate::steer` applies the change and writes the audit entry.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Information about a source's provider, for operators. The field names match `hookgate providers show --json`.
+//! Describes a source's provider in API responses. The field names match `hookgate providers show --json`.
 
 use hookgate_providers::Provider;
 use schemars::JsonSchema;

@@ -32,7 +32,7 @@ use crate::store::search::Stamp;
 const MOST: usize = 100;
 /// The longest time that a claim waits for a job.
 const LONGEST_WAIT: Duration = Duration::from_secs(60);
-/// The maximum duration by which a single request can extend a lease.
+/// The longest lease extension, and the longest retry delay, that a worker can request.
 const LONGEST_LEASE: Duration = Duration::from_secs(86_400);
 /// The longest id of a claim, in bytes.
 const LONGEST_ID: usize = 200;
@@ -261,7 +261,8 @@ impl From<Refused> for ApiError {
     }
 }
 
-/// Encodes a ticket as the job id that external workers receive: 40 bytes in base64.
+/// Encodes a ticket, which identifies one attempt of a job, as the job id that external workers receive: 40 bytes in
+/// base64.
 fn encode_ticket(Ticket { key, attempt, n }: Ticket) -> String {
     let numbers = [key.event, key.subscription, key.run, attempt].map(i32::to_be_bytes).concat();
     URL_SAFE_NO_PAD.encode([key.delivery.as_bytes().as_slice(), &numbers, &n.to_be_bytes()].concat())

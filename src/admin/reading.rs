@@ -1,4 +1,4 @@
-//! Read-only database access for the API. Every such query goes through [`Operator::read`].
+//! Gives the API read-only access to the database. Every such query goes through [`Operator::read`].
 
 use std::ops::{Deref, DerefMut};
 use std::time::Duration;

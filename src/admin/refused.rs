@@ -1,4 +1,5 @@
-//! `/refusals`: the requests that this process refused, with reasons.
+//! `/refusals`: lists the requests that this process refused, with the reasons. The list is kept in memory;
+//! `quarantine_routes.rs` serves the refused requests that are stored in the database.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! `/handlers` and `/workers`. These lists are not paginated, because the configuration limits their size.
+//! `/handlers` and `/workers`: list the registered handlers and workers. These lists are not paginated, because the
+//! configuration limits their size.
 
 use std::sync::Arc;
 
@@ -18,8 +19,8 @@ use crate::store::search::registry_listing::{self, HandlerRow, WorkerRow};
 pub(super) struct ShownHandler {
     #[serde(flatten)]
     row: HandlerRow,
-    /// The forward's destination URL, without credentials and query. Null for a Rust handler, and for a forward that is
-    /// not in this process's configuration.
+    /// The forward's destination URL, without credentials and query. Null for other kinds of handlers, and for a
+    /// forward that is not in this process's configuration.
     to: Option<String>,
 }
 

@@ -31,6 +31,7 @@ pub(super) async fn reload(
     let changes = (operator.reload)(caller.name.to_string()).await.map_err(|error| match error.is_configuration() {
         true => ApiError::NotReloaded(error.to_string()),
         // Any other error means that the change could not be stored in the database. The cause is already logged.
+        // `PoolTimedOut` is only a stand-in, which makes the response a 503.
         false => ApiError::Database(sqlx::Error::PoolTimedOut),
     })?;
     Ok(Json(Reloaded { changes }))

@@ -1,5 +1,5 @@
-//! `POST /deliveries/{id}/replay`. This module parses the request. `steer/replay.rs` performs the replay and records it
-//! in the audit trail.
+//! `POST /deliveries/{id}/replay`: runs one delivery's handlers again. This module parses the request.
+//! `steer/replay.rs` performs the replay and records it in the audit trail.
 
 use std::sync::Arc;
 

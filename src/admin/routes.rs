@@ -1,5 +1,5 @@
-//! Builds the operator listener's routes from `route_table.rs`, and enforces what the table says: the caller's role and the
-//! query parameters.
+//! Builds the operator listener's routes from `route_table.rs`, and checks each request's role and query parameters
+//! against that table.
 
 use std::fmt::Write;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! `/runs/{task}`: the calls that services and agents made for one of their tasks.
+//! `/runs/{task}`: lists the calls that services and agents made for one task. A caller names its task in the header
+//! `Hookgate-Task`.
 
 use std::sync::Arc;
 

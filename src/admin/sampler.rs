@@ -1,4 +1,4 @@
-//! Gauges whose values come from the database. They are sampled every 15 seconds.
+//! Updates the gauges whose values come from the database, every 15 seconds.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;

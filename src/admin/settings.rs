@@ -1,4 +1,4 @@
-//! The part of the configuration that the API uses. A reload replaces it as a whole.
+//! Holds the part of the configuration that the API uses. A reload replaces these settings as a whole.
 
 use secrecy::SecretString;
 

@@ -1,4 +1,5 @@
-//! The history of one delivery as a single list, oldest first: received, received again, replayed, attempted, answered, dead.
+//! Builds the history of one delivery as a single list, oldest first. The entries include its arrival, duplicates,
+//! replays, attempts, answers and dead jobs.
 
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -101,7 +102,7 @@ pub(super) struct Parts<'a> {
 }
 
 impl Parts<'_> {
-    /// The history, oldest first. If two moments have the same time, the cause comes before its effect.
+    /// The history, oldest first. If two entries have the same time, the cause comes before its effect.
     pub(super) fn timeline(self) -> Vec<Moment> {
         let Self { summary, secret: secret_index, copies, jobs, attempts, answers, replays, holds } = self;
         let received = What::Received { source: summary.source.clone(), secret_index };
