@@ -1,4 +1,4 @@
-//! The CLI's exit codes and its error type, which can include advice for the user.
+//! Defines the CLI's exit codes and its error type, which can include advice for the user.
 
 use std::fmt;
 use std::process::ExitCode;

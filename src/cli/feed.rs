@@ -21,7 +21,7 @@ const PAGE: &str = "200";
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Start {
     At(DateTime<Utc>),
-    /// After this delivery.
+    /// Start after the delivery with this id.
     Behind(Uuid),
 }
 

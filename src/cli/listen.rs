@@ -114,7 +114,7 @@ struct Listener {
 
 impl Listener {
     /// Posts a delivery to the local program, waiting until the program accepts connections. Returns the response
-    /// status (`None` if the program closed the connection) and the duration in milliseconds.
+    /// status and the duration in milliseconds. The status is `None` if the program closed the connection or timed out.
     async fn pass_on(&self, delivery: &Value) -> Result<(Option<u16>, f64), Failure> {
         let id = text(delivery, "id");
         let shown = self.api.get(&format!("deliveries/{id}"), &[]).await?;
@@ -155,7 +155,8 @@ impl Listener {
     }
 }
 
-/// Returns the delivery's original headers, except hop-by-hop headers and headers whose values the API masks.
+/// Returns the delivery's original headers. Leaves out hop-by-hop headers, headers that are reserved for hookgate, and
+/// headers whose values the API masks.
 fn received(shown: &Value) -> Headers {
     use base64::Engine as _;
     let mut headers = Headers::new();

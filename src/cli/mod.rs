@@ -1,8 +1,9 @@
-//! The command line, built on the library's public API and the operator API.
+//! Implements the `hookgate` command line on top of the library's public API and the operator API.
 //!
-//! Standard output carries only the answer; with `--json` this is one JSON value. Standard error carries one sentence
-//! about what went wrong and what to do. The exit code is one of [`exit::Exit`]. With `Builder::run_cli`, a user's
-//! binary offers all of these commands and runs the user's handlers.
+//! Standard output carries only the command's result; with `--json`, the result is one JSON value. Standard error
+//! carries one sentence about what went wrong and what to do. The exit code is one of [`exit::Exit`].
+//!
+//! With `Builder::run_cli`, a user's binary offers all of these commands and runs the user's handlers.
 
 mod api_client;
 mod approval_commands;

@@ -1,4 +1,4 @@
-//! `replay`: runs a delivery's handlers again. [`super::bulk_replay`] does it for many deliveries.
+//! `replay`: runs a delivery's handlers again. [`super::bulk_replay`] replays many deliveries.
 
 use std::collections::BTreeSet;
 

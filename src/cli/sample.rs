@@ -12,7 +12,7 @@ use super::send::unsignable;
 pub(super) struct Wish<'a> {
     pub(super) provider: &'a Provider,
     pub(super) event: &'a str,
-    /// The delivery id.
+    /// The provider's id of the event, by which the gateway detects duplicates.
     pub(super) id: &'a str,
     /// The body to send instead of the sample's.
     pub(super) data: Option<&'a [u8]>,
@@ -35,8 +35,8 @@ pub(super) struct Signed {
 }
 
 impl Signed {
-    /// Changes one byte after signing, as a forger would. The byte is in the body or, if the body is not protected, in
-    /// a signature header.
+    /// Changes one byte after signing, as a forger would. If the signature does not cover the body, the byte is in a
+    /// signature header, provided that the request has one. Otherwise the byte is in the body.
     #[must_use]
     pub(super) fn tampered(mut self, provider: &Provider) -> Self {
         let changed = |bytes: &[u8]| {

@@ -6,8 +6,8 @@ use serde_json::Value;
 
 use super::table::Table;
 
-/// Standard output. Write errors are ignored, because a reader that stops early (`… | head`) is no failure of the
-/// command.
+/// Writes to standard output. Errors from printing text or JSON are ignored, so that a reader that stops early (`… |
+/// head`) does not make the command fail.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Screen {
     pub(super) json: bool,

@@ -1,4 +1,4 @@
-//! `serve`: runs a gateway from its configuration until it is told to stop.
+//! `serve`: runs a gateway from its configuration until a signal stops it.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -60,7 +60,8 @@ pub(super) async fn run_until_signal(
     log(&config)?;
     // Install the signal handlers before the gateway starts, so that a signal during startup is not lost.
     let (stop, hangups) = (Stop::listen()?, reloads()?);
-    // Printing events needs a token for the operator API. A token configured only as a hash can't be sent.
+    // Events are read from the operator API, which needs a token if any are configured. A token that is configured only
+    // as a hash can't be sent.
     let tokens = || config.operator.tokens.iter().map(|token| token.secret.expose());
     let token = tokens().find(|token| TokenHash::parse(token).is_none()).map(str::to_owned);
     let may_ask = token.is_some() || tokens().next().is_none();

@@ -1,6 +1,6 @@
-//! `dev` prints a line for each event of its gateway: received, refused, handled, failed.
+//! Prints a line whenever an event is received, refused or handled, or fails. `dev` and `tail` use this module.
 //!
-//! Everything comes from the operator API. If many events come at once, only some are printed. The log and
+//! All data comes from polling the operator API. If many events arrive at once, only some are printed. The log and
 //! `hookgate deliveries list` show the others.
 
 use std::collections::{HashMap, HashSet, VecDeque};
@@ -166,8 +166,8 @@ fn no_jobs_reason(delivery: &Value) -> String {
 }
 
 /// Explains why a delivery was parked (stored without jobs). If `conflict_with` is the delivery's own id, the event
-/// type contradicts the body. If it is another delivery's id, the exact cause is unknown, so the text lists both
-/// possibilities.
+/// type contradicts the body. If `conflict_with` is another delivery's id, the API does not say which of two causes
+/// applies, so the text lists both.
 fn why_parked(delivery: &Value) -> &'static str {
     if !delivery["repeats"].is_null() {
         "its signed content came before under another id"

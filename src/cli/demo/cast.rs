@@ -1,5 +1,5 @@
-//! The demo's sources and handlers. There is a source for each of five well-known providers, and one with a custom
-//! `hmac` scheme. Secrets are generated for each run. One of the two handlers fails on its first attempt.
+//! Defines the demo's sources and handlers. There is a source for each of five well-known providers, and one with a
+//! custom `hmac` scheme. Secrets are generated for each run. One of the two handlers fails on its first attempt.
 
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpListener};

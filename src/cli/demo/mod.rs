@@ -1,7 +1,7 @@
-//! `dev --demo`: runs a gateway that sends webhooks to itself, and shows how it handles them.
+//! `dev --demo`: runs a gateway, sends sample webhooks to it, and shows how the gateway handles them.
 //!
 //! The printed timeline and the final check use only real responses from the gateway and its operator API. Each run
-//! generates new ids and secrets, so the demo is repeatable.
+//! generates new ids and secrets, so the demo can run again on the same database.
 
 mod cast;
 mod story;
@@ -45,7 +45,7 @@ pub(super) async fn run(invocation: &Invocation, exit: bool) -> Result<Exit, Fai
     let stop = Stop::listen()?;
     let show = async {
         let told = run_scenario(screen, &running, &senders, &secrets).await;
-        // Keep running even if a step had an unexpected result, so that the user can explore the gateway.
+        // An unexpected result is `Ok(Exit::No)`, so the gateway keeps running then too, and the user can explore it.
         if told.is_ok() && !exit {
             screen.line("\nThe gateway keeps running. Press Ctrl-C to stop.");
             if let Some(operator) = running.operator_addr() {

@@ -43,7 +43,8 @@ impl Story {
         Ok(Self { screen, http, ingest, api, begun: Utc::now(), sent: Vec::new(), told: HashSet::new() })
     }
 
-    /// Sends all of the demo's webhooks, then waits until their jobs finish or `DEADLINE` passes.
+    /// Sends all of the demo's webhooks, then waits until their jobs finish or `DEADLINE` passes. Returns the requests
+    /// with their results, and the number of refusals that the API lists.
     pub(super) async fn run_scenario(mut self, senders: &[Sender]) -> Result<(Vec<Sent>, usize), Failure> {
         for sender in senders {
             let request = self.request(sender)?;

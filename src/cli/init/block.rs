@@ -1,4 +1,4 @@
-//! The text that `init` writes: a commented source for hookgate.toml and a line for .env.
+//! Generates the text that `init` writes: a source with explanatory comments for hookgate.toml, and a line for .env.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

@@ -5,7 +5,8 @@ use hookgate_providers::Provider;
 /// Instructions for setting up webhooks with one provider.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Guide {
-    /// The provider's name in `--help` and the configuration. The generic guide for unlisted providers is named "hmac".
+    /// The provider's name, as given to `init` and written in the configuration. "hmac" stands for any sender that is
+    /// not built in.
     pub(super) name: &'static str,
     /// Where to paste the webhook URL in the provider's settings.
     pub(super) paste: &'static str,

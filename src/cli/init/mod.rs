@@ -144,7 +144,7 @@ impl Report<'_> {
             }
             print_line("Set server.public_url to that host; then the same command prints the full URL.".to_owned());
         }
-        // Prefix a relative path with `./`, or the shell would look for the file in its search path.
+        // Prefix a relative path with `./`. Otherwise the shell's `.` command would search `PATH` for the file.
         let here = if args.env_file.is_absolute() { "" } else { "./" };
         print_line(format!("\nThen\n  set -a; . {here}{env}; set +a\n  hookgate dev"));
         if let Some(sample) = find(&args.provider).and_then(|provider| provider.samples.first()) {

@@ -1,5 +1,5 @@
-//! Setup notes that users should read before they enable a provider's webhooks. Each note is one sentence, generated
-//! from the provider's definition.
+//! Generates the notes that users should read before they enable a provider's webhooks. Each note is one sentence,
+//! derived from the provider's definition.
 
 use hookgate_providers::handshake::{Answer, Handshake, Proof};
 use hookgate_providers::scheme::jwt::{JwtAlgorithm, Signer};

@@ -1,4 +1,5 @@
-//! `refusals list`, `show` and `release`: the refused requests that the gateways keep in the database.
+//! `refusals list`, `show` and `release`: inspect and release the refused requests that the gateways store in the
+//! database.
 
 use std::time::Duration;
 

@@ -177,7 +177,7 @@ impl Plan<'_> {
         for request in handshake_requests::requests(&wish)? {
             let method = request.method;
             let answer = post(&http, &self.to, request).await?;
-            // A delivery id in the answer would mean that the handshake was taken for an event.
+            // A delivery id in the response would mean that the gateway mistook the handshake for an event.
             shaken &= answer.status.is_success() && answer.delivery.is_none();
             invocation.screen.line(format!("{method}  {}  {}", answer.status.as_u16(), answer.body.trim()));
             shown.push(json!({"method": method, "status": answer.status.as_u16(), "body": answer.body}));
