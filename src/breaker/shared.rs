@@ -39,7 +39,8 @@ pub(crate) enum Availability {
 
 /// The breakers of this process's destinations and dependencies.
 pub(crate) struct Breakers {
-    /// The operators' pool, so that breakers can be read even when handlers have exhausted their own pool.
+    /// The connection pool of the operator API. It is used so that breakers can be read even when handlers have
+    /// exhausted their own pool.
     pool: PgPool,
     /// The rules for opening breakers. A configuration reload replaces them.
     policy: ArcSwap<Policy>,
@@ -173,8 +174,9 @@ impl Breakers {
         }
     }
 
-    /// Returns how often to test a destination whose last call failed, while its breaker is still closed. With few
-    /// events, failures are too rare to open the breaker, and the next retry may be an hour away.
+    /// Returns how often to test a destination whose last call failed, but whose breaker is still closed. Such tests
+    /// are needed when there are few events: failures are then too rare to open the breaker, and the next retry may be
+    /// an hour away. Returns `None` until the `Retry-After` time of the destination's last 503 has passed.
     pub(crate) fn retest_interval(&self, name: &str) -> Option<Duration> {
         if self.seen().unavailable_until.get(name).is_some_and(|until| *until > Instant::now()) {
             return None;
@@ -183,8 +185,8 @@ impl Breakers {
         (breaker.state == State::Closed && breaker.failures > 0).then(|| self.policy.load().longest.saturating_mul(2))
     }
 
-    /// The time since an open breaker or an HTTP 429 last delayed jobs, or `None` if no delay is known. Only this time
-    /// counts toward `block_for`.
+    /// The time since an open breaker or an HTTP 429 last delayed jobs, or `None` if no delay is known. A failing job
+    /// counts as blocking its lane (`block_for`) only during this time.
     pub(crate) fn closed_for(&self, name: &str) -> Option<Duration> {
         let pause = self.pause(name).map(|until| Instant::now().saturating_duration_since(until));
         pause.into_iter().chain(self.row_closed_for(name)).min()
@@ -198,8 +200,8 @@ impl Breakers {
         known.breaker.closed_at.map(|at| (known.now() - at).to_std().unwrap_or_default())
     }
 
-    /// Checks whether the claim `by` may make a call now. Returns `Ok(true)` for a probe, `Ok(false)` for a normal
-    /// call, and `Err` with the time to wait if no call is allowed.
+    /// Checks whether the claim with the token `by` may make a call now. Returns `Ok(true)` for a probe, `Ok(false)`
+    /// for a normal call, and `Err` with the time to wait if no call is allowed.
     pub(crate) async fn enter(&self, name: &str, by: Token, lasting: Duration) -> Result<bool, Duration> {
         self.watch(name);
         self.refresh().await;
@@ -217,8 +219,9 @@ impl Breakers {
         }
     }
 
-    /// Tries to reserve the breaker's trial call (the probe) for the claim `by`. Returns `None` if another claim has
-    /// reserved it. Transaction: once the open period is over, the first claim to commit wins.
+    /// Tries to reserve the breaker's trial call (the probe) for the claim `by`. Returns `Some(true)` on success,
+    /// `Some(false)` if the breaker has closed meanwhile, and `None` if no call is allowed. Transaction: once the open
+    /// period is over, the first claim to commit gets the probe.
     async fn claim_probe(&self, name: &str, by: Token, lasting: Duration) -> sqlx::Result<Option<bool>> {
         let mut tx = begin(&self.pool).await?;
         let Some(mut named) = store::lock_known(&mut tx, name).await? else {
