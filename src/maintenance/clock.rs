@@ -17,7 +17,7 @@ const SLOW: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub(super) struct Followed(Option<(DateTime<Utc>, Instant)>);
 
-/// The direction in which the clock has jumped since the last check.
+/// Whether the clock has jumped since the last check, and in which direction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Set {
     Not,

@@ -1,4 +1,4 @@
-//! **Incidents**: the gateway reports its own problems as deliveries of the built-in source `hookgate`.
+//! Reports the gateway's own problems (incidents) as deliveries of the built-in source `hookgate`.
 //!
 //! Ordinary handlers and forwards can then notify people, with retries and history. All gateways record the problems
 //! they find in a shared table. So each problem produces one delivery, even if it persists or several gateways detect
@@ -35,8 +35,8 @@ pub(crate) async fn watch(pool: PgPool, receiving: Receiving) {
 }
 
 /// Finds and reports problems. Transaction: all current problems are stored together. Each problem's event is then
-/// recorded separately, like a webhook (T1). After a crash, the next check records any unreported events, and T1
-/// detects duplicates by their ids.
+/// recorded separately, like a webhook (T1). After a crash, the next check records the events that are not marked as
+/// reported. If one was recorded before the crash, its id identifies it as a duplicate.
 async fn detect_and_report(pool: &PgPool, receiving: &Receiving) -> sqlx::Result<()> {
     if !store::are_wanted(&mut *single(pool).await?, builtin_source::SOURCE).await? {
         return Ok(());

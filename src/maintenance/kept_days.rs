@@ -9,7 +9,7 @@ const DAILY: Duration = Duration::from_secs(24 * 3600);
 /// How often to look up which handlers' jobs still need expired partitions.
 const HOURLY: Duration = Duration::from_secs(3600);
 
-/// The time of the last warning, by handler.
+/// Limits how often warnings are logged. Remembers the last warning for each handler, and the time of the last check.
 #[derive(Debug, Default)]
 pub(super) struct Kept {
     told: BTreeMap<String, Instant>,

@@ -34,8 +34,9 @@ pub(crate) enum Unusable {
     Database(#[from] sqlx::Error),
 }
 
-/// Decrypts every data key whose payloads may still be stored, and chooses the key for new payloads. Fails if a key
-/// can't be decrypted, because the jobs that need that key would wait for ever.
+/// Decrypts the data keys of all payloads that are younger than `kept_for`, the longest retention time. Then chooses
+/// the key for new payloads. Fails if a key can't be decrypted, because the jobs that need that key would wait for
+/// ever.
 pub(crate) async fn start(keys: &DataKeys, pool: &PgPool, kept_for: Duration) -> Result<(), Unusable> {
     for row in store::made(&mut *single(pool).await?, Some(kept_for + 2 * DAY)).await? {
         keys.learn(&row).map_err(|why| Unusable::Unreadable { number: row.number, why })?;
@@ -65,7 +66,7 @@ async fn renew(keys: &DataKeys, pool: &PgPool) -> sqlx::Result<()> {
     Ok(keys.seal_with(newest)?)
 }
 
-/// Creates a new data key each day, until dropped.
+/// Creates a new data key each day, until the future is dropped.
 pub(crate) async fn keep(keys: Arc<DataKeys>, pool: PgPool) {
     if !keys.seals() {
         return;

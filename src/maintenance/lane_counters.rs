@@ -10,7 +10,7 @@ use crate::telemetry;
 const LANES_A_STEP: i64 = 500;
 
 /// Corrects and logs wrong counters. A counter can only be wrong because of a bug or a manual change to the tables.
-/// Transaction: one for all corrections.
+/// Transaction: all corrections commit together.
 pub(super) async fn correct(pool: &PgPool) -> sqlx::Result<()> {
     let mut tx = begin(pool).await?;
     let suspects = lanes::miscounted(&mut tx, LANES_A_STEP).await?;

@@ -18,8 +18,8 @@ const BATCH: i64 = 500;
 /// The time limit for deleting one day's deliveries. The next maintenance run deletes more.
 const TIME: Duration = Duration::from_secs(10);
 
-/// Remembers the days whose remaining deliveries are all under a legal hold. These days are skipped until a hold
-/// changes.
+/// Remembers the days whose remaining deliveries are all under a legal hold. These days are skipped until a hold is
+/// created or released.
 #[derive(Debug, Default)]
 pub(super) struct Held {
     done: BTreeMap<Day, HoldCounts>,

@@ -1,4 +1,4 @@
-//! Background maintenance: creates partitions ahead of time, requeues the jobs of crashed workers, corrects lane
+//! Runs background maintenance: creates partitions ahead of time, requeues the jobs of crashed workers, corrects lane
 //! counters and deletes expired data.
 //!
 //! Any number of gateways may run maintenance at once. Every step is safe to repeat, and none blocks incoming webhooks.
@@ -38,7 +38,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const LANES_A_STEP: u64 = 1000;
 const REFUSALS_A_STEP: u64 = 1000;
 const JOBS_A_STEP: i64 = 1000;
-/// The most batches of idle lanes to delete per tick, so that the other maintenance steps get their turn.
+/// The maximum number of batches of idle lanes to delete per tick, so that the other maintenance steps get their turn.
 const LANE_STEPS: u32 = 20;
 
 /// The settings of maintenance.
@@ -132,8 +132,8 @@ async fn noted<T>(step: &'static str, result: impl Future<Output = sqlx::Result<
     outage::noted(step, &answered(PATIENCE, result).await);
 }
 
-/// Publishes the compensations of dead jobs that have not been published yet. The transaction locks these jobs, so that
-/// an operator can't requeue them at the same time.
+/// Publishes any compensations that were missed when their jobs died. The transaction locks these jobs, so that an
+/// operator can't requeue them at the same time.
 async fn undo_steps(pool: &PgPool) -> sqlx::Result<()> {
     let mut tx = begin(pool).await?;
     let jobs = compensations::left_behind(&mut tx, JOBS_A_STEP).await?;

@@ -1,4 +1,5 @@
-//! Deletes expired data: whole days of payloads, then the receipts for them.
+//! Deletes expired data. Payloads are dropped one daily partition at a time. Receipts and other rows that outlive their
+//! payloads are deleted in batches.
 //!
 //! Promise: data that unfinished jobs need is kept, and deletion blocks neither ingest nor readers. Several gateways
 //! may run this concurrently; each skips the steps that another has finished.
@@ -36,8 +37,8 @@ pub(crate) enum Fate {
     Held,
 }
 
-/// Drops all expired daily partitions that no unfinished job needs. Each statement runs by itself, outside a
-/// transaction.
+/// Drops all expired daily partitions that no unfinished job needs. There is no enclosing transaction, because DETACH …
+/// CONCURRENTLY can't run inside one.
 pub(super) async fn drop_days(
     pool: &PgPool,
     retention: &Retention,
@@ -168,7 +169,7 @@ async fn bury(pool: &PgPool, day: &Day) -> sqlx::Result<u64> {
 enum Rows {
     /// Rows of the table `calls`, which records the command requests that belong to a task.
     Calls,
-    /// The results of handlers' steps, or the business keys that they processed: one of [`guards::TABLES`].
+    /// Rows of one of [`guards::TABLES`]: step results, processed business keys, compensations or approvals.
     Guards(&'static str),
 }
 
@@ -177,7 +178,8 @@ pub(super) async fn purge_calls(pool: &PgPool, horizon: Duration) -> sqlx::Resul
     purge(pool, horizon, Rows::Calls).await
 }
 
-/// Deletes stored step results and processed business keys once their deliveries can no longer be replayed.
+/// Deletes step results, processed business keys, compensations and approvals once their deliveries can no longer be
+/// replayed.
 pub(super) async fn purge_guards(pool: &PgPool, horizon: Duration) -> sqlx::Result<()> {
     for table in guards::TABLES {
         purge(pool, horizon, Rows::Guards(table)).await?;
@@ -208,14 +210,14 @@ async fn purge(pool: &PgPool, horizon: Duration, rows: Rows) -> sqlx::Result<()>
 }
 
 /// Deletes old receipts by scanning the table a range of pages at a time, wrapping around at the end. Receipts have no
-/// index by time, because maintaining it during ingest would cost as much as it saves here.
+/// index by time, because updating that index would cost ingest as much time as the index would save here.
 #[derive(Debug, Default)]
 pub(crate) struct Sweep {
     page: i64,
 }
 
 const PAGES_A_STEP: i64 = 1000;
-/// The time limit for deleting old receipts in one maintenance run.
+/// The time limit for deleting one table's old rows in one maintenance run.
 const SWEEP: Duration = Duration::from_secs(2);
 
 impl Sweep {
