@@ -1,5 +1,6 @@
-//! Finds an event's ordering key and version at the locations that a handler configures, when the event is recorded.
-//! The locations are read from the handler's database row, because the handler may run in another process.
+//! Extracts an event's ordering key and version from the locations in the request that a handler has configured. This
+//! happens when the event is recorded or replayed. The locations are read from the handler's database row, because the
+//! handler may run in another process.
 
 use hookgate_providers::{Locate, Placed, Places, Provider, Request, find, place};
 
