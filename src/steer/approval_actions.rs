@@ -59,7 +59,8 @@ pub(crate) enum HeldError {
     Database(#[from] sqlx::Error),
 }
 
-/// Carries out a decision. Transaction: the decision, the job's next state, its compensations and the audit line commit together.
+/// Approves or rejects a held job. Transaction: the decision, the job's next state, its compensations and the audit
+/// record commit together.
 pub(crate) async fn decide(
     pool: &PgPool,
     id: i64,
@@ -81,8 +82,9 @@ pub(crate) async fn decide(
     Ok(())
 }
 
-/// Approves this subscription's jobs for a replayed event, if they were held because an attempt may have taken effect.
-/// Returns whether any job was approved. The caller must have locked the jobs' lanes.
+/// Approves a subscription's held jobs for an event that an operator replays. Only applies to jobs that were held
+/// because an earlier attempt may have taken effect. Returns whether any job was approved. The caller must have locked
+/// the jobs' lanes.
 pub(super) async fn approve_tried(
     tx: &mut PgConnection,
     (delivery, event, subscription): (Uuid, i32, i32),

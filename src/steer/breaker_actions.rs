@@ -28,12 +28,13 @@ pub(crate) struct Order<'a> {
 impl Order<'_> {
     /// The names of the breakers that the command applies to, in lock order. A forward's name selects that forward's
     /// breaker. A host selects the breakers of all forwards to that host, whether they are configured in this gateway
-    /// or only stored in the database.
+    /// or only stored in the database. A host also selects the breaker of a dependency that is named after the host.
     async fn names(&self, tx: &mut PgConnection) -> sqlx::Result<BTreeSet<String>> {
         let name = self.meant.name();
         let is_of = |breaker: &&String| breaker.rsplit_once('#').is_some_and(|(_, forward)| forward == name);
         let mut names: BTreeSet<String> = self.forwards.iter().filter(is_of).cloned().collect();
-        // A dependency of a Rust handler may have the same name. Include that dependency's breaker too.
+        // Also treat `name` as a breaker's full name, if no forward has this name or if such a breaker exists. A Rust
+        // handler's dependency may have the same name as a forward.
         if names.is_empty() || breakers::beginning_with(tx, name).await?.iter().any(|known| known == name) {
             names.insert(name.to_owned());
         }

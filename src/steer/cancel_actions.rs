@@ -1,4 +1,4 @@
-//! Cancels unfinished jobs. They are kept as dead jobs and can be redriven.
+//! Cancels unfinished jobs. Cancelled jobs are kept as dead jobs, so an operator can requeue them.
 
 use serde_json::{Value, json};
 use sqlx::PgPool;
@@ -57,7 +57,8 @@ pub(crate) struct Cancelled {
     pub(crate) more: bool,
 }
 
-/// Cancels the chosen jobs, or counts them on a dry run. Transaction: one per batch, with its audit line.
+/// Cancels the chosen jobs, or counts them on a dry run. Transaction: each batch commits together with its audit
+/// record.
 ///
 /// By default, running jobs are counted but not cancelled. If `chosen.running` is set, their claims are revoked and
 /// their writes through `cx.tx()` are rolled back. Other side effects are not undone.
@@ -117,7 +118,7 @@ async fn pick(pool: &PgPool, wanted: &Selection, after: JobKey) -> sqlx::Result<
     store::pick(&mut tx, wanted, after, BATCH).await
 }
 
-/// Cancels the selected jobs in batches. Transaction: each batch commits together with its audit line.
+/// Cancels the selected jobs in batches. Transaction: each batch commits together with its audit record.
 pub(super) async fn end(pool: &PgPool, wanted: &Selection, order: Order<'_>) -> sqlx::Result<Cancelled> {
     let Order { text, actor, asked, retired } = order;
     let mut done = Cancelled::default();

@@ -92,7 +92,7 @@ pub(crate) async fn start(pool: &PgPool, scope: &Scope, new: &NewErasure<'_>) ->
 }
 
 /// Stops an erasure. Erased content is not restored. Returns the erasure, and whether it is cancelled now. Transaction:
-/// the change and its audit line commit together.
+/// the change and its audit record commit together.
 pub(crate) async fn stop(pool: &PgPool, id: i64, actor: &str) -> sqlx::Result<Option<(Erasure, bool)>> {
     let mut tx = begin(pool).await?;
     if store::cancel(&mut tx, id).await? {
@@ -106,7 +106,8 @@ pub(crate) async fn stop(pool: &PgPool, id: i64, actor: &str) -> sqlx::Result<Op
     }))
 }
 
-/// Carries out the running erasures until dropped. Every gateway does this, so an erasure continues after a crash.
+/// Processes the running erasures until the future is dropped. Every gateway does this, so an erasure continues after a
+/// crash.
 pub(crate) async fn run(pool: PgPool, keys: Arc<DataKeys>) {
     loop {
         let turn = answered(PATIENCE, advance_all(&pool, &keys)).await;
@@ -127,7 +128,7 @@ async fn advance_all(pool: &PgPool, keys: &DataKeys) -> sqlx::Result<bool> {
     failed.map_or(Ok(!running.is_empty()), Err)
 }
 
-/// Erases the next batch of deliveries. If no deliveries remain, calls `finish_erasure` to finish the erasure.
+/// Erases the next batch of deliveries. If no deliveries remain, finishes the erasure.
 async fn advance_erasure(pool: &PgPool, keys: &DataKeys, due: &Due) -> sqlx::Result<()> {
     let range = Range { after: due.cursor, last: due.scope.last };
     let (covered, end) = search(pool, &due.scope, range).await?;
@@ -154,9 +155,9 @@ async fn search(pool: &PgPool, scope: &Scope, range: Range) -> sqlx::Result<(Vec
 
 /// Cancels unfinished jobs so that their deliveries can be erased.
 ///
-/// Two kinds of jobs are not cancelled, and their deliveries are kept. A running job could still store step results
-/// after the erasure. A job whose durable steps may need undoing could not be replayed after the erasure, so the steps'
-/// effects would remain.
+/// Running jobs are not cancelled, because they could still store step results after the erasure. Jobs whose durable
+/// steps may need undoing are not cancelled either. Such a job could not be replayed after the erasure, so the steps'
+/// effects would remain. In both cases, the delivery is not erased.
 async fn cancel_jobs(pool: &PgPool, covered: &[Covered], actor: &str) -> sqlx::Result<()> {
     let busy: Vec<Uuid> = covered.iter().filter(|one| one.busy && !one.held).map(|one| one.id).collect();
     let undoable = compensations::unfinished(&mut *single(pool).await?, &busy).await?;
@@ -181,7 +182,8 @@ async fn step(pool: &PgPool, keys: &DataKeys, due: &Due, to: Uuid, ids: &[Uuid])
     }
     let undoing = undoing(&mut tx, ids).await?;
     let all: Vec<Uuid> = ids.iter().chain(undoing.iter().map(|(_, undoing)| undoing)).copied().collect();
-    // While the deliveries are locked, no replay can queue jobs for them, and no sender can revive their dead jobs.
+    // While the deliveries are locked, no replay can queue jobs for them, and no redelivery can requeue their dead
+    // jobs.
     let mut locked = deliveries::lock(&mut tx, &all).await?;
     locked.retain(|delivery| delivery.erased_at.is_none());
     let standing = content::standing(&mut tx, &locked.iter().map(|delivery| delivery.id).collect::<Vec<_>>()).await?;
@@ -210,7 +212,7 @@ async fn undoing(conn: &mut PgConnection, ids: &[Uuid]) -> sqlx::Result<Vec<(Uui
     content::recorded(conn, OUTBOX, &of, &keys).await
 }
 
-/// Finds the lanes whose names contain the ordering keys of the deliveries being erased.
+/// Finds the lanes of the deliveries being erased. A lane's label shows its ordering key, so it must be erased too.
 async fn lanes(
     conn: &mut PgConnection,
     keys: &DataKeys,
@@ -265,7 +267,7 @@ async fn finish_erasure(pool: &PgPool, keys: &DataKeys, due: &Due) -> sqlx::Resu
 }
 
 /// Whether a refused request contains the ordering key anywhere. The request is unverified, so the key may not be in
-/// its usual location.
+/// its usual location. Returns `true` if the erasure does not filter by ordering key.
 async fn refusal_contains_key(
     conn: &mut PgConnection,
     keys: &DataKeys,

@@ -1,4 +1,4 @@
-//! Operator commands for a lane: pause, resume, skip its head, cancel its queued jobs.
+//! Executes operators' commands on a lane: pause, resume, skip the first job, or cancel all queued jobs.
 //!
 //! Promise: no job is lost or interrupted. A running job finishes normally. Skipped and cancelled jobs move to the
 //! table `dead`, and a redrive restores their position in the lane. Only an operator can resume a stopped lane. Each
@@ -43,7 +43,7 @@ enum Step {
     /// The lane is in the wanted state already.
     Nothing,
     Pause,
-    /// Pause the lane when the worker that has claimed it releases it.
+    /// A worker has claimed the lane. Pause the lane once that claim ends.
     PauseLater,
     PauseNotAfterAll,
     Resume,

@@ -1,4 +1,4 @@
-//! Legal holds: protect the content of deliveries from retention and erasures.
+//! Creates and releases legal holds, which protect deliveries from expiry and erasure.
 
 use serde_json::{Value, json};
 use sqlx::PgPool;

@@ -1,9 +1,9 @@
-//! **Steer**: operator commands for a running gateway. Operators can replay deliveries, erase them or put them under a
+//! Executes operators' commands on a running gateway. Operators can replay deliveries, erase them or put them under a
 //! legal hold. They can cancel, approve or reject jobs, and move jobs between handlers. Other commands pause and resume
 //! work, retire handlers, and open or close breakers.
 //!
-//! Promise: every change commits together with its line in the audit trail. Commands for many jobs work in batches of
-//! limited size. If jobs are left, the result says so, and the command can be repeated.
+//! Promise: every change commits together with its audit record. Commands for many jobs work in batches of limited
+//! size. If jobs are left, the result says so, and the command can be repeated.
 
 pub(crate) mod approval_actions;
 pub(crate) mod breaker_actions;

@@ -1,9 +1,9 @@
-//! Pause and resume. A paused handler starts no jobs, but its events are still recorded.
+//! Pauses and resumes the processing of jobs. A paused handler starts no jobs, but its events are still recorded.
 //!
 //! A pause covers everything, a source, a handler, or a handler on one source. The transaction that stores a pause also
-//! recomputes `subscriptions.paused`. Claims check that column, so no gateway claims a paused job after the commit.
-//! Running jobs finish. A worker that has already claimed a lane stops starting its jobs once the worker sees the
-//! pause.
+//! recomputes `subscriptions.paused`. Workers check that column when they claim jobs, so no gateway claims a paused job
+//! after the commit. Running jobs finish. A worker that has already claimed a lane stops starting its jobs once the
+//! worker sees the pause.
 
 use serde_json::json;
 use sqlx::PgPool;
@@ -22,7 +22,7 @@ pub(crate) struct Paused {
     pub(crate) pauses: Vec<PauseRow>,
 }
 
-/// Pauses a scope. Transaction: the pause, the updated subscriptions and the audit line commit together.
+/// Pauses a scope. Transaction: the pause, the updated subscriptions and the audit record commit together.
 pub(crate) async fn pause(
     pool: &PgPool,
     scope: Scope<'_>,

@@ -46,8 +46,8 @@ pub(crate) struct Redriven {
     pub(crate) more: bool,
 }
 
-/// Hands the queued and dead jobs of one handler over to another. Transaction: one per batch; the ended jobs, the new
-/// jobs and the audit line commit together.
+/// Moves the queued and dead jobs of one handler to another handler. Transaction: one per batch; the ended jobs, the
+/// new jobs and the audit record commit together.
 pub(crate) async fn redrive(
     pool: &PgPool,
     keys: &DataKeys,
@@ -182,8 +182,9 @@ impl Batch<'_> {
         Ok((ended.len() as i64, made))
     }
 
-    /// Filters out commands that may have taken effect, and jobs that have durable steps. Idempotency keys depend on
-    /// the handler's name, so the new handler would repeat the external calls with different keys.
+    /// Filters out jobs that have durable steps, and jobs of commands (`provider = "api"`) that may have taken effect.
+    /// Idempotency keys depend on the handler's name, so the new handler would repeat the external calls with different
+    /// keys.
     async fn without_effects<'m>(
         &self,
         tx: &mut PgConnection,
@@ -231,7 +232,8 @@ impl Batch<'_> {
         let (subscription, delivery) = (self.new.get(&place.source)?, deliveries.get(&job.delivery)?);
         let taken = |event: &i32| wants(subscription, facts(delivery, *event).0.as_deref());
         let events = job.events();
-        // Move the job only if the new handler takes all its events. Otherwise the rest would have no handler.
+        // Move the job only if the new handler accepts all its events. Otherwise the remaining events would have no
+        // handler.
         events.iter().all(taken).then_some(Move {
             job,
             delivery,
@@ -241,8 +243,8 @@ impl Batch<'_> {
         })
     }
 
-    /// Ends the old jobs that have not changed since they were picked, and returns them. Jobs that started or were
-    /// redriven meanwhile are not handed over.
+    /// Marks the old jobs as handed over, and returns their keys. Skips queued jobs that have started since they were
+    /// selected, and dead jobs that were requeued since then.
     async fn end(&self, tx: &mut PgConnection, moves: &[Move<'_>]) -> sqlx::Result<HashSet<JobKey>> {
         let text = format!("handed over from {} to {}", self.from, self.to);
         let (dead, queued): (Vec<_>, Vec<_>) = moves.iter().map(|m| m.job).partition(|job| job.is_dead);

@@ -1,4 +1,4 @@
-//! Replay of one delivery: runs unfinished work again, and finished work only with `force`.
+//! Replays one delivery: runs its unfinished and dead jobs again, and its finished jobs only with `force`.
 //!
 //! Promise: without `force`, no job that succeeded runs again. An unfinished or dead job is requeued as the same job. A
 //! handler that never received the event gets a new job. A finished job runs again only with `force`, and that run is
@@ -89,8 +89,8 @@ pub(crate) enum ReplayError {
 /// `force`, or if the request names the handler.
 const FILTERED: &str = "filtered: its condition did not match; name the handler to run it anyway";
 
-/// The reason shown when a replay skips a handler because another handler already received the command. The handler may
-/// only have been renamed, so running it could execute the command twice.
+/// The reason shown when a replay skips a handler because another handler already received the command. The skipped
+/// handler may be that same handler under a new name, so running it could execute the command twice.
 const TAKEN: &str = "another handler had this command; name the handler to run it under a new idempotency key";
 
 /// A handler's work on one event, or on several events of a delivery if they share a job.
@@ -100,7 +100,7 @@ struct Part<'a> {
     job: NewJob,
 }
 
-/// Replays a delivery. Transaction: jobs, the replay's record and the audit line commit together.
+/// Replays a delivery. Transaction: jobs, the replay's record and the audit record commit together.
 pub(crate) async fn replay_delivery(
     pool: &PgPool,
     keys: &DataKeys,

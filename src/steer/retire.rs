@@ -20,8 +20,8 @@ pub(crate) struct Retired {
     pub(crate) jobs: Cancelled,
 }
 
-/// Retires a handler, then cancels its queued jobs. Transaction: the retirement, the new generation and the audit line
-/// commit together. Each batch of jobs is then cancelled in its own transaction.
+/// Retires a handler, then cancels its queued jobs. Transaction: the retirement, the new generation and the audit
+/// record commit together. Each batch of jobs is then cancelled in its own transaction.
 ///
 /// Locking the registry waits for ingest and replay transactions that are creating jobs for this handler, so those jobs
 /// are cancelled too. Running jobs may finish. If a running job fails and is requeued, [`sweep`] cancels it.

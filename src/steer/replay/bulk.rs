@@ -1,4 +1,4 @@
-//! Replay of many deliveries, in small batches.
+//! Replays many deliveries, in small batches.
 //!
 //! Promise: each delivery is replayed once, oldest first, even if gateways crash or work on the same replay
 //! concurrently. One transaction queues a delivery's jobs and advances the replay's cursor.
@@ -24,7 +24,7 @@ use crate::store::{registry_queries, session};
 use crate::telemetry::outage;
 use crate::wake::Wake;
 
-/// The delay between rounds of work while a replay is running. Otherwise the delay is `IDLE`.
+/// The background task pauses for `TICK` between rounds while a replay is running, and for `IDLE` otherwise.
 const TICK: Duration = Duration::from_millis(100);
 const IDLE: Duration = Duration::from_secs(1);
 /// The timeout for one round over all running replays.
@@ -287,7 +287,8 @@ async fn advance_replay(pool: &PgPool, keys: &DataKeys, wake: &Wake, due: &Due) 
     Ok(true)
 }
 
-/// Splits deliveries into batches of at most [`A_BATCH`] events. A larger delivery gets its own batch.
+/// Splits deliveries into batches of at most [`A_BATCH`] events. A delivery with more events than that gets its own
+/// batch.
 fn batches(deliveries: &[(Uuid, i32)]) -> Vec<Vec<Uuid>> {
     let (mut batches, mut room) = (Vec::<Vec<Uuid>>::new(), 0);
     for &(id, events) in deliveries {
