@@ -13,7 +13,7 @@ use crate::answers::{Answer, AnswerKey};
 use crate::headers;
 use crate::sealing::{DataKeys, StoredAnswer};
 
-/// Stores the answer with its delivery, replacing an earlier one. Returns `false` if the delivery was purged.
+/// Stores a handler's response to an event, replacing any earlier response. Returns `false` if the delivery was purged.
 pub(crate) async fn insert(
     conn: &mut PgConnection,
     keys: &DataKeys,
@@ -56,12 +56,12 @@ pub(super) struct Decided {
     data_key: Option<i32>,
 }
 
-/// Checks the answers that callers are waiting for. `wanted` gives the remaining timeout for each answer. Returns
-/// `Some` for a stored answer, and `None` if no job could produce the answer in time. Omits answers that may still
-/// arrive.
+/// Looks up the handlers' responses that open requests are waiting for. `wanted` gives the remaining timeout for each
+/// response. Returns `Some` for a stored response, and `None` if no job could produce the response in time. Omits
+/// responses that may still arrive.
 ///
 /// A single statement reads `jobs` and `answers` by primary key. Both reads share a snapshot, so a job never appears
-/// finished before its answer is visible.
+/// finished before its response is visible.
 pub(crate) async fn decided(
     conn: &mut PgConnection,
     keys: &DataKeys,

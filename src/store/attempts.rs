@@ -1,4 +1,4 @@
-//! `attempts`: finds a job's earlier attempts that may have taken effect.
+//! Queries the table `attempts` for a job's earlier attempts that may have taken effect.
 
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
@@ -14,11 +14,11 @@ pub(super) const UNCLEAR: &str = "(a.outcome in ('lost', 'timeout', 'panic', 'he
 /// SQL condition: the forward attempt `a` failed without a response. The request may or may not have been sent.
 pub(super) const UNANSWERED: &str = "(a.outcome in ('failed', 'permanent') and a.status is null)";
 
-/// A job's attempts since its last approval, or all of them if nobody approved it.
+/// A summary of a job's attempts since its last approval. If the job was never approved, all its attempts count.
 #[derive(Debug, Clone, Copy, Default, FromRow)]
 pub(crate) struct Earlier {
     pub(crate) is_approved: bool,
-    /// The number of attempts recorded since the job's last approval, if any.
+    /// The number of these attempts.
     pub(crate) logged: i64,
     /// Whether any of the attempts may have taken effect (see [`UNCLEAR`]).
     pub(crate) is_unclear: bool,

@@ -1,7 +1,8 @@
-//! `breakers`: the state of the circuit breakers of forward destinations and of dependencies. No row means closed.
+//! Queries for the table `breakers`, which stores the circuit breakers of forwards' destinations and of dependencies. A
+//! breaker without a row is closed.
 //!
 //! `crate::breaker` decides the state transitions. This module only reads, locks and writes the rows. A transaction
-//! locks breakers in name order, before any other row.
+//! locks breakers in name order, after rate limits (`buckets`) and before any other row.
 
 use std::time::Duration;
 
@@ -141,7 +142,7 @@ pub(crate) async fn lock_free(conn: &mut PgConnection, names: &[&str]) -> sqlx::
     Ok(rows.into_iter().map(Named::from).collect())
 }
 
-/// Writes a breaker that its caller has locked.
+/// Updates a breaker's row. The caller must have locked the row.
 pub(crate) async fn write(conn: &mut PgConnection, name: &str, breaker: &Breaker) -> sqlx::Result<()> {
     sqlx::query(
         "update hookgate.breakers
@@ -182,9 +183,9 @@ pub(crate) async fn forget_unused(conn: &mut PgConnection, since: Duration) -> s
     Ok(done.rows_affected())
 }
 
-/// Deletes the circuit breakers of destinations that these forwards no longer use, meaning those not in `current`.
-/// Keeps breakers with no recorded failures, such as those opened by an operator. Skips locked rows, which
-/// [`forget_unused`] deletes later.
+/// Deletes the breakers of destinations that these forwards no longer use. `current` lists the breakers that are still
+/// in use. Keeps breakers with no recorded failures, such as those opened by an operator. Skips locked rows. If a
+/// skipped breaker is open, [`forget_unused`] deletes it later.
 pub(crate) async fn forget_former(conn: &mut PgConnection, forwards: &[&str], current: &[&str]) -> sqlx::Result<()> {
     sqlx::query(
         "delete from hookgate.breakers where name in (

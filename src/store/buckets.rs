@@ -1,5 +1,5 @@
-//! `buckets`: the token buckets of rate-limited handlers. A transaction that claims jobs locks the buckets in order of
-//! handler name, before any other row.
+//! Queries for the table `buckets`, which stores the token buckets of rate-limited handlers. A transaction that claims
+//! jobs locks the buckets in order of handler name, before any other row.
 
 use chrono::{DateTime, Utc};
 use sqlx::{FromRow, PgConnection};
@@ -13,8 +13,9 @@ pub(crate) struct Row {
     pub(crate) now: DateTime<Utc>,
 }
 
-/// Locks the buckets of these handlers. A missing bucket is inserted, filled to `full`. A bucket that another gateway
-/// has locked for a claim is skipped: a gateway that hangs during its claim must not stop the others.
+/// Locks the buckets of these handlers. If the bucket of `handlers[i]` is missing, it is inserted with `full[i]`
+/// tokens. A bucket that another gateway has locked for a claim is skipped: a gateway that hangs during its claim must
+/// not stop the others.
 pub(crate) async fn lock(conn: &mut PgConnection, handlers: &[&str], full: &[f64]) -> sqlx::Result<Vec<Row>> {
     let mut rows: Vec<Row> = sqlx::query_as(
         "select handler, tokens, filled_at, clock_timestamp() as now

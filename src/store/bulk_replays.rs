@@ -1,4 +1,4 @@
-//! `bulk_replays`: replays of many deliveries, with their progress.
+//! Queries for the table `bulk_replays`, which stores each replay of many deliveries and its progress.
 
 use schemars::JsonSchema;
 use serde::Serialize;

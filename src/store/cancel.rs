@@ -117,7 +117,7 @@ pub(crate) struct Epitaph<'a> {
 }
 
 /// Cancels these jobs and returns those that were cancelled. Skips jobs that have started meanwhile, unless `running`
-/// is true. Also skips jobs that have rejoined a lane that is not in `locked`.
+/// is true. Also skips jobs that are now in a lane that is not in `locked`.
 ///
 /// Cancelling a running job revokes the claim on the job or its lane, so the worker can't store a result. Cancelling a
 /// waiting job does not count as running it: the lane's `done_seq` is unchanged, and the lane may continue at once.

@@ -1,4 +1,5 @@
-//! Reads the state of a command: each handler's progress and stored result.
+//! Reads the state of a command (a request to a source with `provider = "api"`): each handler's progress and stored
+//! result.
 
 use chrono::{DateTime, Utc};
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};

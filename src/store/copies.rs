@@ -52,14 +52,14 @@ pub(crate) async fn insert(
 /// A duplicate of an event that is already recorded.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Copy {
-    /// The index of this event in the batch that is being written.
+    /// The index of the request that contained the duplicate, within the batch that is being written.
     pub(crate) arrival: i32,
     /// The original event: its delivery id and its index within that delivery.
     pub(crate) event: (Uuid, i32),
     pub(crate) act: Act,
 }
 
-/// Sorts the ids and removes duplicates, which occur because all events of a batch share one delivery.
+/// Sorts the ids and removes duplicates, which occur because all events of one request share a delivery.
 fn sorted_unique(deliveries: &[Uuid]) -> Vec<Uuid> {
     let mut each = deliveries.to_vec();
     each.sort_unstable();
@@ -67,8 +67,8 @@ fn sorted_unique(deliveries: &[Uuid]) -> Vec<Uuid> {
     each
 }
 
-/// Records duplicates of events that have no dead or waiting jobs. If any event of an arrival does have such a job, the
-/// whole arrival is skipped. Returns the numbers of the skipped arrivals.
+/// Records duplicates of events that have no dead or waiting jobs. If any event in a request does have such a job, the
+/// whole request is skipped. Returns the `arrival` indexes of the skipped requests.
 ///
 /// Takes no locks. If a job fails concurrently, the duplicate is treated as having arrived before the failure.
 pub(crate) async fn note(conn: &mut PgConnection, came: &[Copy], gateway: Uuid) -> sqlx::Result<HashSet<i32>> {

@@ -55,7 +55,7 @@ pub(crate) async fn insert(conn: &mut PgConnection, key: &Sealed) -> sqlx::Resul
         .fetch_optional(&mut *conn)
         .await?;
         // If nothing was inserted, the key number is already in use, so retry with the next number. This can happen
-        // after a failover, when the sequence returns the number of a key that was restored.
+        // after a failover, when the sequence returns the number of a key that `put_back` restored.
         if let Some(row) = inserted {
             return Ok(row);
         }

@@ -1,5 +1,5 @@
-//! `dead`: jobs that failed permanently or were cancelled. A job may be requeued only by the transaction that deletes
-//! the job's row from this table.
+//! Requeues jobs from the table `dead`, which stores jobs that failed permanently or were cancelled. A job may be
+//! requeued only by the transaction that deletes the job's row from this table.
 
 use std::collections::HashSet;
 

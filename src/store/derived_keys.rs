@@ -1,4 +1,4 @@
-//! Deterministic idempotency keys: the same work always gets the same key.
+//! Derives deterministic idempotency keys, so that the same work always gets the same key.
 
 use sha2::digest::Output;
 use sha2::{Digest, Sha256};

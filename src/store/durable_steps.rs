@@ -1,5 +1,5 @@
 //! Queries for the table `durable_steps`, which records handlers' calls to external systems and their results. Each
-//! function runs one statement in autocommit mode.
+//! write is a single statement that runs in autocommit mode.
 
 use std::time::Duration;
 
@@ -40,7 +40,8 @@ pub(crate) enum Ended {
 /// Reserves the call for this job, with the timeout `at_most`. Returns `None` if the call has already finished, or if
 /// another job has reserved it.
 ///
-/// A reservation by the same job's earlier attempt is ignored, because that attempt has ended or has lost its claim.
+/// A reservation by an earlier attempt of the same job is ignored, because that attempt has ended or has lost its
+/// claim.
 pub(crate) async fn begin(
     conn: &mut PgConnection,
     wanted: Wanted<'_>,

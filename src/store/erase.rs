@@ -205,7 +205,7 @@ pub(crate) async fn messages(conn: &mut PgConnection, scope: &Scope, outbox: &st
 }
 
 /// Whether an erasure covers all requests that this source received at the time encoded in the id `first`. Erasures
-/// that filter by event type or ordering key do not count.
+/// that filter by event type or ordering key do not count. Returns `false` if a legal hold protects those requests.
 pub(crate) async fn covers_time(conn: &mut PgConnection, source: &str, first: Uuid) -> sqlx::Result<bool> {
     let sql = format!(
         "select exists (select from (select id as source, $2::uuid as id, null::text as event_type, null::text as ordering_key,

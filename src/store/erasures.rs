@@ -1,4 +1,4 @@
-//! `erasures`: operators' orders to erase content, with their progress.
+//! Queries for the table `erasures`, which stores operators' orders to erase content, and their progress.
 
 use std::time::Duration;
 
@@ -151,7 +151,7 @@ pub(crate) async fn tally(conn: &mut PgConnection, id: i64, done: Progress) -> s
     Ok(())
 }
 
-/// Adds `refusals` to the erasure's count of refused requests that it has deleted.
+/// Adds `refusals` to the number of refused requests that the erasure has deleted.
 pub(crate) async fn tally_refusals(conn: &mut PgConnection, id: i64, refusals: u64) -> sqlx::Result<()> {
     sqlx::query("update hookgate.erasures set refusals = refusals + $2 where id = $1")
         .bind(id)

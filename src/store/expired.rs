@@ -101,8 +101,8 @@ impl Day {
         .await
     }
 
-    /// Detaches this day's partition from `parent`. Must run outside a transaction. Waits only for sessions that use
-    /// this partition.
+    /// Detaches this day's partition from `parent`. Must run outside a transaction. Waits for open transactions that
+    /// use the parent table, but does not block new ones.
     pub(crate) async fn detach(&self, conn: &mut PgConnection, parent: &str, hold: Hold) -> sqlx::Result<()> {
         let how = match hold {
             Hold::Attached => "concurrently",
@@ -190,7 +190,8 @@ impl Day {
         Ok(())
     }
 
-    /// Deletes up to `limit` answers whose delivery is gone, and returns how many.
+    /// Deletes up to `limit` of this day's stored responses, and returns how many. Call it after dropping the day's
+    /// deliveries.
     pub(crate) async fn forget_answers(&self, conn: &mut PgConnection, limit: i64) -> sqlx::Result<u64> {
         let (first, end) = self.ids();
         let done = sqlx::query(
@@ -208,7 +209,8 @@ impl Day {
         Ok(done.rows_affected())
     }
 
-    /// Deletes up to `limit` dead jobs whose payload is gone, and returns how many.
+    /// Deletes up to `limit` of this day's dead jobs, and returns how many. Call it after dropping the day's
+    /// deliveries.
     pub(crate) async fn bury(&self, conn: &mut PgConnection, limit: i64) -> sqlx::Result<u64> {
         let (first, end) = self.ids();
         let done = sqlx::query(

@@ -8,7 +8,8 @@ use uuid::Uuid;
 pub(crate) const TABLES: [&str; 4] = ["durable_steps", "once", "compensations", "holds"];
 
 /// Deletes up to `limit` rows whose delivery is older than `end`, and returns how many. `table` must be one of
-/// [`TABLES`]. A row is kept if its job is unfinished or its delivery is under a legal hold.
+/// [`TABLES`]. A row is kept if its delivery has an unfinished job. While any legal hold is active, a row is also kept
+/// if its delivery still exists, because the hold may be protecting that delivery.
 pub(crate) async fn purge(conn: &mut PgConnection, table: &'static str, end: Uuid, limit: i64) -> sqlx::Result<u64> {
     // Keep compensations while their step exists. A newer delivery may share the step, and the compensation rows show
     // which jobs still rely on the step.

@@ -134,8 +134,9 @@ pub(crate) async fn lock_jobs(conn: &mut PgConnection, jobs: &[JobKey]) -> sqlx:
     Ok(())
 }
 
-/// Returns the commands among these deliveries that the handler may already have executed, in any run. Only forwards
-/// record whether the destination refused a call. For other handlers, any attempt is assumed to have taken effect.
+/// Returns the commands (`provider = "api"`) among these deliveries that the handler may already have executed, in any
+/// run. Only forwards record whether the destination refused a call. For other handlers, any attempt is assumed to have
+/// taken effect.
 pub(crate) async fn tried_commands(
     conn: &mut PgConnection,
     deliveries: &[Uuid],

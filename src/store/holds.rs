@@ -1,4 +1,5 @@
-//! `holds`: approval requests for jobs, and the decisions. A job that awaits approval has the state `held` in `jobs`.
+//! Queries for the table `holds`, which stores approval requests for jobs and the decisions on them. A job that awaits
+//! approval has the state `held` in `jobs`.
 
 use std::time::Duration;
 

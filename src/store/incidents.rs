@@ -1,4 +1,5 @@
-//! `incidents`: problems that the gateway reports. Also `arrivals`, which is used to detect sources that stop sending.
+//! Finds operational problems, and stores them in the table `incidents` for the gateway to report. Also updates the
+//! table `arrivals`, which is used to detect sources that stop sending.
 
 use chrono::{DateTime, Utc};
 use serde_json::Value;
@@ -44,9 +45,9 @@ pub(crate) async fn are_wanted(conn: &mut PgConnection, source: &str) -> sqlx::R
     .await
 }
 
-/// Finds the current problems that are visible in the database. Ignores handlers of `own`, the source that delivers
-/// incident reports, so that they are not sent reports of their own failures. Only the sources in `heard` are checked
-/// for missing traffic and unused secrets.
+/// Finds the current problems that are visible in the database. `own` is the source that delivers incident reports. Its
+/// handlers are ignored, so that they get no reports of their own failures. Only the sources in `heard` are checked for
+/// missing traffic and unused secrets.
 pub(crate) async fn find(conn: &mut PgConnection, own: &str, heard: &[Heard]) -> sqlx::Result<Vec<Found>> {
     let secrets = heard.iter().flat_map(|one| one.usage_ids.iter().map(|usage_id| (one.source.as_str(), *usage_id)));
     let (of, usage_ids): (Vec<&str>, Vec<i32>) = secrets.unzip();

@@ -1,5 +1,5 @@
-//! Operator commands for one lane. Each command first locks the lane's row, so that no other transaction can claim,
-//! finish or add jobs in the lane meanwhile.
+//! Queries for operators' commands on one lane. Each command first locks the lane's row, so that no other transaction
+//! can claim, finish or add jobs in the lane meanwhile.
 
 use sqlx::{FromRow, PgConnection};
 

@@ -1,5 +1,5 @@
-//! `lanes`: a lane is the queue of jobs with the same subscription and ordering key. The lane's row stores its sequence
-//! counters, its current claim and its next due time.
+//! Queries for the table `lanes`. A lane is the queue of jobs with the same subscription and ordering key. The lane's
+//! row stores its sequence counters, its current claim and its next due time.
 //!
 //! Adding a job and finishing a job both lock the lane's row to update the `pending` counter. So a worker that releases
 //! a lane also sees jobs that were added since its last query, and does not wrongly mark the lane as idle.
@@ -112,9 +112,10 @@ pub(crate) async fn count_by_state(conn: &mut PgConnection) -> sqlx::Result<Vec<
         .await
 }
 
-/// Deletes up to `limit` lanes that have been idle for `age`. Lanes with a version mark use the duration `marked`
-/// instead. A lane with dead jobs is kept, so that operators can see which of its events were not handled. If a deleted
-/// lane is recreated, its sequence numbers start at the current time in microseconds, so they never decrease.
+/// Deletes up to `limit` lanes that have been idle for `age`. A lane that stores the newest processed version
+/// (`order = "latest"`) must have been idle for `marked` instead. A lane with dead jobs is kept, so that operators can
+/// see which of its events were not handled. If a deleted lane is recreated, its sequence numbers start at the current
+/// time in microseconds, so they never decrease.
 pub(crate) async fn purge_idle(
     conn: &mut PgConnection,
     age: Duration,
@@ -162,7 +163,8 @@ pub(crate) async fn miscounted(conn: &mut PgConnection, limit: i64) -> sqlx::Res
 }
 
 /// Corrects these lanes' `pending` counters. Must run inside a transaction. Jobs are added and removed only under their
-/// lane's lock, so the count is exact if one statement takes the locks and a second statement counts.
+/// lane's lock, so the count is exact once the locks are held. The count needs a second statement, whose snapshot is
+/// taken after the locks were acquired.
 pub(crate) async fn recount(conn: &mut PgConnection, lanes: &[Vec<u8>]) -> sqlx::Result<Vec<Repaired>> {
     let locked: Vec<Vec<u8>> = sqlx::query_scalar(
         "select lane from hookgate.lanes where lane = any($1) order by lane for no key update skip locked",
@@ -194,8 +196,8 @@ pub(crate) async fn recount(conn: &mut PgConnection, lanes: &[Vec<u8>]) -> sqlx:
 /// Locks the dead jobs of `events`, and then all affected lanes. Those are the lanes of the events' unfinished and dead
 /// jobs, and the lanes that the new `jobs` will join.
 ///
-/// Locking all lanes up front, in sorted order, avoids deadlocks. The caller can then requeue, hasten or add several
-/// jobs without locking a lane after a job, or locking lanes out of order.
+/// Locking all lanes up front, in sorted order, avoids deadlocks. The caller can then requeue jobs, add jobs or make
+/// them due, without locking a lane after a job, or locking lanes out of order.
 ///
 /// A lane that was purged is inserted again as idle, because a missing row can't be locked.
 pub(crate) async fn lock(conn: &mut PgConnection, events: &[(Uuid, i32)], jobs: &[&NewJob]) -> sqlx::Result<()> {

@@ -1,4 +1,4 @@
-//! `legal_holds`: orders that protect deliveries from expiry and erasure.
+//! Queries for the table `legal_holds`, which stores operators' orders that protect deliveries from expiry and erasure.
 
 use schemars::JsonSchema;
 use serde::Serialize;

@@ -1,10 +1,11 @@
-//! All of hookgate's SQL. Each file covers one table, or one statement that spans several tables.
+//! Contains all of hookgate's SQL. Each file covers one table, or one statement that spans several tables.
 //!
-//! Functions take `&mut PgConnection`, never a pool. The caller begins and commits the transaction. Queries use
-//! `sqlx::query`, which is not checked at compile time (docs/DESIGN.md says why). So every new function needs a test
-//! that runs it on Postgres.
+//! Functions take `&mut PgConnection`, not a pool (except [`session::notify`]). The caller begins and commits the
+//! transaction. Queries use `sqlx::query`, which is not checked at compile time (docs/DESIGN.md says why). So every new
+//! function needs a test that runs it on Postgres.
 //!
-//! Lock order, everywhere: `dead` → `lanes` (sorted by key) → `jobs`. Receipts are sorted before they are inserted.
+//! To avoid deadlocks, every transaction locks rows in this order: `dead` → `lanes` (sorted by key) → `jobs`. For the
+//! same reason, receipts are sorted before they are inserted.
 
 pub(crate) mod answer_queries;
 pub(crate) mod attempts;

@@ -22,8 +22,8 @@ pub(crate) struct Newest {
 }
 
 /// Returns each lane's next job, if any, and removes obsolete jobs, all in one statement. A job is `stale` if it is not
-/// newer than the lane's version mark. Once the newest job is due, the remaining older jobs are `superseded`. Each
-/// removed job gets a row in `attempts` with that outcome.
+/// newer than the newest job that the lane has processed (the lane's mark). Once the newest job is due, the remaining
+/// older jobs are `superseded`. Each removed job gets a row in `attempts` with that outcome.
 ///
 /// A forced replay never supersedes other jobs, and is never stale or superseded itself. If a forced replay is due, it
 /// runs before the newest job, so that the newest version is handled last.
@@ -102,7 +102,7 @@ pub(crate) async fn take(conn: &mut PgConnection, lanes: &[LaneKey]) -> sqlx::Re
 const SORTED: i64 = 500;
 
 /// Reorders the jobs of these lanes by version. Jobs with equal versions stay in order of arrival and are marked as
-/// ambiguous. Only jobs that have a version and never started change places.
+/// ambiguous. Only jobs that have a version and have never started are moved.
 pub(crate) async fn sort(conn: &mut PgConnection, lanes: &[LaneKey]) -> sqlx::Result<()> {
     sqlx::query(
         "with queued as materialized (

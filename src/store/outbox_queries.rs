@@ -1,4 +1,4 @@
-//! `outbox`: messages that handlers published and that are not recorded as deliveries yet.
+//! Queries for the table `outbox`, which stores handlers' published messages until they are recorded as deliveries.
 
 use chrono::{DateTime, Utc};
 use sqlx::{FromRow, PgConnection};

@@ -1,5 +1,6 @@
-//! `pairing_windows` stores the period in which a source may accept a secret from a provider's handshake.
-//! `paired_secrets` stores the accepted secrets, encrypted.
+//! Queries for pairing, in which a provider sends its signing secret in a handshake. The table `pairing_windows` stores
+//! the period in which a source may accept such a secret. The table `paired_secrets` stores the accepted secrets,
+//! encrypted.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The day partitions of `deliveries`, `copies` and `attempts`.
+//! Names and creates the daily partitions of `deliveries`, `copies` and `attempts`.
 //!
 //! A partition is created as a separate table and then attached. ATTACH takes SHARE UPDATE EXCLUSIVE on the parent,
 //! which does not block ingest. CREATE TABLE … PARTITION OF would take ACCESS EXCLUSIVE.
@@ -33,7 +33,7 @@ pub(crate) async fn now(conn: &mut PgConnection) -> sqlx::Result<DateTime<Utc>> 
     sqlx::query_scalar("select clock_timestamp()").fetch_one(conn).await
 }
 
-/// The days in `from ..= to` that lack a partition.
+/// Returns the days in `from ..= to` for which at least one partition is missing.
 pub(crate) async fn missing(conn: &mut PgConnection, from: NaiveDate, to: NaiveDate) -> sqlx::Result<Vec<NaiveDate>> {
     let attached: Vec<String> = sqlx::query_scalar(
         "select c.relname::text from pg_inherits i join pg_class c on c.oid = i.inhrelid
@@ -69,7 +69,7 @@ fn names(day: NaiveDate) -> impl Iterator<Item = String> {
 /// Creates a day's partitions. Several gateways may call this at once, each in its own transaction. An advisory lock
 /// serialises the calls, and later callers skip the partitions that already exist.
 pub(crate) async fn create(conn: &mut PgConnection, day: NaiveDate) -> sqlx::Result<()> {
-    // Other sessions queue behind a waiting ALTER, so it must not wait for long.
+    // While an ALTER TABLE waits for a lock, other sessions queue behind it. So limit that wait.
     sqlx::query("set local lock_timeout = '1s'").execute(&mut *conn).await?;
     sqlx::query("select pg_advisory_xact_lock(hashtext('hookgate.partitions'))").execute(&mut *conn).await?;
     let Some(next) = day.checked_add_days(Days::new(1)) else {

@@ -17,8 +17,8 @@ pub(crate) enum Scope<'a> {
 }
 
 impl Scope<'_> {
-    /// Returns the part of an UPDATE statement that selects the row storing this pause. `$1` is the handler's name and
-    /// `$2` is the source's name.
+    /// Returns the part of an UPDATE statement that selects the row storing this pause. The caller replaces `{}` with
+    /// the assignments. `$1` is the handler's name and `$2` is the source's name.
     fn row(self) -> &'static str {
         match self {
             Self::All => "hookgate.registry p set {} where $1::text is null and $2::text is null",
@@ -48,7 +48,7 @@ impl Scope<'_> {
 
 /// Increments the counter that makes every worker reload the pauses. Call this first in the transaction. The lock on
 /// the registry row serialises pauses with registry updates, so that a new subscription can't miss a pause. The lock
-/// does not block the recording of webhooks.
+/// does not block the recording of webhooks, which takes only a key share lock on that row.
 pub(crate) async fn raise(conn: &mut PgConnection) -> sqlx::Result<()> {
     sqlx::query("update hookgate.registry set pauses = pauses + 1").execute(conn).await?;
     Ok(())

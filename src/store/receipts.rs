@@ -50,8 +50,8 @@ pub(crate) async fn find(conn: &mut PgConnection, wanted: impl Iterator<Item = &
 }
 
 /// Copies these events' receipts from their legacy dedup keys to the current keys, so that T1 detects duplicates. The
-/// keys differ for events whose id identifies an object: before schema 0012, their key did not include the body. The
-/// legacy receipt is kept for older gateways.
+/// keys differ if the provider's id identifies an object instead of an event. The key of such an event includes the
+/// body, but did not before migration 0012. The legacy receipt is kept for older gateways.
 pub(super) async fn carry_over(conn: &mut PgConnection, events: &[NewReceipt]) -> sqlx::Result<()> {
     if events.is_empty() {
         return Ok(());
@@ -117,8 +117,8 @@ pub(crate) async fn pages(conn: &mut PgConnection) -> sqlx::Result<i64> {
         .await
 }
 
-/// Scans a range of table pages, and deletes the receipts whose delivery id is below `end`, along with their conflicts.
-/// Returns how many receipts were deleted. Locked receipts are left for the next run.
+/// Scans a range of table pages, and deletes the receipts whose delivery id is below `end`, along with their rows in
+/// `contents` and `conflicts`. Returns how many receipts were deleted. Locked receipts are left for the next run.
 pub(crate) async fn purge(conn: &mut PgConnection, pages: Range<i64>, end: Uuid) -> sqlx::Result<u64> {
     let gone: i64 = sqlx::query_scalar(
         "with old as materialized (

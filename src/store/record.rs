@@ -1,11 +1,12 @@
-//! T1, the transaction that records deliveries. One statement writes the receipts, deliveries, jobs and lanes of a
+//! Records incoming deliveries (the transaction T1). One statement writes the receipts, deliveries, jobs and lanes of a
 //! batch.
 //!
 //! Because there is only one statement, a gateway can't stall between two writes while holding locks that other
 //! gateways need. A busy lane is locked only from near the end of the statement until the commit.
 //!
-//! Each CTE reads from the previous CTE. This forces the write order receipts → contents (`repeats.rs`) → deliveries →
-//! unordered jobs → lanes → ordered jobs. Each CTE sorts its rows, so overlapping batches wait for each other instead
+//! Each CTE reads from the previous CTE, if only through an always true condition such as
+//! `(select count(*) from delivery) >= 0`. This forces the write order receipts → contents (`repeats.rs`) → deliveries
+//! → unordered jobs → lanes → ordered jobs. Each CTE sorts its rows, so overlapping batches wait for each other instead
 //! of deadlocking.
 //!
 //! The statement needs one round trip. Separate statements inside BEGIN … COMMIT needed six (docs/DESIGN.md).
@@ -142,7 +143,7 @@ pub(crate) struct NewJob {
     /// The job's events, if the handler processes whole batches. For such a handler, T1 creates one job per delivery
     /// and subscription, containing only the new events.
     pub(crate) elements: Option<Vec<i32>>,
-    /// How long an idle lane waits before it starts this job.
+    /// How long an idle lane waits before starting this job, so that events that arrive out of order can be sorted.
     pub(crate) wait_ms: i32,
     /// Whether adding this job lets its lane run immediately, even if the lane is waiting to retry an earlier job.
     pub(crate) eager: bool,
@@ -338,7 +339,7 @@ fn array(numbers: &[i32]) -> String {
 pub(crate) async fn record(conn: &mut PgConnection, generation: i64, batch: &Batch<'_>) -> sqlx::Result<Written> {
     super::receipts::carry_over(&mut *conn, &batch.rekeyed).await?;
     let (item, delivery, job) = (&batch.item, &batch.delivery, &batch.job);
-    // Reserves the whole size at once, because the buffer would be copied each time it grows.
+    // Reserve the whole size at once, because the buffer would be copied each time it grows.
     let mut arguments = PgArguments::default();
     arguments.reserve(ARGUMENTS, batch.bytes + delivery.id.len() * REST_OF_A_ROW);
     let looks = item.repeatable.contains(&true) || item.mistyped.contains(&true);

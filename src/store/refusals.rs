@@ -1,4 +1,4 @@
-//! `refusals`: refused requests that are kept for operators.
+//! Queries for the table `refusals` (the quarantine), which keeps refused requests for operators to inspect.
 
 use std::fmt;
 
@@ -78,7 +78,8 @@ pub(super) const UNTYPED: &str =
     "(select id, source, received_at, null::text as event_type, null::text as ordering_key,
                                           null::jsonb as batch from hookgate.refusals)";
 
-/// Deletes a source's oldest refused requests, until the rest fit within the limits `requests` and `bytes`.
+/// Deletes a source's oldest refused requests, until the rest fit within the limits `requests` and `bytes`. A legal
+/// hold does not prevent this.
 pub(crate) async fn trim(conn: &mut PgConnection, source: &str, requests: i64, bytes: i64) -> sqlx::Result<()> {
     sqlx::query(
         "delete from hookgate.refusals r

@@ -77,9 +77,9 @@ pub(crate) struct SubscriptionRow {
 
 /// Locks the registry, so that only one transaction at a time changes it. Returns the generation.
 ///
-/// A row lock alone could starve. Overlapping T1 transactions hold shared locks on the row continuously, and Postgres
-/// grants new shared row locks ahead of a waiting exclusive lock. So this function locks the table, because table locks
-/// are granted in request order.
+/// With only a row lock, this transaction could wait for ever. Overlapping T1 transactions hold shared locks on the row
+/// continuously, and Postgres grants new shared row locks ahead of a waiting exclusive lock. So this function locks the
+/// table, because table locks are granted in request order.
 pub(crate) async fn lock(conn: &mut PgConnection) -> sqlx::Result<i64> {
     sqlx::query("lock table hookgate.registry in exclusive mode").execute(&mut *conn).await?;
     sqlx::query_scalar("select generation from hookgate.registry for update").fetch_one(conn).await
@@ -280,7 +280,7 @@ pub(crate) async fn retire(conn: &mut PgConnection, handler: &str) -> sqlx::Resu
     Ok(done.rows_affected() == 1)
 }
 
-/// A subscription with its source, whether it is active or not.
+/// The ids of a subscription and its source, with the source's name. The subscription may be inactive.
 #[derive(Debug, Clone, PartialEq, Eq, FromRow)]
 pub(crate) struct Place {
     pub(crate) subscription: i32,

@@ -1,4 +1,4 @@
-//! Replays: finds what each subscription did with a delivery, and queues new jobs.
+//! Queries for replays. They find the state of each subscription's jobs for a delivery, and queue new jobs.
 
 use serde_json::{Value, json};
 use sqlx::{FromRow, PgConnection};
@@ -114,7 +114,8 @@ impl<'a> Queued<'a> {
     }
 }
 
-/// The most jobs per statement. Kept small, because Postgres may join the jobs and lanes with a nested loop.
+/// The maximum number of jobs per statement. Kept small, because Postgres may join the jobs and lanes with a nested
+/// loop.
 const AT_ONCE: usize = 250;
 
 /// Queues jobs in the given order, skipping any that are already queued, and returns how many were added. `jobs` must

@@ -1,4 +1,4 @@
-//! The schema `hookgate` and its applied migrations.
+//! Creates the schema `hookgate`, and lists the migrations that have been applied to it.
 
 use sqlx::PgConnection;
 

@@ -1,4 +1,4 @@
-//! All queries of the operator API. Nothing here writes or locks.
+//! Contains the read-only queries of the operator API. Nothing here writes or locks rows.
 //!
 //! The row types are serialised directly as API resources, except that `admin/` first masks headers, bodies and URL
 //! targets. The caller uses a read-only transaction with a statement timeout.

@@ -1,4 +1,4 @@
-//! `secret_uses`: when each secret of a source last verified a request.
+//! Queries for the table `secret_uses`, which records when each secret of a source last verified a request.
 
 use chrono::{DateTime, Utc};
 use serde::Serialize;
@@ -43,7 +43,8 @@ pub(crate) struct UseRow {
     pub(crate) used_at: Option<Stamp>,
 }
 
-/// Returns when each secret was last used, excluding deleted paired secrets.
+/// Returns when each secret was last used, excluding deleted paired secrets. Usage ids from 2^24 upwards belong to
+/// configured secrets. A paired secret's usage id is its number, which is always lower.
 pub(crate) async fn all(conn: &mut PgConnection) -> sqlx::Result<Vec<UseRow>> {
     sqlx::query_as(
         "select s.name as source, w.mark as usage_id, u.used_at

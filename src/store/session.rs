@@ -1,4 +1,4 @@
-//! Settings and commands for a session or a transaction. Nothing here reads or writes a table.
+//! Configures, checks and resets Postgres sessions and transactions. Nothing here reads or writes a table.
 
 use std::time::Duration;
 
@@ -46,8 +46,8 @@ pub(crate) async fn plan_by_index(conn: &mut PgConnection) -> sqlx::Result<()> {
     Ok(())
 }
 
-/// Sends a notification on a channel. This must be a separate statement: NOTIFY inside a data transaction would delay
-/// every commit.
+/// Sends a notification on a channel. This must be a separate statement: NOTIFY takes a global lock at commit, so data
+/// transactions that used it would commit one at a time.
 pub(crate) async fn notify(pool: &PgPool, channel: &str) -> sqlx::Result<()> {
     sqlx::query("select pg_notify($1, '')").bind(channel).execute(pool).await?;
     Ok(())

@@ -1,5 +1,5 @@
-//! `workers`: the processes that run handlers, and their heartbeats. Each claim by an external (pull) worker also gets
-//! a row, which has a lease deadline instead of heartbeats.
+//! Queries for the table `workers`, which lists the processes that run handlers, with their heartbeats. Each claim by
+//! an external (pull) worker also gets a row, which has a lease deadline instead of heartbeats.
 
 use std::time::Duration;
 
@@ -67,7 +67,7 @@ pub(crate) async fn leave(conn: &mut PgConnection, id: Uuid) -> sqlx::Result<()>
 /// A claim by an external (pull) worker.
 #[derive(Debug, Clone)]
 pub(crate) struct Lease {
-    /// The claim's token. Its `worker` id is derived from the handler and from the `claim` field.
+    /// The claim's token. Its `worker` id is derived from the `handler` and `claim` fields below.
     pub(crate) token: Token,
     /// The claim's id, as chosen by the external worker.
     pub(crate) claim: String,

@@ -1,4 +1,4 @@
-//! The audit trail: who changed what, and when.
+//! Searches the audit trail, which records who changed what, and when.
 
 use chrono::{DateTime, Utc};
 use schemars::JsonSchema;

@@ -1,4 +1,4 @@
-//! Numbers of unfinished and dead jobs, for the metrics.
+//! Counts unfinished and dead jobs, for the metrics.
 
 use sqlx::{FromRow, PgConnection};
 use uuid::Uuid;

@@ -1,5 +1,5 @@
-//! A delivery's jobs, whether queued, dead or finished, with their attempts and answers. Also lists the dead jobs of
-//! all deliveries.
+//! Lists a delivery's jobs, whether queued, dead or finished, with their attempts and their handlers' responses. Also
+//! lists the dead jobs of all deliveries.
 
 use schemars::JsonSchema;
 use serde::Serialize;

@@ -1,4 +1,4 @@
-//! Unfinished jobs of all handlers.
+//! Lists the unfinished jobs of all handlers.
 
 use schemars::JsonSchema;
 use serde::Serialize;

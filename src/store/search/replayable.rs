@@ -1,7 +1,7 @@
-//! Finds and counts the deliveries that a bulk replay is for, oldest first.
+//! Finds and counts the deliveries that a bulk replay selects, oldest first.
 //!
-//! The only index on `deliveries` is the primary key, so each search scans a limited number
-//! of rows. The caller resumes from the last scanned id.
+//! The only index on `deliveries` is the primary key, so each search scans a limited number of rows. The caller resumes
+//! from the last scanned id.
 
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
