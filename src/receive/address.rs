@@ -6,8 +6,8 @@
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
-/// The placeholder that replaces the secret URL key before a request's path is stored. Senders can't send a brace in a
-/// path, so the placeholder is unambiguous.
+/// The placeholder that replaces the secret URL key before a request's path is stored. A well-formed path never
+/// contains this text, because braces must be escaped in a URL. hyper does accept unescaped braces, however.
 pub(super) const KEY_REMOVED: &str = "{url_key}";
 
 /// A request path under `/in/`, split into the source's name and the remainder.

@@ -1,4 +1,5 @@
-//! A verified request on its way into the database, and the rows that the recording transaction (T1) writes for it.
+//! Defines `Arrival`, a verified request that is not stored yet, and builds its rows for the recording transaction
+//! (T1).
 
 mod command;
 mod event;
@@ -27,7 +28,8 @@ use hashes::READABLE;
 pub(crate) use hashes::{NO_KEY, lane, receipt_key, storable_key};
 pub(crate) use new_job::JobOptions;
 
-/// A request that is verified and has its id. It owns its data, so the recorder can store it even if the sender disconnects.
+/// A verified request with its delivery id. An arrival owns its data, so the recorder can store it even if the sender
+/// disconnects.
 #[derive(Clone)]
 pub(crate) struct Arrival {
     pub(crate) id: Uuid,
@@ -45,7 +47,7 @@ pub(crate) struct Arrival {
     /// The events' ordering keys and versions, for handlers that override where these values are read from. There is
     /// one entry per distinct override.
     placed: Vec<(Placement, Vec<Placed>)>,
-    /// The registry version for which the handlers' filter conditions were last evaluated.
+    /// The registry generation for which the handlers' filter conditions were last evaluated.
     routed: Option<i64>,
     /// The encrypted request, which is stored instead of the plaintext. The plaintext stays in memory, because a
     /// handler that is registered before the commit may need it for filtering or ordering.
@@ -93,7 +95,8 @@ pub(crate) struct Known<'v> {
 }
 
 impl Arrival {
-    /// Takes a `Verified`, which only `verify` can make, so an unverified request can't become an arrival.
+    /// Creates an arrival. Requires a `Verified`, which only the signature check returns, so an unverified request
+    /// can't become an arrival.
     pub(crate) fn new(
         (id, received_at): (Uuid, DateTime<Utc>),
         source: Arc<str>,

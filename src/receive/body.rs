@@ -92,13 +92,13 @@ impl Limits {
         Ok((bytes, Arc::new(permit)))
     }
 
-    /// Reserves memory for a body that was read from the database.
+    /// Reserves memory for a body that did not come from a connection: a quarantined request, or hookgate's own event.
     pub(super) fn hold(&self, body: &[u8]) -> Result<Memory, BodyError> {
         self.reserve(body.len(), 0).map(Arc::new)
     }
 
     /// Reserves more memory for a body that already holds `held` pages. Fails if the body would then hold more pages
-    /// than are left free. Large bodies are thus refused while there is still room for small ones.
+    /// than remain free in the budget. Large bodies are thus refused while there is still room for small ones.
     fn reserve(&self, bytes: usize, held: usize) -> Result<OwnedSemaphorePermit, BodyError> {
         let pages = bytes.div_ceil(PAGE);
         if held + 2 * pages > self.memory.available_permits() {

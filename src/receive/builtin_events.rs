@@ -16,7 +16,8 @@ use crate::config::builtin_source::{PROVIDER, SOURCE};
 use crate::store::incidents::Heard;
 
 impl Receiving {
-    /// Lists this process's sources, each with the time of its last event and the numbers that identify its secrets.
+    /// Lists this process's sources, each with the time of its last event and its secrets' usage ids (see
+    /// `secret_usage.rs`).
     pub(crate) fn heard(&self) -> Vec<Heard> {
         let sources = self.ingest.upgrade().map(|ingest| ingest.endpoints.all()).unwrap_or_default();
         let heard = sources.into_iter().map(|source| {
@@ -30,7 +31,8 @@ impl Receiving {
         heard.collect()
     }
 
-    /// Records an event through the normal ingest path. An event with a known id is a duplicate.
+    /// Records one of hookgate's own events in the same way as a webhook. If `id` was recorded before, the event is a
+    /// duplicate.
     pub(crate) async fn report(&self, id: &str, body: &str) -> Result<Recorded, NotDurable> {
         let ingest = self.ingest.upgrade().ok_or(NotDurable::Failed)?;
         let stamp = ingest.clock.stamp();

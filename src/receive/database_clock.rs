@@ -62,7 +62,8 @@ impl DatabaseClock {
 /// Periodically corrects the estimate of the database's time, until the future is dropped.
 ///
 /// Normally each recorded request corrects the estimate. But the monotonic clock stops while the machine is suspended,
-/// so the estimate lags afterwards. New signatures then seem to come from the future, and no request is recorded.
+/// so the estimate lags afterwards. New signatures then seem to come from the future and are refused, so no recorded
+/// request would ever correct the estimate.
 pub(crate) async fn sync_forever(clock: Arc<DatabaseClock>, pool: PgPool) {
     let mut ticks = tokio::time::interval(TICK);
     loop {

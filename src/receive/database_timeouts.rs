@@ -1,4 +1,5 @@
-//! Ingest's database timeouts, and the rules for closing a connection instead of returning it to the pool.
+//! Applies timeouts to the ingest role's queries, and closes unusable connections instead of returning them to the
+//! pool.
 
 use std::time::Duration;
 

@@ -1,11 +1,11 @@
-//! Handles arrivals with an already known event id: duplicates (including those of dead jobs' events) and conflicts.
+//! Handles arrivals whose event id is already known: duplicates (same body) and conflicts (different body).
 //!
-//! These arrivals are queued separately from new ones. All that arrive during one transaction are batched into the
-//! next:
+//! These arrivals are queued separately from new ones. Arrivals that queue up during one transaction are handled
+//! together in the next. There are three cases:
 //!
 //! 1. Duplicates that change no job are recorded in a batch. Nearly all are of this kind.
 //! 2. Duplicates that requeue dead jobs, or make waiting jobs due, are handled in another batch.
-//! 3. Conflicts, and events whose receipt has expired, are settled one by one, each in a transaction of its own.
+//! 3. Conflicts, and events whose receipt has expired, are handled one by one, each in a transaction of its own.
 
 mod alone;
 mod known;

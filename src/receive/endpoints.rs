@@ -1,5 +1,5 @@
-//! The configured sources, which a reload replaces atomically. A request in progress keeps using its source's old
-//! settings.
+//! Holds the configured sources, and replaces them atomically on a reload. A request in progress keeps using its
+//! source's old settings.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;

@@ -1,5 +1,6 @@
-//! The fuzz target. Runs arbitrary bytes through each step between HTTP and the database: verification, building T1's
-//! rows, evaluating conditions and decoding a handler's input. Compiled only for the fuzzer and the tests.
+//! The fuzz target, which runs arbitrary bytes through the steps between HTTP and a handler. The steps are
+//! verification, evaluating conditions, building the database rows and decoding the handler's input. Compiled only for
+//! the fuzzer and the tests.
 //!
 //! `fuzz/run` generates inputs; the test below runs those in `fuzz/seeds`.
 

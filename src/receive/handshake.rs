@@ -14,8 +14,9 @@ use super::reply;
 use super::verify::Source;
 use crate::telemetry::{self, outage};
 
-/// The rate limit for one source's handshakes. Anybody can send an unsigned handshake, and some replies cost a MAC or
-/// an outgoing request. Providers send a few handshakes a day, with bursts only when many subscriptions are set up.
+/// The rate limit for one source's handshakes. Anybody can send an unsigned handshake, and some replies require
+/// computing a MAC or making an outgoing request. Providers send a few handshakes a day, with bursts only when many
+/// subscriptions are set up.
 pub(super) const PACE: Pace = Pace::new(Duration::from_millis(100), 100);
 
 /// The result of a handshake.
@@ -27,7 +28,7 @@ pub(crate) enum Outcome {
     Limited,
     /// The sender offers a secret, but no operator has opened pairing.
     PairingClosed,
-    /// The sender offers a secret, but the operator's pairing window has already accepted another.
+    /// The sender offers a secret, but the operator's pairing window has already accepted another secret.
     PairingUsed,
     /// The sender offers a secret, but this gateway has no key to encrypt the secret for storage.
     PairingNoKey,

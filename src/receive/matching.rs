@@ -1,5 +1,5 @@
-//! Decides which handlers' conditions filter an event out. This module does no I/O. `Writer::prepare` runs this through
-//! `Arrival::apply_conditions` before the request is queued, so searching a large body delays only its own sender.
+//! Decides which handlers' conditions filter an event out. This module does no I/O. The conditions are evaluated before
+//! the request is queued (see `Writer::prepare`), so searching a large body delays only its own sender.
 
 use std::borrow::Cow;
 use std::sync::Arc;

@@ -1,7 +1,8 @@
-//! **Receive**: limits → verify → record → acknowledge.
+//! Receives webhooks: applies limits, verifies each request, records it and acknowledges it.
 //!
-//! Promise: a 2xx is sent only after the delivery, its receipts and its jobs are committed in one transaction. For a
-//! refused request, none of these is written, and the response does not reveal the reason.
+//! Promise: an event is acknowledged only after its delivery, receipts and jobs are committed in one transaction, or
+//! after it is durable in the intake log. For a refused request, none of these is written. The response does not reveal
+//! why verification failed.
 //!
 //! Request handling starts at `Ingest::handle_request`, and verification is in `Ingest::verify_request`.
 
@@ -76,8 +77,8 @@ use verify::{Accepted, NotAccepted, Source};
 #[derive(Debug)]
 pub(crate) struct Ingest {
     pub(crate) endpoints: Arc<Endpoints>,
-    /// The listener's base URL, `http://ADDRESS`. Senders are assumed to use this URL unless the source configures a
-    /// different one.
+    /// The listener's base URL, `http(s)://ADDRESS`. Senders are assumed to use this URL, unless `public_url` is set or
+    /// a trusted proxy reports another.
     pub(crate) listens_at: String,
     pub(crate) trusted_proxies: Vec<Network>,
     pub(crate) limits: body::Limits,
@@ -318,7 +319,8 @@ impl Ingest {
         });
     }
 
-    /// Records for the operator why the request was refused.
+    /// Records for the operator why the request was refused, and returns `response`. `read` is the number of body bytes
+    /// that were read.
     fn refuse(&self, call: &Call<'_>, response: Response, why: &'static str, read: usize) -> Answered {
         let names = call.headers.iter().map(|(name, _)| name);
         let client = Some(call.origin.client);
@@ -330,7 +332,7 @@ impl Ingest {
     }
 }
 
-/// The headers in the order they came; hyper has lower-cased their names.
+/// Copies the request's headers. hyper has already lower-cased their names and grouped the values of a repeated header.
 fn received_headers(map: &http::HeaderMap) -> Headers {
     let mut headers = Headers::new();
     for (name, value) in map {

@@ -53,7 +53,8 @@ pub(crate) fn origin(peer: SocketAddr, headers: &Headers, host: Option<&str>, tr
     let has_proxy_headers = standard.is_some() || by_custom.is_some();
     let reported = match (standard, by_custom) {
         // A proxy that sets only `Forwarded` passes the sender's `X-Forwarded-*` through unchanged, and vice versa. If
-        // the two disagree, there is no way to know which the proxy set.
+        // the two disagree, there is no way to know which one the proxy set. Keep only the client's address, if both
+        // agree on it.
         (Some(one), Some(other)) if one != other => {
             let client = one.client.filter(|_| one.client == other.client);
             ReportedOrigin {
@@ -148,8 +149,9 @@ fn forwarded(element: &str) -> Hop<'_> {
     Hop { address: value("for").and_then(address), scheme: value("proto"), host: value("host") }
 }
 
-/// Splits at separators outside quoted strings, because proxies quote the host that the sender claims. Reads from the right, so
-/// that a quote left open by the sender affects only the text that the sender wrote.
+/// Splits `text` at each separator outside quoted strings. Proxies quote the host that the sender claims, and that host
+/// may contain separators. Reads from the right, so that a quote left open by the sender affects only the text that the
+/// sender wrote.
 fn unquoted(text: &[u8], separator: u8) -> Vec<&[u8]> {
     let (mut parts, mut end, mut is_quoted) = (Vec::new(), text.len(), false);
     for (at, &byte) in text.iter().enumerate().rev() {

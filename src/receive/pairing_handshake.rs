@@ -1,5 +1,5 @@
-//! Accepts the secret that a provider offers in a handshake, if an operator has opened pairing. Keeps the paired secrets of every
-//! gateway current.
+//! Accepts the secret that a provider offers in a handshake, if an operator has opened pairing. Also reloads the paired
+//! secrets from the database, so that every gateway learns of them.
 //!
 //! Anybody can offer a secret, and whoever knows an accepted secret can sign events. So an operator must first open a
 //! time window, which accepts only one secret. The encrypted secret is committed before the handshake is answered,
@@ -37,7 +37,8 @@ pub(crate) struct Pairing {
     pool: PgPool,
     keys: SealingKeys,
     endpoints: Arc<Endpoints>,
-    /// When the last read of the secrets began. Locked during a read, so that an older result never replaces a newer one.
+    /// When the last reload of the secrets began. The lock is held during a reload, so that an older result never
+    /// replaces a newer one.
     read_at: tokio::sync::Mutex<Option<Instant>>,
     /// The secrets whose decryption failure has already been logged.
     told: Mutex<HashSet<(String, i16)>>,

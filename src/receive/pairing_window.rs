@@ -1,4 +1,4 @@
-//! Operator actions for pairing: opening a window in which a provider may offer a secret, and deleting a paired secret.
+//! Lets an operator open a time window in which a provider may offer a secret (pairing), or delete a paired secret.
 //!
 //! Promise: each action and its audit entry commit in the same transaction.
 

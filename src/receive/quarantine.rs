@@ -1,4 +1,4 @@
-//! The **quarantine**: refused requests, kept in the database so that operators can see the cause and release them.
+//! Stores refused requests in the **quarantine**, a database table where operators can inspect and release them.
 //!
 //! Promise: the quarantine never delays a response, because refused requests are queued and written in the background.
 //! If the queue is full or the source's quarantine rate is exceeded, a request is counted but not stored. So a flood of

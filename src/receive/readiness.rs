@@ -1,4 +1,4 @@
-//! The readiness flag that shows whether recording has failed recently. The recording itself is in `recorder.rs` and
+//! Tracks whether recording has failed recently, for the readiness check. The recording itself is in `recorder.rs` and
 //! `write.rs`.
 
 use std::sync::{Mutex, PoisonError};
@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 /// that could show that recording works again.
 const DOUBTFUL: Duration = Duration::from_secs(5);
 
-/// The time when a database problem last made recording fail, cleared by the next success. A health check query could
-/// not replace this: reads still work with a full disk, a locked table, or a commit that no standby confirms.
+/// The time when a database problem last made recording fail, cleared by the next success. A health check query would
+/// miss such problems. Reads still work if the disk is full, a table is locked, or no standby confirms commits.
 #[derive(Debug, Default)]
 pub struct Recording(Mutex<Option<Instant>>);
 

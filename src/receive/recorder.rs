@@ -1,7 +1,7 @@
 //! Queues verified requests and groups them into batches. `write.rs` runs the transaction (T1) for each batch.
 //!
-//! Promise: an outcome other than `NotDurable` is returned only after the delivery, its receipts and its jobs are committed in
-//! one transaction. Once a request is handed over, the recorder owns it, even if the sender disconnects.
+//! Promise: `Recorder::record` returns `Ok` only after the delivery, its receipts and its jobs are committed in one
+//! transaction. Once a request is handed over, the recorder owns it, even if the sender disconnects.
 //!
 //! Writers use group commit: all requests that queued up during one commit go into the next. An idle gateway thus adds
 //! no delay, and a busy gateway stores many requests per commit.
@@ -76,7 +76,7 @@ impl Pending {
     }
 
     pub(crate) fn answer(self, outcome: Result<Recorded, NotDurable>) {
-        // The sender may have disconnected. The record stays.
+        // Sending fails if the request's sender has disconnected. A recorded delivery stays recorded.
         let _ = self.answer.send(outcome);
     }
 }

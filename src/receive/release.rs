@@ -1,4 +1,5 @@
-//! Verifies refused requests again: explains why they are refused, and records those that are accepted now.
+//! Verifies quarantined requests again, either to explain why they are refused or to release them. Releasing a request
+//! records it as a delivery if it now passes verification.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;

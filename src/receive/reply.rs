@@ -1,4 +1,4 @@
-//! Turns outcomes into the responses that providers expect. A refusal does not reveal its reason.
+//! Turns outcomes into the responses that providers expect. A response never reveals why verification failed.
 
 use std::time::Duration;
 

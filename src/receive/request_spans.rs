@@ -1,4 +1,5 @@
-//! Tracing spans for receiving and recording a delivery. Refused requests are not traced, because anybody can send one.
+//! Creates the tracing spans for receiving and recording a delivery. Refused requests are not traced, because anybody
+//! can send one.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};

@@ -22,8 +22,8 @@ use crate::telemetry::outage;
 const EVERY: Duration = Duration::from_secs(60);
 
 /// Computes a configured secret's id in the database, which does not depend on the order of secrets in the
-/// configuration. The id contains 24 bits of the secret's hash: enough to distinguish a source's secrets, but too few
-/// to confirm a guessed secret.
+/// configuration. The id contains only 24 bits of the secret's hash. That is enough to distinguish a source's secrets,
+/// but too few to single out the secret in a brute-force search.
 pub(crate) fn usage_id_of(secret: &Secret) -> i32 {
     let mut hash = Sha256::new_with_prefix("hookgate: use of a secret\0");
     hash.update(secret.expose());

@@ -1,5 +1,5 @@
-//! The secrets that a source currently accepts: those in the configuration, and those that the provider sent in a
-//! handshake.
+//! Holds the secrets that a source currently accepts: those in the configuration, and those that the provider sent in a
+//! handshake (paired secrets).
 
 use std::sync::{Arc, PoisonError, RwLock};
 

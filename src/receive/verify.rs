@@ -45,7 +45,7 @@ pub(crate) struct Source {
     /// How to treat a possible replay attack: a request whose signed content was already received under another id.
     pub(crate) guard: Guard,
     pub(crate) handshakes: Paced,
-    /// The rate limit for authentic requests. Forged ones don't count, so they can't use up the provider's share.
+    /// The rate limit for authentic requests. Forged requests don't count, so an attacker can't use up the limit.
     pub(crate) deliveries: Option<Paced>,
     /// The rate limit per client address. It counts all requests, including those that fail verification.
     pub(crate) peers: Option<PacedPeers>,

@@ -76,8 +76,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Opens every pooled connection and prepares the insert statement on each, so that the first requests after
-    /// startup are not delayed.
+    /// Opens every pooled connection and prepares the insert statement on each by writing an empty batch, so that the
+    /// first requests after startup are not delayed.
     pub(crate) async fn warm(&self) {
         // Run concurrently. Sequential calls would get the same connection from the pool every time.
         let connections = 0..self.pool.options().get_max_connections();
@@ -89,8 +89,8 @@ impl Writer {
     /// The reaction to an error depends on its kind:
     ///
     /// - Bad data: the batch is halved until the bad request is isolated, and the other requests are written.
-    /// - Lock contention or a lost connection: the batch is retried once with the same ids. That is safe: a receipt
-    ///   that names its own delivery means "recorded before".
+    /// - Lock contention or a lost connection: the batch is retried once with the same ids. That is safe: if the first
+    ///   try did commit, the stored receipts contain these delivery ids, and nothing is recorded twice.
     pub(crate) async fn write(self: &Arc<Self>, batch: Vec<Pending>) {
         // A stack of batches still to be written, since halves may be halved again.
         let mut todo = vec![(batch, Tries::default())];
@@ -181,7 +181,7 @@ impl Writer {
     }
 
     /// Acquires a connection to a server that accepts writes. After one connection is lost, others in the pool may be
-    /// broken too. So this tests connections until one works, and closes those that fail.
+    /// broken too. Connections are therefore tested until one works, and those that fail are closed.
     pub(super) async fn writable_connection(&self) -> sqlx::Result<PoolConnection<Postgres>> {
         for _ in 0..self.pool.options().get_max_connections() {
             if let Some(conn) = keep_if_writable(acquire(&self.pool).await?).await {

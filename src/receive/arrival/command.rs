@@ -1,4 +1,5 @@
-//! Turns an arrival into a command: a first-party request with an idempotency key that the caller chose.
+//! Turns an arrival into a command: a request from the user's own service, with an idempotency key chosen by the
+//! caller.
 
 use super::hashes::{READABLE, receipt_key};
 use super::{Arrival, storable};

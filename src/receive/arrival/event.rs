@@ -1,4 +1,4 @@
-//! An event within a request, with the values that the recording transaction (T1) writes for it.
+//! Computes the values that the recording transaction (T1) writes for each event of a request.
 
 use hookgate_providers::{Event, IdNames};
 use serde::{Deserialize, Serialize};
@@ -12,7 +12,8 @@ use crate::store::storable;
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct ArrivedEvent {
     pub(super) key: [u8; 16],
-    /// The deduplication key as it was computed before migration 0012, if it differs from the current key.
+    /// The receipt key in the form used before migration 0012, without the body's fingerprint. Set only for providers
+    /// whose ids identify objects, because only their keys changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) former_key: Option<[u8; 16]>,
     pub(super) fingerprint: [u8; 16],
@@ -73,8 +74,8 @@ impl ArrivedEvent {
     }
 }
 
-/// Describes each event of a batch; `None` if the request is a single event. A batch of one element is still a batch: its handler
-/// gets the element, not the array.
+/// Describes each event of a batch as JSON. Returns `None` if the request is not a batch. An array with one element
+/// still counts as a batch, because the handler gets the element and not the array.
 pub(super) fn describe(events: &[ArrivedEvent]) -> Option<serde_json::Value> {
     let is_batch = events.iter().any(|event| event.pointer.is_some());
     is_batch.then(|| events.iter().map(ArrivedEvent::describe).collect())

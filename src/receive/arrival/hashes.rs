@@ -1,11 +1,12 @@
-//! Hashes that identify receipts and lanes. Providers' ids and keys may have any length, and hashes have a fixed one.
+//! Computes the hashes that identify receipts and lanes. Hashing gives a fixed size to providers' ids and keys, which
+//! may have any length.
 
 use sha2::{Digest, Sha256};
 
 use crate::store::{LaneKey, storable};
 
-/// The maximum stored length of an event's id, type or ordering key, in bytes. Lookups use hashes, which cover the full
-/// values.
+/// The maximum stored length of an event's id, type or ordering key, in bytes. Deduplication is not affected by this
+/// limit, because it uses a hash of the full id.
 pub(super) const READABLE: usize = 512;
 
 /// The readable name of the lane for events without an ordering key.
@@ -40,7 +41,8 @@ pub(crate) fn lane(subscription: i32, ordering_key: Option<&str>) -> (LaneKey, S
     (key, storable(ordering_key.unwrap_or(NO_KEY), READABLE))
 }
 
-/// The first 16 bytes of a SHA-256 over length-prefixed parts. The prefixes keep different lists of parts from hashing alike.
+/// Returns the first 16 bytes of a SHA-256 over the parts. Each part is prefixed with its length, so that `["ab", "c"]`
+/// and `["a", "bc"]` get different hashes.
 pub(super) fn short_hash(parts: &[&[u8]]) -> [u8; 16] {
     let mut hash = Sha256::new();
     for part in parts {

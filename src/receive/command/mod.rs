@@ -50,7 +50,7 @@ const WAITERS: usize = 32;
 const LOOKS: usize = 1;
 /// How long a request waits for a database connection on which to query a command's state.
 const TURN: Duration = Duration::from_secs(2);
-/// The longest name of a task or a step, in bytes.
+/// The maximum stored length of a task, step or operation name, in bytes.
 const LONGEST_NAME: usize = 255;
 
 /// A command's identity and fingerprint. The fingerprint detects a different request that reuses the key.
@@ -116,7 +116,7 @@ impl Commands {
         Ok(Found::Known(CommandStatus { delivery, received_at: Stamp(received_at), works }))
     }
 
-    /// Stores the call if it has a `Hookgate-Task` header.
+    /// Stores a record of the request and its outcome, if the request has a `Hookgate-Task` header (see `call_log.rs`).
     async fn keep(
         &self,
         call: &Call<'_>,

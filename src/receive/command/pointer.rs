@@ -1,4 +1,4 @@
-//! The URL of a command, `/in/SOURCE/OPERATION/KEY`. This module does no I/O.
+//! Builds and parses the URL of a command, `/in/SOURCE/OPERATION/KEY`. This module does no I/O.
 //!
 //! A key may contain any printable character, but proxies decode `%2F` and resolve `..` in URLs. So a key that is not
 //! URL-safe is written as `=` followed by its base64url. Callers may also percent-encode any key.
@@ -23,12 +23,13 @@ pub(crate) struct Pointer {
 }
 
 impl Pointer {
-    /// The dedup key. It is unambiguous, because neither the tenant nor the encoded key can contain a slash.
+    /// Returns the deduplication key, `TENANT/OPERATION/KEY`. Different commands never share this text, because only
+    /// the operation can contain a slash.
     pub(crate) fn identity(&self) -> String {
         format!("{}/{}/{}", self.tenant, self.operation, self.segment())
     }
 
-    /// The key as the last segment of a URL.
+    /// Encodes the idempotency key as the last segment of a URL.
     pub(super) fn segment(&self) -> String {
         let key = &self.key;
         if !key.starts_with('.') && key.bytes().all(is_plain) {

@@ -1,4 +1,4 @@
-//! The state of a command, as its caller sees it.
+//! Computes the state of a command, and formats it as JSON for the caller.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

@@ -1,8 +1,8 @@
-//! Handles requests that reuse an event id with a different body, or whose receipt has expired. Each request gets its
-//! own transaction.
+//! Handles requests with a known event id that each need their own transaction. These are conflicts (a different body),
+//! requests whose receipt has expired, and duplicates whose jobs could not be requeued in a batch.
 //!
-//! A request locks rows in the tables `dead`, `lanes`, `conflicts` and `jobs`, in that order. Two requests in one
-//! transaction would break that order and could deadlock.
+//! A request locks rows in the tables `dead`, `lanes`, `conflicts` and `jobs`, in that order. Handling two requests in
+//! one transaction would break this lock order and could deadlock.
 
 use std::sync::Arc;
 

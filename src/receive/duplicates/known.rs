@@ -48,8 +48,8 @@ impl Found {
 /// How the events of an arrival compare with the stored receipts.
 #[derive(Debug, Default)]
 pub(super) struct Known<'a> {
-    /// Whether this arrival wrote any of the receipts itself. That happens if an earlier commit's confirmation was
-    /// lost, or if a batch mixes new and known events.
+    /// Whether this arrival wrote any of the receipts itself. That happens if the confirmation of an earlier commit was
+    /// lost, or if the request contains both new and known events.
     pub(super) own: bool,
     /// The receipts of the events that this request duplicates, without repetitions. They are sorted by delivery and
     /// event, because jobs must be locked in that order.

@@ -73,7 +73,8 @@ impl Drain {
         }
     }
 
-    /// Runs when all entries are recorded. Deletes those that are still in the log, or waits for new ones.
+    /// Runs when all entries are recorded. If recorded entries up to `after` are still in the log, tries to delete
+    /// them. Otherwise, or if that fails, waits for new entries. Returns the position after which reading continues.
     async fn rest(&self, after: Option<Position>) -> Option<Position> {
         if let Some(through) = after
             && self.log.forget(through, Vec::new()).await.is_ok()
@@ -148,8 +149,8 @@ impl Drain {
         outcomes
     }
 
-    /// Makes erasures rescan this range of ids, which they may have scanned before these deliveries were recorded.
-    /// Returns `false` if the update fails.
+    /// Makes erasure orders scan this range of ids again. An erasure may have passed the range while these deliveries
+    /// were still in the log. Returns `false` if the update fails.
     async fn rescan_erasures(&self, ids: &[Uuid]) -> bool {
         let (Some(first), Some(last)) = (ids.iter().min(), ids.iter().max()) else { return true };
         let updated = answered(async {
@@ -172,8 +173,8 @@ impl Drain {
         asked.await.unwrap_or(false)
     }
 
-    /// Creates partitions for entries from before yesterday. Maintenance only creates partitions for the next few days,
-    /// and the writer only for the days around today.
+    /// Creates partitions for entries from before yesterday. No other code does: maintenance covers only the next few
+    /// days, and the writer only the days around today.
     async fn create_old_partitions(&self, ids: impl Iterator<Item = Uuid>) {
         let recent = self.writer.clock.now().date_naive() - Days::new(1);
         let days: BTreeSet<_> = ids.filter_map(partitions::stamped_at).map(|at| at.date_naive()).collect();
@@ -204,8 +205,8 @@ impl Drain {
             }
         }
         let (through, set_aside) = (done.last()?.position, apart.len() as u64);
-        // A failed delete may force a scan of the whole log. After a failure, therefore, postpone deleting until all
-        // entries are recorded, unless refused entries must be set aside now.
+        // A failed delete may force a scan of the whole log. So if an earlier delete failed (`after` is set), postpone
+        // deleting until all entries are recorded. Refused entries are the exception: they must be set aside now.
         let forgotten = after.is_none() || set_aside > 0;
         let forgotten = forgotten
             && match self.log.forget(through, apart).await {

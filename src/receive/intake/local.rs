@@ -1,4 +1,4 @@
-//! An intake log in a local file, kept by redb. redb is a copy-on-write B-tree, so after a crash the last commit is intact.
+//! Stores the intake log in a local redb file. redb is a copy-on-write B-tree, so the last commit survives a crash.
 //!
 //! On a full disk no entry can be deleted, because a delete also needs free space. In that case the entries stay until
 //! all of them are in the database, and then the whole file is removed.
@@ -200,8 +200,8 @@ impl Store {
     }
 
     fn forget(&mut self, Position(through): Position, apart: &[SetAside]) -> Outcome<()> {
-        // Remember the next position in memory. After a restart it is known only from the file, which `replace_file`
-        // may remove.
+        // Make sure that `next` is past these entries before they are deleted. After a restart, only the file shows
+        // which positions were used, and `replace_file` may remove the file.
         self.next = self.next.max(through + 1);
         let tx = self.database()?.begin_write()?;
         {

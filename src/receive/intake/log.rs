@@ -1,4 +1,5 @@
-//! The interface of an intake log, independent of its storage. Today that is a local file; it could be a replicated log.
+//! Defines the interface of an intake log, independent of its storage. The only implementation is a local file
+//! (`local.rs`), but a replicated log would also fit.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -57,8 +58,8 @@ pub(crate) struct Entry {
     pub(crate) bytes: Bytes,
 }
 
-/// An entry read from the intake log. Only a `Log` creates this type, so it proves that the request was verified on
-/// arrival.
+/// An entry read from the intake log. Only a `Log` creates this type, and only verified requests are appended to a log.
+/// A `Kept` therefore proves that its request was verified on arrival.
 #[derive(Debug)]
 pub(crate) struct Kept {
     pub(super) position: Position,

@@ -1,4 +1,4 @@
-//! The **intake log**: a durable queue for requests that arrive while the database is unavailable.
+//! Implements the **intake log**: a durable queue for requests that arrive while the database is unavailable.
 //!
 //! A response with the status `spooled` guarantees that the request is durable in the log. When the database is back,
 //! the request is recorded under the delivery id from that response. Some providers never retry, so without the log a
@@ -128,8 +128,8 @@ impl Intake {
         if asks {
             return self.recorder.record(arrival, memory).await;
         }
-        // Keep a copy for the intake log, in case the database write times out. If that write commits after all, the
-        // copy is later recognised as already recorded.
+        // Keep a copy for the intake log, in case the database write fails or times out. If that write commits after
+        // all, the copy is later recognised as already recorded.
         let (kept, its_memory) = (arrival.clone(), Arc::clone(&memory));
         let why = tokio::select! {
             outcome = self.recorder.record(arrival, memory) => match outcome {

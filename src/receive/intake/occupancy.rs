@@ -46,7 +46,8 @@ struct State {
 pub(super) enum SpoolReason {
     /// The database could not be reached or did not record the request.
     Away,
-    /// The request must queue behind earlier requests for its source, or the database write queue is full.
+    /// The request goes through the log although the database may be healthy. Either the request must wait behind its
+    /// source's earlier entries, or the write queue is full, or it timed out in the queue for large requests.
     Order,
 }
 
@@ -84,7 +85,8 @@ impl Occupancy {
 
     /// Whether new requests for this source must be written to the intake log instead of the database.
     pub(super) fn diverts(&self, source: &str) -> bool {
-        // Release `away` before calling `self.lock()`. Writers lock in the opposite order, which could deadlock.
+        // Release the borrow of `away` before calling `self.lock()`. Other methods lock `state` first and then write
+        // `away`, so holding both here could deadlock.
         let away = *self.away.borrow();
         away || self.lock().sources.contains_key(source)
     }

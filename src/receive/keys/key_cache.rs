@@ -1,5 +1,5 @@
-//! The cache of fetched keys, which also records when each fetch was last attempted. Pure: callers pass in the current
-//! time.
+//! Caches fetched keys, and records when each fetch was last attempted. This module reads no clock: callers pass in the
+//! current time.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -142,7 +142,7 @@ impl KeyCache {
         entry.tried = now;
     }
 
-    /// Stores the outcome of a fetch. After a failure the previous answer is kept.
+    /// Stores the outcome of a fetch. If the fetch failed, the previously cached key is kept.
     pub(super) fn finish_fetch(
         &mut self,
         id: &str,

@@ -3,13 +3,14 @@
 //!
 //! Promises:
 //!
-//! - Each key has at most one fetch under way, shared by all requests that need it. A fetch takes seconds at most, and its size
-//!   is bounded.
+//! - Each key has at most one fetch under way, shared by all requests that need it. A fetch has a timeout of a few
+//!   seconds and a size limit.
 //! - Only public hosts are contacted, over https and without redirects.
-//! - If its host fails, a cached key stays in use for as long as the provider allows, a day at most.
+//! - If a key's host fails, the stale key stays in use for up to a day, unless the provider sets a shorter limit.
 //! - Memory is bounded. A failed fetch never evicts a cached key.
 //!
-//! Senders can trigger fetches. So `hookgate-providers` first checks everything it can without the key.
+//! Any sender can trigger a fetch. To limit fetches, `hookgate-providers` asks for a key only after all checks that
+//! need no key have passed.
 
 mod freshness;
 mod key_cache;

@@ -1,4 +1,5 @@
-//! The only HTTP client used while receiving. It connects only to hosts that `hookgate-providers` allows.
+//! Makes the ingest role's only outgoing HTTP requests: key fetches and subscription confirmations. Connects only to
+//! hosts that `hookgate-providers` allows.
 
 use std::net::SocketAddr;
 use std::sync::OnceLock;
@@ -167,7 +168,7 @@ impl Wanted {
         Self { id, method: Method::GET, url, headers: HeaderMap::new(), body: Vec::new(), keep_for: Duration::MAX }
     }
 
-    /// The host, for the log. The rest of the URL may hold a token.
+    /// Returns the URL's host for log lines. The rest of the URL must not be logged, because it may contain a token.
     pub(super) fn host(&self) -> String {
         Url::parse(&self.url).ok().and_then(|url| url.host_str().map(str::to_owned)).unwrap_or_default()
     }
