@@ -171,7 +171,7 @@ impl Connections {
             if response.body().size_hint().exact().is_some() {
                 return Ok(response);
             }
-            // A streamed response counts as a running request until its body ends.
+            // Move `begun` into the streamed body, so that the request counts as running until the body ends.
             Ok(response.map(|body| {
                 Body::new(body.map_frame(move |frame| {
                     let _ = &begun;

@@ -1,7 +1,7 @@
 //! Serves a router on a listener that anybody may reach: HTTP/1.1 and HTTP/2, with or without TLS.
 //!
-//! Promise: inactive clients are disconnected, a client with many connections does not block others, and requests in flight are
-//! answered when the gateway stops.
+//! Promise: inactive clients are disconnected, and a client with many connections does not block others. When the
+//! gateway stops, requests in flight are still answered.
 
 mod connection;
 mod connection_limits;

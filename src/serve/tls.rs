@@ -1,4 +1,4 @@
-//! The listener's TLS certificate. It is reloaded when its files change, without interrupting connections.
+//! Loads the listener's TLS certificate, and reloads it when its files change, without interrupting connections.
 
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
@@ -74,7 +74,7 @@ impl Certificates {
         }
     }
 
-    /// Loads the certificate from the files if it has changed. Returns an error text if it can't be used.
+    /// Loads the certificate from the files if it has changed. Returns an error text if the files can't be used.
     fn reload_if_changed(&self) -> Option<String> {
         match self.files.read() {
             Ok(read) if read.cert == self.shown.now().cert => None,

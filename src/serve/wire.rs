@@ -95,8 +95,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Wire<S> {
         self.check_write_timeout(cx, flushed)
     }
 
-    /// Closes the sending side. If the client may still be sending, its data is read and discarded for a while. Closing at once
-    /// would reset the connection, and the client might never see the response, such as a 413.
+    /// Closes the sending side. If the client may still be sending, its data is read and discarded for a while. Closing
+    /// immediately would reset the connection, and the client might never see the response, such as a 413.
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = &mut *self;
         if this.lingering.is_none() {
