@@ -79,7 +79,7 @@ pub(super) async fn start(
     Ok(seen)
 }
 
-/// Builds the ingest listener's shared state. The returned tasks exit when that state is dropped.
+/// Builds the ingest listener's shared state, `Ingest`. The returned tasks exit when the `Ingest` is dropped.
 async fn ingest(process: &ProcessState, seam: Option<Seam>) -> Result<(Ingest, Seen, JoinSet<()>), Error> {
     let ProcessState { config, pools, wake, answers, data_keys, reloadable, tracer } = process;
     let unreachable = || Error::database("the database can't be reached");

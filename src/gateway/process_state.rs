@@ -1,4 +1,4 @@
-//! The state that all roles of a process share.
+//! Defines the state that all roles of a process share.
 
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ pub(super) struct Reloadable {
 pub(super) struct ProcessState {
     pub(super) config: Config,
     pub(super) pools: Pools,
-    /// Notified when jobs are created. It wakes the worker of this process, and workers of other processes through LISTEN.
+    /// Wakes workers when jobs are created: this process's worker directly, and other processes through LISTEN/NOTIFY.
     pub(super) wake: Arc<Wake>,
     pub(super) answers: Arc<Answers>,
     pub(super) data_keys: Arc<DataKeys>,

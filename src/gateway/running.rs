@@ -1,5 +1,5 @@
-//! The handle to a running gateway, and graceful shutdown. Shutting down loses no acknowledged events, and requeues
-//! claimed jobs that have not started.
+//! Defines the handle to a running gateway, and shuts the gateway down gracefully. Shutting down loses no acknowledged
+//! events, and requeues claimed jobs that have not started.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -112,8 +112,8 @@ impl Running {
         self.operator_addr
     }
 
-    /// The route `/in/{source}`, if the gateway was built with [`Builder::without_listeners`](crate::Builder::without_listeners) and
-    /// receives webhooks. Merge it into the program's own router.
+    /// The router for `/in/{source}`. Available if the gateway has the ingest role and was built with
+    /// [`Builder::without_listeners`](crate::Builder::without_listeners). Merge this router into the program's own.
     ///
     /// - Serve it with `into_make_service_with_connect_info::<SocketAddr>()`: sources may admit only some addresses.
     /// - If you nest it under a path prefix, include the prefix in `server.public_url`: some providers sign the URL.
@@ -151,9 +151,9 @@ impl Running {
         self.grace
     }
 
-    /// Reads the configuration again, with the function given to
-    /// [`Builder::reload_with`](crate::Builder::reload_with), and applies sources, secrets, forwards, limits and retention.
-    /// Returns a line for each change, such as `+ forward mail`.
+    /// Reads the configuration again, with the function given to [`Builder::reload_with`](crate::Builder::reload_with),
+    /// and applies sources, secrets, forwards, limits and retention. Returns a line for each change, such as
+    /// `+ forward mail`.
     ///
     /// If the reload fails, nothing changes. The error reports the same problems as `hookgate check`, or names the
     /// settings that need a restart. Requests and jobs in progress finish with their old settings.
