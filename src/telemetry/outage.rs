@@ -36,8 +36,8 @@ pub(crate) fn noted<T>(step: &'static str, outcome: &sqlx::Result<T>) {
     }
 }
 
-/// Records that the operation named `step` failed. Logs an outage if this is its first failure, or if its periodic
-/// summary is due.
+/// Records that the operation named `step` failed. Logs an error if this failure begins an outage, or if the outage's
+/// periodic summary is due.
 pub(crate) fn failed(step: &'static str, error: &sqlx::Error) {
     let said = without_rows(error);
     tracing::debug!(step, error = said, "step.failed");

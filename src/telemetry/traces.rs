@@ -1,4 +1,4 @@
-//! OpenTelemetry traces: one for each delivery, from its request to its last attempt.
+//! Builds OpenTelemetry traces: one for each delivery, from its request to its last attempt.
 //!
 //! An attempt may run days later and in another process. Its trace id and parent span id are derived from the delivery,
 //! so they need no extra storage:
