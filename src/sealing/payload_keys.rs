@@ -1,4 +1,5 @@
-//! Data keys encrypt (seal) payloads. Each data key is itself stored encrypted with `secrets.sealing_key`.
+//! Generates and caches data keys, which encrypt (seal) payloads. Each data key is itself stored encrypted with
+//! `secrets.sealing_key`.
 //!
 //! Rotating the sealing key therefore re-encrypts only the few data keys, not the payloads.
 //! `maintenance/key_rotation.rs` creates a new data key each day.
