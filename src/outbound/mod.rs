@@ -51,7 +51,8 @@ pub(crate) struct Unexpected {
     what: &'static str,
 }
 
-/// Whether a destination may have this address. `allow` is the operator's list of additional networks.
+/// Checks whether hookgate may connect to `address`, given who controls the destination (`word`). `allow` is the
+/// operator's list of additional networks.
 pub(crate) fn judge(word: Word, address: IpAddr, allow: &[Network]) -> Result<(), Unexpected> {
     let what = match (Place::of(address), word) {
         (Place::Public, _) | (Place::Private, Word::Operator) => return Ok(()),

@@ -1,4 +1,4 @@
-//! IP networks in CIDR notation, as used in `server.trusted_proxies`.
+//! Parses and matches IP networks in CIDR notation, for `server.trusted_proxies`, `outbound.allow` and `allow_from`.
 
 use std::fmt;
 use std::net::IpAddr;
