@@ -124,7 +124,7 @@ impl Answers {
         }
     }
 
-    /// Returns when another request has begun to wait since the last call.
+    /// Completes when a request starts waiting. Completes at once if a request has started waiting since the last call.
     pub(crate) async fn one_more(&self) {
         self.one_more.notified().await;
     }

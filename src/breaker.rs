@@ -105,8 +105,8 @@ impl Breaker {
         }
     }
 
-    /// Lets the claim `by` make the breaker's trial call (the probe). Returns `None` unless the open period is over and
-    /// no other probe is running.
+    /// Lets the claim `by` make the breaker's trial call (the probe), and reserves the probe for it until `until`.
+    /// Returns `None` unless the open period is over and no other probe is running.
     pub(crate) fn probed(self, by: Token, until: DateTime<Utc>, now: DateTime<Utc>) -> Option<Self> {
         let is_due = self.state != State::Closed && self.open_until.is_none_or(|until| until <= now);
         let is_free = self.probe.is_none_or(|probe| probe.until <= now);

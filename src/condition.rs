@@ -1,5 +1,5 @@
-//! Conditions that an event must meet to reach a handler. A condition tests the event type, a request header or a value
-//! in the JSON body. This module does no I/O.
+//! Defines the conditions that an event must meet to reach a handler. A condition tests the event type, a request
+//! header or a value in the JSON body. This module does no I/O.
 //!
 //! An operator writes a [`Condition`] in the configuration or in Rust, and the database stores it unchanged. A
 //! [`Filter`] combines several conditions. The filter is validated once, and then evaluated for each event.
@@ -62,7 +62,8 @@ pub struct Condition {
 pub struct About(Condition);
 
 impl Condition {
-    /// The event type matches this pattern. `*` matches any run of characters. An event without a type matches only `*`.
+    /// The event type matches this pattern. `*` matches any sequence of characters. An event without a type matches
+    /// only `*`.
     pub fn event(pattern: impl Into<String>) -> Self {
         Self { event: Some(Patterns::One(pattern.into())), ..Self::default() }
     }

@@ -1,4 +1,4 @@
-//! The error type for building, starting and running a gateway, and a helper that formats any error with its causes.
+//! Defines the error for building, starting and running a gateway, and formats any error with its causes.
 
 use std::error::Error as StdError;
 use std::fmt;
@@ -115,8 +115,9 @@ pub(crate) fn with_causes(error: &dyn StdError) -> String {
     })
 }
 
-/// Suggests the setting to change for a database error. Two symptoms point to a connection pooler. Either startup
-/// parameters are refused, or a prepared statement is missing or already exists because the pooler switched sessions.
+/// Suggests the setting to change for a database error. Two errors point to a connection pooler: refused startup
+/// parameters, and a prepared statement that is missing or already exists. The latter happens when the pooler switches
+/// sessions.
 fn hint(error: &sqlx::Error) -> Option<&'static str> {
     let names_option = |text: &str| text.contains("unsupported startup parameter");
     match Refusal::of(error)? {

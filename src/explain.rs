@@ -115,8 +115,8 @@ pub(crate) fn answer(asked: &Asked<'_>) -> Answer {
     Answer::Refused(refusal, reasons)
 }
 
-/// For provider "hmac": reports that the fault may be in `[source.NAME.hmac]` and not in the secret. If other settings
-/// make the signature verify, the reason includes them.
+/// For provider "hmac": reports that the settings in `[source.NAME.hmac]` may be wrong, rather than the secret. If the
+/// signature verifies with different settings, the reason lists those settings.
 fn description(asked: &Asked<'_>) -> Reason {
     let fitting = layouts::fitting(asked);
     let is_certain = fitting.is_some();

@@ -1,7 +1,7 @@
 //! Encodes received headers for one `bytea` column, as length-prefixed names and values. The order of the headers and
 //! the exact bytes of their values are preserved.
 //!
-//! `jsonb` would not do: header values are bytes, names may repeat, and the order matters.
+//! `jsonb` is unsuitable, because header values are bytes, names may repeat, and the order matters.
 
 use hookgate_providers::Headers;
 use http::{HeaderMap, HeaderName, HeaderValue};

@@ -257,7 +257,8 @@ pub(crate) fn decide(outcome: &Outcome, history: History, policy: &Policy, jitte
             if is_allowed { Transition::StepAside { wait } } else { after_failure(None, history, policy, jitter) }
         }
         Outcome::Deferred { wait } if policy.ends_deferral => {
-            // Deferrals use no attempts, so they need a time limit even if `give_up_after` is not set.
+            // Deferrals do not count towards the retry limit, so they need a time limit even if `give_up_after` is not
+            // set.
             let after = policy.give_up_after.unwrap_or(GIVE_UP_AFTER);
             given_up(after, *wait, history).unwrap_or(Transition::Defer { wait: *wait, ends: true })
         }
@@ -325,7 +326,7 @@ fn after_failure(asked: Option<Duration>, history: History, policy: &Policy, jit
     }
 }
 
-/// Marks the job dead if its next attempt would come more than `after` past its first failure.
+/// Returns the transition to dead if the job's next attempt would start more than `after` past its first failure.
 fn given_up(after: Duration, wait: Duration, history: History) -> Option<Transition> {
     let is_late = history.failing.unwrap_or_default().saturating_add(wait) > after;
     is_late.then_some(Transition::Dead(Death::GivenUp { after }))

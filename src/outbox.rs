@@ -4,9 +4,9 @@
 //! Promise: a message is recorded exactly once if the publishing handler's transaction committed, and never otherwise.
 //! Messages with the same key are recorded in the order in which they were published.
 //!
-//! Every gateway runs this relay, but only the gateway that locks the oldest message proceeds. That gateway records a
-//! batch of messages and deletes their outbox rows in one transaction. If a handler later publishes the same message
-//! again, the stored receipt identifies the copy as a duplicate.
+//! Every gateway runs this task (the relay), but only the gateway that locks the oldest message proceeds. That gateway
+//! records a batch of messages and deletes their outbox rows in one transaction. If a handler later publishes the same
+//! message again, the stored receipt identifies the copy as a duplicate.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Numbers with their nouns, for messages.
+//! Formats a number with a singular or plural noun, for messages to the user.
 
 /// Formats a count with the singular or plural wording: `1 job is`, `2 jobs are`.
 pub(crate) fn counted(count: impl ToString, one: &str, many: &str) -> String {

@@ -1,4 +1,5 @@
-//! The database's list of sources, handlers and subscriptions. Its generation number increases with each change.
+//! Reads and updates the registry: the database's list of sources, handlers and subscriptions. The registry's
+//! generation number increases with each change.
 //!
 //! The recording transaction (T1) creates jobs from a cached copy of the registry, and writes only if that copy's
 //! generation is still current. A gateway therefore also creates jobs for handlers that it does not run itself. This

@@ -1,8 +1,8 @@
 //! Sets up logs and metrics, holds every metric's name, and sends traces.
 //!
-//! Labels carry configured names and words from our own enums, never a value that a sender chose. A sender could
-//! otherwise create any number of time series. The doc comment of a metric ends with its labels. docs/LOGGING.md says
-//! what a log line may hold, and docs/METRICS.md describes each metric.
+//! Label values are configured names or fixed words, never values that a sender chose. A sender could otherwise create
+//! any number of time series. The doc comment of a metric ends with its labels. docs/LOGGING.md says what a log line
+//! may hold, and docs/METRICS.md describes each metric.
 
 pub(crate) mod outage;
 pub(crate) mod traces;
@@ -57,7 +57,8 @@ const CARRIERS: [&str; 10] =
     ["axum", "h2", "hyper", "hyper_rustls", "hyper_util", "reqwest", "rustls", "sqlx", "tokio_rustls", "tower"];
 /// The log target of notices from database triggers and functions. These notices may contain row data.
 const NOTICES: &str = "sqlx::postgres::notice";
-/// The NATS client's log target. It is suppressed, because failed attempts already record connection errors.
+/// The NATS client's log target. Its lines are suppressed, because a job's failed attempt already records the
+/// connection error.
 const NATS: &str = "async_nats";
 
 /// Starts logging to standard error, so that a command's output stays clean. A panic is logged with its location only,
@@ -153,7 +154,8 @@ pub const FILTERED: &str = "hookgate_filtered_total";
 pub const RESPONSES: &str = "hookgate_responses_total";
 /// Duplicates of events that were already recorded. Labels: `source`, `act`.
 pub const DUPLICATES: &str = "hookgate_duplicates_total";
-/// Requests with a known event id but a different body. Label: `source`.
+/// Requests with a known event id but a different body. Also counts requests whose unsigned event type contradicts
+/// their signed body. Label: `source`.
 pub const CONFLICTS: &str = "hookgate_conflicts_total";
 /// Requests that repeat earlier signed content under a new id. Labels: `source`, `held` (whether the request is
 /// withheld from handlers).
@@ -162,7 +164,7 @@ pub const REPEATS: &str = "hookgate_repeats_total";
 pub const ATTEMPTS: &str = "hookgate_attempts_total";
 /// How long an attempt took.
 pub const ATTEMPT_SECONDS: &str = "hookgate_attempt_seconds";
-/// Time from receiving an event to handling it.
+/// Time from receiving an event to handling it. Label: `handler`.
 pub const DELIVERED_SECONDS: &str = "hookgate_delivered_seconds";
 /// Results refused because the worker had lost its claim.
 pub const FENCED: &str = "hookgate_fenced_total";

@@ -1,4 +1,4 @@
-//! Tests of your handlers: one call runs one handler on one event, then rolls back everything the handler wrote.
+//! Helps you test your handlers: one call runs one handler on one event, then rolls back everything the handler wrote.
 //!
 //! ```no_run
 //! use hookgate::testing::{self, Outcome};
