@@ -1,5 +1,5 @@
-//! Values that the user's program shares with its handlers, such as clients, caches and settings. Each type has one
-//! value.
+//! Stores the values that the user's program shares with its handlers, such as clients, caches and settings. There is
+//! at most one value of each type.
 
 use std::any::{Any, TypeId, type_name};
 use std::collections::HashMap;

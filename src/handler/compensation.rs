@@ -77,8 +77,9 @@ impl Undo {
         Self { job: cx.job(), topic: topic(&handler), handler, payload, operation: cx.delivery().operation() }
     }
 
-    /// Creates a placeholder that is never published. It is used when a job shares a step with other jobs, but defines
-    /// no compensation itself.
+    /// Creates a placeholder that is never published. A job uses the placeholder if it shares a step with other jobs,
+    /// but defines no compensation itself. The placeholder keeps the other jobs from undoing the step while this job
+    /// needs it.
     pub(super) fn left_to_others(cx: &Context) -> Self {
         Self { topic: String::new(), ..Self::new(cx, String::new(), "null".to_owned()) }
     }

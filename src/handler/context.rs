@@ -32,7 +32,7 @@ const TX_WAIT: Duration = Duration::from_secs(1);
 
 /// Gives a handler access to the current attempt.
 ///
-/// `Context` has no lifetime parameter, so that a plain `async fn` taking `&mut Context` is a handler.
+/// `Context` has no lifetime parameter, so that a plain `async fn` that takes `&mut Context` can be a handler.
 pub struct Context {
     parts: ContextParts,
     downstream_key: Uuid,
@@ -130,7 +130,8 @@ impl Context {
         self.patiently(begin_with(pool, &mark)).await
     }
 
-    /// Runs `work`, which needs a pooled connection. If no connection is free in time, the job is postponed.
+    /// Runs `work`, which needs a pooled connection. If `work` times out, usually because no connection is free,
+    /// returns an error that postpones the job.
     pub(super) async fn patiently<T>(&self, work: impl Future<Output = sqlx::Result<T>>) -> Result<T, HandlerError> {
         let Ok(done) = tokio::time::timeout(self.left().mul_f64(TX_PATIENCE), work).await else {
             outage::failed("transaction", &sqlx::Error::PoolTimedOut);
@@ -155,8 +156,8 @@ impl Context {
     /// # }
     /// ```
     ///
-    /// The key commits together with the handler's writes, or not at all. Even a forced replay sees it as processed. If
-    /// another run has marked the same key, this method waits for that run's transaction to finish. Like
+    /// The key commits together with the handler's writes, or not at all. Even a forced replay sees the key as
+    /// processed. If another run has marked the same key, this method waits for that run's transaction to finish. Like
     /// [`Context::tx`], this method opens the transaction, so call external systems first.
     pub async fn once(&mut self, scope: &str, business_key: &str) -> Result<bool, HandlerError> {
         let key = keys::derived("hookgate once 1", &[scope.as_bytes(), business_key.as_bytes()]);
@@ -278,7 +279,7 @@ impl Context {
     /// - The content type is not valid.
     /// - The body has more than 256 kB.
     ///
-    /// With a status of 400 and above most providers send the event again, and then get the same response.
+    /// If the status is 400 or above, most providers send the event again. They then get the same response.
     pub fn respond(&mut self, status: u16, content_type: &str, body: impl Into<Bytes>) -> Result<(), HandlerError> {
         if !self.parts.responds {
             return Err(HandlerError::because(
@@ -300,7 +301,8 @@ impl Context {
         Ok(())
     }
 
-    /// The attempts of this job since its last approval.
+    /// Summarizes this job's earlier attempts. If the job was approved, only the attempts since the last approval
+    /// count.
     pub(super) async fn earlier(&self) -> Result<attempts::Earlier, HandlerError> {
         let Some(pool) = &self.parts.pool else { return Ok(attempts::Earlier::default()) };
         self.patiently(async { attempts::earlier(&mut *single(pool).await?, self.parts.job).await }).await

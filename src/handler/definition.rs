@@ -69,7 +69,7 @@ pub struct Handler {
     pub(crate) concurrency: usize,
     pub(crate) rate: Option<Rate>,
     pub(crate) burst: Option<u32>,
-    /// The name of a forward's breaker. No job starts while the breaker is open.
+    /// The name of the circuit breaker of a forward or pull handler. No job starts while the breaker is open.
     pub(crate) breaker: Option<Arc<str>>,
     pub(crate) when: Vec<Condition>,
     pub(crate) responds: bool,
@@ -115,15 +115,15 @@ impl Handler {
         }
     }
 
-    /// The settings that ingest needs when it records events for this handler.
+    /// The settings that the gateway needs when it records a received event and creates this handler's job.
     pub(crate) fn routing(&self) -> Routing {
         Routing {
             ordering_key: self.sequence.ordering_key.clone(),
             version: self.sequence.version.clone(),
             reorder_ms: i32::try_from(self.sequence.window.as_millis()).unwrap_or(i32::MAX),
             halts: self.policy.on_failure == OnFailure::Halt,
-            // Serialization can't fail here, because `check` has already rejected conditions that can't be written as
-            // JSON.
+            // Serialization can't fail. A number that JSON can't represent becomes null here, and `check` rejects such
+            // a condition before the handler is registered.
             when: (!self.when.is_empty()).then(|| serde_json::to_value(&self.when).unwrap_or_default()),
             respond: self.responds,
         }

@@ -1,4 +1,4 @@
-//! Circuit breakers around the systems that handlers call.
+//! Guards a handler's calls to external systems with circuit breakers.
 
 use std::fmt;
 use std::sync::Arc;

@@ -16,7 +16,8 @@ use super::{Delivery, HandlerError};
 /// contain map keys that the sender chose.
 const LONGEST_POINTER: usize = 200;
 
-/// The types that a handler's function may take as its first argument: any type that serde decodes from JSON, or [`Raw`].
+/// The types that a handler's function may take as its first argument: any type that serde decodes from JSON, or
+/// [`Raw`].
 ///
 /// `Via` lets the compiler distinguish the two implementations. You never need to specify this parameter.
 pub trait FromDelivery<Via>: Sized {
@@ -106,7 +107,7 @@ fn document<'d>(delivery: &Delivery, request: &Request<'d>) -> Cow<'d, [u8]> {
 }
 
 /// Decodes JSON. serde rejects duplicate keys in a struct, so after a failure this function retries with only the last
-/// value of each key. Ingest also uses the last value when it reads the event's id and type.
+/// value of each key. When a request is received, hookgate also uses the last value to read the event's id and type.
 pub(super) fn from_json<E: DeserializeOwned>(json: &[u8], root: &str) -> Result<E, String> {
     let json = json.strip_prefix("\u{feff}".as_bytes()).unwrap_or(json);
     serde_json::from_slice(json).or_else(|error| {

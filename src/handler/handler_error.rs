@@ -13,7 +13,8 @@ use crate::job::Outcome;
 /// retried on its normal schedule. For other behaviour, use the methods of [`Fail`]: `.permanent()`, `.retry_after(..)`
 /// or `.snooze(..)`.
 ///
-/// This type does not implement [`Error`] itself. Otherwise `?` could not convert every error type.
+/// This type does not implement [`Error`] itself. If it did, its conversion from every error type would overlap with
+/// the standard `From<T> for T`.
 pub struct HandlerError {
     meaning: Meaning,
     cause: Cause,
@@ -167,7 +168,7 @@ pub trait Fail<Via>: Sized {
 }
 
 /// Marker types that distinguish the implementations of [`Fail`]. The implementations would otherwise overlap, because
-/// a string type could also be an error type.
+/// one type could be both a string type and an error type.
 #[doc(hidden)]
 #[allow(unreachable_pub, reason = "user code infers these types, and privacy is checked there too")]
 pub mod via {

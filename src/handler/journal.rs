@@ -37,7 +37,8 @@ pub(super) enum StepState {
 }
 
 impl Journal {
-    /// Claims the step for up to `at_most`. If the step has already finished, returns its stored result instead.
+    /// Claims the step for up to `at_most`. If the step has already finished or another job has claimed it, returns
+    /// that state instead.
     pub(super) async fn begin(&self, wanted: Wanted<'_>, at_most: Duration) -> sqlx::Result<StepState> {
         let (pool, data_keys) = match self {
             Self::Stored { pool, data_keys } => (pool, data_keys),
@@ -96,7 +97,7 @@ impl Journal {
         compensations::is_taken(&mut *single(pool).await?, undo.handler(), undo.topic()).await
     }
 
-    /// Records that the unfinished step had no effect so far.
+    /// Restarts the `key_ttl` period of an unfinished step, once its earlier calls are known to have had no effect.
     pub(super) async fn start_over(&self, key: Uuid) -> sqlx::Result<()> {
         let pool = match self {
             Self::Stored { pool, .. } => pool,

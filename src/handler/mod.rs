@@ -1,7 +1,8 @@
-//! The API for writing handlers: an async function, or a forward in the configuration.
+//! Provides the API for writing handlers. A handler is an async function, or a forward or pull handler in the
+//! configuration.
 //!
-//! Both kinds become a [`Handler`], which holds the event patterns, the policy and the code to run. The delivery stage
-//! works only with this type.
+//! Every kind becomes a [`Handler`], which holds the event patterns, the policy and the code to run. The workers in
+//! `deliver/` use only this type.
 //!
 //! A running handler gets a [`Context`], through which it can open a transaction. The handler's writes in that
 //! transaction commit together with the job's completion, or not at all.

@@ -238,8 +238,8 @@ impl Named {
         self
     }
 
-    /// Sets all options from the configuration. Inherited defaults that don't apply to the handler's `order` are
-    /// ignored. Validation has already rejected such options if they were set on the handler itself.
+    /// Sets all options from the configuration. Options that don't apply to the handler's `order` are ignored. They can
+    /// only be inherited defaults, because validation rejects them on the handler itself.
     pub(crate) fn policy(mut self, policy: &HandlerPolicy) -> Self {
         self.policy.block_for = policy.block_for;
         self.give_up_after = policy.give_up_after;

@@ -1,4 +1,4 @@
-//! Messages that handlers publish: they are sent if, and only if, the handler's transaction commits.
+//! Lets a handler publish messages, which are sent if, and only if, the handler's transaction commits.
 
 use std::fmt;
 use std::pin::Pin;
@@ -90,7 +90,7 @@ impl Publish<'_> {
         let message = Message {
             id: keys::derived("hookgate message 1", &[cx.downstream_key().as_bytes(), topic.as_bytes(), &number]),
             topic,
-            // Postgres can't store U+0000 in text.
+            // Postgres can't store U+0000 in text, so replace it with the visible symbol for NUL.
             ordering_key: key.map(|key| key.replace('\0', "\u{2400}")),
             payload,
             operation: cx.delivery().operation(),

@@ -17,7 +17,8 @@ const LONG_AGO: f64 = 100.0 * 365.0 * 86_400.0;
 #[derive(Default)]
 pub(crate) struct Rehearsal {
     records: Mutex<Records>,
-    /// The index of the boundary (a point between two side effects) at which to simulate a crash.
+    /// The index of the crash point at which to simulate a crash. A crash point, called `boundary` in the code, lies
+    /// between two side effects.
     crashes_at: Option<usize>,
     crashed: Notify,
     resumed: Notify,
@@ -27,7 +28,7 @@ pub(crate) struct Rehearsal {
 
 #[derive(Default)]
 struct Records {
-    /// The results of finished steps. Like `calls`, they survive a rollback.
+    /// The results of finished steps. These results and `calls` survive a rollback.
     steps: HashMap<Uuid, Vec<u8>>,
     calls: BTreeSet<(String, Uuid)>,
     /// The names of the steps whose calls took effect, whether or not their results were stored.
@@ -69,8 +70,7 @@ impl Rehearsal {
         self.resumed.notify_one();
     }
 
-    /// Marks a boundary between two side effects. If a crash is simulated here, suspends the run until [`Self::resume`]
-    /// is called.
+    /// Marks a crash point. If a crash is simulated here, suspends the run until [`Self::resume`] is called.
     pub(crate) async fn reach(&self, boundary: String) {
         let crashes = {
             let mut records = self.records();

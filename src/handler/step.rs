@@ -42,7 +42,7 @@ pub struct Step<'a, T> {
 }
 
 impl Context {
-    /// Calls another system once, though the handler may run several times.
+    /// Calls an external system once, even if the handler runs several times.
     ///
     /// hookgate records the step's start, runs `call`, and stores the result. If the handler runs again, the step
     /// returns the stored result without running `call`. The argument of `call` is a 36-character idempotency key to
@@ -198,7 +198,8 @@ impl<T: Serialize + DeserializeOwned + Send> Step<'_, T> {
             }
         };
         let mut is_forgotten = is_forgotten(begun, key_ttl);
-        // Skip the approval check in handler tests, whose database may lack hookgate's tables.
+        // An approval matters only if the step has no `verify`. Also skip the approval check in handler tests, whose
+        // database may lack hookgate's tables.
         let asks = verify.is_none() && matches!(cx.journal(), Journal::Stored { .. });
         // The earlier call's outcome is unknown and its idempotency key has expired. Repeat the call if a person has
         // approved the job since that call began.

@@ -1,7 +1,7 @@
-//! The minimal HTTP client of one forward.
+//! Sends one forward's HTTP requests, with a minimal client.
 //!
-//! This uses hyper directly, because reqwest gives no access to the underlying connections. hookgate needs that access
-//! to report invalid responses, and to read responses that arrive before the request is fully sent. See
+//! The client uses hyper directly, because reqwest gives no access to the underlying connections. hookgate needs that
+//! access to report invalid responses, and to read responses that arrive before the request is fully sent. See
 //! `tapped_stream.rs`.
 
 use std::time::Duration;
@@ -19,8 +19,9 @@ use super::connect::{BoxError, Connector, Via};
 use crate::config::{Connection, Http2};
 use crate::outbound::Resolver;
 
-/// How long an idle connection is kept. An attempt fails if it reuses a connection just as the server closes it, so
-/// this is shorter than Node's 5 s timeout (<https://nodejs.org/api/http.html#serverkeepalivetimeout>).
+/// How long an idle connection is kept. An attempt fails if it reuses a connection just as the server closes that
+/// connection. So this time is shorter than the 5 s after which a Node.js server closes an idle connection
+/// (<https://nodejs.org/api/http.html#serverkeepalivetimeout>).
 const IDLE: Duration = Duration::from_secs(4);
 
 /// Sends requests to one destination, without following redirects or decompressing responses. Only the configured proxy

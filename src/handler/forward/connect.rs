@@ -25,7 +25,8 @@ use tower::Service;
 use super::tapped_stream::{Speaks, Wire};
 use crate::outbound::Resolver;
 
-/// How often an idle connection is probed, so that firewalls keep it open and a dead peer is noticed.
+/// The interval between TCP keepalive probes on an idle connection, so that firewalls keep the connection open and a
+/// dead peer is noticed.
 const PROBE: Duration = Duration::from_secs(15);
 const PROBES: u32 = 3;
 

@@ -15,7 +15,8 @@ use super::tapped_stream::Heard;
 use crate::outbound::Unexpected;
 
 /// Builds the error message for an attempt's record. `host` is the destination's host, without path or query.
-/// `anonymous` means TLS without a client certificate. `secrets` are masked in any text quoted from the destination.
+/// `anonymous` is true if the forward uses TLS without a client certificate. `secrets` are masked in any text quoted
+/// from the destination.
 pub(super) fn attempt_error(error: &legacy::Error, host: &str, anonymous: bool, secrets: &Secrets) -> String {
     let chain: Vec<&(dyn Error + 'static)> =
         std::iter::successors(error.source(), |error: &&(dyn Error + 'static)| (*error).source()).collect();

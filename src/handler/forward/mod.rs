@@ -1,7 +1,7 @@
 //! The built-in handler that forwards each event's original bytes to another program. Events are sent over HTTP, or
 //! published to a NATS server.
 //!
-//! Promises:
+//! Guarantees:
 //!
 //! - The body and the end-to-end headers arrive unchanged. If tracing is enabled, hookgate replaces the trace headers.
 //! - An attempt sends the event at most once. Only the job's state machine decides on retries.
@@ -67,7 +67,8 @@ pub(crate) struct ForwardSpec {
     pub(crate) url_is_secret: bool,
     /// How requests are signed for the destination.
     pub(crate) signing: Signing,
-    /// Added to every request, replacing received headers of the same name. Used for the destination's own authentication.
+    /// Headers to add to every request, such as credentials for the destination. They replace received headers of the
+    /// same name.
     pub(crate) headers: HeaderMap,
     /// The connection settings, such as TLS certificates and the proxy.
     pub(crate) connection: Connection,

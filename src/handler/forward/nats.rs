@@ -1,6 +1,6 @@
 //! Publishes events to a stream of NATS JetStream.
 //!
-//! Promises:
+//! Guarantees:
 //!
 //! - An event is done when the stream has stored it.
 //! - Every attempt sends the same `Nats-Msg-Id`, so the stream discards repeats within its duplicate window.
@@ -175,8 +175,8 @@ impl Link {
         let mut options = ConnectOptions::new()
             .name("hookgate")
             .connection_timeout(self.connection.connect_timeout)
-            // Limit the client's own reconnects, so that hookgate makes the next connection and resolves the name
-            // again.
+            // Limit the NATS client's automatic reconnects, which would reuse these addresses. When hookgate reconnects
+            // instead, it resolves the server's name again.
             .max_reconnects(1)
             .ignore_discovered_servers();
         if self.to.scheme() == "tls" {
@@ -192,8 +192,8 @@ impl Link {
 }
 
 /// Whether to include a header in the NATS message. Headers with the prefix `Nats-`, such as `Nats-Rollup`, control the
-/// server, so only configured ones are included. Their configured values have already replaced any values from the
-/// sender.
+/// server, so they are included only if the forward's `headers` setting has them. The configured values have already
+/// replaced any values from the sender.
 fn is_published(name: &HeaderName, configured: &HeaderMap) -> bool {
     if name.as_str().starts_with("nats-") {
         return configured.contains_key(name);

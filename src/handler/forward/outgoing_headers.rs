@@ -13,8 +13,8 @@ use crate::handler::Delivery;
 use crate::hops;
 use crate::telemetry::traces::TRACEPARENT;
 
-/// The maximum length of a header value that hookgate generates. Longer headers are omitted, because some servers
-/// reject the whole request if one header is too large.
+/// The maximum length of a header value that hookgate generates. A header with a longer value is omitted, because some
+/// servers reject the whole request if one header is too large.
 const LONGEST_VALUE: usize = 1024;
 
 /// The inputs for building the headers, other than the delivery.

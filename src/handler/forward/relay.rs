@@ -1,4 +1,4 @@
-//! Selects the parts of a destination's answer that are sent to the sender of the request.
+//! Reads a destination's response, and selects the parts that are relayed to the webhook's sender.
 
 use std::time::Duration;
 
@@ -14,8 +14,8 @@ use crate::answers::{Answer, LARGEST};
 /// redirects, are addressed to hookgate.
 const PASSED_ON: [HeaderName; 4] = [CONTENT_TYPE, CONTENT_ENCODING, CONTENT_LANGUAGE, CACHE_CONTROL];
 
-/// Reads a whole 2xx response. Returns `None` if the body is too large, can't be read or takes longer than `limit`. If
-/// the response was to be relayed, the sender then gets the source's usual response, and the job still succeeds.
+/// Reads a whole 2xx response. Returns `None` if the body is too large, can't be read or takes longer than `limit`. In
+/// that case, a forward with `respond` still completes its job, and the sender gets the source's usual response.
 pub(super) async fn answer(response: Response<Incoming>, limit: Duration) -> Option<Answer> {
     let status = response.status();
     let passed_on = |name: HeaderName| Some((name.clone(), response.headers().get(&name)?.clone()));

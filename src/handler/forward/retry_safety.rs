@@ -61,7 +61,7 @@ impl Forward {
             let found_nothing = answer.as_ref().is_some_and(|answer| is_empty(&answer.body));
             let found = answer.filter(|_| !found_nothing);
             // After an empty lookup result, resend only if every attempt since the last approval clearly failed. A
-            // replay also needs an approval, because its original run may have succeeded.
+            // replay is resent only after an approval, because its original run may have succeeded.
             let had_no_effect = earlier.doubtful_ago.is_none() && (earlier.is_approved || !cx.delivery().is_replay());
             if found_nothing && had_no_effect {
                 return Ok(false);
@@ -96,7 +96,8 @@ impl Forward {
             return Ok(());
         }
         // An earlier failure without an HTTP status is safe to retry, because its request was never sent. A request
-        // that was sent but not answered is recorded as `held` instead.
+        // that was sent but not answered is recorded as `held` instead. If fewer attempts are recorded than were
+        // started, the effect of the missing attempts is unknown.
         let earlier = cx.earlier().await?;
         let has_gaps = !earlier.is_approved && earlier.logged + 1 < i64::from(cx.attempt());
         if earlier.is_unclear || has_gaps {
@@ -111,8 +112,9 @@ impl Forward {
         self.repeats.hold && cx.delivery().is_command()
     }
 
-    /// The timeout for one request. If an unanswered request must put the job on hold, this timeout is shorter than the
-    /// attempt's. Otherwise the attempt times out first.
+    /// The timeout for one request. If an unanswered request must put the job on hold, the request times out shortly
+    /// before the attempt does. Otherwise this timeout is longer than the attempt's remaining time, so the attempt's
+    /// own timeout applies.
     pub(super) fn patience(&self, cx: &Context) -> Duration {
         let left = cx.left();
         if self.holds_repeats(cx) { left.mul_f64(PART) } else { left.saturating_mul(2) }
@@ -131,7 +133,7 @@ fn is_retry_or_replay(cx: &Context) -> bool {
 }
 
 /// Whether the request may have taken effect despite this status. 302 and 303 are included because they often redirect
-/// to the object that a POST created. Keep this list in sync with `store/attempts.rs`.
+/// to the object that a POST created. Keep this list in sync with `UNCLEAR` in `store/attempts.rs`.
 pub(super) fn is_unclear(status: StatusCode) -> bool {
     status.as_u16() >= 500 || matches!(status.as_u16(), 302 | 303 | 408)
 }

@@ -1,4 +1,5 @@
-//! Standard Webhooks signatures, symmetric: <https://github.com/standard-webhooks/standard-webhooks/blob/main/spec/standard-webhooks.md>.
+//! Computes symmetric (HMAC) signatures as specified by Standard Webhooks:
+//! <https://github.com/standard-webhooks/standard-webhooks/blob/main/spec/standard-webhooks.md>.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -34,7 +35,8 @@ impl Key {
 
     /// The value of `webhook-signature`. `id` must not contain a full stop.
     pub(super) fn sign(&self, id: &str, timestamp: i64, body: &[u8]) -> String {
-        // HMAC accepts keys of any length, so this error can't happen. A destination would refuse the empty signature.
+        // HMAC accepts keys of any length, so this error can't happen. If it did, the destination would refuse the
+        // empty signature that is returned.
         let Ok(mac) = Hmac::<Sha256>::new_from_slice(self.0.expose_secret()) else {
             return String::new();
         };
