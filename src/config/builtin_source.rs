@@ -1,4 +1,4 @@
-//! The built-in source `hookgate`, whose events the gateway makes itself.
+//! Defines the built-in source `hookgate`, whose events the gateway emits itself.
 
 /// The built-in source's name. A handler must name it exactly to get its events: patterns such as `*` do not match it.
 pub(crate) const SOURCE: &str = "hookgate";

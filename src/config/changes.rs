@@ -1,4 +1,4 @@
-//! Compares the running configuration with one that was just read: what a reload changes, and what needs a restart.
+//! Compares the running configuration with a newly loaded one, to find what a reload changes and what needs a restart.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,7 +31,7 @@ pub(crate) struct Changes {
 }
 
 impl Config {
-    /// Compares this configuration with `next`. Fails if any changed setting needs a restart; the error names each such
+    /// Compares this configuration with `next`. Fails if any changed setting needs a restart. The error names each such
     /// setting.
     pub(crate) fn changes_to(&self, next: &Config) -> Result<Changes, ConfigError> {
         let (before, after) = (self.to_json(), next.to_json());
@@ -85,7 +85,7 @@ type Seen = (Value, Hidden);
 type Hidden = BTreeMap<&'static str, Vec<Vec<u8>>>;
 
 fn snapshot(shown: &impl Serialize, hidden: Hidden) -> Seen {
-    // Settings are plain tables, so serialization should never fail. The fallback compares only the secrets.
+    // Settings are plain tables, so serialization should never fail. If it does fail, only the secrets are compared.
     (serde_json::to_value(shown).unwrap_or_default(), hidden)
 }
 

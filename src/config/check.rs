@@ -50,7 +50,7 @@ impl fmt::Display for Problem {
 }
 
 impl Config {
-    /// Checks for settings that conflict with each other. Returns the problems, most severe first.
+    /// Checks for settings that contradict each other. Returns the problems, most severe first.
     pub fn contradictions(&self) -> Vec<Problem> {
         let mut found = Findings(Vec::new());
         times::check(self, &mut found);
@@ -92,7 +92,7 @@ struct Taker<'a> {
 }
 
 impl Config {
-    /// All configured handlers.
+    /// All `[[forward]]` and `[[pull]]` handlers.
     fn takers(&self) -> impl Iterator<Item = Taker<'_>> {
         let forwards = self.forwards.iter().map(|it| ("forward", &it.name, &it.from, &it.events, &it.policy));
         let pulls = self.pulls.iter().map(|it| ("pull", &it.name, &it.from, &it.events, &it.policy));

@@ -1,11 +1,11 @@
-//! The error for a refused configuration.
+//! Collects the reasons why a configuration is invalid, and formats them as one error.
 
 use std::fmt;
 
 use super::sheet::Location;
 
-/// A configuration was refused. `Display` writes one sentence per line. Each sentence says what to change, and names
-/// the file and line or the environment variable if known. The text never holds a secret.
+/// The error for an invalid configuration. `Display` writes one sentence per line. Each sentence says what to change,
+/// and names the file and line or the environment variable if known. The text never holds a secret.
 #[derive(Debug)]
 pub struct ConfigError {
     complaints: Vec<Complaint>,

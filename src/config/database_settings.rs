@@ -21,9 +21,10 @@ pub struct Database {
     pub pg_bin: Option<PathBuf>,
     /// The size of the connection pool that records deliveries.
     pub ingest_connections: u32,
-    /// The size of the connection pool for claiming jobs, storing their results and running handlers' transactions.
+    /// The size of the connection pool for handlers' transactions. Claiming jobs and storing their results use a
+    /// separate pool of fixed size.
     pub worker_connections: u32,
-    /// The size of the connection pool for the API and the dashboard.
+    /// The size of the connection pool for the API, the dashboard and maintenance.
     pub operator_connections: u32,
     /// Whether to use Postgres `LISTEN` to learn of jobs that other processes create. Workers also poll, regardless of
     /// this setting.

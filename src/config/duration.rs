@@ -1,4 +1,4 @@
-//! Durations as people write them: `"2500ms"`, `"30s"`, `"15m"`, `"1h"`, `"30d"`.
+//! Parses and formats durations such as `"2500ms"`, `"30s"`, `"15m"`, `"1h"`, `"30d"`.
 
 use std::time::Duration;
 

@@ -60,8 +60,8 @@ pub(crate) enum Doubt {
     Unknown,
 }
 
-/// Says why a pattern may match no event of a source. `None` if the pattern looks right, or if the source sets
-/// `event_type` itself.
+/// Says why a pattern may match no event of a source. Returns `None` if the pattern looks right, or if hookgate does
+/// not know the source's event names. The names are unknown if, for example, the source sets `event_type` itself.
 pub(crate) fn doubt(source: &Source, pattern: &str) -> Option<Doubt> {
     let provider = &source.provider;
     if provider.event_type.is_empty() && !provider.takes_commands() {
@@ -93,7 +93,8 @@ pub(crate) fn doubt(source: &Source, pattern: &str) -> Option<Doubt> {
             return Some(Doubt::TooShort(longer));
         }
     }
-    // The list of Shopify topics is incomplete, but long enough to treat two wrong letters as a typo.
+    // Treat Shopify's list of topics as complete here. The list is long enough that a pattern two letters away from a
+    // listed topic is probably a typo.
     let meant = misspelt(&names, pattern, is_complete || provider.name == "shopify", &matches);
     if meant.is_none()
         && let Some(advice) = catalog::advice(provider, pattern)

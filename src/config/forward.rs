@@ -34,7 +34,7 @@ pub use signing::Signing;
 use transport::TlsSettings;
 pub use transport::{Connection, ForwardTls, Http2};
 
-/// A built-in handler that posts received events to a URL.
+/// The settings of a forward, the built-in handler that posts received events to a URL or publishes them to NATS.
 #[derive(Clone, Serialize)]
 // `Serialize` is implemented in `shown.rs`, which masks a secret URL and then calls the derived code.
 #[serde(remote = "Self")]

@@ -1,9 +1,9 @@
-//! Configuration: compiled-in defaults, then a file, then the environment.
+//! Loads the configuration from three layers: compiled-in defaults, then a file, then the environment.
 //!
-//! An unknown key is refused, wherever it is written; the error says where it is and which key was probably meant.
-//! Every default is in `hookgate.default.toml` and nowhere else. Secrets are named by reference, and only the reference
-//! is shown. When settings contradict each other, one sentence names both. No other part of hookgate reads the
-//! environment.
+//! An unknown key is refused in every layer. The error says where the key was written and which key was probably meant.
+//! The defaults are in `hookgate.default.toml`, except for a few that depend on other settings. The configuration
+//! refers to a secret by its variable or file, and a secret's value is never shown. If two settings contradict each
+//! other, the message names both. No other part of hookgate reads the environment.
 
 mod breaker_settings;
 pub(crate) mod builtin_source;
@@ -133,7 +133,7 @@ pub enum Mode {
 
 impl Config {
     /// Loads defaults, file and environment, and fetches every secret. Contradictions between settings are *not*
-    /// refused here, so that `check` can list them all: see [`Config::refuse_contradictions`].
+    /// refused here, so that `hookgate check` can list them all. See [`Config::refuse_contradictions`].
     pub fn load(options: &LoadOptions) -> Result<Self, ConfigError> {
         load::load(options)
     }

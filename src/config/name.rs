@@ -1,4 +1,4 @@
-//! Names of sources, forwards and tokens: `[a-z0-9_-]{1,64}`.
+//! Validates the names of sources, handlers and tokens: `[a-z0-9_-]{1,64}`.
 
 use std::borrow::Borrow;
 use std::fmt;

@@ -10,8 +10,8 @@ use super::Name;
 use super::config_error::Complaints;
 use super::secret::{Keyring, Place, Secret, SecretSetting};
 
-/// Access to the operator listener. Without tokens every caller is `admin`, so hookgate then refuses to listen beyond
-/// loopback.
+/// Access to the operator listener. If there are no tokens, every caller is `admin`, so the listener must use a
+/// loopback address.
 #[derive(Debug, Clone, Serialize)]
 pub struct Operator {
     /// Accepted bearer tokens.
@@ -64,7 +64,7 @@ impl OperatorSettings {
         let mut tokens = Vec::new();
         for TokenSettings { name, role, secret } in self.token {
             let setting = format!("operator.token.{name}.secret");
-            // A hash is no secret, so it may be written in the configuration.
+            // A hash is not a secret, so it may be written in the configuration.
             let is_hash =
                 matches!(&secret.place, Place::Literal(text) if text.expose_secret().starts_with(TokenHash::PREFIX));
             let secret = if is_hash { keyring.fetch_any(&setting, secret) } else { keyring.fetch(&setting, secret) };

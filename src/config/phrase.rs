@@ -1,4 +1,4 @@
-//! Turns a parser's message into a sentence for the person who wrote the setting.
+//! Rewrites the errors of the TOML parser and of serde, so that the person who wrote the setting can understand them.
 
 use super::DEFAULT_TOML;
 

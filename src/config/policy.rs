@@ -1,4 +1,4 @@
-//! How handlers run: `[handler_defaults]`, which every `[[forward]]` can override.
+//! `[handler_defaults]`: how handlers run. Each `[[forward]]` and `[[pull]]` can override these settings.
 
 use std::time::Duration;
 
@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Rate, duration, places};
 
-/// How long a job is retried if neither `attempts` nor `give_up_after` is set. Providers retry for about as long. They
-/// stop once hookgate returns 2xx, so hookgate takes over the retries.
+/// How long a job is retried if neither `attempts` nor `give_up_after` is set. Providers stop retrying once hookgate
+/// returns 2xx, so hookgate retries for about as long as they would have.
 pub(crate) const GIVE_UP_AFTER: Duration = Duration::from_secs(3 * 86_400);
 
 /// The value of `attempts` that means "no limit": only `give_up_after` ends the retries.
@@ -36,7 +36,7 @@ pub struct HandlerPolicy {
     pub backoff_base: Duration,
     /// The exponential backoff factor. Each further failure multiplies the maximum retry delay by this number.
     pub backoff_factor: u32,
-    /// The longest delay after any number of failures. It also limits a destination's Retry-After.
+    /// The longest retry delay, however often the job has failed. This setting also limits a destination's Retry-After.
     #[serde(with = "duration")]
     pub backoff_cap: Duration,
     /// Explicit delays between attempts, which replace the exponential backoff. If `attempts` allows more retries than

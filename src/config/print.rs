@@ -1,4 +1,5 @@
-//! Formats the loaded configuration for display. A secret is shown only by where it came from, never by its value.
+//! Formats the loaded configuration for display. The output shows where a secret came from and how long it is, but
+//! never its value.
 
 use sha2::{Digest, Sha256};
 

@@ -106,7 +106,7 @@ pub(super) fn few_enough(setting: &str, secrets: usize) -> Result<(), String> {
     Err(format!("`{setting}` has {secrets} secrets and at most {MAX_SECRETS} are tried: remove the oldest"))
 }
 
-/// Converts a setting that holds one or more value locations to a list, for display.
+/// Converts a setting that holds one or more value locations to a list.
 pub(super) fn listed(setting: Option<&OneOrMore>) -> Option<Vec<String>> {
     setting.map(|places| match places {
         OneOrMore::One(place) => vec![place.clone()],

@@ -1,4 +1,4 @@
-//! Rates as people write them: `"100/s"`, `"600/m"`, `"1000/h"`.
+//! Parses and formats rates such as `"100/s"`, `"600/m"`, `"1000/h"`.
 
 use std::time::Duration;
 
@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 
 const UNITS: [(&str, u64); 3] = [("s", 1), ("m", 60), ("h", 3600)];
 
-/// How many jobs may start per period.
+/// A rate limit: how many jobs or requests are allowed per period.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Rate {
-    /// The number of jobs.
+    /// The number of jobs or requests.
     pub jobs: u32,
     /// The length of the period.
     pub per: Duration,

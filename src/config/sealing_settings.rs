@@ -1,5 +1,5 @@
-//! `[secrets]`: the keys that encrypt payloads and handshake secrets, so that database access alone can't reveal this
-//! data.
+//! `[secrets]`: the keys that encrypt payloads and handshake secrets, so that access to the database alone does not
+//! reveal that data.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,5 +1,5 @@
-//! Secrets that the configuration refers to by environment variable or file. They are read when the configuration is
-//! loaded, and never printed.
+//! Fetches the secrets that the configuration refers to by environment variable or file. Secrets are read when the
+//! configuration is loaded, and are never printed.
 
 mod pasted;
 
@@ -16,7 +16,8 @@ use serde::{Deserialize, Serialize, Serializer};
 use super::{Mode, Name};
 pub(crate) use pasted::fault;
 
-/// A secret value and where it came from. `Debug`, `Display` and `Serialize` show the reference only.
+/// A secret value and where it came from. `Debug`, `Display` and `Serialize` show the reference and the length, but
+/// never the value.
 #[derive(Clone)]
 pub struct Secret {
     name: Option<Name>,
@@ -161,8 +162,8 @@ pub(super) struct Keyring<'a> {
 }
 
 impl Keyring<'_> {
-    /// Fetches a secret for `setting` (a key such as `source.stripe.secrets`). The error is a sentence that names
-    /// the setting, the variable or file, and what to do; it never holds a value.
+    /// Fetches a secret for `setting` (a key such as `source.stripe.secrets`). The error names the setting and the
+    /// variable or file, and says what to do. The error never contains the secret's value.
     pub(super) fn fetch(&self, setting: &str, wanted: SecretSetting) -> Result<Secret, String> {
         if matches!(wanted.place, Place::Literal(_)) && self.mode != Mode::Dev {
             return Err(format!(
@@ -181,8 +182,8 @@ impl Keyring<'_> {
         }
     }
 
-    /// Like [`Self::fetch`], for values that may also be written in the configuration, such as a database URL without a
-    /// password.
+    /// Like [`Self::fetch`], but accepts a literal in every mode and does not check for pasting mistakes. Use this
+    /// method for values that may be written in the configuration, such as a database URL without a password.
     pub(super) fn fetch_any(&self, setting: &str, wanted: SecretSetting) -> Result<Secret, String> {
         let (reference, value) = match wanted.place {
             Place::Env(variable) => {

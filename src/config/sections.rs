@@ -1,4 +1,4 @@
-//! The configuration sections that need no further processing, such as fetching secrets or validating names.
+//! Defines the configuration sections that need no further processing, such as fetching secrets or validating names.
 //!
 //! No field has a default here. All defaults are defined and explained in `hookgate.default.toml`.
 
@@ -24,7 +24,7 @@ pub struct Server {
     /// The public base URL of the ingest listener, if set. It is used to verify signatures that cover the URL, and to
     /// show operators which URL to give to a provider.
     pub public_url: Option<String>,
-    /// Proxies whose forwarding headers are trusted. Those of other peers are ignored.
+    /// Proxies whose forwarding headers are trusted. Forwarding headers from other peers are ignored.
     pub trusted_proxies: Vec<Network>,
     /// How long a stopping process waits for requests and handlers that have started.
     #[serde(with = "duration")]

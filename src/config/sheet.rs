@@ -89,7 +89,8 @@ impl<'t> Sheet<'t> {
     }
 
     /// Copies each setting of `ancestor` into the tables under `heirs` that lack the setting. `heirs` names a table of
-    /// tables or an array of tables.
+    /// tables or an array of tables. A table with its own non-empty `retry` list does not inherit `attempts`, because
+    /// the list's length determines that number.
     pub(super) fn inherit(&mut self, heirs: &str, ancestor: &str) {
         let Some(DeValue::Table(ancestor)) = self.table.get(ancestor).map(|v| v.get_ref().clone()) else {
             return;
@@ -111,14 +112,15 @@ impl<'t> Sheet<'t> {
         }
     }
 
-    /// Reads the merged settings.
+    /// Deserializes the merged settings into `T`.
     pub(super) fn read<T: DeserializeOwned>(self) -> Result<T, ConfigError> {
         let root = Spanned::new(0..0, self.table.clone());
         T::deserialize(toml::Deserializer::from(root)).map_err(|error| self.explain(&error, 0))
     }
 
     fn add_piece(&mut self, origin: Origin, text: &'t str) -> usize {
-        // Pieces are one byte apart, so that a position just past the end of a piece still belongs to it.
+        // Pieces are one byte apart, so that a position just past the end of a piece is not attributed to the next
+        // piece.
         let start = self.pieces.last().map_or(0, |last| last.start + last.text.len() + 1);
         self.pieces.push(Piece { origin, start, text });
         start

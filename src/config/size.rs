@@ -1,4 +1,4 @@
-//! Sizes in bytes as people write them: `"512kB"`, `"25MB"`, `"1GB"`. As in Postgres, a kB is 1024 bytes.
+//! Parses and formats byte sizes such as `"512kB"`, `"25MB"`, `"1GB"`. As in Postgres, a kB is 1024 bytes.
 
 use serde::de::{self, Deserializer, Visitor};
 use serde::ser::Serializer;

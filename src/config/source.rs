@@ -1,4 +1,4 @@
-//! `[source.NAME]`: one ingest endpoint.
+//! `[source.NAME]`: reads and validates the settings of one ingest endpoint.
 
 use std::time::Duration;
 
@@ -33,7 +33,7 @@ pub struct Source {
     pub subpaths: bool,
     /// The URL at which providers reach this source, instead of `server.public_url`.
     pub public_url: Option<String>,
-    /// The tenant that the events belong to. If `None`, there is no tenant.
+    /// The tenant that the events belong to, if any. The API and the dashboard show it with each delivery.
     pub tenant: Option<Name>,
     /// The source's share of a handler's concurrency, relative to the other sources of that handler.
     pub weight: u16,
@@ -64,7 +64,8 @@ pub struct Source {
     pub retention: RetentionClass,
     /// Where to find the delivery id in a request. If `None`, the provider's default applies.
     ///
-    /// This field, the next three and `hmac` are kept for display only, because `provider` already includes them.
+    /// This field, the next three and `hmac` are kept only for display and for configuration checks. `provider` already
+    /// includes their values.
     pub delivery_id: Option<Vec<String>>,
     /// Where to find the event type in a request. If `None`, the provider's default applies.
     pub event_type: Option<Vec<String>>,
@@ -108,10 +109,13 @@ impl OnConflict {
     /// share it. Parking would block those events, so such sources default to `Process` where that is safe.
     fn default_for(provider: &Provider, guard: ReplayGuard) -> Self {
         let is_own_id = provider.id_names == IdNames::Event("") && !provider.delivery_id.is_empty();
-        // If the body is not signed, an attacker can send another body with a captured signature.
+        // If a signature does not cover the body, an attacker can send another body with a captured signature. A
+        // provider that authenticates with a plain token is exempt: anyone who captures the token can send any event
+        // anyway.
         let is_token = |warning: &Warning| matches!(warning, Warning::SecretInRequest | Warning::SecretInUrl);
         let trusts_body = provider.covers.body || provider.warnings().iter().any(is_token);
-        // `Process` skips the replay and event type checks. An attacker could evade them by changing an unsigned id.
+        // A conflict that is processed skips the replay check and the event type check. If the id is not signed, an
+        // attacker could evade both checks by changing the id to a known one.
         let is_guarded = !provider.covers.id && (matches!(guard, ReplayGuard::Park) || !provider.type_signs.is_empty());
         if is_own_id && trusts_body && !is_guarded { Self::Process } else { Self::Park }
     }

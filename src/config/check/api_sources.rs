@@ -31,8 +31,8 @@ fn repeats(forward: &Forward, commands: Option<&Source>, found: &mut Findings) {
     let ways = [
         ("method = \"PUT\"", repeats.method == Method::Put),
         ("lookup", repeats.lookup.is_some()),
-        // `hold` (manual approval) makes retries safe only for sources with `provider = "api"`. For other sources, it
-        // applies only to the first attempt, so retries run without approval.
+        // `hold` (manual approval) makes retries safe only for sources with `provider = "api"`. For other sources, a
+        // person approves the job once, before its first attempt, so retries run without approval.
         ("hold", repeats.hold && commands.is_some()),
         ("idempotent", repeats.idempotent),
     ];

@@ -13,7 +13,7 @@ pub(super) fn check(config: &Config, found: &mut Findings) {
         if !warnings.contains(&Warning::BodyNotSigned) {
             continue;
         }
-        // Add the provider's most severe warning, which is listed first.
+        // Quote the provider's most severe warning in the message. That warning is first in the list.
         let Some(worst) = warnings.first() else { continue };
         found.warning(format!(
             "`source.{}`: {} does not sign the body (body_not_signed). {worst} `hookgate providers show {}` says what is \

@@ -1,4 +1,4 @@
-//! Checks that listeners, sources and forwards fit each other.
+//! Checks that the settings of listeners, sources and handlers are consistent with each other.
 
 use std::collections::BTreeSet;
 
@@ -179,8 +179,8 @@ fn origin(taker: &Taker<'_>, config: &Config, found: &mut Findings) {
     });
 }
 
-/// Checks a handler that subscribes to the events that hookgate itself emits. Each pattern must match one of their
-/// types.
+/// Checks a handler that subscribes to the events that hookgate itself emits. Each of the handler's patterns must match
+/// at least one built-in event type.
 fn own_events(taker: &Taker<'_>, found: &mut Findings) {
     let kinds = builtin_source::EVENTS.map(|(kind, _)| kind);
     for pattern in taker.events.iter().filter(|pattern| !kinds.iter().any(|kind| pattern.matches(kind))) {

@@ -1,4 +1,4 @@
-//! `database.url`, read so that no piece of its password is mistaken for another part of the URL.
+//! Parses `database.url`, and makes sure that no part of the password is mistaken for another part of the URL.
 //!
 //! A URL parser splits a password at an unescaped `/`, `?` or `#`. The first part is read as the host or port, and the
 //! rest as the path, query or fragment. Parts of the password could then be displayed, logged or sent in a DNS query.
@@ -36,7 +36,8 @@ impl DatabaseUrl {
     }
 
     /// Removes the query parameters that the Postgres client does not know, because the client would log their values.
-    /// Returns the cleaned URL and the names of the removed parameters.
+    /// Returns the cleaned URL and the names of the removed parameters. Names with characters other than `a-z`, `_` and
+    /// `-` are not returned.
     pub(crate) fn known(&self) -> (String, Vec<String>) {
         let Ok(mut url) = Url::parse(self.expose()) else {
             return (self.expose().to_owned(), Vec::new());

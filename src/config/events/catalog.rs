@@ -1,14 +1,16 @@
-//! Known event names: the whole list for three providers, a part for Shopify, and the names of the samples for all others.
+//! Lists the known event names of each provider. The lists for Stripe, GitHub and GitLab are complete, and the list for
+//! Shopify is partial. For all other providers, only the event names of their sample requests are known.
 //!
 //! The lists have one object or event per line, followed by its actions. Retired event names stay listed, because
 //! accounts on an older API version still receive those events.
 //!
-//! - `stripe.txt`: the event types in Stripe's own Node packages, versions 8 to 23 with their previews. `v1.` and `v2.` begin the
-//!   names of thin events. <https://docs.stripe.com/api/events/types>
-//! - `github.txt`: the OpenAPI descriptions of GitHub's webhooks, for github.com, Enterprise Cloud and Enterprise Server 3.14 to
-//!   3.19. <https://github.com/octokit/openapi-webhooks>
+//! - `stripe.txt`: the event types in Stripe's own Node packages, versions 8 to 23 with their previews. The names of
+//!   Stripe's "thin events" begin with `v1.` or `v2.`. <https://docs.stripe.com/api/events/types>
+//! - `github.txt`: the OpenAPI descriptions of GitHub's webhooks, for github.com, Enterprise Cloud and Enterprise
+//!   Server 3.14 to 3.19. <https://github.com/octokit/openapi-webhooks>
 //! - `gitlab.txt`: <https://docs.gitlab.com/user/project/integrations/webhook_events/>
-//! - `shopify.txt`: only the common topics. <https://shopify.dev/docs/api/admin-graphql/latest/enums/WebhookSubscriptionTopic>
+//! - `shopify.txt`: only the common topics.
+//!   <https://shopify.dev/docs/api/admin-graphql/latest/enums/WebhookSubscriptionTopic>
 
 use hookgate_providers::Provider;
 

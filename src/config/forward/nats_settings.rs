@@ -1,4 +1,4 @@
-//! A `[[forward]]` whose `to` is a NATS server: it publishes to a JetStream subject.
+//! Validates the settings of a `[[forward]]` that publishes to a JetStream subject on a NATS server.
 
 use reqwest::Url;
 

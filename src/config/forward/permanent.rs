@@ -57,8 +57,7 @@ impl Permanent {
     }
 }
 
-/// Whether the destination asks for a later retry: request timeout, too early, too many requests, or an error on its
-/// side.
+/// Whether the status asks for a later retry: Request Timeout, Too Early, Too Many Requests, or any server error.
 fn is_retryable(status: u16) -> bool {
     matches!(status, 408 | 425 | 429 | 500..)
 }

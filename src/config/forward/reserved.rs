@@ -1,5 +1,5 @@
-//! Reserved headers of a forwarded request. Only hookgate and its HTTP client may set them; the configuration and the
-//! event's sender may not.
+//! Lists the reserved headers of a forwarded request. Only hookgate and its HTTP client may set them. Neither the
+//! configuration nor the event's sender may do so.
 
 use std::borrow::Cow;
 

@@ -1,4 +1,5 @@
-//! Shows a forward without the secret in its URL. Services such as Slack use the path as the credential.
+//! Formats a forward's settings for display, and hides a secret in the destination's URL. Services such as Slack use
+//! the URL's path as the credential.
 
 use std::collections::BTreeMap;
 use std::fmt;

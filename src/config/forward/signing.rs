@@ -114,7 +114,7 @@ fn standard_webhooks(prefix: &str, secret: SecretSetting, keyring: &Keyring<'_>)
     }
 }
 
-/// The provider that these sources share. Fails if their providers differ.
+/// Returns the provider that the sources in `taken` share. Fails if `taken` is empty or the providers differ.
 fn one_provider<'s>(prefix: &str, from: &Pattern, taken: &[&'s Source]) -> Result<&'s Provider, String> {
     let Some(first) = taken.first() else {
         return Err(format!(

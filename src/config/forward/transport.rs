@@ -1,5 +1,4 @@
-//! How a `[[forward]]` connects: its own TLS certificates, a proxy, the version of HTTP, and the time limit for
-//! connecting.
+//! Validates the connection settings of a `[[forward]]`: TLS certificates, proxy, HTTP version and connect timeout.
 
 use std::time::Duration;
 
@@ -72,7 +71,7 @@ pub(super) struct TlsSettings {
 pub(super) struct Wanted<'a> {
     /// The prefix of setting names in error messages: `forward.NAME`.
     pub(super) prefix: &'a str,
-    /// Whether the destination URL uses HTTPS. `None` if the URL is invalid.
+    /// Whether the destination URL uses TLS (`https://` or `tls://`). `None` if the URL is invalid.
     pub(super) secure: Option<bool>,
     pub(super) connect_timeout: Duration,
     pub(super) http2: Http2,

@@ -1,4 +1,4 @@
-//! Recognizes credentials of the wrong kind, such as an API key instead of the signing secret, by how they begin. This
+//! Recognizes credentials of the wrong kind, such as an API key instead of the signing secret, by their prefix. This
 //! module does no I/O.
 //!
 //! The table holds only providers that generate the signing secret. A secret that people choose may begin with

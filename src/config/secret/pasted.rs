@@ -1,7 +1,8 @@
 //! Finds secrets that were pasted with something around them, such as quotes. This module does no I/O.
 //!
-//! Without this check such a secret would be accepted, and every signature made with it would be wrong. White space at
-//! the ends is checked where the provider is known: [`hookgate_providers::Provider::check_secret`].
+//! Without this check such a secret would be accepted, and every signature made with it would be wrong. ASCII white
+//! space at either end is checked later, once the provider is known. See
+//! [`hookgate_providers::Provider::check_secret`].
 
 /// Invisible characters that are refused anywhere in a secret. `JOINERS` can legitimately occur inside emoji and words,
 /// so they are refused only at the start or end.
