@@ -1,4 +1,4 @@
-//! A handler's conditions, checked and ready to be tested against events.
+//! Validates a handler's conditions, and evaluates them against events.
 
 use std::borrow::Cow;
 
@@ -305,7 +305,7 @@ fn operator(at: &str, condition: &Condition) -> Result<Is, String> {
     })
 }
 
-/// Refuses operators that can't apply to headers, whose values are always texts.
+/// Refuses operators that can't apply to headers, whose values are always strings.
 fn validate_header_test(at: &str, is: &Is) -> Result<(), String> {
     match is {
         Is::Null(_) => Err(format!("`{at}.null` applies only to JSON, not to headers: write exists = false")),

@@ -1,4 +1,5 @@
-//! Wildcard patterns. `*` matches any sequence of characters, including dots. Every other character matches itself.
+//! Matches names against wildcard patterns. `*` matches any sequence of characters, including dots. Every other
+//! character matches itself.
 
 use std::fmt;
 use std::str::FromStr;
@@ -49,8 +50,8 @@ impl Pattern {
         let (pattern, text) = (self.0.as_bytes(), text.as_bytes());
         let (mut p, mut t) = (0, 0);
         // The backtracking point: after a mismatch, the last star consumes one more byte and matching resumes after
-        // that star. Earlier stars never need backtracking, because matching more gains them nothing. So even a hostile
-        // event type costs at most O(pattern length × text length).
+        // that star. Earlier stars never need backtracking, because the last star can consume any extra bytes instead.
+        // So even a hostile event type costs at most O(pattern length × text length).
         let mut retry: Option<(usize, usize)> = None;
         while t < text.len() {
             if pattern.get(p) == Some(&b'*') {

@@ -1,4 +1,4 @@
-//! The values that conditions compare with: texts, numbers and booleans.
+//! Defines the constants that conditions compare values with: strings, numbers and booleans.
 
 use serde::de::{Deserialize, Deserializer, Error, Visitor};
 use serde::ser::{Serialize, Serializer};

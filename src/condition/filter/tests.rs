@@ -1,3 +1,5 @@
+//! Tests how conditions are validated and evaluated.
+
 use super::*;
 
 fn conditions(json: serde_json::Value) -> Vec<Condition> {
