@@ -1,5 +1,5 @@
-//! The outcome type for handler tests. Users match on it exhaustively, so unlike the internal `job::Outcome`, it must
-//! not gain variants.
+//! Defines the outcome type for handler tests. Users match on this type exhaustively. So it must not gain variants,
+//! unlike the internal `job::Outcome`.
 
 use std::time::Duration;
 

@@ -17,7 +17,7 @@ use crate::handler::{Context, ContextParts, Delivery, Handler, HandlerError, Jou
 use crate::job::Outcome;
 use crate::store::{JobKey, Token, handler_tx};
 
-/// The most attempts per event. Only the first is made to crash, so the second must succeed.
+/// The maximum number of attempts per event. Only the first attempt is made to crash, so the second must succeed.
 const ATTEMPTS: u32 = 2;
 /// The longest time that the second attempt may run while the first is stalled. The stalled attempt is then dropped,
 /// because it may hold a mutex that the second needs.
@@ -63,15 +63,17 @@ impl fmt::Debug for Torn {
 /// In every scenario, the database tables, published messages and step calls must match those of one clean run. Returns
 /// the number of crash points.
 ///
-/// Two more rounds come before the replay:
+/// Two more scenarios are tested before the replay:
 ///
-/// - **Forgotten keys.** Each crash is repeated, and the retry comes after every [`key_ttl`](crate::Step::key_ttl), in virtual time.
-///   [`verify`](crate::Step::verify) must find the call that was made. A job that waits for a person passes.
-/// - **A rival.** An attempt stalls at each boundary up to its transaction, and a second attempt does the job. The first one then
-///   continues, and its transaction is rolled back.
+/// - **Expired idempotency keys.** Each crash is repeated. In simulated time, the retry comes after each step's
+///   [`key_ttl`](crate::Step::key_ttl) has passed. [`verify`](crate::Step::verify) must then find the call that was
+///   made. The test also passes if the job waits for a person's approval instead.
+/// - **A stalled attempt.** The first attempt stalls at a crash point, while a second attempt completes the job. This
+///   is tested for each crash point before the transaction opens. The first attempt then continues, and its transaction
+///   is rolled back.
 ///
-/// Writes through [`Context::tx`] are rolled back, as in [`run`](super::run). Values that already differ between two clean runs, such as
-/// times and generated ids, are not compared.
+/// Writes through [`Context::tx`] are rolled back, as in [`run`](super::run). Values that already differ between two
+/// clean runs, such as times and generated ids, are not compared.
 ///
 /// ```no_run
 /// # use hookgate::testing;
@@ -172,8 +174,8 @@ impl Victim<'_> {
         self.effects_from(1, &Arc::new(rehearsal), times, when).await
     }
 
-    /// Stalls the first attempt at `boundary` while a second attempt completes the job. Returns `None` if the handler
-    /// finishes without reaching that boundary.
+    /// Stalls the first attempt at the crash point with index `boundary`, while a second attempt completes the job.
+    /// Returns `None` if the handler finishes without reaching that point.
     async fn rivalled(&self, boundary: usize, volatile: &Volatile, when: &str) -> Result<Option<Effects>, Torn> {
         let rehearsal = Arc::new(Rehearsal::crashing_at(boundary));
         let mut cx = Context::new(self.parts(&rehearsal, 0, 1, Token { worker: Uuid::now_v7(), n: 1 }));
