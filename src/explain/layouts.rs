@@ -113,8 +113,8 @@ fn unit_of(value: &str) -> Option<&'static str> {
     }
 }
 
-/// Lists candidate settings for the signed text. It is commonly the body alone, or the body combined with a timestamp,
-/// an id and a timestamp, or the URL.
+/// Lists candidate settings for the signed text. That text is commonly the body, either alone or combined with other
+/// parts: a timestamp, an id and a timestamp, or the URL.
 fn layouts(signature: &Signature, times: &[(&str, &str)], headers: &[(&str, &str)]) -> Vec<Table> {
     let signs = |parts: &[&str]| {
         parts.iter().filter(|part| !part.is_empty()).map(|part| Value::from(*part)).collect::<Vec<_>>()
