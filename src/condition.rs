@@ -28,7 +28,8 @@ pub use scalar::Scalar;
 /// ]);
 /// ```
 ///
-/// The gateway refuses invalid conditions when it starts, such as a pointer without its slash or an empty list.
+/// The gateway refuses invalid conditions when it starts, such as a JSON pointer without a leading slash or an empty
+/// list.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, expecting = "a condition such as { json = \"/type\", equals = \"paid\" }")]
 pub struct Condition {
@@ -113,8 +114,8 @@ impl Condition {
 }
 
 impl About {
-    /// The value equals this string, number or boolean. Strings are compared exactly. Numbers are compared by value, so
-    /// 1, 1.0 and 1e0 are equal. The string "1" does not equal the number 1.
+    /// Matches if the selected value equals this string, number or boolean. Strings are compared exactly. Numbers are
+    /// compared by value, so 1, 1.0 and 1e0 are equal. The string "1" does not equal the number 1.
     pub fn equals(self, value: impl Into<Scalar>) -> Condition {
         Condition { equals: Some(value.into()), ..self.0 }
     }
@@ -124,17 +125,17 @@ impl About {
         Condition { one_of: Some(values.into_iter().map(Into::into).collect()), ..self.0 }
     }
 
-    /// The value is a string with this prefix.
+    /// Matches if the selected value is a string with this prefix.
     pub fn starts_with(self, prefix: impl Into<String>) -> Condition {
         Condition { prefix: Some(prefix.into()), ..self.0 }
     }
 
-    /// The value exists. A JSON null counts as existing.
+    /// Matches if the selected value exists. A JSON null counts as existing.
     pub fn exists(self) -> Condition {
         Condition { exists: Some(true), ..self.0 }
     }
 
-    /// The value exists and is null. This test applies only to JSON values, not to headers.
+    /// Matches if the selected value exists and is null. This test applies only to JSON values, not to headers.
     pub fn is_null(self) -> Condition {
         Condition { null: Some(true), ..self.0 }
     }

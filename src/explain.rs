@@ -28,7 +28,7 @@ pub(crate) enum Answer {
     Delivery,
     /// The request is a handshake: it gets a response, but creates no event.
     Handshake,
-    /// The request is refused, for these reasons.
+    /// The request is refused. The fields are the name of the error and the possible reasons.
     Refused(&'static str, Vec<Reason>),
 }
 
@@ -137,7 +137,7 @@ fn reason(finding: &Finding) -> Reason {
     Reason { code: code(finding), sentence: finding.to_string(), is_certain: finding.is_certain() }
 }
 
-/// Names for the kinds of reasons. Scripts rely on them, so they never change.
+/// Returns the machine-readable code for a kind of finding. Scripts rely on these codes, so they must never change.
 fn code(finding: &Finding) -> &'static str {
     match finding {
         Finding::Accepted => "accepted",

@@ -54,7 +54,8 @@ use crate::store::{JobKey, Token, handler_tx, outbox_queries};
 pub use outcome::Outcome;
 pub use torture::{Torn, torture};
 
-/// An event to run a handler on. By default it is the first attempt of a live JSON delivery, received now.
+/// An event to run a handler on. By default, the event has a JSON body, was received just now, and is not a replay. The
+/// attempt number is 1.
 #[derive(Debug)]
 #[must_use = "an event does nothing until a handler runs on it"]
 pub struct Event {
