@@ -190,13 +190,17 @@ impl Call {
     }
 }
 
+/// The prefixes of SQLSTATEs after which a retry can succeed: a lost connection, a read-only server after a failover, an
+/// idle timeout, a deadlock or serialization failure, exhausted resources, a lock timeout, a shutdown or cancellation,
+/// and an I/O error. <https://www.postgresql.org/docs/current/errcodes-appendix.html>
+const TRANSIENT: [&str; 8] = ["08", "25006", "25P03", "40", "53", "55P03", "57", "58"];
+
 /// Converts a commit error to a `Problem`. If one of the handler's statements or a deferred constraint failed, a retry
-/// would fail too, so the request gets 500.
+/// would fail too, so the request gets 500. After a transient error, the request gets 503.
 fn not_committed(error: sqlx::Error) -> Problem {
+    let is_transient = |code: &str| TRANSIENT.iter().any(|prefix| code.starts_with(prefix));
     match &error {
-        // Treat database errors as permanent, except SQLSTATE class 40 (deadlock or serialization failure), where a
-        // retry can succeed.
-        sqlx::Error::Database(refusal) if !refusal.code().is_some_and(|code| code.starts_with("40")) => {
+        sqlx::Error::Database(refusal) if !refusal.code().is_some_and(|code| is_transient(&code)) => {
             tracing::error!(%error, "idempotency.not_committed: the request gets 500");
             Problem::Misused("the handler answered with success, but its transaction can't commit")
         }

@@ -237,6 +237,21 @@ async fn a_success_that_was_not_committed_is_not_reported() {
 }
 
 #[tokio::test]
+async fn a_commit_that_fails_for_a_passing_reason_asks_for_a_retry() {
+    let (pool, router) = simple().await;
+    let refuse = "create function refuse() returns trigger language plpgsql as
+                      $$ begin raise exception using errcode = new.cents::text; end $$;
+                  create constraint trigger refuse after insert on payments initially deferred
+                      for each row execute function refuse()";
+    sqlx::raw_sql(refuse).execute(&pool).await.unwrap();
+    // The amount is the SQLSTATE: a unique violation, a read-only server, a full disk and a cancelled statement.
+    for (code, status) in [(23505, 500), (25006, 503), (53100, 503), (57014, 503)] {
+        let answer = send(&router, request("/payments", "k", &format!(r#"{{"cents":{code}}}"#))).await;
+        assert_eq!((answer.status.as_u16(), payments(&pool).await), (status, 0), "{code}");
+    }
+}
+
+#[tokio::test]
 async fn requests_without_a_usable_key_are_refused() {
     let (pool, router) = simple().await;
     let missing = Request::post("/payments").extension(Tenant::new("acme")).body(Body::from("{}")).unwrap();
