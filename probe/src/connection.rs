@@ -79,16 +79,17 @@ impl Connection {
         Ok(Answer { status: parts.status, headers: parts.headers, body })
     }
 
-    /// Sends the request and closes the connection without reading the answer.
-    pub(crate) async fn send_and_cut(mut self, request: Request<Full<Bytes>>, cut: Cut) {
+    /// Sends the request and closes the connection without reading the answer. Fails if the connection breaks first.
+    pub(crate) async fn send_and_cut(mut self, request: Request<Full<Bytes>>, cut: Cut) -> Result<(), BoxError> {
         let answer = self.sender.send_request(request);
         match cut {
-            Cut::After(time) => drop(timeout(time, answer).await),
-            Cut::AtAnswer => drop(answer.await),
+            Cut::After(time) => drop(timeout(time, answer).await.ok().transpose()?),
+            Cut::AtAnswer => drop(answer.await?),
         }
         self.driver.abort();
         // Wait for the connection task to end, so that the socket is closed before returning.
         let _ = (&mut self.driver).await;
+        Ok(())
     }
 }
 

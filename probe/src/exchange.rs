@@ -97,9 +97,13 @@ impl Plan {
     /// Sends a request and closes the connection without reading the answer.
     pub(crate) async fn send_and_cut(&self, request: Outgoing, cut: Cut) -> Result<(), Trouble> {
         let connection = self.open().await?;
-        // A timeout is not an error here, because it also closes the connection.
-        let _ = timeout(self.timeout, connection.send_and_cut(request, cut)).await;
-        Ok(())
+        let name = format!("{} {}", request.method(), request.uri());
+        match timeout(self.timeout, connection.send_and_cut(request, cut)).await {
+            // The service may never have seen the request. The check would then pass without having tested a repeat.
+            Ok(Err(error)) => Err(Trouble::new(format!("{name} got no answer: {}", with_causes(&*error)))),
+            // A timeout is not an error here, because it also closes the connection.
+            Ok(Ok(())) | Err(_) => Ok(()),
+        }
     }
 
     /// Returns whether the response status means that another request with the same key is still in progress.

@@ -58,6 +58,15 @@ async fn a_service_that_ignores_keys_fails_every_check() {
 }
 
 #[tokio::test]
+async fn a_request_that_the_service_dropped_does_not_count_as_a_lost_answer() {
+    // This service ignores keys. It also closes the connection at every second request, without making a record.
+    let url = orders(|request| if request % 2 == 0 { (201, 1) } else { std::panic::resume_unwind(Box::new(())) }).await;
+    let report = probe(&url, &format!("checks = ['lost_answer']\n{SCENARIO}")).await.expect("it runs");
+    let (outcome, detail) = found(&report, "lost_answer");
+    assert_eq!((outcome, detail.starts_with("POST /orders got no answer")), (Outcome::Failed, true), "{detail}");
+}
+
+#[tokio::test]
 async fn the_answers_count_too() {
     // This service creates no duplicate, but responds to a repeated request with 500 and a different id.
     let url = orders(|request| if request == 0 { (201, 1) } else { (500, 0) }).await;
