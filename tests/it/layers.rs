@@ -137,3 +137,14 @@ fn grouped_imports_are_read_by_their_first_names() {
     let code = "use crate::{Error, a::{b, c::{d}}, e as f};\nfn g() -> crate::h::I { crate::j::k() }";
     assert_eq!(imports(code).into_iter().collect::<Vec<_>>(), ["Error", "a", "e", "h", "j"]);
 }
+
+#[test]
+fn every_file_that_the_architecture_and_design_pages_name_exists() {
+    for page in ["docs/ARCHITECTURE.md", "docs/DESIGN.md"] {
+        let text = fs::read_to_string(root().join(page)).unwrap();
+        let words = text.split(|c: char| !c.is_alphanumeric() && !"_/.".contains(c));
+        let files = words.filter(|word| word.contains('/') && (word.ends_with(".rs") || word.ends_with(".sql")));
+        let exists = |file: &str| root().join(file).exists() || root().join("src").join(file).exists();
+        assert_eq!(files.filter(|file| !exists(file)).collect::<Vec<_>>(), [""; 0], "{page}");
+    }
+}
