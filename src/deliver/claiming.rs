@@ -24,7 +24,7 @@ use crate::store::{ClaimTarget, JobKey, LaneKey, Token, newest, pick};
 const SUSPECTS_WAIT: Duration = Duration::from_millis(500);
 
 /// Claims work for these demands, as far as rate limits and breakers allow. Returns the claims, and the delay after
-/// which another search may find more work, if known. A delay of zero means that there is certainly more to find.
+/// which another search may find more work, if known. With a delay of zero, the caller should try again at once.
 ///
 /// If `lease` is given, the claims belong to a pull worker. If that lease is already stored, nothing is claimed.
 ///
@@ -85,8 +85,9 @@ pub(super) async fn claim(
     }
     tx.commit().await?;
     for demand in demands {
-        let (again, front) = demand.record(&picked, took);
-        (again_in, front_in) = (sooner(again_in, again), front_in.max(front));
+        let next = demand.record(&picked, took);
+        // One search should cover the fronts of all handlers' queues, so wait for the last of them.
+        (again_in, front_in) = (sooner(again_in, next.again_in), front_in.max(next.front_in));
     }
     Ok((claims.into_iter().map(|(_, claim)| claim).collect(), sooner(again_in, front_in)))
 }

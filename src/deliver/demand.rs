@@ -15,7 +15,7 @@ use crate::breaker::{Availability, Breakers};
 use crate::handler::Handler;
 use crate::job::Policy;
 use crate::registry::Plan;
-use crate::store::pick::{Group, Picked, Queue, Scan};
+use crate::store::pick::{Group, Picked, Scan};
 
 /// The minimum interval between early retries. An early retry may have to be repeated, because the chosen job may not
 /// be claimable.
@@ -72,7 +72,7 @@ impl Demand {
         breakers: &Breakers,
         now: Instant,
     ) -> Result<Self, Option<Duration>> {
-        let (handler, schedule) = (&active.handler, locked(&active.schedule));
+        let (handler, mut schedule) = (&active.handler, locked(&active.schedule));
         let probes = match handler.breaker.as_ref().map(|name| breakers.standing(name)) {
             Some(Availability::Open(left)) => return Err(Some(left)),
             Some(Availability::Due) => handler.breaker.clone(),
@@ -82,13 +82,15 @@ impl Demand {
             return Err(Some(until - now));
         }
         let sources: HashMap<i32, f64> = plan.of_handler(&handler.name).map(|s| (s.id, s.weight.into())).collect();
+        // A probe is never prefetched: while it waited for a slot, no other gateway could test the destination.
+        let slots = if probes.is_some() { active.slots.free(0).min(slots).min(1) } else { slots } as i64;
         if slots == 0 || sources.is_empty() {
             return Err(None);
         }
-        let slots = if probes.is_some() { 1 } else { slots as i64 };
         let queues = schedule.shares.order(&sources, slots);
         let fresh = queues.iter().filter(|(queue, _)| schedule.favours_fresh && queue.class == 0);
         let fresh = fresh.map(|&(queue, _)| Scan { queue, at_most: (slots + 1) / 2, from: None });
+        // A queue without a low-water mark is scanned from its front.
         let from = |queue| schedule.low_water.of(queue, now).or(Some(DateTime::UNIX_EPOCH));
         let scans = fresh.chain(queues.iter().map(|&(queue, at_most)| Scan { queue, at_most, from: from(queue) }));
         let group = Group { slots, rescues_below: suspects::threshold(handler), scans: scans.collect() };
@@ -115,25 +117,35 @@ impl Demand {
         is_needed
     }
 
-    /// Records the rows that the claim query returned, and how long it took. Returns two delays, if known: until another
-    /// search may find more work, and until a search will no longer skip the front of any queue.
-    pub(super) fn record(&self, picked: &[Picked], took: Duration) -> (Option<Duration>, Option<Duration>) {
+    /// Records the rows that the claim query returned, and how long it took.
+    pub(super) fn record(&self, picked: &[Picked], took: Duration) -> NextSearch {
         let mine: Vec<&Picked> = picked.iter().filter(|row| self.sources.contains_key(&row.subscription)).collect();
-        let in_turn = || mine.iter().filter(|row| !row.is_fresh);
         let mut schedule = locked(&self.active.schedule);
-        schedule.shares.charge(&self.sources, &in_turn().map(|row| row.queue()).collect::<Vec<Queue>>());
         schedule.favours_fresh = !schedule.favours_fresh && mine.iter().any(|row| row.is_old && row.queue().class == 0);
         schedule.blocked_until = self.blocked_for.and_then(|wait| Instant::now().checked_add(wait));
-        let is_full = mine.len() as i64 >= self.group.slots;
-        let (mut is_cut, mut front_in) = (is_full && !mine.is_empty(), None);
+        // Retrace the query. It read the queues in order, until it had filled all slots.
+        let mut left = self.group.slots - mine.iter().filter(|row| row.is_fresh).count() as i64;
+        let (mut read, mut front_in) = (Vec::new(), None);
         for scan in self.group.scans.iter().filter(|scan| scan.from.is_some()) {
-            let due = || in_turn().filter(|row| row.queue() == scan.queue).map(|row| row.due);
-            // If the query filled all slots, it may have stopped before a queue that returned no rows.
-            if !is_full || due().next().is_some() {
-                front_in = front_in.max(schedule.low_water.learn(scan.queue, due().min(), self.made_at, took));
+            if left <= 0 {
+                break;
             }
-            is_cut |= due().count() as i64 >= scan.at_most;
+            let due = mine.iter().filter(|row| !row.is_fresh && row.queue() == scan.queue).map(|row| row.due);
+            let jobs = due.clone().count() as i64;
+            left -= jobs;
+            read.push((scan.queue, jobs, jobs >= scan.at_most || left == 0));
+            front_in = front_in.max(schedule.low_water.learn(scan.queue, due.min(), self.made_at, took));
         }
-        (sooner(self.blocked_for, is_cut.then_some(SEARCH_AGAIN)), front_in)
+        schedule.shares.charge(&self.sources, &read);
+        let is_cut = (left <= 0 && !mine.is_empty()) || read.iter().any(|(_, _, may_have_more)| *may_have_more);
+        NextSearch { again_in: sooner(self.blocked_for, is_cut.then_some(SEARCH_AGAIN)), front_in }
     }
+}
+
+/// When another search is worthwhile for one handler.
+pub(super) struct NextSearch {
+    /// The delay until a search may find more work, if known.
+    pub(super) again_in: Option<Duration>,
+    /// If this search skipped the front of some queues, the delay until a search will read all of them from the front.
+    pub(super) front_in: Option<Duration>,
 }

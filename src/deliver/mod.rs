@@ -21,6 +21,7 @@ mod hand_back;
 mod handler_list;
 mod heartbeat;
 mod low_water;
+mod main_loop;
 #[cfg(test)]
 #[path = "../../tests/engine/model/mod.rs"]
 pub(crate) mod model;
@@ -30,7 +31,6 @@ mod permit;
 mod pull_workers;
 pub(crate) mod rescue;
 mod savepoints;
-mod search;
 mod settle;
 mod settler;
 mod share;

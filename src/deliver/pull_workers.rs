@@ -115,7 +115,10 @@ impl Worker {
                 return self.load_lease(&active, &lease, until).await;
             }
             let search = answered(self.timeout(), self.search_for(&active, &lease, most));
-            let Some(again_in) = search.await? else { continue };
+            let again_in = search.await?;
+            if again_in == Some(Duration::ZERO) {
+                continue;
+            }
             let left = wait.saturating_sub(began.elapsed());
             if left.is_zero() || self.stop.is_cancelled() || active.is_replaced.load(Ordering::Acquire) {
                 return Ok(Given::default());
@@ -138,14 +141,13 @@ impl Worker {
         }
     }
 
-    /// Searches for jobs once. Returns `None` if the caller should check the claim again at once, or else the time to wait
-    /// before the next search, if known.
+    /// Searches for jobs once. Returns the time to wait before trying again, if known. It is zero if jobs were claimed.
     async fn search_for(
         &self,
         active: &Arc<ActiveHandler>,
         lease: &Lease,
         most: usize,
-    ) -> sqlx::Result<Option<Option<Duration>>> {
+    ) -> sqlx::Result<Option<Duration>> {
         // Run one search at a time, to leave database connections free for the gateway's own jobs.
         let mut plan = self.pulling.lock().await;
         let plan = self.current_plan(&mut plan).await?;
@@ -153,10 +155,10 @@ impl Worker {
         let demand =
             match Demand::new(active, most.min(active.handler.concurrency), plan, &self.breakers, Instant::now()) {
                 Ok(demand) => demand,
-                Err(again_in) => return Ok(Some(again_in)),
+                Err(again_in) => return Ok(again_in.map(|wait| wait.max(Duration::from_millis(1)))),
             };
         let (claims, again_in) = claiming::claim(self, &mut [demand], Some(lease)).await?;
-        Ok((claims.is_empty() && again_in != Some(Duration::ZERO)).then_some(again_in))
+        Ok(if claims.is_empty() { again_in } else { Some(Duration::ZERO) })
     }
 
     /// Loads a claim's jobs and their events. If a job's payload is damaged, the attempt is recorded as failed. A job

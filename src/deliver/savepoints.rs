@@ -1,5 +1,5 @@
 //! Savepoints around two optional writes: the attempt log and the handler's answer. If Postgres refuses either, the
-//! job's new state is still stored. The caller owns the transaction (see `apply_and_commit` in `settle.rs`).
+//! job's new state is still stored. The caller owns the transaction (see `commit_alone` in `settle.rs`).
 
 use sqlx::{Connection, PgConnection};
 

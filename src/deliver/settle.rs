@@ -99,7 +99,7 @@ async fn commit_alone(
     };
     let settled = match step.target {
         ClaimTarget::Lane(lane) if !lanes::lock_held(&mut tx, &lane, step.token).await? => Settled::Fenced,
-        ClaimTarget::Lane(_) => savepoints::apply(&mut tx, &[step]).await?[0].unwrap_or(Settled::Repeated),
+        ClaimTarget::Lane(_) => savepoints::apply(&mut tx, &[step]).await?[0].unwrap_or(Settled::Unchanged),
         ClaimTarget::Job(_) => savepoints::apply(&mut tx, &[step]).await?[0].unwrap_or(Settled::Fenced),
     };
     if !settled.is_stored() {

@@ -2,14 +2,14 @@
 //! slots are then shared among first attempts, retries and replays. Finally, each share is split evenly between lanes
 //! and unordered jobs. This module does no I/O.
 //!
-//! Each level uses start-time fair queueing. Every member has a counter that grows by `1 / weight` with each job that it
-//! gets, and the member with the lowest counter goes first. An idle member earns no credit: its counter is raised to
-//! the value at which the most recently served member began.
+//! Each level uses stride scheduling. Every member has a counter that grows by `1 / weight` with each job that it gets,
+//! and the member with the lowest counter goes first. An idle member earns no credit: when it has work again, its
+//! counter is raised to the lowest counter of the busy members.
 //!
 //! The worker can't know in advance which queues have work. So the claim query tries all queues in this order, and each
 //! queue can fill only the slots that are still free.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use crate::store::pick::Queue;
 
@@ -17,75 +17,106 @@ use crate::store::pick::Queue;
 #[derive(Debug)]
 pub(super) struct Shares {
     /// The weights of first attempts, retries and replays. All are positive.
-    classes: [u32; 3],
+    classes: [f64; 3],
     root: Account,
 }
 
 /// The scheduling state of a handler, or of one of its sources, classes or queues.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 struct Account {
     counter: f64,
+    /// Whether a queue of this account probably has more jobs, because the last claim query stopped at a limit.
+    is_busy: bool,
     /// The value to which the counters of idle members are raised.
     floor: f64,
-    members: HashMap<i32, Account>,
+    members: BTreeMap<i32, Account>,
 }
 
-/// Identifies a queue's source, class and kind, each among the members of the level above.
-fn path(queue: Queue) -> [i32; 3] {
-    [queue.subscription, queue.class.into(), (!queue.in_lanes).into()]
-}
+/// A queue's source, class and kind. Each is given as its id among the members of the level above, and its weight.
+type Path = [(i32, f64); 3];
 
 impl Account {
-    /// The queue's sort key. A counter is never negative, so its bits sort in the same order as its value.
-    fn rank(&self, queue: Queue) -> [(u64, i32); 3] {
+    /// A queue's sort key, with one entry for each level. Idle members win ties. A counter is never negative, so its
+    /// bits sort in the same order as its value.
+    fn rank(&self, path: &Path) -> [(u64, bool, i32); 3] {
         let mut account = Some(self);
-        path(queue).map(|id| {
+        path.map(|(id, _)| {
             let floor = account.map_or(0.0, |account| account.floor);
             account = account.and_then(|account| account.members.get(&id));
-            (account.map_or(floor, |member| member.counter.max(floor)).to_bits(), id)
+            let (counter, is_busy) = account.map_or((0.0, false), |member| (member.counter, member.is_busy));
+            (counter.max(floor).to_bits(), is_busy, id)
         })
     }
 
-    /// Advances the members' counters on this level and on the levels below. `taken` has one entry for each job.
-    fn charge(&mut self, level: usize, taken: &[Queue], weights: &impl Fn(Queue) -> [f64; 3]) {
-        let floor = self.floor;
-        for jobs in taken.chunk_by(|a, b| path(*a)[level] == path(*b)[level]) {
-            let member = self.members.entry(path(jobs[0])[level]).or_default();
-            let start = member.counter.max(floor);
-            self.floor = self.floor.max(start);
-            member.counter = start + jobs.len() as f64 / weights(jobs[0])[level];
-            if level < 2 {
-                member.charge(level + 1, jobs, weights);
-            }
+    /// Advances the counters along `path` by this number of jobs, and marks the queue as busy or idle.
+    fn charge(&mut self, path: &[(i32, f64)], jobs: i64, is_busy: bool) {
+        if let [(id, weight), below @ ..] = path {
+            let member = self.members.entry(*id).or_default();
+            member.counter = member.counter.max(self.floor) + jobs as f64 / weight;
+            member.charge(below, jobs, is_busy);
         }
+        self.is_busy = is_busy || self.members.values().any(|member| member.is_busy);
+    }
+
+    /// Raises each floor to the lowest counter of the busy members, or to the highest counter if all members are idle.
+    fn raise_floors(&mut self) {
+        let busy = self.members.values().filter(|member| member.is_busy).map(|member| member.counter).reduce(f64::min);
+        let highest = self.members.values().map(|member| member.counter).fold(0.0, f64::max);
+        self.floor = self.floor.max(busy.unwrap_or(highest));
+        self.members.values_mut().for_each(Self::raise_floors);
     }
 }
 
 impl Shares {
     pub(super) fn new(classes: [u32; 3]) -> Self {
-        Self { classes, root: Account::default() }
+        Self { classes: classes.map(f64::from), root: Account::default() }
+    }
+
+    fn path(&self, sources: &HashMap<i32, f64>, Queue { subscription, class, in_lanes }: Queue) -> Path {
+        [
+            (subscription, sources[&subscription]),
+            (class.into(), self.classes[class as usize]),
+            ((!in_lanes).into(), 1.0),
+        ]
     }
 
     /// Returns all queues in the order in which to read them, each with the most jobs that it may supply. `sources`
     /// maps each subscription to its weight.
-    pub(super) fn order(&self, sources: &HashMap<i32, f64>, slots: i64) -> Vec<(Queue, i64)> {
-        // A source whose counter is above the floor had work recently. Other sources leave a part of the slots to it.
-        let is_busy = |id: &i32| self.root.members.get(id).is_some_and(|source| source.counter > self.root.floor);
-        let busy: f64 = sources.iter().filter(|(id, _)| is_busy(id)).map(|(_, weight)| weight).sum();
-        let mut queues = Vec::new();
-        for (&subscription, &weight) in sources {
-            let total = if is_busy(&subscription) { busy } else { busy + weight };
-            let at_most = (slots as f64 * weight / total).ceil() as i64;
-            queues.extend((0..6).map(|n| (Queue { subscription, class: n / 2, in_lanes: n % 2 == 0 }, at_most)));
+    pub(super) fn order(&mut self, sources: &HashMap<i32, f64>, slots: i64) -> Vec<(Queue, i64)> {
+        self.root.members.retain(|id, _| sources.contains_key(id));
+        let of = |&subscription| (0..6).map(move |n| Queue { subscription, class: n / 2, in_lanes: n % 2 == 0 });
+        let mut queues: Vec<(Queue, i64)> = sources.keys().flat_map(of).map(|queue| (queue, 0)).collect();
+        queues.sort_by_cached_key(|(queue, _)| self.root.rank(&self.path(sources, *queue)));
+        let (total, mut busy) = (sources.values().sum::<f64>(), Vec::new());
+        for (queue, at_most) in &mut queues {
+            let path = self.path(sources, *queue);
+            // An idle queue may supply its source's share, or only its class's part of that if the source is busy.
+            let share = slots as f64 * path[0].1 / total;
+            match self.root.rank(&path).map(|(_, is_busy, _)| is_busy) {
+                [.., true] => busy.push((path, at_most)),
+                [true, ..] => *at_most = (share * path[1].1 / self.classes.iter().sum::<f64>()).ceil() as i64,
+                _ => *at_most = share.ceil() as i64,
+            }
         }
-        queues.sort_by_cached_key(|(queue, _)| self.root.rank(*queue));
-        queues
+        // Deal the slots to the busy queues one at a time, on a copy of the accounts.
+        let mut copy = self.root.clone();
+        for _ in 0..slots {
+            let Some((path, at_most)) = busy.iter_mut().min_by_key(|(path, _)| copy.rank(path)) else { break };
+            **at_most += 1;
+            copy.charge(path, 1, true);
+        }
+        // A busy queue that was dealt nothing goes last, and gets only a slot that all other queues leave free.
+        queues.sort_by_key(|(_, at_most)| *at_most == 0);
+        queues.into_iter().map(|(queue, at_most)| (queue, at_most.max(1))).collect()
     }
 
-    /// Records a claim query's result. `taken` names the queue of each job or lane, in the order of [`Self::order`].
-    pub(super) fn charge(&mut self, sources: &HashMap<i32, f64>, taken: &[Queue]) {
-        let weights = |queue: Queue| [sources[&queue.subscription], self.classes[queue.class as usize].into(), 1.0];
-        self.root.charge(0, taken, &weights);
+    /// Records a claim query's result. `read` lists the queues that the query reached. Each comes with the number of
+    /// jobs that it supplied, and with whether it may have more.
+    pub(super) fn charge(&mut self, sources: &HashMap<i32, f64>, read: &[(Queue, i64, bool)]) {
+        for &(queue, jobs, may_have_more) in read {
+            self.root.charge(&self.path(sources, queue), jobs, may_have_more);
+        }
+        self.root.raise_floors();
     }
 }
 

@@ -96,7 +96,7 @@ pub(super) async fn work(worker: &Worker, claim: &mut Claim) {
                 let handler = &active.handler.name;
                 return tracing::warn!(%handler, delivery = %job.delivery, "attempt.fenced: the claim was lost meanwhile");
             }
-            (Some(Settled::Repeated), _) => {
+            (Some(Settled::Unchanged), _) => {
                 return Box::pin(give_back(worker, claim.target, claim.token, Back::NotStarted(Duration::ZERO))).await;
             }
             // The claim has ended, or the database refused to store anything. In the second case, the periodic cleanup

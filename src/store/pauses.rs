@@ -46,9 +46,9 @@ impl Scope<'_> {
     }
 }
 
-/// Increments the counter that makes every worker reload the pauses. Call this first in the transaction. The lock on
-/// the registry row serialises pauses with registry updates, so that a new subscription can't miss a pause. The lock
-/// does not block the recording of webhooks, which takes only a key share lock on that row.
+/// Locks the registry's row by incrementing its counter of pauses. Call this first in the transaction, so that a new
+/// subscription can't miss the pause. The lock does not block the recording of webhooks, which takes only a key share
+/// lock on that row. Older gateways on the same database reload their pauses when the counter changes.
 pub(crate) async fn raise(conn: &mut PgConnection) -> sqlx::Result<()> {
     sqlx::query("update hookgate.registry set pauses = pauses + 1").execute(conn).await?;
     Ok(())

@@ -1,6 +1,6 @@
-//! Updates claimed jobs with the single statement in `steps.sql`. The statement stores a job's result, records the
+//! Updates claimed jobs with the statement in `steps.sql`. The statement stores a job's result, records the
 //! attempt, updates the lane and starts the next job, for many claims at once. It is used for claiming, finishing and
-//! returning jobs, and for crash recovery.
+//! returning jobs, and for crash recovery. `finish.sql` is a shortcut for its most common case.
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -148,7 +148,7 @@ pub(crate) struct Mark {
     pub(crate) version: Option<i64>,
     pub(crate) seq: i64,
     /// Whether the job must be newer than every job that the lane has handled. If this check fails, the step changes
-    /// nothing, as if the claim had been lost.
+    /// nothing.
     pub(crate) must_raise: bool,
 }
 
@@ -174,9 +174,9 @@ pub(crate) enum Settled {
     Released,
     /// Nothing was stored, because the worker no longer holds the claim.
     Fenced,
-    /// Nothing was stored: the worker holds the lane, but the step's job is not running. An earlier try of this step
-    /// has committed, and Postgres' confirmation was lost.
-    Repeated,
+    /// Nothing was stored, although the worker holds the lane. Either an earlier try of this step committed and
+    /// Postgres' confirmation was lost, or the check for [`Mark::must_raise`] failed.
+    Unchanged,
 }
 
 impl Settled {
@@ -187,7 +187,7 @@ impl Settled {
 
 /// Applies these steps, at most one per claim. A step that changed nothing returns `None`. Either the claim was lost,
 /// or another session has locked or just changed the lane. To find out which, call [`super::lanes::lock_held`], which
-/// waits for the lane's lock.
+/// waits for the lane's lock. If `logged` is false, no attempts are recorded.
 pub(crate) async fn apply(
     conn: &mut PgConnection,
     steps: &[&Step],

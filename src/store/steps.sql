@@ -4,8 +4,8 @@
 -- step      locks each step's lane, job and next job, and leaves out steps whose claim was lost
 -- buried    copies dead jobs to the table `dead`
 -- kept      updates jobs that stay in the queue, for example for a retry
--- moved     updates the lanes, and ends the claim on each lane whose next job does not start
 -- begun     starts each lane's next job
+-- moved     updates the lanes, and ends the claim on each lane whose next job does not start
 -- returned  wakes each lane's snoozed jobs
 -- logged    records the attempts
 -- gone      deletes jobs that are done or dead
@@ -113,30 +113,6 @@ with step as materialized (
            snoozed_until = clock_timestamp() + s.snooze * interval '1 millisecond'
       from step s
      where j.ctid = s.job_at and not s.leaves
-), moved as (
-    update hookgate.lanes l
-       set pending = l.pending - (s.leaves or s.outside is true)::int,
-           done_seq = greatest(l.done_seq, case when s.leaves then s.seq end),
-           -- When a job of the lane ends, snoozed jobs may run again.
-           snoozed = case when s.leaves then 0 else l.snoozed + (s.snooze is not null)::int end,
-           state = case when s.next_at is not null then l.state
-                        when s.halts then 'halted'
-                        when l.pausing then 'paused'
-                        when l.pending > (s.leaves or s.outside is true)::int then 'ready'
-                        else 'idle' end,
-           pausing = false,
-           worker = case when s.next_at is not null then l.worker end,
-           claim = case when s.next_at is not null then l.claim end,
-           due = case when s.next_at is not null or s.lane_wait is null then l.due
-                      when s.unless_more and l.pending - s.leaves::int > 1 then clock_timestamp()
-                      else clock_timestamp() + s.lane_wait * interval '1 millisecond' end,
-           version = case when s.raises then s.version else l.version end,
-           mark_seq = case when s.raises then s.mark else l.mark_seq end,
-           -- now() would be too early: this may be the last statement of a handler's long transaction.
-           touched_at = clock_timestamp()
-      from step s
-     -- A step that only starts a lane's first job changes nothing here, because the claim has just written the row.
-     where l.ctid = s.lane_at and (s.delivery is not null or s.next_at is null)
 ), begun as (
     update hookgate.jobs j
        set state = 'running',
@@ -154,6 +130,30 @@ with step as materialized (
     -- Returns the job's counters too, because it may have been cancelled and redriven since its claim read them.
     returning s.n, j.attempt, j.out_of_order, j.ambiguous, j.failures, j.snoozed_ms,
               (extract(epoch from clock_timestamp() - j.failing_since) * 1000)::bigint as failing_ms
+), moved as (
+    update hookgate.lanes l
+       set pending = l.pending - (s.leaves or s.outside is true)::int,
+           done_seq = greatest(l.done_seq, case when s.leaves then s.seq end),
+           -- When a job of the lane ends, snoozed jobs may run again.
+           snoozed = case when s.leaves then 0 else l.snoozed + (s.snooze is not null)::int end,
+           state = case when s.continues then l.state
+                        when s.halts then 'halted'
+                        when l.pausing then 'paused'
+                        when l.pending > (s.leaves or s.outside is true)::int then 'ready'
+                        else 'idle' end,
+           pausing = false,
+           worker = case when s.continues then l.worker end,
+           claim = case when s.continues then l.claim end,
+           due = case when s.continues or s.lane_wait is null then l.due
+                      when s.unless_more and l.pending - s.leaves::int > 1 then clock_timestamp()
+                      else clock_timestamp() + s.lane_wait * interval '1 millisecond' end,
+           version = case when s.raises then s.version else l.version end,
+           mark_seq = case when s.raises then s.mark else l.mark_seq end,
+           -- now() would be too early: this may be the last statement of a handler's long transaction.
+           touched_at = clock_timestamp()
+      from (select *, n in (select n from begun) as continues from step) s
+     -- A step that only starts a lane's first job changes nothing here, because the claim has just written the row.
+     where l.ctid = s.lane_at and (s.delivery is not null or not s.continues)
 ), returned as (
     -- Wake the lane's snoozed jobs, and subtract the unused time from `snoozed_ms`. In a busy lane, a snoozed job is
     -- woken many times per second, so only the time that it really waited may count.
@@ -187,4 +187,4 @@ gone as (
 )
 select * from begun
  union all
-select n, null, false, false, 0, 0, null from step where next_at is null
+select n, null, false, false, 0, 0, null from step where n not in (select n from begun)

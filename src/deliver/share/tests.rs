@@ -18,15 +18,18 @@ fn key(queue: Queue) -> (i32, i16, bool) {
 /// Simulates one claim query. Returns the number of jobs taken from each queue.
 fn claim(shares: &mut Shares, sources: &[(i32, u16)], places: i64, work: &mut Work) -> Work {
     let sources = weights(sources);
-    let (mut rows, mut taken) = (Vec::new(), Work::new());
+    let (mut read, mut taken, mut left) = (Vec::new(), Work::new(), places);
     for (queue, at_most) in shares.order(&sources, places) {
-        let Some(there) = work.get_mut(&key(queue)) else { continue };
-        let got = at_most.min(*there).min(places - rows.len() as i64);
-        *there -= got;
-        rows.extend((0..got).map(|_| queue));
+        if left == 0 {
+            break;
+        }
+        let there = work.entry(key(queue)).or_default();
+        let got = at_most.min(*there).min(left);
+        (*there, left) = (*there - got, left - got);
+        read.push((queue, got, got >= at_most || left == 0));
         taken.extend((got > 0).then_some((key(queue), got)));
     }
-    shares.charge(&sources, &rows);
+    shares.charge(&sources, &read);
     taken
 }
 
@@ -149,7 +152,7 @@ fn everything_is_asked_for_so_a_claim_that_gets_nothing_has_seen_all() {
         let queues = shares.order(&weights(&sources), places);
         assert_eq!(queues.len(), 12);
         assert!(queues.iter().all(|(_, at_most)| *at_most >= 1));
-        shares.charge(&weights(&sources), &queues.iter().map(|(queue, _)| *queue).collect::<Vec<_>>());
+        shares.charge(&weights(&sources), &queues.iter().map(|(queue, _)| (*queue, 1, true)).collect::<Vec<_>>());
     }
 }
 
@@ -186,4 +189,39 @@ fn a_busy_source_gets_every_slot_that_idle_sources_leave() {
     let mut work: Work = sources.iter().map(|(id, _)| ((*id, 0, false), if *id == 7 { 9_999 } else { 1 })).collect();
     let sizes: Vec<i64> = (0..8).map(|_| claim(&mut shares, &sources, 100, &mut work).values().sum()).collect();
     assert_eq!(sizes[4..], [100; 4], "{sizes:?}");
+}
+
+#[test]
+fn a_source_that_used_idle_slots_is_not_shut_out_afterwards() {
+    let sources = [(1, 1), (2, 1)];
+    let mut shares = Shares::new(LIVE);
+    let mut work = work(&[((1, 0, false), 9_999)]);
+    for _ in 0..2 {
+        claim(&mut shares, &sources, 64, &mut work);
+    }
+    work.insert((2, 0, false), 9_999);
+    let first = (0..20).filter(|_| claim(&mut shares, &sources, 1, &mut work).contains_key(&(1, 0, false))).count();
+    assert!(first.abs_diff(10) <= 1, "the first got {first} of 20");
+}
+
+#[test]
+fn weights_hold_for_claims_of_any_size_and_any_number_of_busy_classes() {
+    for sizes in [&[10][..], &[1, 8, 2, 3, 3, 8, 1], &[100, 1]] {
+        let mut work = work(&[0, 1, 2].map(|class| ((1, class, false), 9_999)));
+        work.insert((2, 0, false), 9_999);
+        let taken = taken(&[(1, 1), (2, 3)], sizes, 4_000, &mut work);
+        for (queue, share) in [((2, 0, false), 3_000), ((1, 0, false), 600), ((1, 1, false), 300)] {
+            assert!((taken[&queue] - share).abs() <= 30, "{sizes:?}: {taken:?}");
+        }
+    }
+}
+
+#[test]
+fn busy_classes_share_each_large_claim() {
+    let mut shares = Shares::new(LIVE);
+    let mut work = work(&[0, 1, 2].map(|class| ((1, class, false), 9_999)));
+    let last = (0..20).map(|_| claim(&mut shares, &[(1, 1)], 100, &mut work)).last().unwrap();
+    for (class, share) in [(0, 60), (1, 30), (2, 10)] {
+        assert!((last[&(1, class, false)] - share).abs() <= 2, "{last:?}");
+    }
 }
