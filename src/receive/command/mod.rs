@@ -34,6 +34,7 @@ use super::duplicates::is_past;
 use super::recorder::Recorded;
 use super::reply::{self, Status};
 use super::request_spans::Spans;
+use super::verify::Source;
 use super::write::Writer;
 use super::{Answered, Call, Ingest};
 use crate::database::{acquire, single_on};
@@ -131,7 +132,7 @@ impl Commands {
         };
         let plan = self.writer.plan();
         let (Some(task), Some(source)) = (named("hookgate-task"), plan.source(&call.source.name)) else { return };
-        let operation = pointer::behind(&call.kept_target, &call.source.name).trim_start_matches('/');
+        let operation = behind(call.source, &call.kept_target).trim_start_matches('/');
         let operation = storable(operation, LONGEST_NAME);
         self.calls
             .keep(Called {
@@ -227,7 +228,7 @@ pub(super) async fn get(ingest: &Ingest, call: &Call<'_>) -> Answered {
 }
 
 async fn state(ingest: &Ingest, call: &Call<'_>, tenant: &str, wait: Duration) -> Result<Response, Problem> {
-    let (operation, key) = pointer::asked(pointer::behind(&call.kept_target, &call.source.name))?;
+    let (operation, key) = pointer::asked(behind(call.source, &call.kept_target))?;
     let pointer = Pointer { tenant: tenant.to_owned(), operation: operation.to_owned(), key };
     match ingest.commands.poll_state(&call.source.name, &pointer, wait).await? {
         Found::Unknown => Err(Problem::KeyUnknown),
@@ -239,9 +240,13 @@ async fn state(ingest: &Ingest, call: &Call<'_>, tenant: &str, wait: Duration) -
     }
 }
 
+/// Returns the part of a stored request target's path that follows the source's name and URL key.
+fn behind<'t>(source: &Source, target: &'t str) -> &'t str {
+    pointer::behind(target, &source.name, source.url_key.is_some())
+}
+
 fn command(call: &Call<'_>, tenant: &str, body: &[u8]) -> Result<Command, Problem> {
-    let behind = pointer::behind(&call.kept_target, &call.source.name);
-    let operation = pointer::operation(behind)?.to_owned();
+    let operation = pointer::operation(behind(call.source, &call.kept_target))?.to_owned();
     let key = contract::key(&call.parts.headers)?;
     let query = call.target.split_once('?').map(|(_, query)| format!("?{query}")).unwrap_or_default();
     let request = hookgate_providers::Request { method: "POST", url: "", headers: &call.headers, body };

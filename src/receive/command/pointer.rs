@@ -40,11 +40,12 @@ impl Pointer {
 }
 
 /// Returns the part of the path after the source's name and URL key. `target` must be the stored request target, in
-/// which a placeholder replaces the URL key.
-pub(super) fn behind<'t>(target: &'t str, source: &str) -> &'t str {
+/// which a placeholder replaces the URL key. If the source has no URL key, the same text is part of the caller's path.
+pub(super) fn behind<'t>(target: &'t str, source: &str, has_url_key: bool) -> &'t str {
     let path = target.split('?').next().unwrap_or_default();
     let behind = path.strip_prefix("/in/").and_then(|path| path.strip_prefix(source)).unwrap_or_default();
-    behind.strip_prefix('/').and_then(|rest| rest.strip_prefix(KEY_REMOVED)).unwrap_or(behind)
+    let behind_key = behind.strip_prefix('/').and_then(|rest| rest.strip_prefix(KEY_REMOVED));
+    behind_key.filter(|_| has_url_key).unwrap_or(behind)
 }
 
 /// Validates the part of a POST request's path that follows the source's name, and returns it as the operation's name.
@@ -117,10 +118,10 @@ mod tests {
             ("/in/pay/{url_key}", ""),
             ("/in/pay/{url_key}/charge", "charge"),
         ] {
-            assert_eq!(operation(behind(target, "pay")).unwrap(), expected, "{target}");
+            assert_eq!(operation(behind(target, "pay", true)).unwrap(), expected, "{target}");
         }
         for target in ["/in/pay/a%20b", "/in/pay/a//b", "/in/pay/=a", &format!("/in/pay/{}", "a".repeat(201))] {
-            assert!(operation(behind(target, "pay")).is_err(), "{target}");
+            assert!(operation(behind(target, "pay", true)).is_err(), "{target}");
         }
     }
 

@@ -5,6 +5,7 @@ use crate::support::gateway::{start, start_receiving};
 use crate::support::postgres::database;
 use crate::support::puppet::puppet;
 use crate::support::rows::{count, deliveries, recorded};
+use crate::support::wire::exchange;
 
 #[tokio::test]
 async fn the_same_key_and_body_get_the_same_answer_and_another_body_gets_422_and_runs_nothing() {
@@ -122,5 +123,25 @@ async fn the_operation_is_the_event_type_and_without_one_the_body_names_it() {
     for made in [&path, &bare] {
         assert_eq!(Ask::of(to, ACME).get(location(made)).await.json["id"].as_str(), Some(made.id()));
     }
+    gateway.shutdown().await;
+}
+
+#[tokio::test]
+async fn the_placeholder_of_a_url_key_is_an_invalid_operation_if_the_source_has_no_key() {
+    let database = database().await;
+    let pool = database.pool().await;
+    let gateway = start_receiving(&database, SOURCE).await;
+    let to = gateway.ingest_addr().unwrap();
+    for line in [
+        "POST /in/payments/{url_key}/charge",
+        "POST /in/payments/{url_key}charge",
+        "GET /in/payments/{url_key}/charge/k",
+    ] {
+        // The request is written by hand, because an HTTP client would escape the braces.
+        let headers = format!("host: gate.test\r\nauthorization: Bearer {ACME}\r\nidempotency-key: k\r\n");
+        let answer = exchange(to, format!("{line} HTTP/1.1\r\n{headers}content-length: 0\r\n\r\n").as_bytes()).await;
+        assert!(answer.status == 400 && answer.body.contains("operation-invalid"), "{line}: {answer:?}");
+    }
+    assert_eq!(recorded(&pool).await, (0, 0, 0));
     gateway.shutdown().await;
 }
