@@ -4,6 +4,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use hookgate_idempotency::Problem;
 use hookgate_providers::{Provider, Request, Secret};
 use serde_json::Value;
 use sqlx::PgPool;
@@ -11,12 +12,13 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::Ingest;
 use super::address::PathRules;
 use super::arrival::{Arrival, Known, Wire};
 use super::recorder::{NotDurable, Recorded};
+use super::reply::Status;
 use super::request_spans::Spans;
 use super::verify::{Accepted, Source};
+use super::{Ingest, command};
 use crate::database::{begin, single};
 use crate::explain::{self, Answer, Asked};
 use crate::sealing::DataKeys;
@@ -99,11 +101,30 @@ impl Receiving {
         let wire = Wire::new(&refusal.method, &refusal.target, &received, refusal.body.into());
         let known = Known { provider: &source.provider, verified: &verified, secret };
         let stamp = (refusal.id, refusal.received_at);
-        let arrival = Arrival::new(stamp, Arc::clone(&source.name), wire, known).guarded(source.guard);
+        let arrival = Arrival::new(stamp, Arc::clone(&source.name), wire, known);
+        let is_command = arrival.is_command();
+        let arrival = if is_command {
+            let map = headers::decode_map(&refusal.headers);
+            match command::parse(&source, source.caller(secret), &refusal.target, (&received, &map), &arrival.body) {
+                Ok(command) => arrival.commanded(&command),
+                Err(problem) => return Ok(Released::Refused(command::word(&problem))),
+            }
+        } else {
+            arrival.guarded(source.guard)
+        };
         let mut spans = Spans::begin(ingest.tracer.as_ref(), &arrival, None);
-        let recorded = ingest.intake.record_or_spool(Box::new(arrival), memory).await;
+        let recorded = if is_command {
+            ingest.intake.record_or_refuse(Box::new(arrival), memory).await
+        } else {
+            ingest.intake.record_or_spool(Box::new(arrival), memory).await
+        };
         spans.recorded(&recorded);
-        recorded.map(Released::Recorded)
+        let recorded = recorded?;
+        // A conflicting command is not stored as a delivery, so it must stay in the quarantine.
+        if is_command && recorded.status == Status::Conflict {
+            return Ok(Released::Refused(command::word(&Problem::KeyReused)));
+        }
+        Ok(Released::Recorded(recorded))
     }
 }
 

@@ -20,8 +20,8 @@ use bytes::Bytes;
 use chrono::{DateTime, Utc};
 use hookgate_idempotency::Problem;
 use hookgate_idempotency::contract::{self, Covers};
-use hookgate_providers::{Keys, authenticate, decoded};
-use http::{HeaderValue, StatusCode, header};
+use hookgate_providers::{Headers, Keys, authenticate, decoded};
+use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use sqlx::PgConnection;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -156,7 +156,7 @@ impl Commands {
 pub(super) async fn post(ingest: &Ingest, call: &Call<'_>, body: Bytes, memory: Memory, known: Known<'_>) -> Answered {
     let (commands, size) = (&ingest.commands, body.len());
     let tenant = call.source.caller(known.secret);
-    let command = match command(call, tenant, &body) {
+    let command = match parse(call.source, tenant, &call.kept_target, (&call.headers, &call.parts.headers), &body) {
         Ok(command) => command,
         Err(problem) => {
             let stamp = ingest.clock.stamp();
@@ -245,14 +245,22 @@ fn behind<'t>(source: &Source, target: &'t str) -> &'t str {
     pointer::behind(target, &source.name, source.url_key.is_some())
 }
 
-fn command(call: &Call<'_>, tenant: &str, body: &[u8]) -> Result<Command, Problem> {
-    let operation = pointer::operation(behind(call.source, &call.kept_target))?.to_owned();
-    let key = contract::key(&call.parts.headers)?;
-    let query = call.target.split_once('?').map(|(_, query)| format!("?{query}")).unwrap_or_default();
-    let request = hookgate_providers::Request { method: "POST", url: "", headers: &call.headers, body };
+/// Reads the identity and fingerprint of a POST request, whether it is new or released from the quarantine. `target` is
+/// the stored request target. `headers` and `map` hold the same headers.
+pub(super) fn parse(
+    source: &Source,
+    tenant: &str,
+    target: &str,
+    (headers, map): (&Headers, &HeaderMap),
+    body: &[u8],
+) -> Result<Command, Problem> {
+    let operation = pointer::operation(behind(source, target))?.to_owned();
+    let key = contract::key(map)?;
+    let query = target.split_once('?').map(|(_, query)| format!("?{query}")).unwrap_or_default();
+    let request = hookgate_providers::Request { method: "POST", url: "", headers, body };
     // The fingerprint leaves out the source's name and URL key, which may change before the caller retries.
     let (mut parts, ()) = http::Request::new(()).into_parts();
-    parts.method = call.parts.method.clone();
+    parts.method = Method::POST;
     parts.uri =
         format!("/{operation}{query}").parse().map_err(|_| Problem::OperationInvalid("the query string is invalid"))?;
     let fingerprint = Covers::default().of(&parts, &decoded(&request));
@@ -274,7 +282,7 @@ fn json(status: StatusCode, delivery: &str, body: String) -> Response {
 }
 
 /// Returns the label that appears in metrics and in the operator API.
-fn word(problem: &Problem) -> &'static str {
+pub(super) fn word(problem: &Problem) -> &'static str {
     match problem {
         Problem::KeyMissing => "key_missing",
         Problem::KeyInvalid(_) => "key_invalid",

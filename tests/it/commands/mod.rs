@@ -3,6 +3,7 @@
 mod agents;
 mod keys;
 mod races;
+mod released;
 mod repeats;
 mod results;
 mod runs;
