@@ -218,7 +218,7 @@ const COUNTERS: &[(&str, &str)] = &[
     (RESPONSES, "Requests that waited for their handler's answer by source and outcome"),
     (FILTERED, "Events filtered out by a handler's condition"),
     (DUPLICATES, "Duplicates of recorded events, by source and action taken"),
-    (CONFLICTS, "Requests with a known event id but a different body"),
+    (CONFLICTS, "Requests with a known event id but a different body, or with a type that contradicts the body"),
     (REPEATS, "Requests that repeat earlier signed content under a new id"),
     (ATTEMPTS, "Finished attempts by handler and outcome"),
     (FENCED, "Results refused because the claim was lost"),

@@ -84,7 +84,7 @@ groups:
         expr: sum by (source) (increase(hookgate_conflicts_total[1h])) > 0
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.source }} reused an event id with a different body"
+          summary: "{{ $labels.source }} reused an event id with a different body, or sent a type that contradicts the body"
           description: "`hookgate deliveries list --state conflict`"
 
       - alert: HookgateTransactionOpen

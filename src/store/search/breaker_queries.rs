@@ -6,7 +6,7 @@ use sqlx::{FromRow, PgConnection};
 
 use super::Stamp;
 
-/// The breaker of a forward or a dependency that has failed at least once.
+/// The breaker of a forward or a dependency that has failed at least once, or that an operator has opened.
 #[derive(Debug, Clone, PartialEq, Serialize, FromRow, JsonSchema)]
 #[schemars(rename = "Breaker")]
 pub(crate) struct BreakerRow {

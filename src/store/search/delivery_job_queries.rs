@@ -18,8 +18,8 @@ pub(crate) struct JobRow {
     pub(crate) event: i32,
     /// The run number: 0 for the original job, and higher for a rerun by a replay.
     pub(crate) run: i32,
-    /// `ready`, `running`, `waiting`, `dead`, `done`, `filtered` (the event did not meet the handler's conditions), or
-    /// the outcome of the job's last attempt.
+    /// `ready`, `running`, `waiting`, `held` (waiting for approval), `dead`, `done`, `filtered` (the event did not meet
+    /// the handler's conditions), or the outcome of the job's last attempt.
     pub(crate) state: String,
     /// How many times the job has been attempted.
     pub(crate) attempt: i32,
