@@ -174,19 +174,31 @@ pub(crate) async fn finish(conn: &mut PgConnection, id: i64, cursor: Uuid) -> sq
     Ok(())
 }
 
+/// Returns the SQL assignments that restart an erasure at the id `to`, or earlier.
+///
+/// A second scan counts skipped deliveries again, and the counters do not say where those deliveries are. So an erasure
+/// that has skipped any delivery resets these counters and scans its whole range again.
+fn rewind(to: &str) -> String {
+    format!(
+        "state = 'running', ended_at = null, left_unfinished = 0, left_held = 0,
+         cursor = case when left_unfinished + left_held > 0 then after else greatest(after, {to}) end"
+    )
+}
+
 /// Moves erasures' cursors back so that they also scan the deliveries from `first` to `last`. These deliveries were
 /// stored long after they were received, so an erasure may have missed them.
 pub(crate) async fn look_again(conn: &mut PgConnection, first: Uuid, last: Uuid) -> sqlx::Result<()> {
-    sqlx::query(
-        "update hookgate.erasures
-            set state = 'running', ended_at = null, cursor = greatest(after, $3)
+    let sql = format!(
+        "update hookgate.erasures set {}
           where after < $2 and last >= $1 and (state = 'done' or state = 'running' and cursor >= $1)",
-    )
-    .bind(first)
-    .bind(last)
-    .bind(Uuid::from_u128(first.as_u128().saturating_sub(1)))
-    .execute(conn)
-    .await?;
+        rewind("$3")
+    );
+    sqlx::query(AssertSqlSafe(sql))
+        .bind(first)
+        .bind(last)
+        .bind(Uuid::from_u128(first.as_u128().saturating_sub(1)))
+        .execute(conn)
+        .await?;
     Ok(())
 }
 
@@ -194,17 +206,15 @@ pub(crate) async fn look_again(conn: &mut PgConnection, first: Uuid, last: Uuid)
 /// the request. A webhook received in that minute may have been committed only after the erasure finished. This recheck
 /// happens once per erasure.
 pub(crate) async fn look_for_late(conn: &mut PgConnection) -> sqlx::Result<()> {
-    sqlx::query(
-        "update hookgate.erasures
-            set state = 'running', ended_at = null,
-                -- Rewind to the smallest UUIDv7 whose timestamp is one minute before the request.
-                cursor = greatest(after, (lpad(to_hex((extract(epoch from asked_at) * 1000)::bigint - 60000), 12, '0')
-                                          || repeat('0', 20))::uuid)
+    // The smallest UUIDv7 whose timestamp is one minute before the request.
+    let to = "(lpad(to_hex((extract(epoch from asked_at) * 1000)::bigint - 60000), 12, '0') || repeat('0', 20))::uuid";
+    let sql = format!(
+        "update hookgate.erasures set {}
           where state = 'done' and ended_at < asked_at + interval '1 minute'
             and asked_at < clock_timestamp() - interval '1 minute'",
-    )
-    .execute(conn)
-    .await?;
+        rewind(to)
+    );
+    sqlx::query(AssertSqlSafe(sql)).execute(conn).await?;
     Ok(())
 }
 

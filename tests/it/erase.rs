@@ -299,6 +299,34 @@ async fn a_webhook_recorded_right_after_an_erasure_is_erased_too() {
 }
 
 #[tokio::test]
+async fn the_recheck_of_an_erasure_counts_a_skipped_delivery_once() {
+    let (database, pool) = database_with_effects().await;
+    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("billing").retry(&[Duration::from_secs(3600)]));
+    let gateway = start(&database, "", vec![handler]).await;
+    for (id, key) in [("evt_1", "cus_1"), ("evt_2", "cus_2")] {
+        deliver(&gateway, id, key).await;
+        calls.next().await.fail();
+    }
+    let hold = json!({"filter": {"ordering_key": "cus_1"}, "reason": "case 12"});
+    assert_eq!(post(&gateway, "legal-holds", hold).await.0, StatusCode::CREATED);
+    erase(&gateway, json!({"filter": {"source": "stripe"}})).await;
+    let counted_once = "erasures where left_held = 1 and left_unfinished = 1";
+    assert_eq!(count(&pool, counted_once).await, 1);
+    execute(
+        &pool,
+        "update hookgate.erasures set asked_at = now() - interval '61 seconds', ended_at = now() - interval '60 seconds'",
+    )
+    .await;
+    // The recheck runs when a gateway starts.
+    gateway.shutdown().await;
+    let gateway = start(&database, "", vec![puppet(on("stripe", &["*"]).name("billing")).0]).await;
+    let rechecked = "erasures where state = 'done' and ended_at > asked_at + interval '1 minute'";
+    eventually("it is rechecked", 1, async || count(&pool, rechecked).await).await;
+    assert_eq!(count(&pool, counted_once).await, 1);
+    gateway.shutdown().await;
+}
+
+#[tokio::test]
 async fn the_lanes_of_a_retired_handler_lose_their_names() {
     let (database, pool) = database_with_effects().await;
     let (handler, mut calls) = puppet(on("stripe", &["*"]).name("old").order(Order::Lane));

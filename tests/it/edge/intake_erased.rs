@@ -3,9 +3,9 @@
 use serde_json::json;
 
 use super::intake::{Site, assert_spooled, event};
-use crate::erase::{erase, get};
+use crate::erase::{erase, get, post};
 use crate::support::eventually::eventually;
-use crate::support::gateway::start;
+use crate::support::gateway::{Signed, start};
 use crate::support::rows::count;
 use crate::support::work::execute;
 
@@ -18,6 +18,21 @@ async fn what_waited_in_a_log_is_erased_once_it_is_recorded() {
     site.the_next_start_records(id).await;
     let erased = format!("deliveries where id = '{id}' and erased_at is not null and body = ''");
     eventually("it is erased", 1, async || count(&site.pool, &erased).await).await;
+    operator.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_erasure_that_a_log_restarts_counts_a_held_delivery_once() {
+    let site = Site::new().await;
+    let id = site.left_in_log().await;
+    let operator = start(&site.database, "", Vec::new()).await;
+    let to = operator.ingest_addr().expect("an address");
+    assert_eq!(Signed::stripe_event("evt_held", "a.b", "cus_held").send(to).await.status, 202);
+    post(&operator, "legal-holds", json!({"filter": {"ordering_key": "cus_held"}, "reason": "case 12"})).await;
+    assert_eq!(erase(&operator, json!({"filter": {"source": "stripe"}})).await["left_held"], 1);
+    site.the_next_start_records(id).await;
+    eventually("it is done", 1, async || count(&site.pool, "erasures where state = 'done' and erased = 1").await).await;
+    assert_eq!(count(&site.pool, "erasures where left_held = 1").await, 1);
     operator.shutdown().await;
 }
 
