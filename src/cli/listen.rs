@@ -17,7 +17,7 @@ use super::delivery_commands::text;
 use super::exit::{Exit, Failure};
 use super::feed::{Feed, POLL_INTERVAL, Start};
 use super::serve::print_stderr;
-use crate::config::{Name, is_of_a_hop, is_ours, parse_duration};
+use crate::config::{Name, is_of_a_hop, parse_duration};
 use crate::error::with_causes;
 
 #[derive(Debug, clap::Args)]
@@ -119,7 +119,7 @@ impl Listener {
         let id = text(delivery, "id");
         let shown = self.api.get(&format!("deliveries/{id}"), &[]).await?;
         let body = self.api.bytes(&format!("deliveries/{id}/body")).await?;
-        let mut headers = received(&shown);
+        let mut headers = received(&shown, self.signer.as_ref().map(|(provider, _)| provider));
         headers.push("hookgate-delivery-id", id.as_str());
         if let Some((provider, secret)) = &self.signer {
             let now = Utc::now().timestamp();
@@ -155,17 +155,27 @@ impl Listener {
     }
 }
 
-/// Returns the delivery's original headers. Leaves out hop-by-hop headers, headers that are reserved for hookgate, and
-/// headers whose values the API masks.
-fn received(shown: &Value) -> Headers {
+/// Returns the delivery's original headers. Leaves out hop-by-hop headers, `hookgate-*` headers, and headers whose
+/// values the API masks. `signer` is the provider as which the request will be signed.
+fn received(shown: &Value, signer: Option<&Provider>) -> Headers {
     use base64::Engine as _;
+    // `resign` replaces the masked signature, but needs its name to choose between `webhook-*` and `svix-*`.
+    let is_replaced = |name: &str| {
+        signer.is_some_and(|provider| {
+            provider.vouches_in_header(name)
+                && provider.families.iter().any(|family| name.strip_prefix(family) == Some("signature"))
+        })
+    };
     let mut headers = Headers::new();
     for line in shown["headers"].as_array().into_iter().flatten() {
         let name = line["name"].as_str().unwrap_or_default();
         let binary = line["value_base64"].as_str().and_then(|text| base64::prelude::BASE64_STANDARD.decode(text).ok());
         let value = line["value"].as_str().map(|value| value.as_bytes().to_vec()).or(binary);
+        if is_of_a_hop(name) || name.starts_with("hookgate-") || name.starts_with("hookgate_") {
+            continue;
+        }
         match value {
-            Some(value) if value != b"***" && !is_of_a_hop(name) && !is_ours(name) => headers.push(name, value),
+            Some(value) if value != b"***" || is_replaced(name) => headers.push(name, value),
             _ => {}
         }
     }
@@ -181,8 +191,9 @@ mod tests {
         let shown = json!({"headers": [
             {"name": "host", "value": "hooks.example.com"}, {"name": "x-github-event", "value": "push"},
             {"name": "x-hub-signature-256", "value": "***"}, {"name": "x", "value_base64": "/w=="},
+            {"name": "hookgate-delivery-id", "value": "1"},
         ]});
-        let headers = received(&shown);
+        let headers = received(&shown, None);
         let lines: Vec<(&str, &[u8])> = headers.iter().collect();
         assert_eq!(lines, [("x-github-event", b"push".as_slice()), ("x", b"\xff")]);
     }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{STRIPE_SECRET, Signed, client, start};
+use crate::support::gateway::{STANDARD_SECRET, STRIPE_SECRET, Signed, client, start};
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::rows::count;
 
@@ -169,6 +169,35 @@ async fn a_developers_program_gets_what_comes_signed_for_it_and_no_handler_notic
     assert!(told.is_some_and(|line| line.contains("invoice.paid")), "the program's answer is shown");
     eventually("each ran once", 2, async || count(&pool, "attempts").await).await;
     assert!(!program.has_more());
+    gateway.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn listen_keeps_the_webhook_id_and_signs_with_it() {
+    let database = database().await;
+    let svix = format!("[source.svix]\nprovider = 'svix'\nsecrets = [{STANDARD_SECRET:?}]\n");
+    let gateway = start(&database, &svix, Vec::new()).await;
+    let at = gateway.ingest_addr().unwrap();
+    for source in ["standard", "svix"] {
+        assert_eq!(Signed::standard("msg_1", r#"{"type":"a.b"}"#).to(source).send(at).await.status, 202);
+        let arrived = async |options: &str| {
+            let mut program = Destination::answering(&[]).await;
+            let line = format!("listen --source {source} --to {} --since 1h {options}", program.url());
+            let _listening =
+                Program(hookgate(&gateway, &line).env("APP_SECRET", STANDARD_SECRET).spawn().expect("it starts"));
+            program.next().await
+        };
+        let plain = arrived("").await;
+        assert_eq!((plain.header("webhook-id").as_deref(), plain.header("webhook-signature")), (Some("msg_1"), None));
+
+        let signed = arrived("--secret-env APP_SECRET").await;
+        assert_eq!(signed.header("webhook-id").as_deref(), Some("msg_1"), "{source}");
+        let mut again = client().post(format!("http://{at}/in/{source}")).body(signed.body.clone());
+        for name in ["webhook-id", "webhook-timestamp", "webhook-signature"] {
+            again = again.header(name, signed.header(name).expect(name));
+        }
+        assert_eq!(again.send().await.expect("an answer").status(), 202, "{source}");
+    }
     gateway.shutdown().await;
 }
 
