@@ -2,14 +2,12 @@
 
 use std::time::Duration;
 
-use chrono::Utc;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::Invocation;
 use super::api_client::{Api, Client};
-use super::bulk_replay::whole_minute;
-use super::delivery_commands::{text, time};
+use super::delivery_commands::{ago, text, time};
 use super::exit::{Exit, Failure};
 use super::table::Table;
 use crate::config::parse_duration;
@@ -48,11 +46,12 @@ pub(super) struct Which {
 pub(super) const FILTERS: [&str; 7] = ["source", "event", "since", "after", "before", "key", "ids"];
 
 impl Which {
-    /// These options as the filter that the API expects.
+    /// These options as the filter that the API expects. Unlike in a replay, `--since` is not rounded, because erased
+    /// content can't be restored.
     pub(super) fn filter(&self) -> Value {
         json!({
             "source": self.source, "event": self.event, "ordering_key": self.key, "before": self.before,
-            "after": self.since.and_then(|ago| whole_minute(Utc::now(), ago)).or_else(|| self.after.clone()),
+            "after": self.since.and_then(ago).or_else(|| self.after.clone()),
             "ids": (!self.ids.is_empty()).then_some(&self.ids),
         })
     }

@@ -90,6 +90,16 @@ async fn lists_are_narrowed_by_age_and_turned_for_a_replay_in_order() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_erasure_reaches_no_further_back_than_asked() {
+    let database = database().await;
+    let served = Served::start(&database, "").await;
+    assert_eq!(code(&served.run("send github release.published").await), 0);
+    assert_eq!(json(&served.run("erase --since 0s --plan --json").await)["deliveries"], 0);
+    assert_eq!(json(&served.run("erase --since 1h --plan --json").await)["deliveries"], 1);
+    served.running.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn refusals_are_listed_with_what_to_do() {
     let database = database().await;
     let served = Served::start(&database, "").await;
