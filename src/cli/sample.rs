@@ -35,31 +35,50 @@ pub(super) struct Signed {
 }
 
 impl Signed {
-    /// Changes one byte after signing, as a forger would. If the signature does not cover the body, the byte is in a
-    /// signature header, provided that the request has one. Otherwise the byte is in the body.
+    /// Changes the request after signing, as a forger would. If a signature covers the body, the body is changed.
+    /// Otherwise the signature or the token is changed, whether it is in a header, the URL or the body.
     #[must_use]
     pub(super) fn tampered(mut self, provider: &Provider) -> Self {
-        let changed = |bytes: &[u8]| {
-            let mut bytes = bytes.to_vec();
-            let middle = bytes.len() / 2;
-            match bytes.get_mut(middle) {
-                Some(byte) => *byte ^= 1,
-                None => bytes.push(b' '),
-            }
-            bytes
-        };
+        let tokens = tokens(&provider.scheme);
+        // Some providers that sign the body also accept a plain token, which does not protect the body.
+        let is_token = |name: &str| tokens.iter().any(|token| matches!(token.at, Locate::Header(at) if at == name));
         let names = signature_headers(provider, &self.headers);
-        match names.first().map(|name| (*name).to_owned()).filter(|_| !provider.covers.body) {
-            None => self.body = changed(&self.body),
-            Some(protected) => {
-                let line = |(name, value): (&str, &[u8])| {
-                    (name.to_owned(), if name == protected { changed(value) } else { value.to_vec() })
-                };
-                self.headers = self.headers.iter().map(line).collect();
-            }
+        let header = names.into_iter().find(|name| !provider.covers.body || is_token(name)).map(str::to_owned);
+        if let Some(header) = header {
+            let line = |(name, value): (&str, &[u8])| {
+                (name.to_owned(), if name == header { changed(value) } else { value.to_vec() })
+            };
+            self.headers = self.headers.iter().map(line).collect();
+        } else if !self.query.is_empty() {
+            // The query holds only the token.
+            self.query.push('x');
+        } else {
+            let forged = tokens.iter().find_map(|token| with_wrong_token(&self.body, token));
+            self.body = forged.unwrap_or_else(|| changed(&self.body));
         }
         self
     }
+}
+
+/// Returns `bytes` with one byte changed.
+fn changed(bytes: &[u8]) -> Vec<u8> {
+    let mut bytes = bytes.to_vec();
+    let middle = bytes.len() / 2;
+    match bytes.get_mut(middle) {
+        Some(byte) => *byte ^= 1,
+        None => bytes.push(b' '),
+    }
+    bytes
+}
+
+/// Returns the JSON body with its token changed, or `None` if the token is not in the body.
+fn with_wrong_token(body: &[u8], token: &Token) -> Option<Vec<u8>> {
+    let Locate::Json(pointer) = token.at else { return None };
+    let element = token.in_each.map(|array| format!("{array}/0")).unwrap_or_default();
+    let mut document: Value = serde_json::from_slice(body).ok()?;
+    let place = document.pointer_mut(&format!("{element}{pointer}"))?;
+    *place = format!("{}x", place.as_str()?).into();
+    Some(document.to_string().into_bytes())
 }
 
 /// An error from building a sample request.
@@ -108,10 +127,18 @@ fn token_query(wish: &Wish<'_>) -> String {
 
 /// The query parameter in which senders with this scheme put the token.
 pub(super) fn token_parameter(scheme: &Scheme) -> Option<&'static str> {
-    match scheme {
-        Scheme::Token(Token { at: Locate::Query(name), .. }) => Some(name),
-        Scheme::FirstCarried(schemes) | Scheme::OnlyCarried(schemes) => schemes.iter().find_map(token_parameter),
+    tokens(scheme).into_iter().find_map(|token| match token.at {
+        Locate::Query(name) => Some(name),
         _ => None,
+    })
+}
+
+/// The plain tokens that this scheme accepts.
+fn tokens(scheme: &Scheme) -> Vec<Token> {
+    match scheme {
+        Scheme::Token(token) => vec![*token],
+        Scheme::FirstCarried(schemes) | Scheme::OnlyCarried(schemes) => schemes.iter().flat_map(tokens).collect(),
+        _ => Vec::new(),
     }
 }
 
@@ -289,9 +316,7 @@ mod tests {
             let wish = Wish { token: Some(token), ..wish(provider, provider.samples[0].event) };
             let signed = signed(&wish, &secret).expect("signable");
             assert!(verdict(provider, &signed, &secret).is_ok(), "{name}: {:?}", verdict(provider, &signed, &secret));
-            if signed.headers.iter().any(|(_, value)| value == token.as_bytes()) {
-                assert!(verdict(provider, &signed.tampered(provider), &secret).is_err(), "{name}");
-            }
+            assert!(verdict(provider, &signed.tampered(provider), &secret).is_err(), "{name}");
         }
     }
 

@@ -214,6 +214,29 @@ async fn copies_are_told_from_deliveries_and_forgeries_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_token_is_accepted_and_its_forgery_refused_wherever_the_provider_puts_it() {
+    const TOKEN: &str = "a plain token, not a signing key";
+    let providers = ["docker-hub", "aircall", "sharepoint", "gitlab"];
+    let sources =
+        providers.map(|name| format!("[source.{name}]\nprovider = '{name}'\nsecrets = ['{TOKEN}']\n")).concat();
+    let database = database().await;
+    let served = Served::start(&database, &sources).await;
+    let file = served.folder.path().join("hookgate.toml");
+    std::fs::write(&file, std::fs::read_to_string(&file).expect("readable") + &sources).expect("written");
+    // The padding keeps the tokens away from the middle of the body.
+    let data = serde_json::json!({"padding": "a".repeat(500), "token": TOKEN, "value": [{"clientState": TOKEN}]});
+    std::fs::write(served.folder.path().join("data.json"), data.to_string()).expect("written");
+    for provider in providers {
+        let line = format!("send {provider} a.b --data data.json --json");
+        let sent = served.run(&line).await;
+        assert_eq!(code(&sent), 0, "{provider}: {}{}", out(&sent), err(&sent));
+        let forged = served.run(&format!("{line} --tamper")).await;
+        assert_eq!(json(&forged)["sent"][0]["status"], 401, "{provider}");
+    }
+    served.running.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn replay_redrives_what_is_dead_and_leaves_alone_what_is_done() {
     let database = database().await;
     let served = Served::start(&database, "").await;

@@ -40,7 +40,7 @@ pub(super) struct Args {
     /// The delivery id, instead of a fresh one
     #[arg(long, value_name = "ID", conflicts_with = "same_id")]
     id: Option<String>,
-    /// Change one byte after signing; the request must then be refused
+    /// Change the body, the signature or the token after signing; the request must then be refused
     #[arg(long)]
     tamper: bool,
     /// Send this file as the body
