@@ -113,6 +113,8 @@ pub(super) fn signed(wish: &Wish<'_>, secret: &Secret) -> Result<Signed, Unmade>
     )
     .map_err(Unmade::Unsigned)?;
     headers.extend(added.iter());
+    // CloudEvents accepts the token in a header or in the URL, but refuses a request that has both.
+    let query = if signature_headers(wish.provider, &headers).is_empty() { query } else { String::new() };
     Ok(Signed { method, query, headers, body })
 }
 

@@ -216,7 +216,7 @@ async fn copies_are_told_from_deliveries_and_forgeries_are_refused() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_token_is_accepted_and_its_forgery_refused_wherever_the_provider_puts_it() {
     const TOKEN: &str = "a plain token, not a signing key";
-    let providers = ["docker-hub", "aircall", "sharepoint", "gitlab"];
+    let providers = ["docker-hub", "aircall", "sharepoint", "gitlab", "cloudevents"];
     let sources =
         providers.map(|name| format!("[source.{name}]\nprovider = '{name}'\nsecrets = ['{TOKEN}']\n")).concat();
     let database = database().await;
