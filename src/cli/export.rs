@@ -38,9 +38,11 @@ pub(super) async fn run(invocation: &Invocation, wanted: &Export) -> Result<Exit
         Some(file) => Box::new(std::io::BufWriter::new(std::fs::File::create(file).map_err(unwritten)?)),
         None => Box::new(std::io::stdout()),
     };
+    // Build the filters once. Otherwise `--since` would start later on each page and miss the oldest deliveries.
+    let filters = wanted.filters.query();
     let (mut cursor, mut count) = (None, 0);
     loop {
-        let mut query = wanted.filters.query();
+        let mut query = filters.clone();
         query.push(("limit", "200".to_owned()));
         query.extend(cursor.take().map(|cursor: String| ("cursor", cursor)));
         let page = client.get("deliveries", &query).await?;

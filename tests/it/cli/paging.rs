@@ -1,0 +1,49 @@
+//! Tests the commands that read several pages, against a mock of the operator API.
+
+use std::collections::{HashMap, HashSet};
+use std::process::Output;
+use std::sync::{Arc, Mutex};
+
+use axum::extract::Query;
+use axum::routing::get;
+use axum::{Json, Router};
+use serde_json::json;
+
+use super::{code, err, folder, run};
+
+const DELIVERY: &str = "01998f6e-7a11-7c3e-9d0b-2f4c1a7be502";
+const PAGES: u32 = 100;
+
+/// Runs a command against an API whose lists have one item, on the last of [`PAGES`] pages. Also returns the distinct
+/// values of `after` that the command sent.
+async fn paged(line: &str) -> (Output, HashSet<String>) {
+    let starts = Arc::new(Mutex::new(HashSet::new()));
+    let seen = Arc::clone(&starts);
+    let list = get(move |Query(query): Query<HashMap<String, String>>| {
+        seen.lock().unwrap().extend(query.get("after").cloned());
+        let page = query.get("cursor").map_or(1, |cursor| cursor.parse::<u32>().unwrap());
+        std::future::ready(Json(if page < PAGES {
+            json!({"items": [], "next": (page + 1).to_string()})
+        } else {
+            json!({"items": [{"id": DELIVERY}], "next": null})
+        }))
+    });
+    let router = Router::new()
+        .route("/api/v1/{list}", list)
+        .route(&format!("/api/v1/deliveries/{DELIVERY}"), get(async || Json(json!({"id": DELIVERY}))))
+        .route(&format!("/api/v1/deliveries/{DELIVERY}/body"), get(async || "the body"));
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let line = format!("{line} --api http://{}", listener.local_addr().expect("an address"));
+    tokio::spawn(async move { axum::serve(listener, router).await });
+    let output = tokio::task::spawn_blocking(move || run(folder().path(), &line)).await.expect("joined");
+    assert_eq!(code(&output), 0, "{}", err(&output));
+    let starts = starts.lock().unwrap().clone();
+    (output, starts)
+}
+
+#[tokio::test]
+async fn an_export_asks_for_the_same_start_on_every_page() {
+    let (output, starts) = paged("deliveries export --since 1h").await;
+    assert_eq!(super::json(&output)["id"], DELIVERY);
+    assert_eq!(starts.len(), 1, "{starts:?}");
+}
