@@ -25,10 +25,8 @@ impl std::str::FromStr for Id {
 impl Id {
     /// Resolves this id to a delivery's UUID. Unlike the user's input, the UUID is safe to put into a URL path.
     pub(super) async fn delivery(&self, client: &Client) -> Result<Uuid, Failure> {
-        let query = [("id", self.0.clone()), ("limit", "5".to_owned())];
-        let page = client.get("deliveries", &query).await?;
-        let found = page["items"].as_array().map(Vec::as_slice).unwrap_or_default();
-        one(&self.0, found)
+        let (found, _) = client.list("deliveries", &[("id", self.0.clone())], 5).await?;
+        one(&self.0, &found)
     }
 }
 

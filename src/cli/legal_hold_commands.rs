@@ -45,7 +45,10 @@ pub(super) async fn run(invocation: &Invocation, command: &Command) -> Result<Ex
             let asked = json!({"filter": add.which.filter(), "reason": add.reason});
             Client::connect(invocation, &add.api)?.post("legal-holds", &asked).await?
         }
-        Command::List { api } => Client::connect(invocation, api)?.get("legal-holds", &[]).await?,
+        Command::List { api } => {
+            let (items, next) = Client::connect(invocation, api)?.list("legal-holds", &[], usize::MAX).await?;
+            json!({"items": items, "next": next})
+        }
         Command::Release { number, api } => {
             Client::connect(invocation, api)?.post(&format!("legal-holds/{number}/release"), &Value::Null).await?
         }

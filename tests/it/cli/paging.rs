@@ -47,3 +47,14 @@ async fn an_export_asks_for_the_same_start_on_every_page() {
     assert_eq!(super::json(&output)["id"], DELIVERY);
     assert_eq!(starts.len(), 1, "{starts:?}");
 }
+
+#[tokio::test]
+async fn a_providers_id_is_found_after_empty_pages() {
+    assert_eq!(paged("deliveries body evt_1").await.0.stdout, b"the body");
+}
+
+#[tokio::test]
+async fn legal_holds_are_listed_to_the_last_page() {
+    let (output, _) = paged("legal-holds list --json").await;
+    assert_eq!(super::json(&output), json!({"items": [{"id": DELIVERY}], "next": null}));
+}
