@@ -37,6 +37,13 @@ impl Existing {
         own.or_else(|| self.server("public_url"))?.parse().ok()
     }
 
+    /// Whether the file or the environment sets the source's `url_key`.
+    pub(super) fn has_url_key(&self, source: &str) -> bool {
+        let written = || self.file.get("source")?.get(source)?.get("url_key");
+        let is_set = |form: &str| self.variable(&format!("source__{source}__url_key{form}")).is_some();
+        written().is_some() || ["", "__env", "__file", "__literal"].into_iter().any(is_set)
+    }
+
     pub(super) fn ingest(&self) -> SocketAddr {
         let written = self.server("ingest").and_then(|address| address.parse().ok());
         written.unwrap_or(SocketAddr::from(([0, 0, 0, 0], 8080)))

@@ -56,9 +56,8 @@ pub(super) fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Failure>
     })?;
     files::append(&file, &block::source(name, &args.provider, docs, &notes, &variable))?;
 
-    let base = existing.public_url_of(name).unwrap_or_else(|| local_url(existing.ingest()));
-    let url = send::ingest_url(base, name)?;
-    let report = Report { name, variable: &variable, file, url: url.to_string(), docs, notes, wrote_secret };
+    let url = webhook_url(&existing, name)?;
+    let report = Report { name, variable: &variable, file, url, docs, notes, wrote_secret };
     report.print(invocation, args, &guide, &existing);
     invocation.screen.value(&json!({
         "source": name,
@@ -86,14 +85,20 @@ fn print_existing_source(
     name: &str,
     guide: &Guide,
 ) -> Result<Exit, Failure> {
-    let base = existing.public_url_of(name).unwrap_or_else(|| local_url(existing.ingest()));
-    let url = send::ingest_url(base, name)?;
+    let url = webhook_url(existing, name)?;
     let screen = invocation.screen;
     screen.line(format!("kept     [source.{name}] as it is"));
     screen
         .line(format!("\nAt the provider\n  url      {url}\n  paste    {}\n  events   {}", guide.paste, guide.events));
-    screen.value(&json!({"source": name, "url": url.as_str(), "secret": "kept"}));
+    screen.value(&json!({"source": name, "url": url, "secret": "kept"}));
     Ok(Exit::Done)
+}
+
+/// The URL to give to the provider. A `url_key` is secret, so the URL has a placeholder for it.
+fn webhook_url(existing: &Existing, name: &str) -> Result<String, Failure> {
+    let base = existing.public_url_of(name).unwrap_or_else(|| local_url(existing.ingest()));
+    let key = if existing.has_url_key(name) { "/{url_key}" } else { "" };
+    Ok(format!("{}{key}", send::ingest_url(base, name)?))
 }
 
 fn config_file(invocation: &Invocation) -> PathBuf {

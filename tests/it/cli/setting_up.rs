@@ -56,6 +56,18 @@ fn init_prints_the_full_url_once_the_public_host_is_known() {
 }
 
 #[test]
+fn init_shows_where_the_url_key_goes_but_not_the_key() {
+    let folder = folder();
+    let config = "[server]\npublic_url = 'https://hooks.example.com'\n\
+                  [source.github]\nprovider = 'github'\nurl_key = '0123456789abcdef'\n";
+    std::fs::write(folder.path().join("hookgate.toml"), config).expect("written");
+    assert_eq!(json(&run(folder.path(), "init github --json"))["url"], "https://hooks.example.com/in/github/{url_key}");
+    let mut init = hookgate(folder.path());
+    init.args(["init", "stripe", "--json"]).env("HOOKGATE__SOURCE__STRIPE__URL_KEY", "0123456789abcdef");
+    assert_eq!(json(&init.output().expect("runs"))["url"], "https://hooks.example.com/in/stripe/{url_key}");
+}
+
+#[test]
 fn a_sender_of_ones_own_is_shown_and_sent_for_by_the_name_of_its_source() {
     let folder = folder();
     let shown = run(folder.path(), "providers show hmac");
