@@ -17,7 +17,8 @@ use crate::{Idempotency, Problem};
 
 /// The request's key, claimed for a handler that calls another system. No transaction can undo such a call.
 ///
-/// Call [`Effect::begin`] right before the first call, and pass its downstream key on.
+/// Call [`Effect::begin`] right before the first external call. `begin` returns the *downstream key*, which is the
+/// idempotency key to send to the other system.
 ///
 /// | the handler | the key |
 /// | --- | --- |
@@ -25,11 +26,12 @@ use crate::{Idempotency, Problem};
 /// | answers below 500 after it began | is finished, and its answer is stored |
 /// | answers 5xx or crashes after it began, or runs longer than the lease | is *uncertain* |
 ///
-/// If the caller disconnects, the handler runs on for at most the length of the lease. Its answer is stored for the
-/// caller's retry.
+/// If the caller disconnects, the handler keeps running for at most the length of the lease. The handler's response is
+/// stored for the caller's retry.
 ///
 /// A retry of an uncertain key gets 409, unless [`Idempotency::downstream_memory`] lets the handler run again under the
-/// same downstream key. Otherwise a person resolves it with [`Idempotency::free`] or [`Idempotency::settle`].
+/// same downstream key. Otherwise an operator must resolve the key with [`Idempotency::free`] or
+/// [`Idempotency::settle`].
 #[derive(Debug)]
 pub struct Effect {
     pool: PgPool,
@@ -40,7 +42,7 @@ pub struct Effect {
 }
 
 impl Effect {
-    /// Records that the effect may happen from now on, and returns the downstream key.
+    /// Records that the handler is about to call the other system, and returns the downstream key.
     ///
     /// Pass the key to the system that you call, as its `Idempotency-Key` or as the id of the resource to create. The
     /// key is the same in each attempt. If you make several calls, append a different suffix for each.

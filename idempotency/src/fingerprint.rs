@@ -1,7 +1,7 @@
 //! Computes a request's fingerprint, a hash that distinguishes a retry from a different request with the same key. Only
 //! the hash is stored, never the payload.
 //!
-//! A JSON body is hashed as a value: white space and the order of keys do not count. Numbers count as they are written:
+//! A JSON body is hashed as a value: white space and the order of keys are ignored. Numbers are hashed as written:
 //! `1.0` differs from `1`, and no digit is lost. Any other body is hashed as bytes.
 
 use std::collections::BTreeMap;

@@ -10,11 +10,11 @@ use crate::store::inbox as store;
 const BATCH: i64 = 500;
 
 /// Marks a message as processed, in the consumer's transaction. Returns false if the message was already processed. In
-/// that case, only acknowledge it again.
+/// that case, acknowledge the message without processing it again.
 ///
 /// `subscriber` names the consumer. Several consumers of one message, such as two services on one database, each
-/// process it once. `message_id` is the id that stays the same when the message is sent again: the header `webhook-id`
-/// of Standard Webhooks.
+/// process it once. `message_id` must stay the same when the message is sent again. With Standard Webhooks, use the
+/// header `webhook-id`.
 ///
 /// ```no_run
 /// # async fn receive(pool: sqlx::PgPool, message_id: &str) -> sqlx::Result<()> {
@@ -26,18 +26,18 @@ const BATCH: i64 = 500;
 /// # }
 /// ```
 ///
-/// If another transaction has claimed the message and is still open, this waits for its end.
+/// If another transaction has claimed the message and is still open, this function waits until that transaction ends.
 ///
 /// # Errors
 ///
-/// When the database can't be reached, or [`migrate`](crate::migrate) has not run. Then answer with a 5xx, so that the
-/// message comes again.
+/// When the database can't be reached, or [`migrate`](crate::migrate) has not run. In that case, respond with a 5xx, so
+/// that the sender retries.
 pub async fn claim(connection: &mut PgConnection, subscriber: &str, message_id: &str) -> sqlx::Result<bool> {
     store::claim(connection, subscriber, message_id).await
 }
 
-/// Deletes claims that are older than `keep`, in small batches, and returns how many. Keep them longer than any sender
-/// can repeat a message, replays by operators included.
+/// Deletes claims that are older than `keep`, in small batches, and returns how many were deleted. `keep` must be
+/// longer than the time during which a message can be resent, including by an operator's replay.
 ///
 /// # Errors
 ///

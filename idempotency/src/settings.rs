@@ -19,7 +19,7 @@ const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 /// Adds support for idempotency keys to the handlers of a `Router`. Add it as a layer, and take a
 /// [`Claim`](crate::Claim) or an [`Effect`](crate::Effect) in the handler.
 ///
-/// Clones share the limit of waiting requests.
+/// Clones share one limit on the number of waiting requests (see [`Idempotency::waiting`]).
 #[derive(Debug, Clone)]
 pub struct Idempotency {
     pub(crate) pool: PgPool,
@@ -69,8 +69,8 @@ impl Idempotency {
         self
     }
 
-    /// Compares only these members of a JSON body, named by JSON pointers such as `/order/id`. By default the whole
-    /// body counts.
+    /// Compares only these members of a JSON body, named by JSON pointers such as `/order/id`. By default, the whole
+    /// body is compared.
     #[must_use]
     pub fn compare_only<P: Into<String>>(mut self, pointers: impl IntoIterator<Item = P>) -> Self {
         self.covers.pointers = pointers.into_iter().map(Into::into).collect();
