@@ -99,7 +99,8 @@ impl Plan {
         let connection = self.open().await?;
         let name = format!("{} {}", request.method(), request.uri());
         match timeout(self.timeout, connection.send_and_cut(request, cut)).await {
-            // The service may never have seen the request. The check would then pass without having tested a repeat.
+            // The connection broke, so the service may never have seen the request. Report an error, because the check
+            // could otherwise pass without having tested a repeat.
             Ok(Err(error)) => Err(Trouble::new(format!("{name} got no answer: {}", with_causes(&*error)))),
             // A timeout is not an error here, because it also closes the connection.
             Ok(Ok(())) | Err(_) => Ok(()),

@@ -65,7 +65,8 @@ impl State {
         Ok(Self { place, pointer: settings.pointer, kind: settings.kind })
     }
 
-    /// Finds the value in a body or in a command's output. Text that is not JSON is treated as an id.
+    /// Finds the value in a body or in a command's output. Text that is not JSON is treated as one string, which can
+    /// serve as an id.
     pub(crate) fn find(&self, text: &[u8]) -> Result<Reading, Trouble> {
         let document = serde_json::from_slice(text)
             .unwrap_or_else(|_| Value::from(String::from_utf8_lossy(text).trim().to_owned()));

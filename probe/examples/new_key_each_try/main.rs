@@ -5,7 +5,7 @@
 //! hookgate probe probe/examples/new_key_each_try/probe.toml
 //! ```
 //!
-//! With a key as its second argument, all tries have that key, and the check passes.
+//! If you pass a key as the second argument, the client uses that key for every try, and the check passes.
 
 use http::{Request, header};
 use http_body_util::Full;

@@ -42,7 +42,7 @@ impl std::fmt::Debug for Shared {
 }
 
 impl Mock {
-    /// Listens at `address` and answers as the routes say. `watch` is called for each request when its answer is ready.
+    /// Listens at `address` and serves `routes`. `watch` is called for each request when its answer is ready.
     ///
     /// # Errors
     ///
