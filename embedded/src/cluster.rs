@@ -77,7 +77,8 @@ fn include_settings(conf: &Path) -> Result<(), EmbeddedError> {
 }
 
 /// Creates the database in single-user mode before the cluster is moved into place, so a cluster without its database
-/// never exists. Each input line is one statement, and the first error ends the server.
+/// never exists. In this mode, each input line is one statement. `exit_on_error` makes Postgres exit at the first
+/// error.
 async fn create_database(cluster: &Path, binaries: &Binaries, account: Account) -> Result<(), EmbeddedError> {
     let program = binaries.program("postgres");
     let failed = |output: String| EmbeddedError::Program { program: program.display().to_string(), output };

@@ -1,5 +1,5 @@
-//! Searches for an installed server: the configured folder, the PATH, `pg_config`, earlier downloads, then the folders
-//! that distributions use.
+//! Searches for an installed server. If `pg_bin` is set, only that folder is searched. Otherwise the search covers the
+//! PATH, `pg_config`, earlier downloads and the folders that distributions use.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -53,7 +53,8 @@ pub struct Options {
     pub pg_bin: Option<PathBuf>,
     /// Whether a server may be downloaded when none is installed.
     pub fetch: bool,
-    /// The data folder to use when the gateway runs as root and the OS user that runs Postgres cannot access `data`.
+    /// The parent of the fallback data folder. The fallback is used when the gateway runs as root and the OS user that
+    /// runs Postgres cannot access `data`.
     pub fallback: PathBuf,
     durable: bool,
 }
@@ -82,7 +83,7 @@ impl Options {
 
 /// A running embedded server that this process uses.
 ///
-/// Dropping it leaves the server running for the next gateway; [`Embedded::stop`] ends it.
+/// Dropping this value leaves the server running for the next gateway. Call [`Embedded::stop`] to stop the server.
 #[derive(Debug)]
 pub struct Embedded {
     folder: Folder,
@@ -96,8 +97,8 @@ pub struct Embedded {
 }
 
 impl Embedded {
-    /// Finds or fetches a server, makes the cluster if there is none, starts the server or attaches
-    /// to the one already running on the folder, and returns when it accepts connections.
+    /// Starts the server, or attaches to the one that already runs on the data folder. If necessary, first downloads
+    /// Postgres and creates the cluster. Returns when the server accepts connections.
     ///
     /// # Errors
     ///
@@ -165,7 +166,7 @@ impl Embedded {
     ///
     /// # Errors
     ///
-    /// When the server does not end in time. No cleanup is needed: the next start recovers it.
+    /// When the server does not stop in time. No cleanup is needed, because the next start recovers the cluster.
     pub async fn stop(self) -> Result<(), EmbeddedError> {
         let _starting = lock::exclusive(&self.folder.starting_lock()).await?;
         if lock::is_last(&self.in_use) {

@@ -1,7 +1,7 @@
 //! Starts the server process, attaches to it, recovers it and stops it.
 //!
-//! `pg_ctl` puts the server into a session of its own, so neither the terminal's ctrl-C nor the gateway's death reaches
-//! it.
+//! `pg_ctl` puts the server into a session of its own, so the server keeps running after a ctrl-C in the terminal or a
+//! crash of the gateway.
 
 use std::fs::{self, OpenOptions};
 use std::path::{Path, PathBuf};
@@ -141,7 +141,7 @@ async fn start(durable: bool, folder: &Folder, binaries: &Binaries, account: Acc
     }
 }
 
-/// Ends the server unless it is gone already.
+/// Stops the server if it is running.
 pub(super) async fn stop(folder: &Folder, binaries: &Binaries, account: Account) -> Result<(), EmbeddedError> {
     if postmaster(&folder.cluster()).is_none() {
         return Ok(());
