@@ -86,7 +86,7 @@ enum Scenario {
 /// Runs the scenarios on a temporary Postgres server. The server is stopped and its folder removed even if the run
 /// fails.
 pub(crate) async fn run(options: &Options) -> Result<(), Failed> {
-    // Catch these signals, so that the server is stopped and its folder removed before the process exits.
+    // Catch SIGINT and SIGTERM, so that the server is stopped and its folder removed before the process exits.
     let mut interrupted = signal(SignalKind::interrupt())?;
     let mut terminated = signal(SignalKind::terminate())?;
     let postgres = if options.smoke {

@@ -1,8 +1,9 @@
-//! Records which events ran, to check that each ran once and each key's events ran in order, and to measure how long
-//! they waited. Used by every process that runs jobs: one with Rust handlers, or the destination of forwards.
+//! Records which events ran and how long they waited. The records show whether each event ran once, and whether each
+//! key's events ran in order. This module runs in a gateway with a Rust handler, or in the server that forwards post
+//! to.
 //!
 //! Headers contain the event's number, its key's number and the time when it was sent (`feed.rs`). The feeder sends a
-//! key's events one after another, so their numbers rise in received order.
+//! key's events one after another, so the gateway receives them in the order of their numbers.
 
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

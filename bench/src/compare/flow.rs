@@ -48,7 +48,8 @@ async fn flow(stage: &Stage<'_>, stream: Stream) -> Result<Flowed, Failed> {
     gateway.declare(stage, "flow").await?;
     let pool = stage.connect("flow").await?;
     let mut running = gateway.start(stage, "flow", r#"["ingest", "worker"]"#).await?;
-    // Each connection sends about once a second. The gateway closes connections that wait too long for a request.
+    // Limit the number of connections, so that each sends at least about once a second. The gateway closes connections
+    // that stay idle for too long.
     let all = Feed::of(events);
     let feed = Feed { rate: stream.rate, connections: (stream.rate as usize).clamp(1, all.connections), ..all };
     feed.send(running.address.ok_or("the gateway has no ingest listener")?).await?;

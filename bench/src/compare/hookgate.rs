@@ -23,7 +23,7 @@ const DEAD: &str = "select count(*) from hookgate.dead";
 /// The hookgate binary to benchmark.
 #[derive(Debug, Clone)]
 pub(crate) enum Program {
-    /// The hookgate that is compiled into this program. No other variant supports Rust handlers.
+    /// The hookgate that is compiled into this program. Only this variant supports Rust handlers.
     Ours,
     /// Another `hookgate` binary.
     Other(PathBuf),
@@ -293,7 +293,7 @@ pub(crate) async fn sink(stage: &Stage<'_>, expected: &Expected) -> Result<(Runn
     Ok((sink, address))
 }
 
-/// Clears the environment, so that no `HOOKGATE__…` variable affects the measurement.
+/// Makes the source's secret the only environment variable, so that no `HOOKGATE__…` variable affects the measurement.
 fn with_secret(mut command: Command) -> Command {
     command.env_clear().env(SECRET, documents::SECRET).kill_on_drop(true);
     command

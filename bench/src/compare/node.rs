@@ -49,7 +49,8 @@ impl Queue {
         let mut worker = Runner::start(self.command("work", stage, "leg").await?, stage.folder())?;
         worker.line().await?;
         let progress = worker.progress(stage.peers).await?;
-        // If the worker did not start all its jobs, the queue won't empty, so don't wait for that.
+        // If the worker did not start all its jobs, the queue won't become empty. Count the remaining jobs without
+        // waiting.
         let patience = if progress.all { stage.peers } else { stage.peers.over() };
         let emptied = emptied(&pool, self.unfinished, 0, patience).await?;
         worker.stop().await?;

@@ -88,8 +88,8 @@ impl Stage<'_> {
     }
 }
 
-/// Waits until the query counts at most `expected` unfinished jobs, or until the count stops falling. A job is finished
-/// when the database says so, not when its handler returned.
+/// Waits until the query counts at most `expected` unfinished jobs, or until the count stops falling. A job counts as
+/// finished only when its result is committed, which is later than its handler's return.
 pub(crate) async fn emptied(pool: &PgPool, count: &str, expected: u64, patience: Patience) -> Result<Emptied, Failed> {
     let (mut least, mut fell) = (u64::MAX, Instant::now());
     let began = Instant::now();
