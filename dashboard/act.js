@@ -1,4 +1,4 @@
-// Buttons that change something. They exist only for callers who may use them.
+// Buttons that make changes through the API. They are rendered only for users who have permission to make changes.
 import { mayOperate, post } from './api.js';
 import { h } from './dom.js';
 import { refresh } from './main.js';

@@ -12,17 +12,17 @@ export class Problem extends Error {
 /** The logged-in user: `{name, role, csrf}`. */
 export const session = { name: '', role: '', csrf: null };
 
-/** Whether the caller may change things. Without this, the pages have no buttons. */
+/** Whether the user may make changes. If not, the pages hide the buttons that make changes. */
 export function mayOperate() {
   return ['operate', 'admin'].includes(session.role);
 }
 
-/** Whether hookgate makes a source's events itself. Such a source has no address. */
+/** Whether hookgate creates a source's events itself. Such a source has no URL. */
 export function isBuiltIn({ name }) {
   return name === 'hookgate' || name.startsWith('@');
 }
 
-/** Loads the logged-in user. Fails with a `Problem` of status 401 if nobody is. */
+/** Loads the logged-in user. Fails with a `Problem` of status 401 if nobody is logged in. */
 export async function identify() {
   Object.assign(session, await get('session'));
 }
@@ -82,7 +82,8 @@ async function send(method, path, body, signal) {
   return value;
 }
 
-// A version may have more digits than a JavaScript number. It is only shown, so it is kept as text.
+// A `JSON.parse` reviver that keeps large integers as text. An event's version may have more digits than a JavaScript
+// number can hold, and the dashboard only displays the version.
 function exactly(_, value, context) {
   return Number.isInteger(value) && !Number.isSafeInteger(value) ? (context?.source ?? value) : value;
 }

@@ -9,7 +9,7 @@ const delivery = (id, words = 'a delivery') => h('a', { href: to('deliveries', i
 const deliveries = (number) => (number === 1 ? 'delivery' : 'deliveries');
 const left = ({ left = 0 }) => left > 0 && `, and ${many(left, 'event')} left it`;
 
-/** The sentence for each action. It follows the actor's name. */
+/** The text for each action. The page shows it after the actor's name. */
 const SENTENCES = {
   'delivery.replay': ({ object, detail: { force, result = {} } }) => {
     const names = [...new Set([...(result.queued ?? []), ...(result.redriven ?? []), ...(result.hastened ?? [])])];
@@ -70,7 +70,7 @@ export function sentence(line) {
   return [words, reason && h('div', { class: 'faint' }, reason)];
 }
 
-/** The details of an action that has no sentence here. */
+/** Lists the details of an action that has no entry in `SENTENCES`. */
 function others(detail) {
   const given = Object.entries(detail).filter(([name, value]) => name !== 'reason' && name !== 'text' && value);
   return given.map(

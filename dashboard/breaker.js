@@ -20,7 +20,7 @@ function holder({ name, opened_at: at, failures }, opened) {
   return opened.find(isIt)?.actor ?? (failures === 0 && 'an operator');
 }
 
-/** A breaker's name is its destination and the forward that it belongs to. */
+/** Splits a breaker's name, `destination#forward`, into its two parts. */
 export function parts(name) {
   const [destination, forward] = name.split('#');
   return { destination, forward };

@@ -2,7 +2,8 @@
 import { h } from './dom.js';
 
 /**
- * Draws one bar per time interval, with failures stacked on top in their own colour. The text describes the chart.
+ * Draws one bar per time interval, with failures stacked on top in their own colour. `label` describes the chart for
+ * screen readers.
  *
  * @param {{ at: number, good: number, bad: number }[]} steps
  */

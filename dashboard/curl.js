@@ -10,10 +10,10 @@ const LONGEST = 16 * 1024;
 
 /**
  * Builds the `curl` command. Masked headers are left out. If the body is long or binary, the command first downloads it
- * from this gateway, using the token in `HOOKGATE_TOKEN`. If that fails, nothing is sent.
+ * from this gateway, using the token in `HOOKGATE_TOKEN`. If the download fails, nothing is sent.
  *
  * @param {string} url the application's address
- * @param {boolean} needsToken whether this gateway has tokens
+ * @param {boolean} needsToken whether this gateway requires an operator token
  */
 export function curl({ id, method, headers, body }, url, needsToken) {
   const kept = headers.filter(

@@ -34,13 +34,13 @@ export function moment(text) {
   return h('time', { datetime: text, title: exact(text) }, words);
 }
 
-/** Date and time in the reader's zone, with milliseconds. */
+/** Date and time in the browser's time zone, with milliseconds. */
 export function exact(text) {
   const at = new Date(text);
   return `${at.toLocaleDateString(undefined, { dateStyle: 'medium' })}, ${clock(text)}`;
 }
 
-/** Formats the time of day without milliseconds, and adds the date unless it is today. */
+/** Formats the time of day as hours and minutes, and adds the date unless it is today. */
 export function when(text) {
   const at = new Date(text);
   const day = at.toLocaleDateString(undefined, { day: 'numeric', month: 'short' });

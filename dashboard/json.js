@@ -1,4 +1,5 @@
-// Formats JSON as text. Numbers and strings stay as they came: parsing and printing would change 1.10 and long ids.
+// Pretty-prints JSON. Numbers and strings keep their original text, because parsing and printing them would change
+// values such as 1.10 and long numeric ids.
 import { h } from './dom.js';
 
 const TOKEN = /"(?:[^"\\]|\\.)*"|[[\]{},:]|[^\s[\]{},:"]+/g;

@@ -7,14 +7,14 @@ const SPARE = 12;
 const PAGE = 100;
 /** The size of later pages. They are larger, because a user who scrolls is likely to keep scrolling. */
 const LATER = 200;
-/** How many table rows are kept for scrolling back. */
+/** The number of rendered rows that are cached for scrolling back. */
 const MADE = 1000;
 /** The maximum number of missing rows to look up by id. If more are missing, the whole list is reloaded. */
 const CHECKS = 20;
-/** How long a search continues by itself before a person has to ask for more. */
+/** How long a search continues automatically without getting a full page. After that, the user must ask for more. */
 const PATIENCE_MS = 4000;
 
-/** A click anywhere in a row follows its link, unless a person selects text. */
+/** A click anywhere in a row follows the row's link, unless the user has selected text. */
 function open({ target, currentTarget }) {
   if (!target.closest('a') && getSelection().isCollapsed) currentTarget.querySelector('a')?.click();
 }
@@ -92,7 +92,10 @@ export class LongList {
     this.#goOn();
   }
 
-  /** Reads more rows, because a person asked for them. If that fails, the next update says why. */
+  /**
+   * Loads more rows after the user scrolled or asked for more. Errors are ignored, because the next update reports
+   * them.
+   */
   #goOn() {
     this.#since = Date.now();
     this.#more().catch(() => {});
@@ -104,7 +107,8 @@ export class LongList {
     const found = new Set(items.map(({ id }) => id));
     const isFirst = this.#next === undefined;
     const last = items.length > 0 ? items.at(-1).id : '~';
-    // A search may return a short page without saying how far it got. So rows that are missing there are checked by id.
+    // A search may return a short page without saying how far back it searched. A known row that is missing from such a
+    // page may still match, so look it up by id.
     const doubtful = next && items.length < PAGE ? this.#newest.filter((id) => id < last && !found.has(id)) : [];
     const isGap = items.length === PAGE && !this.#rows.some(({ id }) => found.has(id));
     if (isFirst || !next || isGap || doubtful.length > CHECKS) {
@@ -172,7 +176,7 @@ export class LongList {
     patch(this.element.lastChild, h('p', { class: 'end faint' }, this.#end()));
   }
 
-  /** The table row of an item. It is made once, and changed when the item changes. */
+  /** Returns an item's `<tr>`. The element is cached, and patched when the item changes. */
   #element(item, place) {
     const known = this.#made.get(item.id);
     if (known?.item === item && known.place === place) return known.row;

@@ -1,4 +1,4 @@
-// Starts the dashboard, shows the page of the current address, and keeps it up to date.
+// Starts the dashboard, shows the page for the current URL, and keeps that page up to date.
 import { Problem, identify, logout, session } from './api.js';
 import { h, patch } from './dom.js';
 import { form } from './login.js';
@@ -11,7 +11,7 @@ const PAUSE_MS = 5000;
 const main = document.querySelector('main');
 const nav = document.querySelector('nav');
 
-/** The view that is shown: its address, and how to stop its requests. */
+/** The current view: its URL hash, and the controller that aborts its requests. */
 let shown = { hash: undefined, stop: new AbortController() };
 let timer;
 
@@ -78,7 +78,7 @@ async function leave() {
   ask();
 }
 
-/** A dialog acts on the page that opened it, so it ends with that page. */
+/** Closes all dialogs when the user leaves a page, because a dialog acts on the page that opened it. */
 function closeDialogs() {
   for (const dialog of document.querySelectorAll('dialog')) dialog.close();
 }

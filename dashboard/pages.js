@@ -1,7 +1,8 @@
-// The pages. A new one needs its file in `pages/`, a line here, and one in `src/admin/dashboard.rs`.
+// The dashboard's pages. A new page needs a file in `pages/`, a line here, and a line in `src/admin/dashboard.rs`.
 //
-// The file exports `load(route, signal)`, which reads from the API, and `view(data, route)`, which makes an element of
-// it. Both are called again every few seconds while the page is visible. `every` changes the pause in milliseconds.
+// The file exports two functions. `load(route, signal)` reads data from the API, and `view(data, route)` renders that
+// data as an element. Both are called again every few seconds while the page is visible. To change this interval,
+// export `every`, in milliseconds.
 
 export const pages = {
   '': { title: 'Overview', load: () => import('./pages/overview.js') },

@@ -88,7 +88,7 @@ export function failure(problem) {
   );
 }
 
-/** A URL that breaks after a slash, and not within a word. */
+/** Renders a URL so that lines wrap after a slash instead of within a word. */
 export function address(url) {
   return h(
     'span',

@@ -1,6 +1,6 @@
 // Maps refusal reasons to readable descriptions.
 
-/** The reasons that people see often. Others are shown by name. */
+/** Descriptions of the common reasons. Other reasons are shown by their name. */
 const REASONS = {
   signature_mismatch: 'The signature does not match',
   signature_missing: 'It has no signature',

@@ -1,5 +1,5 @@
-// The address of a view: `#/deliveries/ID?body=hex`. The part after `#` stays in the browser, so the gateway needs no
-// route for each page, and a proxy may serve the dashboard below any path.
+// Parses and builds the URLs of views, such as `#/deliveries/ID?body=hex`. The browser does not send the part after
+// `#`. So the gateway needs no route for each page, and a proxy may serve the dashboard under any path.
 
 /** @returns {{ page: string, id: string, query: Record<string, string> }} */
 export function current() {
@@ -15,7 +15,7 @@ export function to(page, id = '', query = {}) {
   return `#/${page}${id && `/${encodeURIComponent(id)}`}${text && `?${text}`}`;
 }
 
-/** Changes parameters of the current view. The browser's back button skips the old ones. */
+/** Changes the query parameters of the current view, without adding an entry to the browser's history. */
 export function amend(changes) {
   const { page, id, query } = current();
   location.replace(to(page, id, { ...query, ...changes }));

@@ -20,17 +20,17 @@ let past = { key: '' };
 let visit;
 
 /**
- * Counts by source and handler: `{ steps, since, isCut, sources: Map, handlers: Map }`. The maps hold a list of
- * `{ at, good, bad }` for each name.
+ * Loads the counts by source and handler: `{ since, isCut, isPartial, sources, copies, newest, handlers }`. The maps
+ * `sources`, `copies` and `handlers` hold a list of `{ at, good, bad }` for each name.
  *
- * The first call of a visit follows no cursor, so that the page appears at once. `isPartial` says that there is more to
- * count.
+ * The first call after the user opens the page loads only the first page of counts, so that the charts appear at once.
+ * `isPartial` is then true if more counts remain to be loaded.
  */
 export async function collect(range, signal) {
   const { length, step } = RANGES[range] ?? RANGES[USUAL];
   const now = Math.floor(Date.now() / 1000 / step) * step;
   const since = now - length + step;
-  // The step before the current one may still get attempts.
+  // The counts of the previous step can still change, so only older steps are cached.
   const border = now - step;
   const key = `${since} ${step}`;
   const isFirst = visit !== signal;
@@ -110,7 +110,7 @@ export function total(steps = []) {
   return steps.reduce((sum, { good, bad }) => ({ good: sum.good + good, bad: sum.bad + bad }), { good: 0, bad: 0 });
 }
 
-/** Adds lists of steps. */
+/** Sums several lists of steps, step by step, into one list. */
 export function together(lists) {
   const [first = [], ...rest] = lists;
   return first.map((step, n) =>

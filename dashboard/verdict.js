@@ -10,7 +10,7 @@ import { asked, scope } from './trouble.js';
 const UNFINISHED = ['ready', 'waiting', 'running'];
 
 /**
- * @returns {{ tone: string, title: unknown, help?: unknown, buttons?: unknown }[]} what a person should know, the worst
+ * @returns {{ tone: string, title: unknown, help?: unknown, buttons?: unknown }[]} the messages to show, most severe
  * first
  */
 export function verdicts(delivery, { lanes, pauses, breakers }) {

@@ -14,7 +14,7 @@ const LONG_KEY = 30;
 const KEY_END = 18;
 const HOURS = { '1h': 1, '24h': 24, '7d': 168 };
 
-/** Kept, so that the list is unchanged when a person returns to it from a delivery. */
+/** Kept across navigation, so that the list is unchanged when the user returns from a delivery's page. */
 let list;
 let listed;
 let element;

@@ -11,7 +11,7 @@ import { RANGES, USUAL, collect, quantile, together, total } from '../traffic.js
 import { troubles } from '../trouble.js';
 
 const HOUR_MS = 3_600_000;
-/** How many refusals are read. */
+/** The maximum number of recent refusals to load. */
 const REMEMBERED = 200;
 
 export async function load({ query }, signal) {
@@ -39,7 +39,7 @@ export function isPartial({ traffic }) {
   return traffic.isPartial;
 }
 
-/** A process without an intake log answers 404. */
+/** Returns `undefined` for a 404, which is the response of a gateway that has no intake log. */
 async function orNothing(request) {
   try {
     return await request;
@@ -49,7 +49,7 @@ async function orNothing(request) {
   }
 }
 
-/** An unready gateway answers 503, with the checks that fail. */
+/** Loads the readiness checks. The status is ignored, because a 503 response also lists the checks. */
 async function readiness(signal) {
   const response = await fetch('readyz', { signal });
   return response.json();
@@ -111,7 +111,7 @@ function figures({ traffic, backlog, refused, text }) {
   );
 }
 
-/** The number of requests that were refused in the time shown. This process remembers the newest ones only. */
+/** Counts the refusals in the chart's time range. Only the newest refusals are loaded, so `+` marks a lower bound. */
 function refusals(items, since) {
   const found = items.filter(({ at }) => Date.parse(at) >= since * 1000).length;
   return `${count(found)}${found === REMEMBERED ? '+' : ''}`;

@@ -120,12 +120,12 @@ function planner(sources, handlers, asked) {
       h('button', { class: 'primary' }, 'See the plan'),
     ),
   );
-  // Links from other pages ask for the plan at once.
+  // Links from other pages set `plan` in the URL, which submits the form and starts the dry run at once.
   if (asked.plan && !isShown) setTimeout(() => form.isConnected && form.requestSubmit());
   return form;
 }
 
-/** Shows the plan. The replay starts when its number of deliveries is typed in. */
+/** Shows the result of the dry run. To start the replay, the user must type the number of deliveries. */
 function offer(request, plan) {
   if (plan.deliveries === 0) {
     notify('No delivery has anything to run again.');
