@@ -1,5 +1,5 @@
-//! A ledger of Stripe payments. Each payment is booked in the transaction that completes its job, so it is booked once,
-//! whatever crashes.
+//! A ledger of Stripe payments. Each payment is booked in the transaction that completes its job, so it is booked
+//! exactly once, even after a crash.
 //!
 //! `cargo run --example ledger -- hookgate.toml`, with a `[source.stripe]` and a `database.url` in the file. The crash
 //! tests run this program and kill it at every step. An event's `drill` field names the steps at which the handler
@@ -69,7 +69,7 @@ impl Drill {
         if !self.waits_at.iter().any(|wait| wait == step) {
             return Ok(());
         }
-        // Written outside the job's transaction, so that the test sees it before the job is done.
+        // Insert this row outside the job's transaction, so that the test sees the row before the job is done.
         let pool = cx.state::<PgPool>()?;
         sqlx::query("insert into drill_reached (payment, step, attempt) values ($1, $2, $3)")
             .bind(payment)

@@ -1,8 +1,8 @@
 //! Charges and ships each order once, even after a crash, using `cx.step`, `cx.once` and `cx.publish`. If the order is
-//! sold out, the charge is refunded, after a person has approved that.
+//! sold out, the charge is refunded once a person has approved the refund.
 //!
 //! `cargo run --example payments -- dev`, with a `[source.shop]` of provider `standard-webhooks`. `BANK_URL` is where
-//! charges are posted. It writes to tables of yours:
+//! charges are posted. The example writes to these tables, which you must create:
 //! `create table payment (order_id text, charge text); create table shipment (order_id text);
 //! create table stock (pieces int)`.
 
