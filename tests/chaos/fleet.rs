@@ -164,7 +164,7 @@ backoff_cap = "1s"
     )
 }
 
-/// Starts the process, waits for its end, and starts it again, as long as it should be running.
+/// Runs the gateway's process, and restarts it after each exit for as long as `wanted` is set.
 fn supervise(gateway: &Mutex<Gateway>, ledger: &Ledger) {
     loop {
         let output = {

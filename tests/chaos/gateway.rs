@@ -42,7 +42,7 @@ async fn serve(file: &str) -> Result<(), Box<dyn std::error::Error>> {
     Ok(())
 }
 
-/// Allows so many attempts that faults never make a job dead.
+/// Gives the handler so many attempts that injected faults never make a job dead.
 fn patient(handler: Named) -> Named {
     let backoff = (Duration::from_millis(100), Duration::from_secs(1));
     handler.attempts(10_000).concurrency(8).timeout(Duration::from_secs(4)).backoff(backoff.0, 2, backoff.1)

@@ -86,7 +86,7 @@ impl Ledger {
         text + &format!("| faults | longest time without an acknowledgement | {:.1} s |\n", longest.as_secs_f64())
     }
 
-    /// Every count as a line of a Markdown table.
+    /// Formats the counters as a Markdown table, one row for each.
     pub(crate) fn table(&self) -> String {
         let mut text = "\n| | | |\n| --- | --- | ---: |\n".to_owned();
         for ((section, name), n) in self.counts.lock().expect("no panic").iter() {

@@ -1,5 +1,6 @@
-//! The soak: two gateways, one Postgres, a provider that never stops sending, and random faults. At the end, every
-//! acknowledged event must be processed, with its effects in the database exactly once per job, and each key in order.
+//! The soak test: two gateways, one Postgres, a provider that never stops sending, and random faults. At the end, every
+//! acknowledged event must have been processed. Each job's database writes must exist exactly once, and each ordering
+//! key's events must have run in order.
 //!
 //! `cargo test --test chaos` runs half a minute of faults, always with the same seed. These variables change that:
 //!
@@ -12,7 +13,7 @@
 //! The outage drill (`outage.rs`) follows; `HOOKGATE_OUTAGE_MINUTES=10` runs a long one. `cargo test --test chaos soak`
 //! and `cargo test --test chaos outage` run only one of the two.
 //!
-//! This is a program and not a `#[test]`: it also runs as the gateway process, and its counts are meant to be read.
+//! This is a program and not a `#[test]`, because it also runs as the gateway process and prints counts to be read.
 
 // This program reports its own errors by panicking.
 #![allow(clippy::unwrap_used)]
@@ -153,7 +154,7 @@ async fn soak(profile: Profile) -> ExitCode {
     ended(&complaints)
 }
 
-/// Keeps the gateways' logs: after a failure, they are the only record of its cause.
+/// Keeps the gateways' logs, because they are the only record of what caused a failure.
 fn keep_logs(fleet: &Fleet, failed: bool) {
     let kept = match std::env::var_os("HOOKGATE_CHAOS_FOLDER") {
         Some(folder) => std::path::PathBuf::from(folder),

@@ -1,4 +1,4 @@
-//! The outage drill: the database is killed and stays away for a while, once without the intake log and once with it.
+//! The outage drill: the database is killed and stays down for a while, once without the intake log and once with it.
 //!
 //! Like GitHub, the provider sends each event only once. The events of a key are sent one after another, and always to
 //! the same gateway. The drill checks:

@@ -1,4 +1,4 @@
-//! Test support shared with `tests/it`, which uses more of it.
+//! The helpers from `tests/it/support` that the soak test needs.
 
 #[path = "../it/support/gateway.rs"]
 #[allow(dead_code)]

@@ -1,4 +1,4 @@
-//! Checks at the end of a run. Each one returns or records a message for every violation.
+//! The checks that run at the end of the soak test. Each returns or records a message for every violation.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::time::{Duration, Instant};
