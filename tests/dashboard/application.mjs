@@ -4,7 +4,7 @@ import { createServer } from 'node:http';
 
 export class Application {
   #server;
-  /** Says which requests are answered 500. */
+  /** A predicate that selects the requests that get a 500 response. */
   refuses = () => false;
   /** Every request that was accepted, as `{ path, body }`. */
   accepted = [];

@@ -28,7 +28,7 @@ before(async () => {
 });
 after(() => stage.close());
 
-/** Waits until a function in Node returns something true. */
+/** Polls `holds` until it returns a truthy value. `holds` runs in Node, not in the browser. */
 async function until(what, holds) {
   for (const end = Date.now() + 15_000; Date.now() < end; await new Promise((resolve) => setTimeout(resolve, 50))) {
     const found = await holds();
@@ -133,7 +133,7 @@ test('many deliveries are replayed after a plan and a confirmation', async () =>
   for (const name of names) await page.getByRole('row', { name }).waitFor();
   stage.application.refuses = () => false;
 
-  // The link leads to the plan, without another click.
+  // The link opens the replay's preview directly, without another click.
   await page.getByRole('link', { name: 'Replay these…' }).click();
   const dialog = page.getByRole('dialog');
   const count = await dialog.getByLabel(/To confirm, type/).getAttribute('pattern');
@@ -172,7 +172,7 @@ test('events that keep failing are on the overview with their cause, and a cance
     .getByText(/ago$|now$/)
     .waitFor();
 
-  // A retry may be running right now.
+  // Cancel running jobs too, because a retry may be in progress.
   for (const { id } of sent) await stage.command('jobs/cancel', { delivery: id, running: true });
   await trouble.waitFor({ state: 'detached' });
   await page.getByRole('row', { name: 'archive' }).getByText('+2 cancelled').waitFor();
@@ -191,7 +191,7 @@ test('a delivery says which pause or breaker holds it', async () => {
 
   const name = `${stage.application.url}#shipping`;
   await stage.command('breakers/open', { name, for: '1h' });
-  // A worker reads the breakers once a second.
+  // Wait until the worker has seen the open breaker. It reads the breakers once a second.
   await new Promise((resolve) => setTimeout(resolve, 1500));
   const held = await stage.send(partner(order('held-by-a-breaker')));
   await stage.visit(page, `deliveries/${held.id}`, 'parcel.sent');

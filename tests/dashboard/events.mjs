@@ -8,7 +8,7 @@ export const secrets = Object.fromEntries(
 const mac = (secret, text, coding = 'hex') => createHmac('sha256', secret).update(text).digest(coding);
 const JSON_TYPE = { 'content-type': 'application/json' };
 
-/** An invoice's event from Stripe. With another `secret`, it is a forgery. */
+/** A Stripe event about an invoice. Pass another `secret` to forge the signature. */
 export function stripe(
   type,
   { customer = 'cus_1', invoice = `in_${randomBytes(8).toString('hex')}`, secret = secrets.STRIPE } = {},
@@ -68,7 +68,7 @@ export function shopify() {
   return { source: 'shopify', body, headers: { ...JSON_TYPE, ...headers } };
 }
 
-/** A request with any body, from a sender that the configuration describes. */
+/** A request with any body for the source `partner`, whose signature scheme is defined in the configuration. */
 export function partner(body, { id = randomUUID(), headers = {} } = {}) {
   const own = { 'x-partner-delivery': id, 'x-partner-signature': `sha256=${mac(secrets.PARTNER, body)}` };
   return { source: 'partner', body, headers: { ...JSON_TYPE, ...own, ...headers } };

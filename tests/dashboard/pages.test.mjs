@@ -99,7 +99,7 @@ test('the browser itself refuses HTML from text, and scripts from elsewhere', as
   assert.doesNotMatch(policy, /unsafe/);
 });
 
-// The dark pages differ in their colours only.
+// The dark theme changes only colours, so only its contrast is checked.
 for (const [colorScheme, rules] of [['light'], ['dark', ['color-contrast']]]) {
   test(`axe finds nothing serious on any page, ${colorScheme}`, async () => {
     // The page's security policy forbids adding a script such as axe, so the browser ignores the policy here.

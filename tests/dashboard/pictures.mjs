@@ -1,4 +1,4 @@
-// Takes the screenshots of the README and of docs/DASHBOARD.md, with a gateway that had a busy hour.
+// Takes the screenshots for the README and docs/DASHBOARD.md, after simulating an hour of traffic.
 import { execFileSync, spawnSync } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 
@@ -38,7 +38,7 @@ try {
   await stage.close();
 }
 
-/** Returns the delivery at which a customer's invoices stopped. */
+/** Sends the sample traffic. Returns a failing delivery that holds up a customer's later invoice events. */
 async function busyHour() {
   stage.application.refuses = ({ path, body }) => path === '/billing' && body.includes('cus_Lund');
   for (let n = 0; n < 600; n += 1) {

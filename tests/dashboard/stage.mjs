@@ -36,12 +36,12 @@ export class Stage {
     rmSync(this.#folder, { recursive: true, force: true });
   }
 
-  /** The folder of the socket of the gateway's own Postgres. */
+  /** The folder that contains the socket of the gateway's embedded Postgres. */
   get socket() {
     return join(this.#folder, 'data', 'socket');
   }
 
-  /** Changes the configuration file. The gateway reads it when it is told to. */
+  /** Edits the configuration file. The change takes effect at the gateway's next reload. */
   configure(change) {
     const file = join(this.#folder, 'hookgate.toml');
     writeFileSync(file, change(readFileSync(file, 'utf8')));
@@ -60,10 +60,10 @@ export class Stage {
     if (!response.ok) throw new Error(`${path}: ${response.status} ${await response.text()}`);
   }
 
-  /** The dashboard in a new browser session. With the name of a token, it is logged in. */
+  /** Opens the dashboard in a new browser session. If `name` is given, logs in with the token of that name. */
   async dashboard(name, options = {}) {
     const context = await this.browser.newContext({ viewport: { width: 1280, height: 860 }, ...options });
-    // Takes the files from a folder, so that a change to them needs no build.
+    // If DASHBOARD_FOLDER is set, serve the dashboard's files from there, so that editing them needs no rebuild.
     const folder = process.env.DASHBOARD_FOLDER;
     const path = (route) => join(folder, new URL(route.request().url()).pathname.replace('/dashboard/', ''));
     if (folder) await context.route('**/dashboard/**', (route) => route.fulfill({ path: path(route) }));
@@ -80,7 +80,7 @@ export class Stage {
 
   /** Loads a page of the dashboard, and waits until it shows its data. */
   async visit(page, hash, heading) {
-    // Without this, the browser would keep the old page while only the hash changes.
+    // Load a blank page first, because the browser keeps the old page if only the URL's hash changes.
     await page.goto('about:blank');
     await page.goto(`${this.gateway.operator}#/${hash}`);
     await page.getByRole('heading', { level: 1, name: heading }).waitFor();
