@@ -13,7 +13,7 @@ pub(super) enum Operation {
     Receive(Vec<Sending>),
     /// A request reaches a gateway whose database is read-only. The request must not be acknowledged.
     ReceiveReadOnly(Sending),
-    /// A worker looks for work and starts it.
+    /// A worker searches for ready jobs and starts them.
     Look(usize),
     /// A worker claims a job but can't read the payload, so it requeues the job. `later` adds a retry delay.
     LookInVain { process: usize, later: bool },
@@ -29,7 +29,7 @@ pub(super) enum Operation {
     Beat(usize),
     /// A worker's process crashes, killing its running jobs. A new process replaces it.
     Crash(usize),
-    /// A task of a worker dies, and the worker continues.
+    /// One of a worker's tasks dies, but the worker keeps running.
     LoseTask(usize),
     /// A worker shuts down and cancels its running jobs. A new worker replaces it.
     Stop(usize),
@@ -53,7 +53,7 @@ pub(super) enum Operation {
     Decide { job: usize, approves: bool },
     /// An operator pauses or resumes the test's ordered handler.
     PauseHandler(bool),
-    /// An operation that runs while an operator's change to a lane is not committed yet.
+    /// Runs the operation `beside` while an operator's change to a lane is still uncommitted.
     BesideAct { key: Key, act: Act, beside: Box<Operation> },
     /// An operator changes a lane while crash recovery is releasing that lane in an uncommitted transaction.
     ActBesideRescue(usize, Act),

@@ -32,7 +32,7 @@ pub(super) enum Command {
     End(End),
 }
 
-/// Sent when a handler has started.
+/// The message that a handler sends to the test when it starts.
 #[derive(Debug)]
 pub(super) struct Started {
     pub(super) delivery: Uuid,

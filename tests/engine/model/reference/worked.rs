@@ -27,7 +27,7 @@ impl Reference {
         }
     }
 
-    /// Applies a claim whose first job is `work.job`. Fills in the jobs that follow it.
+    /// Applies a claim whose first job is `work.job`, and adds the claim's remaining jobs to `work`.
     pub(crate) fn claim(&mut self, work: &mut Work, locked: &BTreeSet<Held>) -> Result<i32, Violation> {
         let (held, first) = (work.held, work.job);
         work.suspect = self.is_suspect(first);

@@ -1,4 +1,4 @@
-//! Compares the result of an operation with the reference.
+//! Checks the result of each operation against the reference model.
 
 use uuid::Uuid;
 
