@@ -3,7 +3,7 @@ export class Checks {
   passed = 0;
   failed = 0;
 
-  // A check that throws has failed, because official verifiers refuse by throwing.
+  // If `holds` throws, the check fails. Official verifiers throw to reject a request.
   async that(sentence, holds) {
     try {
       if (await holds()) {
@@ -23,7 +23,7 @@ export class Checks {
     console.log(`FAILED  ${what}: ${error.stack}`);
   }
 
-  // The exit code. A run without any check has failed, too.
+  // Prints the totals and returns the exit code. A run without any checks counts as failed.
   close() {
     console.log(`\n${this.passed} passed, ${this.failed} failed`);
     return this.failed === 0 && this.passed > 0 ? 0 : 1;

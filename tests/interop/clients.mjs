@@ -1,4 +1,4 @@
-// The official packages, and what each of them sends.
+// The providers' official packages, and the requests that each one signs.
 import { randomBytes, randomUUID } from 'node:crypto';
 
 import * as octokit from '@octokit/webhooks-methods';
@@ -94,8 +94,8 @@ const list = [
     provider: 'standard-webhooks',
     newSecret: standardSecret,
     requests: standardRequests,
-    // The package's own headers are not forwarded, because hookgate replaces them. It verifies the forwards of all
-    // clients.
+    // hookgate replaces this package's signature headers with its own, so they are not forwarded. The same package
+    // verifies the forwarded requests of all clients.
     sign: (body, secret) => {
       const [message, at] = [id('msg'), new Date()];
       return {
@@ -152,7 +152,7 @@ const list = [
     source: 'slack',
     provider: 'slack',
     newSecret: plainSecret,
-    // Slack shows the answer's text to people, so the answer is an empty 200.
+    // Slack shows the response's text to its users, so hookgate responds with an empty 200.
     acknowledgedWith: 200,
     requests: () => [
       {
@@ -191,7 +191,7 @@ function throughPython(client) {
   };
 }
 
-// A verifier that refuses with this error. Any other error is a fault of the check.
+// Adapts a verifier that rejects a request by throwing `refusal`. Any other error means that the check is broken.
 function refusedBy(refusal, verify) {
   try {
     verify();

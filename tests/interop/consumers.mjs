@@ -1,7 +1,7 @@
-// The consumers of examples/consumers. Each is killed after it commits and before it acknowledges, and must still have
-// one effect.
+// Tests the consumers in examples/consumers. Each is killed after it commits an event and before it acknowledges the
+// event. The event must still take effect only once.
 //
-// consumers.mjs HOOKGATE CONSUMER, where CONSUMER is the example with axum.
+// Usage: consumers.mjs HOOKGATE CONSUMER, where CONSUMER is the binary of the axum example.
 import { spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
@@ -20,7 +20,7 @@ import { Gateway } from './gateway.mjs';
 const [, , hookgate, axum] = process.argv;
 const path = (relative) => fileURLToPath(new URL(relative, import.meta.url));
 const examples = path('../../examples/consumers');
-// Node looks for packages beside the file that it runs.
+// The Express example is copied into this folder, because Node looks for packages beside the file that it runs.
 const express = path('with_express.mjs');
 const SOCKET = '.s.PGSQL.5432';
 const PATIENCE_MS = 30_000;
@@ -106,8 +106,8 @@ async function dies(name, command, folder, running) {
   });
 }
 
-// A proxy to the database that passes everything until the effect is committed, and then returns nothing. So the
-// consumer never learns of its commit.
+// Starts a database proxy that drops all responses once the consumer has sent COMMIT for its write. The commit
+// succeeds, but the consumer never gets the confirmation.
 async function deafAfterCommit(folder, to) {
   const here = join(folder, 'deaf');
   mkdirSync(here);
@@ -144,7 +144,7 @@ async function freePort() {
   return port;
 }
 
-// Calls `look` until it returns something true.
+// Polls `look` until it returns a truthy value.
 async function until(look) {
   for (const end = Date.now() + PATIENCE_MS; Date.now() < end; await new Promise((resolve) => setTimeout(resolve, 20))) {
     if (await look()) return true;

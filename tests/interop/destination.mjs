@@ -1,4 +1,4 @@
-// The destination of the forwards. It keeps each request by its delivery id.
+// A mock destination for forwards. It stores each request under its delivery id.
 import { createServer } from 'node:http';
 import { once } from 'node:events';
 
@@ -21,7 +21,7 @@ export class Destination {
     return `http://127.0.0.1:${this.#server.address().port}/hooks`;
   }
 
-  // The forwarded request of this delivery, as soon as it has arrived.
+  // Waits for the forwarded request of the delivery `id`.
   arrival(id) {
     if (!id) return Promise.reject(new Error('no delivery was accepted, so none will be forwarded'));
     if (this.#arrived.has(id)) {

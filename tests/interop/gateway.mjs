@@ -48,7 +48,7 @@ export class Gateway {
     return gateway;
   }
 
-  // The addresses of its listeners, ending in `/`.
+  // The base URLs of the gateway's listeners. Each ends in `/`.
   get ingest() {
     return this.#ingest;
   }
@@ -63,7 +63,7 @@ export class Gateway {
     return { status: response.status, id: response.headers.get('hookgate-delivery-id') };
   }
 
-  // Runs the handlers of a delivery again, as soon as its first run is settled.
+  // Replays a delivery. Repeats the replay request until the result of the first run has been stored.
   async replay(id) {
     for (const end = Date.now() + START_MS; Date.now() < end; await after(50)) {
       const response = await fetch(new URL(`api/v1/deliveries/${id}/replay`, this.#operator), {
@@ -112,7 +112,7 @@ export class Gateway {
     return announced;
   }
 
-  // After a clean stop, Postgres is not running, and its pid file is gone.
+  // Ends a leftover Postgres. After a clean stop there is no pid file, so this does nothing.
   #endPostgres() {
     for (const name of readdirSync(this.#folder, { recursive: true })) {
       if (!name.endsWith('postmaster.pid')) continue;

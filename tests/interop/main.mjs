@@ -92,7 +92,8 @@ function verified(text, headers) {
     new Webhook(forwardSecret).verify(text, headers);
   } catch (error) {
     if (error instanceof WebhookVerificationError) return false;
-    // When the signature is right, the package parses the body as JSON, and a form is not JSON.
+    // The package parses the body as JSON only after it has accepted the signature. So a `SyntaxError`, which a form
+    // body causes, means that the signature is valid.
     if (!(error instanceof SyntaxError)) throw error;
   }
   return true;

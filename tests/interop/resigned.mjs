@@ -1,5 +1,5 @@
-// A forward that signs as Stripe, with a secret of its own. Stripe's official package accepts it, also in a replay of
-// an old event. The signature that was received with that event is too old for the package.
+// Tests a forward that signs requests in Stripe's format, with its own secret. Stripe's official package must accept
+// them. That includes the replay of an old event, whose original signature the package would reject as too old.
 import { randomBytes, randomUUID } from 'node:crypto';
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';

@@ -28,7 +28,8 @@ export async function agreement(sdk, sender, hookgate) {
   if (signers.length === 0) line.broke('nobody can sign for it');
 
   for (const signer of signers) {
-    // Each signer uses the present time, because the shortest tolerance of a package is five seconds.
+    // Read the clock again for each signer, because the strictest package accepts only five seconds of clock
+    // difference.
     const now = Math.floor(Date.now() / 1000);
     const unsigned = sender.request(now);
     const signed = await signer.sign(unsigned, secret, now);
@@ -44,8 +45,8 @@ export async function agreement(sdk, sender, hookgate) {
   return line;
 }
 
-// A package may refuse by returning false, with an error of its own, or by failing on something that is missing. All of
-// these keep the request out. A fault of the check would show in the valid request, which must be accepted.
+// A package may reject a request by returning false, throwing its own error, or crashing on a missing value. All three
+// count as a refusal. This can't hide a broken check, because the valid request would then be refused too.
 async function verdict(sdk, request, secret) {
   try {
     return (await sdk.verify(request, secret.package)) ? 'accepted' : 'refused';

@@ -1,4 +1,5 @@
-// A program that answers each JSON line on its standard input with one JSON line: hookgate's judge, and the Python packages.
+// Talks to a child process that answers each JSON line on its standard input with one JSON line. Used for hookgate's
+// example program `judge` and for the Python packages.
 import { spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
 
@@ -17,7 +18,7 @@ export class Answers {
     );
   }
 
-  // Lines are answered in order.
+  // The process answers in order, so each answer belongs to the oldest waiting question.
   async ask(question) {
     const answer = await new Promise((resolve, reject) => {
       this.#waiting.push({ resolve, reject });

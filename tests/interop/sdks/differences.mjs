@@ -1,4 +1,4 @@
-// Requests that an official package judges differently from hookgate, and why hookgate does not follow it. Any other
+// Lists the requests on which an official package and hookgate disagree, each with hookgate's reason. Any other
 // difference fails the run, and so does an entry that no longer applies.
 const REASONS = {
   'it looks for old times only; a time ahead would keep a recorded request fresh until then, so hookgate looks both ways':

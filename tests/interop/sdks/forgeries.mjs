@@ -1,5 +1,5 @@
-// Makes further requests from a signed one: forgeries, which both sides must refuse, and valid variants, which both
-// must judge alike.
+// Derives forgeries and valid variants from a signed request. Both hookgate and the package must refuse each forgery,
+// and must agree on each variant.
 const TWO_DAYS = 2 * 86_400;
 const A_WHILE = 45;
 // Typical clock skew, in seconds.
@@ -28,8 +28,8 @@ export function forgeries(sender, unsigned, signed, { sign, isTimed }, now) {
 }
 
 export function variants(sender, unsigned, signed, { sign, isTimed }, now) {
-  // If signatures differ in length from message to message, only some have padding that can be removed. So several
-  // messages are tried, each of another second.
+  // If a provider's signatures vary in length, only some of them have padding to remove. So sign with several
+  // timestamps, until `rewrite` changes a signature.
   const attempts = sender.isOfAnyLength ? 20 : 1;
   const rewritten = (rewrite) => async (secret) => {
     for (let attempt = 0; attempt < attempts; attempt += 1) {

@@ -1,4 +1,4 @@
-// hookgate-providers' `sign` and `verify`, through the example program `judge`.
+// Calls `sign` and `verify` of hookgate-providers, through its example program `judge`.
 import { Answers } from './answers.mjs';
 
 export class Hookgate {
@@ -8,7 +8,7 @@ export class Hookgate {
     this.#judge = new Answers(program);
   }
 
-  // The request with the headers that `provider` would have added, sent at `at` (Unix seconds).
+  // Returns the request with the signature headers that `provider` would add at time `at` (Unix seconds).
   async sign(provider, request, secret, at) {
     const { headers } = await this.#judge.ask({
       op: 'sign',

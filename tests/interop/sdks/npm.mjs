@@ -1,4 +1,4 @@
-// The packages of npm that sign or verify.
+// The npm packages that sign or verify webhooks.
 import { readFileSync } from 'node:fs';
 
 import { addresses } from './npm/addresses.mjs';

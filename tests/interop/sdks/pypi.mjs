@@ -1,4 +1,4 @@
-// The packages of PyPI that sign or verify, all in one Python process.
+// The PyPI packages that sign or verify webhooks. They all run in one Python process.
 import { fileURLToPath } from 'node:url';
 
 import { Answers } from './answers.mjs';

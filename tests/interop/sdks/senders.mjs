@@ -1,7 +1,7 @@
 // Defines an unsigned request and a secret for each provider. All values are test data, created once per run.
 //
-// `secret()` gives the secret three ways: as the packages take it (`package`), as hookgate verifies with it (`verify`) and
-// as hookgate signs with it (`sign`, absent where hookgate cannot sign as this provider).
+// `secret()` returns the secret in three forms: `package` for the official packages, `verify` for hookgate's verifier,
+// and `sign` for hookgate's signer. `sign` is absent if hookgate cannot sign as this provider.
 import { generateKeyPairSync, randomBytes, randomUUID } from 'node:crypto';
 
 const URL_OF_SOURCE = 'https://hooks.example.com/in/interop';
@@ -26,7 +26,7 @@ const request = (body, headers = {}, url = URL_OF_SOURCE) => ({
 const event = (fields = {}) =>
   JSON.stringify({ id: `evt_${token(9)}`, type: 'invoice.paid', amount: Number(AMOUNT), note: 'Müller ☕', ...fields });
 
-// How a header contains several signatures, if the provider sends several while a secret changes.
+// Ways to join several signatures in one header, for providers that send several during a secret rotation.
 const spaced = (names) => ({ header: `${names}-signature`, join: (first, second) => `${first} ${second}` });
 const paired = (header, separator, key) => ({
   header,
@@ -105,7 +105,7 @@ export const senders = Object.fromEntries(
     sender('contentful', {
       isTimed: true,
       secret: () => same(token(32)),
-      // hookgate signs the headers that this one lists.
+      // hookgate signs the headers that `x-contentful-signed-headers` lists.
       request: () =>
         request(event(), {
           'x-contentful-topic': 'ContentManagement.Entry.publish',
@@ -172,7 +172,7 @@ export const senders = Object.fromEntries(
           { ...FORM_TYPE, 'x-plivo-signature-v2-nonce': token(10) },
           `${URL_OF_SOURCE}/${AMOUNT}`,
         ),
-      // Plivo signs the address and a nonce, never the body.
+      // Plivo signs the URL and a nonce but never the body, so the forgery changes the URL.
       tamper: (signed) => ({ ...signed, url: forged(signed.url) }),
     }),
     sender('polar', { isTimed: true, list: spaced('webhook'), secret: () => same(`polar_whs_${token(16)}`) }),
@@ -244,7 +244,7 @@ function both(secret) {
   return { verify: secret, sign: secret };
 }
 
-// A key pair: the packages and hookgate verify with its public half, hookgate signs with the other.
+// Generates a key pair. hookgate signs with the private key. The packages and hookgate verify with the public key.
 function keysOf(kind, shown) {
   const { publicKey, privateKey } = generateKeyPairSync(kind, kind === 'ec' ? { namedCurve: 'P-256' } : {});
   const der = publicKey.export({ type: 'spki', format: 'der' });

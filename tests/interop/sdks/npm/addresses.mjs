@@ -1,4 +1,4 @@
-// Packages that sign the URL, with the body or instead of it.
+// Packages that sign the URL, either together with the body or instead of the body.
 import { signRequest, verifyRequest } from '@contentful/node-apps-toolkit';
 import hubspot from '@hubspot/api-client';
 import plivo from 'plivo';
@@ -58,7 +58,7 @@ export const addresses = [
     package: '@contentful/node-apps-toolkit',
     provider: 'contentful',
     sign: (request, secret, at) => {
-      // The package itself lists the headers that it signs.
+      // Remove the list of signed headers, because the package creates its own.
       const { 'x-contentful-signed-headers': _, ...headers } = request.headers;
       return signed(request, signRequest(secret, { ...canonical(request), headers }, at * 1000));
     },

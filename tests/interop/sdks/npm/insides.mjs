@@ -1,4 +1,4 @@
-// The signature is in the body, so only the packages can sign.
+// Packages for providers that put the signature inside the body. hookgate can verify such requests but not sign them.
 import adyen from '@adyen/api-library';
 import braintree from 'braintree';
 

@@ -3,7 +3,7 @@ export function signed(request, headers) {
   return { ...request, headers: { ...request.headers, ...headers } };
 }
 
-// The result for verifiers that only throw an error if they refuse.
+// Returns true. Call this after a verifier that returns nothing, and that rejects a request by throwing.
 export function unlessItThrows() {
   return true;
 }

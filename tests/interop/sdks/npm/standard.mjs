@@ -58,7 +58,7 @@ export const standard = [
         return Boolean(validateEvent(body, headers, secret));
       } catch (error) {
         if (error instanceof WebhookVerificationError) return false;
-        // When the signature is right, the package requires every field of its own events.
+        // The package validates the event's fields only after it has accepted the signature.
         if (error.name === 'SDKValidationError') return true;
         throw error;
       }
