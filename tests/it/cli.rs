@@ -42,7 +42,7 @@ fn err(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
-/// `--json` promises that standard output is one JSON value.
+/// Parses standard output, which must be a single JSON value when `--json` is given.
 fn json(output: &Output) -> Value {
     serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {}{}", out(output), err(output)))
 }
@@ -224,7 +224,8 @@ async fn a_token_is_accepted_and_its_forgery_refused_wherever_the_provider_puts_
     let served = Served::start(&database, &sources).await;
     let file = served.folder.path().join("hookgate.toml");
     std::fs::write(&file, std::fs::read_to_string(&file).expect("readable") + &sources).expect("written");
-    // The padding keeps the tokens away from the middle of the body.
+    // `--tamper` changes the middle byte of a body. The padding keeps the tokens away from that byte, so a token can't
+    // be forged by accident.
     let data = serde_json::json!({"padding": "a".repeat(500), "token": TOKEN, "value": [{"clientState": TOKEN}]});
     std::fs::write(served.folder.path().join("data.json"), data.to_string()).expect("written");
     for provider in providers {

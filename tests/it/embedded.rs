@@ -26,7 +26,7 @@ impl Place {
         Self { folder, _watchdog: watchdog }
     }
 
-    /// Writes are durable, as in a gateway, because these tests check the recovery.
+    /// Leaves fsync on, as a real gateway does, because these tests check crash recovery.
     fn options(&self) -> Options {
         let mut options = Options::new(self.folder.join("data"));
         options.fetch = false;

@@ -222,7 +222,7 @@ async fn unfinished_work_is_left_alone_unless_it_is_asked_for() {
     running.succeed();
     eventually("the last one is done", 0, async || unfinished(&pool).await).await;
     assert_eq!(erase(&gateway, asked).await["erased"], 1);
-    // The key remains only in the erasure orders, and not in the permanent audit trail.
+    // The ordering key remains only in the erasure orders, and not in the permanent audit trail.
     assert_eq!(tables_with(&pool, "cus_1").await, ["erasures"]);
     assert_eq!(number(&pool, "select count(*) from hookgate.audit where action = 'erasure.start'").await, 3);
     gateway.shutdown().await;
@@ -317,7 +317,7 @@ async fn the_recheck_of_an_erasure_counts_a_skipped_delivery_once() {
         "update hookgate.erasures set asked_at = now() - interval '61 seconds', ended_at = now() - interval '60 seconds'",
     )
     .await;
-    // The recheck runs when a gateway starts.
+    // Restart the gateway, because recent erasures are rechecked at startup.
     gateway.shutdown().await;
     let gateway = start(&database, "", vec![puppet(on("stripe", &["*"]).name("billing")).0]).await;
     let rechecked = "erasures where state = 'done' and ended_at > asked_at + interval '1 minute'";

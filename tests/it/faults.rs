@@ -22,7 +22,7 @@ async fn nothing_is_recorded(pool: &sqlx::PgPool) -> sqlx::Transaction<'static, 
     lock
 }
 
-/// Two gateways that store the same events in opposite order must not deadlock (CASES S07).
+/// Two gateways that store the same events in opposite order must not deadlock (S07 in docs/CASES.md).
 #[tokio::test(flavor = "multi_thread")]
 async fn batches_of_the_same_events_and_keys_in_opposite_order_never_deadlock() {
     let (database, pool) = database_with_effects().await;
@@ -36,8 +36,8 @@ async fn batches_of_the_same_events_and_keys_in_opposite_order_never_deadlock() 
     for round in 0..4 {
         let lock = nothing_is_recorded(&pool).await;
         let mut sending = JoinSet::new();
-        // Both gateways get the same 40 events, in opposite order. Each also gets 40 events of its own with the same
-        // keys.
+        // Both gateways get the same 40 events, in opposite order. Each also gets 40 events of its own, with the same
+        // ordering keys.
         for n in 0..40 {
             for (gateway, n) in [(0, n), (1, 39 - n)] {
                 for id in [format!("evt_{round}_{n}"), format!("evt_{round}_{n}_{gateway}")] {

@@ -25,7 +25,7 @@ fn pager(to: &Destination) -> String {
     format!("[[forward]]\nname = \"pager\"\nfrom = \"hookgate\"\nto = {:?}\nsign = \"none\"\n", to.url())
 }
 
-/// Waits until the gateways have looked for problems twice more.
+/// Waits until the gateways have run their periodic check for problems two more times.
 async fn looked_again(pool: &PgPool) {
     for _ in 0..2 {
         execute(pool, "update hookgate.incidents set seen_at = began_at").await;

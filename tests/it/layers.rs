@@ -1,5 +1,5 @@
-//! The modules of `src/` form layers: each imports only modules that the source map of `docs/ARCHITECTURE.md` lists below
-//! it. So no two of them need each other, and a change can only affect what is above it.
+//! Tests that the modules of `src/` form layers. A module may import only modules that are listed below it in the
+//! source map of `docs/ARCHITECTURE.md`. This rules out cycles, so a change can affect only higher layers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -18,8 +18,8 @@ fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
-/// A module's source without comments, and the modules that it declares. Test code is left out: the random test of the
-/// engine, for example, uses every stage.
+/// Returns a module's source without comments, and the submodules that it declares. Test code is left out, because
+/// tests may use any layer. The engine's model-based test, for example, uses all of them.
 fn read(file: &Path) -> (String, Vec<String>) {
     let (mut code, mut children, mut is_test) = (String::new(), Vec::new(), false);
     let source = fs::read_to_string(file).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
@@ -38,7 +38,7 @@ fn read(file: &Path) -> (String, Vec<String>) {
     (code, children)
 }
 
-/// The first names of all paths that begin with `crate::`, such as `a` and `d` in `crate::{a::{b, c}, d}`.
+/// Returns the first segment after `crate::` of each path, such as `a` and `d` in `crate::{a::{b, c}, d}`.
 fn imports(code: &str) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     for path in code.split("crate::").skip(1) {

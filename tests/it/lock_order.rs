@@ -1,5 +1,5 @@
-//! Lanes are locked before jobs, and in sorted order. So transactions that need several of them wait for each other and
-//! never deadlock.
+//! Tests that lanes are locked before jobs, and in sorted order. Transactions that need several locks then wait for
+//! each other instead of deadlocking.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::support::postgres::TestDatabase;
 use crate::support::puppet::{Calls, puppet};
 use crate::support::work::{database_with_effects, deaths, jobs, number};
 
-/// Two ordered handlers of one source.
+/// Starts a gateway with two ordered handlers for the same source.
 async fn two_handlers(database: &TestDatabase) -> (Running, Calls, Calls) {
     let named = |name: &str| puppet(on("stripe", &["*"]).name(name).order(Order::Lane));
     let ((one, one_calls), (other, other_calls)) = (named("one"), named("other"));

@@ -1,4 +1,5 @@
-//! All tests against real Postgres, HTTP and processes are one binary, because linking takes most of the time.
+//! The integration tests, which use real Postgres, HTTP and processes. They share one binary, because linking takes
+//! most of the build time.
 
 // `unwrap` is fine in tests, where a panic just fails the test.
 #![allow(clippy::unwrap_used)]

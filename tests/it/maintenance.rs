@@ -211,8 +211,8 @@ async fn neither_ingest_nor_a_reader_waits_for_a_day_that_goes() {
         number(&pool, waits).await > 0
     })
     .await;
-    // Requests are recorded while the detach waits. If they had to wait for it, the ingest pool's lock_timeout of a
-    // second would refuse them.
+    // Requests must still be recorded while the detach is blocked. If they had to wait for the detach, they would be
+    // refused after the ingest pool's one-second `lock_timeout`.
     let answer = Signed::github("meanwhile", "push", "{}").send(gateway.ingest_addr().unwrap()).await;
     assert_eq!(answer.status, 202);
     assert_eq!(count(&pool, "deliveries where provider_id = 'meanwhile'").await, 1);

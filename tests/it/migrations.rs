@@ -7,8 +7,8 @@ use crate::support::postgres::database;
 
 const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/migrations/schema.golden");
 
-/// Reads the catalog, because the text of pg_dump differs from version to version. Partitions of days are left out,
-/// because they depend on the date.
+/// Describes the schema from the system catalog, because the output of `pg_dump` varies between versions. Daily
+/// partitions are left out, because they depend on the date.
 const SCHEMA: &str = r#"
 with object as (
     select c.oid, c.relname, c.relkind, c.relpartbound,

@@ -157,7 +157,7 @@ async fn deliver(gateway: &Running, id: &str, object: &str) {
     assert_eq!(sent.outcome(), "accepted");
 }
 
-/// Lets the forward send all messages again.
+/// Replays all published messages, so that the forward sends them again.
 async fn send_again(gateway: &Running, pool: &sqlx::PgPool) {
     let messages =
         "select d.id from hookgate.deliveries d join hookgate.sources s on s.id = d.source where s.name = '@outbox'";

@@ -1,5 +1,5 @@
 //! Tests that hookgate's guarantees hold behind PgBouncer in transaction mode, where each transaction may use a
-//! different session (CASES S06).
+//! different session (S06 in docs/CASES.md).
 //!
 //! If PgBouncer is not installed, these tests print a notice and pass.
 

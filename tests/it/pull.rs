@@ -1,4 +1,4 @@
-//! `[[pull]]`: workers outside of the gateway claim jobs and report how these ended.
+//! Tests `[[pull]]` handlers, whose external workers claim jobs and report the results over the API.
 
 use std::time::Duration;
 
@@ -291,7 +291,7 @@ async fn the_example_worker_is_killed_and_another_one_does_its_job() {
         worker.env("HOOKGATE_URL", &url).env("HOOKGATE_TOKEN", "none is needed").spawn().expect("start the worker")
     };
     let lines = async |file: &str| std::fs::read_to_string(folder.join(file)).unwrap_or_default().lines().count();
-    // The command runs for as long as its worker lives.
+    // This command keeps running until its worker process exits.
     let mut first = worker("echo $IDEMPOTENCY_KEY >> begun; while kill -0 $PPID 2>/dev/null; do sleep 0.1; done");
     deliver(&gateway, "evt_1", "in_1").await;
     eventually("it has begun", 1, async || lines("begun").await).await;

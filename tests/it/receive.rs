@@ -1,4 +1,4 @@
-//! Invalid requests that are answered before or without checking a signature. None of them leaves a row.
+//! Tests invalid requests that are refused without a signature check. None of them may leave a row in the database.
 
 mod acknowledgements;
 mod addresses;
@@ -140,7 +140,7 @@ async fn odd_paths_are_404_and_never_a_redirect() {
     gateway.shutdown().await;
 }
 
-/// Senders may add a query to the URL. It is stored.
+/// A query string in the URL does not affect which source gets the request, and is stored with the delivery.
 #[tokio::test]
 async fn a_query_does_not_change_the_source() {
     let (pool, gateway, to) = gateway().await;
@@ -165,7 +165,7 @@ async fn header_names_are_read_in_any_case() {
 }
 
 /// Unauthenticated senders that announce large bodies but never send them must not use up the memory for other requests
-/// (CASES B03).
+/// (B03 in docs/CASES.md).
 #[tokio::test(flavor = "multi_thread")]
 async fn strangers_who_only_promise_bytes_cost_nobody_an_answer() {
     let database = database().await;

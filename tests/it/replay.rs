@@ -25,7 +25,7 @@ async fn deliver(gateway: &Running, id: &str, key: &str) -> String {
     answer.id().to_owned()
 }
 
-/// Without `force`, a replay runs only the handlers that have not succeeded (CASES F01).
+/// Without `force`, a replay runs only the handlers that have not succeeded (F01 in docs/CASES.md).
 #[tokio::test]
 async fn by_default_only_what_is_not_done_runs() {
     for order in [Order::None, Order::Lane] {

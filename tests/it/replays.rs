@@ -1,4 +1,4 @@
-//! Replays of many deliveries: which ones they choose, in which order and at which rate. Each delivery is replayed
+//! Tests bulk replays: which deliveries they select, in which order and at which rate. Each delivery must be replayed
 //! once.
 
 use hookgate::config::ProcessRole;
@@ -140,7 +140,7 @@ async fn a_replay_is_paused_resumed_and_cancelled() {
     let (database, pool) = database_with_effects().await;
     let (handler, mut calls) = puppet(on("stripe", &["*"]).name("billing"));
     let gateway = start(&database, "", vec![handler]).await;
-    // Enough events that the replay does not end before it is cancelled, even on a busy machine.
+    // Send enough events that the replay can't finish before the test cancels it, even on a busy machine.
     deliver_dead(&gateway, &mut calls, &["evt_1", "evt_2", "evt_3", "evt_4", "evt_5", "evt_6", "evt_7"], "in_1").await;
     eventually("seven dead jobs", 7, async || deaths(&pool).await.len()).await;
 

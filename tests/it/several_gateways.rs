@@ -24,7 +24,8 @@ const NOBODY_IS_TAKEN_FOR_DEAD: (&str, &str) = ("HOOKGATE__WORKER__LEASE", "60s"
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_role_in_a_process_of_its_own_does_its_part() {
-    // With LISTEN, workers must learn of new work long before they poll. Without it, they find the work by polling.
+    // With LISTEN, the poll interval is so long that only a notification can wake the workers in time. Without LISTEN,
+    // they find new jobs by polling.
     for (listen, poll) in [("true", "60s"), ("false", "200ms")] {
         let (database, pool) = database_with_ledger().await;
         let settings =
@@ -74,7 +75,7 @@ async fn each_role_in_a_process_of_its_own_does_its_part() {
 /// The addresses of the gateways that currently accept webhooks.
 type Addresses = Arc<Mutex<Vec<SocketAddr>>>;
 
-/// Sends payments one after another, each until it is acknowledged, as a provider does. Returns how many.
+/// Sends payments sequentially, and retries each until it is acknowledged, as a provider does. Returns the number sent.
 async fn send_steadily(name: usize, addresses: Addresses, stop: CancellationToken) -> usize {
     let mut n = 0;
     while !stop.is_cancelled() {

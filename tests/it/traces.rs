@@ -16,7 +16,7 @@ use crate::support::work::unfinished;
 
 const SENDER: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
 
-/// Settings for this collector, and a forward of Stripe's events.
+/// Returns TOML that exports traces to `collector` and forwards Stripe events to `app`.
 fn traced(collector: &Destination, app: &Destination) -> String {
     format!(
         "[traces]\notlp = '{}'\n[[forward]]\nname = 'app'\nfrom = 'stripe'\nto = '{}'\nsign = 'none'\n",

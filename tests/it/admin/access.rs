@@ -59,7 +59,7 @@ fn with(method: &str, path: &str, authorization: &str) -> Request<Body> {
     local(method, path).header("authorization", authorization).body(Body::empty()).expect("a request")
 }
 
-/// CASES F04.
+/// Each route refuses callers who have no token or too low a role (F04 in docs/CASES.md).
 #[tokio::test]
 async fn every_route_needs_a_token_of_a_high_enough_role() {
     let tokens = vec![

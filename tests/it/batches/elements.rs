@@ -1,4 +1,4 @@
-//! The events that a Rust handler gets from a batch, for each provider.
+//! Tests, for each provider, which events a Rust handler gets from a batch.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -15,7 +15,7 @@ use crate::support::work::{attempts, database_with_effects, deaths, number, unfi
 /// JSON that changes if it is parsed and written again: a long number, a repeated key, spaces.
 const EXACT: &str = r#""big":123456789012345678901234567890 , "price": 0.10,"twice":1,"twice":{"a" : [ ]}"#;
 
-/// A private key, because the test signs with it. It was made for the tests of the providers' crate.
+/// The private key with which the test signs. It is a test key from the `providers` crate.
 const P256: &str = include_str!("../../../providers/tests/keys/p256_1.pem");
 const ADYEN_KEY: &str = "44782DEF547AAA06C910C43932B1EB0C71FC68D9D0C057550C48EC2ACF6BA056";
 

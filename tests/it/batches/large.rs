@@ -1,4 +1,4 @@
-//! Thousands of events in one request.
+//! Tests a request that contains thousands of events.
 
 use std::time::{Duration, Instant};
 

@@ -27,7 +27,8 @@ use crate::support::work::{attempts, tried};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Options of `env` that set how the gateway reacts to SIGHUP. Otherwise it would inherit that from the tests.
+/// Options for the `env` program that set how the gateway reacts to SIGHUP. Without them, the gateway would inherit the
+/// test process's setting.
 const HEEDED: &str = "--default-signal=HUP";
 const IGNORED: &str = "--ignore-signal=HUP";
 

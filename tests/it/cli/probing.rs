@@ -100,7 +100,7 @@ fn a_scenario_that_cannot_be_run_ends_with_2() {
     assert_eq!(code(&run(folder.path(), "mock no-such-file.toml")), 2);
 }
 
-/// Serves a mock over TLS. Returns the port, and the certificate of `localhost`.
+/// Serves a mock over TLS. Returns the port and the server's certificate, which is issued for `localhost`.
 async fn over_tls(mock: &Mock) -> (u16, String) {
     let CertifiedKey { cert, signing_key } =
         generate_simple_self_signed(["localhost".to_owned()]).expect("a certificate");

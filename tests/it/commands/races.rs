@@ -58,7 +58,7 @@ async fn a_hundred_agents_with_one_key_at_two_gateways_have_one_effect_and_leave
     });
     let agents: Vec<_> = agents.collect();
     let call = calls.next().await;
-    // Callers that wait for this command do not delay the caller of another one.
+    // Callers that wait for this command must not delay the caller of a different command.
     let other = Ask::of(addresses[0], ACME).post("/in/payments/other", "k", "{}").await;
     assert_eq!(other.status, 202, "{}", other.text);
     call.book().await;

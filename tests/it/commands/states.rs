@@ -1,4 +1,4 @@
-//! A caller whose answer was lost can ask for its command's state and need not send the command again.
+//! Tests that a caller who missed the response can query the command's state instead of sending the command again.
 
 use std::net::SocketAddr;
 

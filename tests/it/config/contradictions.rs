@@ -310,7 +310,7 @@ fn errors_stop_the_start_and_warnings_do_not() {
     assert_eq!(bearable.iter().map(|p| p.severity).collect::<Vec<_>>(), [Severity::Warning, Severity::Note]);
 }
 
-/// A warning disappears when its advice is followed.
+/// A warning about a provider's weak authentication disappears once the configuration follows the warning's advice.
 #[test]
 fn what_protects_a_weak_provider_quiets_its_warning() {
     let variables = [&SECRETS[..], &[("URL_KEY", "0123456789abcdef")]].concat();

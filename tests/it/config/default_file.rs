@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::{WHSEC, load};
 
-/// The file with its examples enabled. An example is a line that starts with `#` and no space.
+/// Returns the default file with its examples uncommented. An example is a line that starts with `#` and no space.
 fn with_examples() -> String {
     let switched_on = DEFAULT_TOML.lines().map(|line| match line.strip_prefix('#') {
         Some(example) if !example.is_empty() && !example.starts_with(' ') => example,

@@ -33,7 +33,8 @@ fn a_secret_in_the_wrong_place_is_not_repeated_by_the_refusal() {
     }
 }
 
-/// A secret that is empty or only whitespace is rejected, and the error names its environment variable (CASES A06).
+/// A secret that is empty or only whitespace is rejected, and the error names its environment variable
+/// (A06 in docs/CASES.md).
 #[test]
 fn a_blank_secret_is_refused_by_the_name_of_its_variable() {
     for blank in ["", " ", "\t\n "] {
@@ -45,7 +46,7 @@ fn a_blank_secret_is_refused_by_the_name_of_its_variable() {
     }
 }
 
-/// A malformed secret must be reported at startup. Otherwise every request would fail with 401 (CASES S01).
+/// A malformed secret must be reported at startup. Otherwise every request would fail with 401 (S01 in docs/CASES.md).
 #[test]
 fn a_secret_that_was_pasted_wrongly_is_told_by_its_variable_and_never_by_its_value() {
     let svix = STRIPE.replace("provider = \"stripe\"", "provider = \"svix\"");

@@ -29,7 +29,7 @@ impl Scene {
         let (handler, calls) = puppet(options(on("stripe", &["*"]).name("lane").order(Order::Lane)));
         let gateway = start(&database, "", vec![handler]).await;
         let mut scene = Self { gateway, pool, calls };
-        // The first job runs until all events are recorded.
+        // Keep the first job running until all events are recorded.
         scene.deliver("evt_1", "hot").await;
         let first = scene.calls.next().await;
         for n in 2..=n {
@@ -154,8 +154,8 @@ async fn a_job_that_steps_aside_keeps_its_place_uses_no_failure_and_is_tried_aga
     let order: Vec<_> = {
         let mut order = vec![first.delivery];
         first.end(HandlerError::snooze(FIVE_MINUTES));
-        // The lane does not wait for the snoozed job. Whenever another job ends, the snoozed one is tried again before
-        // later ones.
+        // The lane does not wait for the snoozed job. Whenever another job ends, the snoozed job is tried again before
+        // any later job.
         for aside in [false, true, false, false, false] {
             let call = scene.calls.next().await;
             order.push(call.delivery);
@@ -227,7 +227,7 @@ async fn a_revived_job_runs_next_at_its_original_place_and_is_marked_if_later_on
     first.end(HandlerError::because("hopeless").permanent());
     let second = scene.calls.next().await;
     eventually("a dead job", vec!["permanent".to_owned()], async || deaths(&scene.pool).await).await;
-    // The sender delivers the dead event again while the second job runs. The third and fourth are in the same claim.
+    // Resend the dead job's event while the second job runs. The worker has already claimed the third and fourth jobs.
     assert_eq!(scene.deliver("evt_1", "hot").await, "requeued");
     second.succeed();
     let next = scene.calls.next().await;

@@ -1,4 +1,4 @@
-//! A line that a handler logs says which attempt wrote it.
+//! Tests that each line that a handler logs identifies the attempt that wrote it.
 
 use std::io;
 use std::sync::{Arc, Mutex};
@@ -33,8 +33,9 @@ impl Log {
     fn listen(&self, level: Level) -> (DefaultGuard, Dispatch) {
         let writer = self.clone();
         let subscriber = tracing_subscriber::fmt().json().with_max_level(level).with_writer(move || writer.clone());
-        // While there is only one subscriber, tracing asks the thread that first reaches a span whether to record it.
-        // That thread may belong to another test and have no subscriber. So this test adds a second one.
+        // While there is only one subscriber, tracing asks the thread that first reaches a span whether to record the
+        // span. That thread may belong to another test and have no subscriber. Registering a second subscriber avoids
+        // this.
         (set_default(subscriber.finish()), Dispatch::new(NoSubscriber::default()))
     }
 

@@ -49,7 +49,7 @@ async fn crowd(pool: &PgPool) {
     };
     let (lane, alone) = (of("lane"), of("alone"));
     let delivery = "(select id from hookgate.deliveries limit 1)";
-    // Sent as one text, the statements are one transaction, so a running gateway sees all rows or none.
+    // The statements are sent as one query and so share a transaction. A running gateway sees all rows or none.
     let rows = [
         format!(
             "insert into hookgate.lanes (lane, subscription, label, state, class, pending, next_seq, due)
@@ -173,8 +173,8 @@ async fn all_done(pool: &PgPool) {
     eventually("all is done", 0, async || number(pool, "select count(*) from hookgate.jobs").await).await;
 }
 
-/// The lines that the server logged after `from`, once the gateway has done more jobs and repeated each frequent
-/// statement.
+/// Waits until the gateway has finished more jobs and repeated each frequent statement. Returns the part of the
+/// server's log after offset `from`.
 async fn logged(log: &Path, from: usize, pool: &PgPool, gateway: Running) -> String {
     let before = done(pool).await;
     eventually("enough was done", true, async || done(pool).await > before + JOBS_DONE).await;
@@ -215,7 +215,7 @@ async fn a_gateway_that_had_little_to_do_is_ready_for_a_hundred_thousand_rows() 
     let log = server.data_folder().join("postgres.log");
     let gateway = working(&database).await;
     for round in 0..2 {
-        // Enough executions for every session to keep a generic plan.
+        // Run the statements often enough that every session caches a generic plan.
         for n in 0..100 {
             let event = Signed::stripe_event(&format!("evt_{round}_{n}"), "a.b", &format!("in_{}", n % 5));
             assert_eq!(event.send(gateway.ingest_addr().unwrap()).await.status, 202);

@@ -1,4 +1,4 @@
-//! Races between workers, operators and senders. Each has one winner, and no claim is left over.
+//! Tests races between workers, operators and senders. Each race must have one winner and leave no claim behind.
 
 use std::time::Duration;
 

@@ -30,7 +30,7 @@ fn refusal(event: &str) -> String {
 async fn a_success_that_the_database_refuses_to_settle_is_a_failure_that_says_why() {
     for order in ORDERS {
         let (database, pool) = database_with_effects().await;
-        // The default backoff may be close to zero, and the test would not see the job wait.
+        // Set a long retry delay. The default backoff may be close to zero, so the test could miss the waiting job.
         let named = on("stripe", &["*"]).name("refused").order(order).retry(&[Duration::from_secs(300)]);
         let (handler, mut calls) = puppet(named);
         let gateway = start(&database, "", vec![handler]).await;

@@ -151,7 +151,7 @@ async fn a_job_that_was_rescued_while_it_waited_for_memory_does_not_start_under_
     let (handler, mut calls) = puppet(on("stripe", &["*"]).name("large"));
     let mut config = config(&database, "");
     config.worker.lease = SHORT_LEASE;
-    // Running jobs get a quarter of this, which is enough for one of the two payloads.
+    // Running jobs may use a quarter of `bytes_in_flight`, which is enough for only one of the two payloads.
     config.server.bytes_in_flight = 4 << 20;
     config.server.max_body = 1 << 20;
     let gateway = start_with(config, vec![handler]).await;

@@ -1,4 +1,4 @@
-//! A failed job waits for as long as its handler's policy says. When its retries are used up, it is dead.
+//! Tests that a failed job waits as long as its handler's retry policy says, and is marked dead after its last retry.
 
 use std::time::Duration;
 
@@ -108,7 +108,7 @@ async fn a_used_up_budget_ends_in_a_dead_job_that_says_why_and_is_not_run_again(
         assert_eq!(attempts(&pool).await, tried(&["failed", "failed", "failed"]));
         let sql = "select count(*) from hookgate.dead where error = 'as the test told it' and attempt = 3";
         assert_eq!((number(&pool, sql).await, unfinished(&pool).await), (1, 0));
-        // Later events are handled.
+        // The dead job must not block later events for the same object.
         Signed::stripe_event("evt_2", "invoice.paid", "in_1").send(gateway.ingest_addr().unwrap()).await;
         calls.next().await.succeed();
         eventually("the later one's end", 0, async || unfinished(&pool).await).await;

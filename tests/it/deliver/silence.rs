@@ -16,7 +16,7 @@ use crate::support::work::{database_with_effects, effects, execute, number, unfi
 /// Long enough for the gateway to give up every connection of every pool, one after another.
 const PATIENCE: Duration = Duration::from_secs(40);
 
-/// A gateway that runs handlers and does not poll while a test lasts.
+/// Starts a worker-only gateway. Its poll interval outlasts the test, so it finds new jobs only through `LISTEN`.
 async fn listening(database: &TestDatabase, handler: Handler) -> Running {
     let mut config = config(database, "");
     config.server.roles = [ProcessRole::Worker].into();
@@ -82,7 +82,7 @@ async fn a_listener_that_went_silent_hears_again_long_before_the_poll() {
     proxy.abandon_connections();
     let silent = Instant::now();
     Signed::stripe_event("evt_2", "a.b", "in_2").send(ingest).await;
-    // Replacing the connections may take longer than `next` waits.
+    // Wait here, because replacing the connections may take longer than the timeout of `calls.next()`.
     while !calls.has_more() {
         assert!(silent.elapsed() < PATIENCE, "no run began");
         tokio::time::sleep(Duration::from_millis(10)).await;

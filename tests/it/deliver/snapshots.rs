@@ -1,4 +1,5 @@
-//! Tests queue performance while a long-running transaction prevents Postgres from removing dead rows (CASES E11).
+//! Tests queue performance while a long-running transaction prevents Postgres from removing dead rows
+//! (E11 in docs/CASES.md).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -11,14 +12,14 @@ use crate::support::gateway::{Signed, start};
 use crate::support::postgres::server_of_its_own;
 use crate::support::work::{execute, number};
 
-/// Lanes whose work is done.
+/// The number of lanes whose jobs have all finished.
 const DONE: i64 = 100_000;
 /// The number of lanes with one pending job each. At a concurrency of four, the worker needs about 200 queries to claim
 /// them.
 const TO_DO: i64 = 600;
 
-/// How many entries were read from the index of ready lanes. Sessions report this with a delay, at the latest when they
-/// end.
+/// Returns how many entries were read from the index of ready lanes. A session reports its reads with a delay, at the
+/// latest when it ends.
 async fn entries_read(pool: &PgPool) -> i64 {
     number(pool, "select idx_tup_read from pg_stat_user_indexes where indexrelname = 'lanes_ready'").await
 }

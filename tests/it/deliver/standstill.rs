@@ -10,13 +10,13 @@ use crate::support::work::number;
 #[tokio::test]
 async fn a_worker_that_stands_still_names_the_handler_and_says_when_it_goes_on() {
     let (database, pool) = database_with_ledger().await;
-    // This process only declares its handlers, so that received events get jobs.
+    // Start and stop a worker just to register its handlers, so that received events get jobs.
     Ledger::start_worker(&database).terminate();
     let receiving = Ledger::start_with(&database, r#"["ingest"]"#, &[]);
     let event =
         json!({"id": "evt_1", "type": "payment_intent.succeeded", "data": {"object": {"id": "p1", "amount": 1}}});
     assert_eq!(Signed::stripe(event.to_string()).send(receiving.ingest()).await.status, 202);
-    // Workers skip rows that another session has locked.
+    // Cause a stall by locking the lane and the job. Workers skip rows that another session has locked.
     let mut lock = pool.begin().await.unwrap();
     for rows in ["select from hookgate.lanes for update", "select from hookgate.jobs for update"] {
         assert_eq!(sqlx::query(rows).execute(&mut *lock).await.unwrap().rows_affected(), 1, "{rows}");

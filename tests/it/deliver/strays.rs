@@ -64,7 +64,7 @@ async fn an_outage_shorter_than_the_lease_strands_no_claim_and_loses_no_result()
         let gateway = start_with(Config { worker, ..config }, vec![handler]).await;
         Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
         let call = calls.next().await;
-        // The database answers, but refuses every heartbeat and every result.
+        // Make the database reject every heartbeat and every job result, while other statements still succeed.
         execute(
             &pool,
             "create function not_now() returns trigger language plpgsql as
@@ -113,8 +113,8 @@ async fn whoever_lives_through_an_outage_of_the_server_settles_what_it_ran_even_
     server.stop().await;
 }
 
-/// A destination that accepts everything. Returns its URL, and the keys and bodies that it gets. Before it answers its
-/// first request, it calls `first`, which makes the database unavailable.
+/// Starts a destination that accepts everything. Returns its URL, and the idempotency keys and bodies that it receives.
+/// Before its first response, the destination calls `first`, which makes the database unavailable.
 async fn accepting(first: impl Fn() + Clone + Send + Sync + 'static) -> (String, UnboundedReceiver<(String, String)>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let url = format!("http://{}/", listener.local_addr().expect("an address"));

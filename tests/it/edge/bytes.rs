@@ -20,7 +20,7 @@ async fn found(passage: &mut Passage, what: &str, body: impl Into<Vec<u8>>) -> [
     ["provider_id", "event_type", "ordering_key"].map(|name| shown[name].clone())
 }
 
-/// An event that contains NUL characters is still stored and searchable (CASES B11).
+/// An event that contains NUL characters is still stored and searchable (B11 in docs/CASES.md).
 #[tokio::test]
 async fn a_nul_anywhere_loses_neither_the_event_nor_a_search_for_it() {
     let mut passage = Passage::open(SHOP).await;
@@ -46,7 +46,7 @@ async fn a_nul_anywhere_loses_neither_the_event_nor_a_search_for_it() {
     passage.gateway.shutdown().await;
 }
 
-/// Bodies that are not valid UTF-8 pass through unchanged (CASES B13).
+/// Bodies that are not valid UTF-8 pass through unchanged (B13 in docs/CASES.md).
 #[tokio::test]
 async fn bytes_that_are_no_text_come_out_as_they_went_in() {
     let mut passage = Passage::open(SHOP).await;
@@ -71,8 +71,8 @@ async fn bytes_that_are_no_text_come_out_as_they_went_in() {
     passage.gateway.shutdown().await;
 }
 
-/// JSON numbers keep every digit. If an object has a duplicate key, the last value wins, including for event ids (CASES
-/// B14).
+/// JSON numbers keep every digit. If an object has a duplicate key, the last value wins, including for event ids
+/// (B14 in docs/CASES.md).
 #[tokio::test]
 async fn json_keeps_every_digit_and_a_repeated_key_has_one_meaning_everywhere() {
     let mut passage = Passage::open(&format!("when = [{{ json = \"/go\", equals = 1 }}]\n{SHOP}")).await;
@@ -90,7 +90,7 @@ async fn json_keeps_every_digit_and_a_repeated_key_has_one_meaning_everywhere() 
     passage.gateway.shutdown().await;
 }
 
-/// Very deeply nested JSON must not crash the gateway (CASES B15).
+/// Very deeply nested JSON must not crash the gateway (B15 in docs/CASES.md).
 #[tokio::test]
 async fn a_hundred_thousand_brackets_harm_nobody() {
     let mut passage = Passage::open(&format!("when = [{{ json = \"/id\", exists = false }}]\n{SHOP}")).await;
@@ -113,7 +113,8 @@ async fn a_hundred_thousand_brackets_harm_nobody() {
     passage.gateway.shutdown().await;
 }
 
-/// A correctly signed request is accepted even if its body is empty, not JSON, or missing fields (CASES B16).
+/// A correctly signed request is accepted even if its body is empty, not JSON, or missing fields
+/// (B16 in docs/CASES.md).
 #[tokio::test]
 async fn odd_bodies_are_events_too() {
     let mut passage = Passage::open("order = \"lane\"\n").await;
@@ -134,7 +135,7 @@ async fn odd_bodies_are_events_too() {
     passage.gateway.shutdown().await;
 }
 
-/// Fields are still extracted from JSON that starts with a byte order mark (CASES B16).
+/// Fields are still extracted from JSON that starts with a byte order mark (B16 in docs/CASES.md).
 #[tokio::test]
 async fn a_byte_order_mark_is_kept_and_read_over() {
     let mut passage = Passage::open(SHOP).await;
@@ -144,7 +145,7 @@ async fn a_byte_order_mark_is_kept_and_read_over() {
 }
 
 /// An event with no matching handler still gets a 2xx response, because providers disable endpoints that keep returning
-/// errors (CASES B17).
+/// errors (B17 in docs/CASES.md).
 #[tokio::test]
 async fn an_event_that_nobody_wants_is_taken_all_the_same() {
     let woo = "[source.woo]\nprovider = \"woocommerce\"\nsecrets = [{ literal = \"woo-secret\" }]\n";

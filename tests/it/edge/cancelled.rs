@@ -1,5 +1,5 @@
-//! If a sender disconnects, at any moment, its delivery is stored completely or not at all. The connections to the
-//! database stay usable.
+//! Tests that a delivery is stored completely or not at all, no matter when its sender disconnects. The gateway's
+//! database connections must stay usable.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -67,7 +67,7 @@ async fn reset_stream(over: &reqwest::Client, to: SocketAddr, signed: Signed, af
     let _ = tokio::time::timeout(after, request.send()).await;
 }
 
-/// Checks that nothing was stored in part. Then sends all events again, and checks that each is stored once.
+/// Checks that no delivery was stored partially. Then resends all events, and checks that each is stored once.
 async fn all_balances(gateway: &Running, pool: &PgPool, sent: u32) {
     let (receipts, deliveries, jobs) = recorded(pool).await;
     assert_eq!((receipts, receipts), (deliveries, jobs), "something is half");
@@ -172,7 +172,7 @@ async fn what_a_handler_sets_and_locks_for_its_session_ends_with_its_run() {
     let (database, pool) = database_with_effects().await;
     let (handler, mut calls) = puppet(on("stripe", &["*"]).name("sets"));
     let mut config = config(&database, "");
-    // With only two connections, each of them is soon used again.
+    // Allow only two connections, so that each is soon reused.
     config.database.worker_connections = 2;
     let gateway = start_with(config, vec![handler]).await;
     for n in 0..6 {

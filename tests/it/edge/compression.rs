@@ -18,7 +18,7 @@ use crate::support::postgres::database;
 use crate::support::rows::{count, every_count};
 use crate::support::wire::exchange;
 
-/// The first test's event, compressed by Google's encoder.
+/// The first test's event in hex, compressed with Google's Brotli encoder.
 const BROTLI: &str = "1b4f00d01c0976ecc87af1c99d112a1d6a73a91fdd5865a0e1cb30c860881573532c3a1e70d12fadd34e9c98950a333c4dd03254e41e14245f3bd0bf92e83663751420c2e101295c0fe0e7dd05";
 
 fn gzip(plain: &str) -> Vec<u8> {
@@ -50,8 +50,8 @@ fn encoded(coding: &str, body: Vec<u8>) -> Signed {
     Signed::stripe(body).with("content-encoding", coding)
 }
 
-/// CASES B05: by default, the compressed bytes are signed, stored and forwarded. Type, id and key are read from the
-/// decompressed ones.
+/// By default, the compressed bytes are signed, stored and forwarded. The event's type, id and ordering key are read
+/// from the decompressed body (B05 in docs/CASES.md).
 #[tokio::test]
 async fn a_compressed_body_is_passed_on_as_it_came_and_its_type_id_and_key_are_found() {
     let mut passage = Passage::open("when = [{ json = \"/data/object/paid\", equals = true }]\n").await;
@@ -84,7 +84,8 @@ struct Invoice {
     customer: String,
 }
 
-/// A handler receives the decompressed payload, and its custom ordering key is read from that payload too (CASES B05).
+/// A handler receives the decompressed payload, and its custom ordering key is read from that payload too
+/// (B05 in docs/CASES.md).
 #[tokio::test]
 async fn a_handler_gets_the_payload_decoded_and_its_place_from_it() {
     let database = database().await;
@@ -107,7 +108,7 @@ fn signed_before(source: &'static str, plain: &str, coding: &str, body: Vec<u8>)
     Signed { body, ..Signed::stripe(plain).to(source).with("content-encoding", coding) }
 }
 
-/// With `signed = "decoded"`, only a signature over the decompressed body is accepted (CASES B05).
+/// With `signed = "decoded"`, only a signature over the decompressed body is accepted (B05 in docs/CASES.md).
 #[tokio::test]
 async fn a_source_may_sign_what_it_compresses_afterwards() {
     let source = format!(
@@ -138,7 +139,7 @@ async fn a_source_may_sign_what_it_compresses_afterwards() {
 }
 
 /// With `signed = "decoded"`, hookgate must decompress a body before authenticating it. Decompression bombs must not
-/// delay other senders (CASES B05).
+/// delay other senders (B05 in docs/CASES.md).
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn whoever_has_bombs_opened_keeps_nobody_else_waiting() {
     let database = database().await;
@@ -164,7 +165,7 @@ async fn whoever_has_bombs_opened_keeps_nobody_else_waiting() {
     gateway.shutdown().await;
 }
 
-/// CASES B05: if the compressed bytes are signed, a body that can't be decompressed is still authentic.
+/// If the compressed bytes are signed, a body that can't be decompressed is still authentic (B05 in docs/CASES.md).
 #[tokio::test]
 async fn a_damaged_body_and_a_bomb_are_kept_and_noted_as_not_parsed() {
     let mut passage = Passage::open("").await;
@@ -179,7 +180,7 @@ async fn a_damaged_body_and_a_bomb_are_kept_and_noted_as_not_parsed() {
 }
 
 /// A request with an unsupported `Content-Encoding` is refused before its body arrives. The response lists the
-/// supported encodings (CASES B05).
+/// supported encodings (B05 in docs/CASES.md).
 #[tokio::test]
 async fn an_unknown_coding_and_one_on_top_of_another_are_415() {
     let database = database().await;

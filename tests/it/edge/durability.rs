@@ -66,7 +66,7 @@ fn p99_and_longest(mut times: Vec<Duration>) -> (Duration, Duration) {
     (times[times.len() * 99 / 100], times[times.len() - 1])
 }
 
-/// Slow handlers and destinations must not delay the response to a webhook (CASES C02, E11).
+/// Slow handlers and destinations must not delay the response to a webhook (C02, E11 in docs/CASES.md).
 #[tokio::test(flavor = "multi_thread")]
 async fn an_acknowledgement_waits_neither_for_handlers_nor_for_destinations() {
     let database = database().await;
@@ -114,15 +114,15 @@ async fn at_once(to: SocketAddr, events: Range<usize>) -> Vec<(Answer, Duration)
     join_all(sending).await.into_iter().map(|sent| sent.expect("no panic")).collect()
 }
 
-/// Every request in a burst is either stored or refused, even while workers and dashboards load the database (CASES
-/// C03).
+/// Every request in a burst is either stored or refused, even while workers and dashboards load the database
+/// (C03 in docs/CASES.md).
 #[tokio::test(flavor = "multi_thread")]
 async fn each_of_a_burst_is_recorded_or_refused_whatever_workers_and_dashboards_do() {
     const BURST: usize = 2_000;
     const FEWER: usize = 200;
     let database = database().await;
     let pool = database.pool().await;
-    // Each run holds a connection until its gateway ends.
+    // This handler never returns, so each of its jobs holds a database connection until the gateway stops.
     let greedy = on("stripe", &["*"]).name("greedy").concurrency(10).run(async |_: Raw, cx: &mut Context| {
         cx.tx().await?;
         pending::<()>().await;
@@ -157,8 +157,8 @@ async fn each_of_a_burst_is_recorded_or_refused_whatever_workers_and_dashboards_
     let (p99, longest) = p99_and_longest(times);
     println!("{} of {BURST} at once acknowledged; answered: p99 {p99:?}, longest {longest:?}", acknowledged.len());
     assert!(!acknowledged.is_empty());
-    // A quiet machine with two processors answers the whole burst in two seconds. This one may be busy, so the test
-    // checks the times of a smaller burst.
+    // An idle machine with two processors answers the whole burst in two seconds. The test machine may be busy, so
+    // check the response times of a smaller burst instead.
     let (p99, longest) =
         p99_and_longest(at_once(to, BURST..BURST + FEWER).await.into_iter().map(|sent| sent.1).collect());
     println!("{FEWER} at once: p99 {p99:?}, longest {longest:?}");
@@ -176,7 +176,8 @@ async fn each_of_a_burst_is_recorded_or_refused_whatever_workers_and_dashboards_
     gateway.shutdown().await;
 }
 
-/// A shutdown under load loses no acknowledged event, and only interrupted forwards are sent again (CASES C05).
+/// A shutdown under load loses no acknowledged event, and only interrupted forwards are sent again
+/// (C05 in docs/CASES.md).
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stop_amid_requests_and_forwards_loses_none_and_repeats_only_what_it_cut() {
     let database = database().await;
@@ -209,7 +210,7 @@ async fn a_stop_amid_requests_and_forwards_loses_none_and_repeats_only_what_it_c
 }
 
 /// If recording the attempt fails after the destination responded with 200, the event must not be forwarded again
-/// (CASES E07).
+/// (E07 in docs/CASES.md).
 #[tokio::test(flavor = "multi_thread")]
 async fn a_log_that_can_not_be_written_does_not_have_a_delivery_sent_again() {
     let database = database().await;
@@ -230,7 +231,7 @@ async fn a_log_that_can_not_be_written_does_not_have_a_delivery_sent_again() {
     gateway.shutdown().await;
 }
 
-/// CASES C05: a request whose body is still arriving when the gateway stops is recorded and acknowledged.
+/// A request whose body is still arriving when the gateway stops is recorded and acknowledged (C05 in docs/CASES.md).
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stop_answers_those_whose_bodies_are_still_on_their_way() {
     let database = database().await;

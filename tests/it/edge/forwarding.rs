@@ -1,5 +1,5 @@
-//! Forwards and hostile input: which addresses they may call, what a destination may answer, and what a sender may try
-//! to pass through.
+//! Tests forwards against hostile input: forbidden addresses, malicious responses from a destination, and values that a
+//! sender tries to smuggle through.
 
 mod addresses;
 mod answers;
@@ -19,7 +19,7 @@ fn forward(name: &str, to: &str, more: &str) -> String {
     )
 }
 
-/// The error for a configuration with this forward. Empty if it is accepted.
+/// Loads a configuration with this forward. Returns the error, or an empty string if the configuration is valid.
 fn refusal(forward: &str) -> String {
     let source = "[source.stripe]\nprovider = 'stripe'\nsecrets = [{ literal = 'whsec_x' }]\n";
     let config = Config::from_toml(&format!("{forward}{source}"), &Default::default(), Mode::Dev);

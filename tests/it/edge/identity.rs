@@ -1,5 +1,5 @@
-//! Tests which requests count as the same event, whatever ids a sender uses. `promises` tests how duplicates are
-//! handled.
+//! Tests which requests count as the same event, whatever ids a sender uses. The tests in `promises/` cover how
+//! duplicates are handled.
 
 use futures_util::future::join_all;
 use hookgate::on;
@@ -10,7 +10,7 @@ use crate::support::process::{Ledger, database_with_ledger};
 use crate::support::rows::{acts, count, every_count};
 use crate::support::witness::witness;
 
-/// A request that Slack marks as a retry is a new event if hookgate never received the original (CASES D02).
+/// A request that Slack marks as a retry is a new event if hookgate never received the original (D02 in docs/CASES.md).
 #[tokio::test]
 async fn a_retry_whose_first_try_never_came_is_new() {
     let database = database().await;
@@ -25,7 +25,7 @@ async fn a_retry_whose_first_try_never_came_is_new() {
     gateway.shutdown().await;
 }
 
-/// CASES D05: ids are compared byte by byte. If a sender writes an id in two ways, it has sent two events.
+/// Ids are compared byte by byte. If a sender writes an id in two ways, it has sent two events (D05 in docs/CASES.md).
 #[tokio::test]
 async fn ids_that_differ_in_a_letter_s_case_or_a_blank_are_different() {
     let database = database().await;
@@ -48,7 +48,7 @@ async fn ids_that_differ_in_a_letter_s_case_or_a_blank_are_different() {
     gateway.shutdown().await;
 }
 
-/// CASES D05: if a sender gives all events the same id, operators are warned, but not once for each event.
+/// If a sender gives all events the same id, operators are warned, but not once for each event (D05 in docs/CASES.md).
 #[tokio::test]
 async fn an_id_that_every_event_has_raises_an_alarm_and_floods_no_log() {
     let (database, _pool) = database_with_ledger().await;
@@ -62,8 +62,8 @@ async fn an_id_that_every_event_has_raises_an_alarm_and_floods_no_log() {
     assert!((1..=6).contains(&told("delivery.id_reused")) && told("delivery.conflict") < 10, "{log}");
 }
 
-/// CASES D06: a sender without ids may send an empty string, spaces or null. Such events are not duplicates of each
-/// other.
+/// A sender without ids may send an empty string, spaces or null. Such events are not duplicates of each other
+/// (D06 in docs/CASES.md).
 #[tokio::test]
 async fn a_blank_id_is_none() {
     let database = database().await;
@@ -84,7 +84,8 @@ async fn a_blank_id_is_none() {
     gateway.shutdown().await;
 }
 
-/// A refused request must not cause a later valid request with the same id to count as a duplicate (CASES D07).
+/// A refused request must not cause a later valid request with the same id to count as a duplicate
+/// (D07 in docs/CASES.md).
 #[tokio::test]
 async fn a_forged_an_oversize_and_a_cut_request_reserve_no_id() {
     let database = database().await;
@@ -105,7 +106,7 @@ async fn a_forged_an_oversize_and_a_cut_request_reserve_no_id() {
 }
 
 /// Duplicates are detected after a crash and across gateways, because the deduplication records are in the database
-/// (CASES D08).
+/// (D08 in docs/CASES.md).
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copy_after_a_kill_and_at_another_gateway_is_a_copy() {
     let (database, pool) = database_with_ledger().await;

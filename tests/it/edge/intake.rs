@@ -114,8 +114,8 @@ async fn an_outage_costs_no_event_and_no_order() {
     let gateway = site.start("", vec![handler]).await;
     let to = gateway.ingest_addr().expect("an address");
 
-    // Sends each key's events one after another: before the outage, during it, while the log is emptied, and after
-    // that.
+    // Send each key's events sequentially: before the outage, during the outage, while the intake log drains, and
+    // afterwards.
     let sent = join_all((0..KEYS).map(async |key| {
         let mut sent = Vec::new();
         for n in 0..40 {
@@ -148,7 +148,7 @@ async fn once_the_database_is_known_to_be_away_nobody_waits_to_find_out_again() 
     assert_spooled(&event("in_1", 1).send(to).await);
     let found_out = began.elapsed();
     let began = Instant::now();
-    // An event of another source, which has nothing in the log.
+    // This event belongs to another source, which has no entries in the intake log yet.
     assert_spooled(&Signed::github("1", "push", "{}").send(to).await);
     assert!(began.elapsed() < found_out / 2, "{:?} after {found_out:?}", began.elapsed());
     gateway.shutdown().await;

@@ -10,7 +10,7 @@ use crate::support::postgres::database;
 use crate::support::rows::deliveries;
 use crate::support::wire::{Connection, exchange};
 
-/// A body of exactly `max_body` bytes is accepted, and one more byte results in 413 (CASES B01).
+/// A body of exactly `max_body` bytes is accepted, and one more byte results in 413 (B01 in docs/CASES.md).
 #[tokio::test]
 async fn bodies_are_taken_up_to_the_limit_and_a_byte_more_is_413() {
     metric::counting();
@@ -48,7 +48,7 @@ async fn bodies_are_taken_up_to_the_limit_and_a_byte_more_is_413() {
 }
 
 /// Bodies count against `server.bytes_in_flight` even before their signature is verified. The memory is released when
-/// the request ends (CASES B03).
+/// the request ends (B03 in docs/CASES.md).
 #[tokio::test]
 async fn a_body_that_the_memory_for_all_has_no_room_for_is_503_until_there_is() {
     let mut config = config(&database().await, "");
@@ -69,7 +69,7 @@ async fn a_body_that_the_memory_for_all_has_no_room_for_is_503_until_there_is() 
     gateway.shutdown().await;
 }
 
-/// CASES B01: a body of the maximum size arrives unchanged.
+/// A body of the maximum size arrives unchanged (B01 in docs/CASES.md).
 #[tokio::test]
 async fn the_largest_body_reaches_its_destination_intact() {
     let database = database().await;

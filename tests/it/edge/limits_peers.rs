@@ -1,4 +1,4 @@
-//! Limits for a single sender, and which addresses may send.
+//! Tests the limits for a single sender, and the list of addresses that may send.
 
 use std::net::SocketAddr;
 
@@ -33,7 +33,8 @@ async fn last_refusal(gateway: &Running) -> (String, String) {
     (text("reason"), text("peer"))
 }
 
-/// When a peer reaches its connection limit, its idle connections are closed to make room for new requests (CASES B04).
+/// When a peer reaches its connection limit, its idle connections are closed to make room for new requests
+/// (B04 in docs/CASES.md).
 #[tokio::test]
 async fn idle_connections_of_a_peer_give_way_and_its_requests_do_not() {
     let mut config = config(&database().await, "");
@@ -109,7 +110,7 @@ async fn a_sources_rate_counts_what_is_authentic() {
 }
 
 /// `allow_from` checks the address that the trusted proxy appends to the header, and ignores addresses that the sender
-/// supplied (CASES A13).
+/// supplied (A13 in docs/CASES.md).
 #[tokio::test]
 async fn to_an_address_that_is_not_listed_a_source_does_not_exist() {
     let (gateway, to) = gateway("allow_from = [\"192.0.2.0/24\", \"2001:db8::/32\"]").await;

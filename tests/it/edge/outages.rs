@@ -1,5 +1,5 @@
-//! Every kind of database outage. Only stored events are acknowledged, senders get their answer in time, nothing is
-//! stored in part, and the gateway recovers by itself.
+//! Tests every kind of database outage. Only stored events may be acknowledged, and none may be stored partially.
+//! Senders must get a response in time, and the gateway must recover by itself.
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::{MetadataExt, chown};
@@ -169,7 +169,7 @@ async fn a_server_that_restarts_crashes_hangs_or_is_full_costs_503_in_time_and_n
 struct SmallDisk(PathBuf);
 
 impl SmallDisk {
-    /// Prints the reason and returns `None` if this user may not mount a disk.
+    /// Mounts the disk. If this user may not mount file systems, prints the reason and returns `None`.
     fn of_the_owner_of(folder: &Path) -> Option<Self> {
         let disk = fresh_folder();
         let mount = Command::new("mount").args(["-t", "tmpfs", "-o", "size=1m", "tmpfs"]).arg(&disk).status();

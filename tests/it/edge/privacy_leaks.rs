@@ -1,5 +1,5 @@
 //! Tests that secrets and payloads don't leak, even at the most verbose log level. Each contains a unique marker
-//! string, which the tests search for in all output (CASES H01).
+//! string, which the tests search for in all output (H01 in docs/CASES.md).
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -24,7 +24,7 @@ use crate::support::postgres::{TestDatabase, database};
 use crate::support::rows::tables_with;
 use crate::support::work::{execute, number};
 
-/// The secrets, by the variable that contains each. The sealing key has 32 bytes and is configured in base64.
+/// The secrets, as pairs of an environment variable's name and value. The 32-byte sealing key is configured in base64.
 const SECRETS: [(&str, &str); 9] = [
     ("SIGNING", "h01-signing-secret"),
     ("VERIFY", "verify:h01-verify-token"),
@@ -128,7 +128,7 @@ fn text(Raw(body): Raw) -> String {
     String::from_utf8_lossy(&body).into_owned()
 }
 
-/// Handlers that fail in every possible way, and quote their payload in each.
+/// Returns handlers that fail in every possible way. Each failure quotes the payload.
 fn handlers() -> Vec<Handler> {
     let named = |name: &str| on("github", &["*"]).name(name).attempts(1);
     vec![
@@ -188,7 +188,8 @@ impl Chatty {
         Self { child, ingest: ingest.parse().unwrap(), operator: operator.parse().unwrap() }
     }
 
-    /// Posts a GitHub event signed with this secret, with every marker that must not leak. Returns the answer.
+    /// Posts a GitHub event that is signed with `secret` and contains the markers that must not leak. Returns the
+    /// response.
     async fn post(&self, path: &str, id: &str, secret: &str, body: &str) -> String {
         let url = format!("http://{}/in/{path}", self.ingest);
         let mut headers = Headers::new();
@@ -225,7 +226,7 @@ impl Drop for Chatty {
     }
 }
 
-/// A destination that refuses every request and repeats the request in its answer, with the credentials.
+/// Starts a destination that refuses every request and echoes it in the response, including the credentials.
 async fn echo() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -250,8 +251,7 @@ async fn refuse_with_a_quotation(pool: &PgPool) {
     .await;
 }
 
-/// Sends every kind of valid and invalid request. Returns the responses to unauthenticated senders, which must contain
-/// no secret markers other than those in the request.
+/// Sends every kind of valid and invalid request. Returns the responses, which the caller searches for leaked markers.
 async fn receive_everything(gateway: &Chatty) -> Vec<String> {
     let signing = SECRETS[0].1;
     let body = |n: u32| format!(r#"{{"n":{n},"note":"{}"}}"#, PAYLOAD[0]);
@@ -353,7 +353,7 @@ async fn h01_no_secret_and_no_payload_gets_into_logs_metrics_answers_command_lin
     }
 }
 
-/// Even without encryption at rest, a sender's credentials appear only in the stored request (CASES H01).
+/// Even without encryption at rest, a sender's credentials appear only in the stored request (H01 in docs/CASES.md).
 #[tokio::test]
 async fn h01_without_sealing_credentials_stand_in_the_stored_request_alone() {
     let database = database().await;

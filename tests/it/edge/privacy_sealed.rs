@@ -154,7 +154,7 @@ async fn what_was_stored_before_sealing_began_or_ended_is_read_all_the_same() {
     gateway.shutdown().await;
 }
 
-/// The error of a gateway that does not start.
+/// Starts a gateway that is expected to fail at startup, and returns the error.
 async fn refused(database: &TestDatabase, settings: &str) -> String {
     let started = hookgate::Gateway::builder().config(config(database, settings)).start().await;
     started.map(|_| ()).expect_err("it starts").to_string()
@@ -179,8 +179,8 @@ async fn a_job_whose_payload_needs_another_key_waits_and_uses_up_no_attempt() {
     let witness = || witness(on("github", &["*"]).name("keyless"));
     let (handler, mut runs) = witness();
     let before = start(&database, &sealing(&[KEY]), vec![handler]).await;
-    // Age the data key, so that the second gateway creates a new one. It encrypts the new key with `NEXT_KEY`, which
-    // the first gateway lacks.
+    // Age the data key, so that the second gateway creates a new data key. That gateway encrypts the new key with
+    // `NEXT_KEY`, which the first gateway lacks.
     execute(&pool, "update hookgate.data_keys set made_at = now() - interval '25 hours'").await;
     let after = start_receiving(&database, &sealing(&[NEXT_KEY, KEY])).await;
     let id = send(&after, "one", MARK).await.id().to_owned();

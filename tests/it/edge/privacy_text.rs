@@ -1,4 +1,4 @@
-//! F05: an operator's browser must treat untrusted input as plain text.
+//! Tests that an operator's browser treats untrusted input as plain text (F05 in docs/CASES.md).
 
 use serde_json::Value;
 

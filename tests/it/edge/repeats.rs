@@ -1,5 +1,5 @@
-//! Tests the limits of deduplication by event id, including signed content that is resent under a different id (CASES
-//! D05).
+//! Tests the limits of deduplication by event id, including signed content that is resent under a different id
+//! (D05 in docs/CASES.md).
 
 use hookgate::on;
 use hookgate_providers::Headers;

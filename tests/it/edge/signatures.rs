@@ -26,7 +26,7 @@ fn github_with(signature: impl Into<Vec<u8>>) -> Signed {
     Signed { headers, ..right }
 }
 
-/// The signature is verified over the raw body, without parsing or normalising the JSON (CASES A01).
+/// The signature is verified over the raw body, without parsing or normalising the JSON (A01 in docs/CASES.md).
 #[tokio::test]
 async fn a_body_is_judged_and_passed_on_by_its_own_bytes_however_its_json_is_written() {
     let mut passage = Passage::open("").await;
@@ -47,7 +47,7 @@ async fn a_body_is_judged_and_passed_on_by_its_own_bytes_however_its_json_is_wri
 }
 
 /// The same non-ASCII text can be encoded in several ways. A signature is valid only for the encoding that was signed
-/// (CASES A02).
+/// (A02 in docs/CASES.md).
 #[tokio::test]
 async fn a_text_beyond_ascii_is_authentic_in_the_spelling_that_was_signed_and_in_no_other() {
     let mut passage = Passage::open("").await;
@@ -68,7 +68,7 @@ async fn a_text_beyond_ascii_is_authentic_in_the_spelling_that_was_signed_and_in
 }
 
 /// Forms and unusual content types are verified over the raw body, and their event type and ordering key are still
-/// extracted (CASES A03).
+/// extracted (A03 in docs/CASES.md).
 #[tokio::test]
 async fn a_form_and_an_odd_content_type_hide_neither_type_nor_ordering_key() {
     let mut passage = Passage::open("").await;
@@ -94,7 +94,7 @@ async fn a_form_and_an_odd_content_type_hide_neither_type_nor_ordering_key() {
     passage.gateway.shutdown().await;
 }
 
-/// CASES A05, S02: every malformed signature gets the same answer, and the gateway continues.
+/// Every malformed signature gets the same answer, and the gateway continues (A05, S02 in docs/CASES.md).
 #[tokio::test]
 async fn a_malformed_signature_is_refused_like_a_wrong_one() {
     let database = database().await;
@@ -138,8 +138,8 @@ async fn a_malformed_signature_is_refused_like_a_wrong_one() {
     gateway.shutdown().await;
 }
 
-/// Requests signed with an empty or blank key are refused (CASES A06). `config::secrets` tests that configuring a blank
-/// secret fails at startup.
+/// Requests signed with an empty or blank key are refused (A06 in docs/CASES.md). `config::secrets` tests that
+/// configuring a blank secret fails at startup.
 #[tokio::test]
 async fn what_is_signed_with_no_key_or_a_blank_one_is_refused() {
     let database = database().await;
@@ -151,7 +151,8 @@ async fn what_is_signed_with_no_key_or_a_blank_one_is_refused() {
     gateway.shutdown().await;
 }
 
-/// A Stripe event signed now, with these entries in its signature header.
+/// Builds a Stripe event with the current time. `entries` writes the signature header's entries, and is given a
+/// function that returns the `v1=` entry for a secret.
 fn stripe(id: &str, entries: impl Fn(&dyn Fn(&str) -> String) -> String) -> Signed {
     let (now, body) = (Utc::now().timestamp(), format!("{{\"id\":{id:?},\"type\":\"a.b\"}}"));
     let signature = |secret: &str| format!("v1={}", hex::encode(hmac(secret.as_bytes(), format!("{now}.{body}"))));
@@ -159,8 +160,8 @@ fn stripe(id: &str, entries: impl Fn(&dyn Fn(&str) -> String) -> String) -> Sign
     Signed { source: "stripe", headers: [("stripe-signature", header)].into_iter().collect(), body: body.into() }
 }
 
-/// During secret rotation, a request is accepted only if at least one of its signatures matches an active secret (CASES
-/// A08).
+/// During secret rotation, a request is accepted only if at least one of its signatures matches an active secret
+/// (A08 in docs/CASES.md).
 #[tokio::test]
 async fn in_a_rotation_any_live_secret_and_any_listed_signature_count_until_the_old_one_is_taken_out() {
     let database = database().await;
@@ -198,7 +199,8 @@ async fn in_a_rotation_any_live_secret_and_any_listed_signature_count_until_the_
     after.shutdown().await;
 }
 
-/// CASES A09: a signed time must be within the tolerance, before or after now, and written as plain seconds.
+/// A signed time must be within the tolerance, before or after now, and written as plain seconds
+/// (A09 in docs/CASES.md).
 #[tokio::test]
 async fn a_right_signature_over_a_wrong_time_is_refused() {
     let database = database().await;
@@ -209,7 +211,7 @@ async fn a_right_signature_over_a_wrong_time_is_refused() {
         let headers = [("stripe-signature", header(&signature))].into_iter().collect();
         Signed { source: "stripe", headers, body: body.into() }.send(gateway.ingest_addr().unwrap()).await.status
     };
-    // Stripe's tolerance is 300 s; half a minute is left for a busy machine.
+    // Stripe's tolerance is 300 s. The offsets stay 30 s away from that limit, to allow for a busy machine.
     for (off, expected) in [(-270, 202), (270, 202), (-330, 401), (330, 401), (-86_400, 401), (86_400 * 365, 401)] {
         let time = (now + off).to_string();
         assert_eq!(status(&time, &|signature| format!("t={time},v1={signature}")).await, expected, "{off} s");
@@ -236,7 +238,7 @@ fn livekit(header: &Value, claims: &Value, key: &str, body: &str) -> Signed {
 }
 
 /// A JWT is valid only for the body whose hash it contains, and its `alg` header can't change the verification
-/// algorithm (CASES A12).
+/// algorithm (A12 in docs/CASES.md).
 #[tokio::test]
 async fn a_token_fits_its_own_body_only_and_does_not_choose_its_algorithm() {
     let database = database().await;
@@ -270,7 +272,8 @@ async fn a_token_fits_its_own_body_only_and_does_not_choose_its_algorithm() {
     gateway.shutdown().await;
 }
 
-/// Mailgun signs a token instead of the body, so a second event that reuses the token must not run (CASES A12).
+/// Mailgun signs a token instead of the body, so a second event that reuses the token must not run
+/// (A12 in docs/CASES.md).
 #[tokio::test]
 async fn another_event_under_a_used_token_does_not_run() {
     let mut passage =
@@ -293,8 +296,8 @@ async fn another_event_under_a_used_token_does_not_run() {
     assert!(!passage.destination.has_more(), "it was handled");
 }
 
-/// CASES S03: Adyen joins its fields without escaping them, though its documentation once said that colons and
-/// backslashes are escaped.
+/// Adyen joins its fields without escaping them, though its documentation once said that colons and backslashes are
+/// escaped (S03 in docs/CASES.md).
 #[tokio::test]
 async fn a_reference_with_a_colon_and_a_backslash_is_signed_unescaped() {
     let secret = "44782DEF547AAA06C910C43932B1EB0C71FC68D9D0C057550C48EC2ACF6BA056";
@@ -318,7 +321,8 @@ async fn a_reference_with_a_colon_and_a_backslash_is_signed_unescaped() {
     passage.gateway.shutdown().await;
 }
 
-/// With each signature scheme, a binary body is verified and forwarded unchanged. This generalises CASES A01 to A03.
+/// With each signature scheme, a binary body is verified and forwarded unchanged. This generalises A01 to A03 in
+/// docs/CASES.md.
 #[tokio::test]
 async fn every_scheme_takes_bytes_that_are_no_text() {
     let secret = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";

@@ -21,7 +21,7 @@ async fn gateway(more: &str) -> (PgPool, Running, SocketAddr) {
     (database.pool().await, gateway, to)
 }
 
-/// A request with `Expect: 100-continue` gets either `100 Continue` or the final response (CASES B06).
+/// A request with `Expect: 100-continue` gets either `100 Continue` or the final response (B06 in docs/CASES.md).
 #[tokio::test]
 async fn a_sender_that_waits_for_100_gets_it_or_the_final_answer() {
     let (pool, gateway, to) = gateway("").await;
@@ -99,7 +99,7 @@ async fn a_chunked_body_may_have_extensions_and_trailers() {
     gateway.shutdown().await;
 }
 
-/// Every form of request target either resolves to exactly one source or is refused (CASES B08).
+/// Every form of request target either resolves to exactly one source or is refused (B08 in docs/CASES.md).
 #[tokio::test]
 async fn every_form_of_target_means_one_source_or_none() {
     let (pool, gateway, to) = gateway("").await;
@@ -146,7 +146,7 @@ async fn http_1_0_is_answered_and_closed() {
     gateway.shutdown().await;
 }
 
-/// An oversized request head gets 431, regardless of which line makes it too large (CASES A05).
+/// An oversized request head gets 431, regardless of which line makes it too large (A05 in docs/CASES.md).
 #[tokio::test]
 async fn two_hundred_headers_pass_and_a_head_without_end_does_not() {
     let (pool, gateway, to) = gateway("").await;
@@ -163,8 +163,8 @@ async fn two_hundred_headers_pass_and_a_head_without_end_does_not() {
     gateway.shutdown().await;
 }
 
-/// A request is refused if it repeats a header that hookgate relies on, regardless of the order of the values (CASES
-/// B09).
+/// A request is refused if it repeats a header that hookgate relies on, regardless of the order of the values
+/// (B09 in docs/CASES.md).
 #[tokio::test]
 async fn a_repeated_header_that_counts_is_refused_in_any_order() {
     let (pool, gateway, to) = gateway("").await;

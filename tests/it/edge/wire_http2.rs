@@ -35,7 +35,7 @@ async fn send(client: &mut SendRequest<Bytes>, request: Request<()>, body: &[u8]
     tokio::time::timeout(PATIENCE, answer).await.expect("an answer in time").expect("an answer")
 }
 
-/// CASES B09: header names are always lower-case in HTTP/2.
+/// Header names are always lower-case in HTTP/2 (B09 in docs/CASES.md).
 #[tokio::test]
 async fn events_come_over_http2_many_at_once() {
     let database = database().await;
@@ -53,7 +53,7 @@ async fn events_come_over_http2_many_at_once() {
     gateway.shutdown().await;
 }
 
-/// Over HTTP/2, oversized headers get 431, but 200 small headers are accepted (CASES A05).
+/// Over HTTP/2, oversized headers get 431, but 200 small headers are accepted (A05 in docs/CASES.md).
 #[tokio::test]
 async fn too_large_a_head_is_431_and_two_hundred_headers_are_not() {
     let database = database().await;
@@ -84,7 +84,7 @@ async fn an_early_answer_needs_no_body_and_leaves_the_connection_alone() {
 }
 
 /// Headers count against the memory limit, because one connection can have 100 pending requests. Header compression
-/// lets a sender repeat large headers almost for free (CASES B03).
+/// lets a sender repeat large headers almost for free (B03 in docs/CASES.md).
 #[tokio::test]
 async fn heads_that_wait_for_their_bodies_are_counted_like_bodies() {
     let mut config = config(&database().await, "");

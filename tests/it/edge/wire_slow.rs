@@ -31,7 +31,8 @@ async fn gateway(hurry: impl FnOnce(&mut Server)) -> (Running, SocketAddr) {
     (gateway, to)
 }
 
-/// Connections that don't send their headers in time are closed, without affecting other senders (CASES B04).
+/// Connections that don't send their headers in time are closed, without affecting other senders
+/// (B04 in docs/CASES.md).
 #[tokio::test]
 async fn a_head_that_does_not_come_ends_the_connection_and_nobody_elses() {
     let (gateway, to) = gateway(|server| server.header_timeout = SOON).await;
@@ -49,7 +50,7 @@ async fn a_head_that_does_not_come_ends_the_connection_and_nobody_elses() {
 }
 
 /// `header_timeout` covers all headers together. A per-read timeout would never stop a sender that trickles single
-/// bytes (CASES B04).
+/// bytes (B04 in docs/CASES.md).
 #[tokio::test]
 async fn a_head_that_comes_byte_by_byte_is_cut_off_all_the_same() {
     let (gateway, to) = gateway(|server| server.header_timeout = SOON).await;
@@ -87,7 +88,7 @@ async fn an_idle_connection_is_closed_in_the_end() {
     gateway.shutdown().await;
 }
 
-/// A request whose body stalls or never finishes gets 408 (CASES B04).
+/// A request whose body stalls or never finishes gets 408 (B04 in docs/CASES.md).
 #[tokio::test]
 async fn a_body_that_stands_still_or_never_ends_is_408() {
     let stalls: fn(&mut Server) = |server| server.stall_timeout = SOON;
@@ -112,8 +113,8 @@ async fn a_client_that_never_reads_is_cut_off() {
     gateway.shutdown().await;
 }
 
-/// If a server closes the connection while the client still sends, the connection is reset and the client loses the
-/// answer.
+/// The gateway must drain the body after an early response. Closing the connection while the client is still sending
+/// would reset the connection, and the client would lose the response.
 #[tokio::test]
 async fn an_early_answer_reaches_a_sender_that_sends_its_whole_body_first() {
     let (gateway, to) = gateway(|_| {}).await;
@@ -147,8 +148,8 @@ async fn a_long_answer_may_take_longer_than_an_idle_connection_is_kept() {
     gateway.shutdown().await;
 }
 
-/// `body_timeout` covers the whole body. A per-read timeout would never stop a sender that trickles single bytes (CASES
-/// B04).
+/// `body_timeout` covers the whole body. A per-read timeout would never stop a sender that trickles single bytes
+/// (B04 in docs/CASES.md).
 #[tokio::test]
 async fn a_body_that_comes_byte_by_byte_is_cut_off_all_the_same() {
     // Each byte arrives within `stall_timeout`, so only `body_timeout` expires. After responding, the gateway drains

@@ -1,4 +1,4 @@
-//! TLS that the gateway terminates itself.
+//! Tests a gateway that terminates TLS itself.
 
 use std::net::SocketAddr;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Effects of handlers happen once, even if the handlers run several times.
+//! Tests that a handler's side effects happen once, even if the handler runs several times.
 
 mod bank;
 mod change_capture;

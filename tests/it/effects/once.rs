@@ -58,7 +58,8 @@ async fn guards_go_when_no_payload_needs_them_any_more() {
          values ('{unfinished}', 0, 1, 0, 'short', 0, 'held', now() + interval '1 day')"
     );
     execute(&pool, &job).await;
-    // Two jobs of the old delivery relied on steps. A newer delivery relies on one of these, too.
+    // Give the old delivery's job two compensations. One is for a step that the new delivery also uses, so it must be
+    // kept.
     let compensations = format!(
         "insert into hookgate.compensations
                 (delivery, event, subscription, run, step, message, topic, ordering_key, payload, operation)

@@ -49,7 +49,7 @@ async fn an_operation_id_finds_its_request_message_compensation_and_log_lines() 
         compensation("undo").run(undo),
     ];
     let gateway = start(&database, &settings, handlers).await;
-    // The provider's id of a webhook is not an operation id, even if it equals one.
+    // A webhook's event id does not count as an operation id, even if both have the same value.
     let webhook = deliver(&gateway, "task-7", "in_1").await;
     let command = client().post(format!("http://{}/in/tasks/order", gateway.ingest_addr().unwrap()));
     let sent = command.bearer_auth(TOKEN).header("idempotency-key", "task-7").json(&json!({})).send().await.unwrap();

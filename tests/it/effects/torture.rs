@@ -48,7 +48,7 @@ async fn a_handler_with_a_step_a_guard_and_a_message_passes() {
     assert_eq!(number(&pool, "select count(*) from payment").await, 0, "rolled back");
 }
 
-/// The error of a broken handler.
+/// Runs the torture test on a faulty handler, and returns the reported error.
 async fn broken(handler: Handler) -> String {
     tortured(handler, &pool().await).await.expect_err("it is broken").to_string()
 }

@@ -63,7 +63,7 @@ async fn a_gateway_that_stays() {
     };
     let _server = Embedded::start(&Options::new(folder)).await.expect("start");
     println!("gateway is ready");
-    // Runs until it is killed or its parent is gone.
+    // Block until this process is killed, or until its parent exits and so closes standard input.
     let _ = std::io::stdin().read_to_end(&mut Vec::new());
 }
 
@@ -72,7 +72,7 @@ async fn a_killed_postmaster_is_recovered_with_its_data_while_its_backends_still
     let place = Place::new();
     let server = Embedded::start(&place.options()).await.expect("start");
     write_a_row(&server).await;
-    // A backend in the middle of a statement outlives its postmaster and keeps the shared memory.
+    // Start a long statement. A busy backend outlives its killed postmaster, and keeps the shared memory in use.
     let mut busy = connect(&server).await;
     let work = tokio::spawn(async move { busy.execute("select count(*) from generate_series(1, 20000000)").await });
     wait_until_busy(&server).await;

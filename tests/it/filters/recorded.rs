@@ -54,7 +54,7 @@ async fn what_was_kept_back_is_shown_counted_and_runs_when_an_operator_names_it(
     Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
     assert_eq!(counter(r#"hookgate_filtered_total{handler="shut_out"}"#), 1, "a copy is no event");
 
-    // A replay leaves out handlers whose condition filtered the event, unless it names them.
+    // A replay skips handlers whose condition filtered the event out, unless the replay request names those handlers.
     let mended = replay(&gateway, answer.id(), json!({})).await;
     assert_eq!(mended["queued"], json!([]), "{mended}");
     assert!(mended["skipped"].to_string().contains("name the handler to run it"), "{mended}");

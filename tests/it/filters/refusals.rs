@@ -1,4 +1,4 @@
-//! An invalid condition prevents the start. The error names the forward and says what to write.
+//! Tests that an invalid condition stops the gateway from starting. The error names the forward and says what to write.
 
 use std::collections::BTreeMap;
 

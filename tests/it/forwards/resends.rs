@@ -15,7 +15,7 @@ use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
 use crate::support::work::{attempts, database_with_effects, number, tried, unfinished};
 
-/// Sends events one after another, each when the one before is done. Returns what the destination saw.
+/// Sends `count` events, each after the previous one has finished. Returns the requests that the destination saw.
 async fn events(script: &'static [Does], count: usize, padding: usize) -> (PgPool, Vec<Seen>) {
     let (database, pool) = database_with_effects().await;
     let wire = Wire::doing(script).await;
@@ -50,7 +50,7 @@ async fn a_connection_that_was_closed_after_an_answer_costs_nobody_a_doubled_req
 }
 
 /// If a reused connection closes after the request headers were sent, the retry must be recorded as a new attempt
-/// (CASES S05).
+/// (S05 in docs/CASES.md).
 #[tokio::test]
 async fn a_kept_connection_that_is_closed_on_a_requests_head_makes_a_second_attempt_and_no_hidden_one() {
     let (pool, seen) = events(&[NO_CONTENT, Does::Vanish], 2, 0).await;
@@ -80,7 +80,7 @@ async fn an_answer_that_is_cut_off_is_what_its_status_says_and_is_not_asked_for_
 /// How an HTTP/2 server refuses a request that it has seen.
 #[derive(Debug, Clone, Copy)]
 enum Refusal {
-    /// GOAWAY, which says that no stream was processed.
+    /// Sends a `GOAWAY` frame, which declares that no stream was processed.
     GoAway,
     /// Resets the stream with the error code `REFUSED_STREAM`.
     Stream,
@@ -127,7 +127,7 @@ async fn speak(mut stream: TcpStream, refusal: Refusal, seen: &AtomicUsize) -> s
             _ if !is_whole => {}
             Refusal::GoAway if number == 0 => stream.write_all(&GO_AWAY).await?,
             Refusal::Stream if number == 0 => stream.write_all(&[0, 0, 4, 3, 0, s0, s1, s2, s3, 0, 0, 0, 7]).await?,
-            // HEADERS that end the stream; 0x89 is `:status: 204` in the static table of RFC 7541.
+            // A HEADERS frame that ends the stream. 0x89 is `:status: 204` in the static table of RFC 7541.
             _ => stream.write_all(&[0, 0, 1, 1, 5, s0, s1, s2, s3, 0x89]).await?,
         }
     }

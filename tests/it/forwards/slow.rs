@@ -10,8 +10,8 @@ use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
 use crate::support::work::{database_with_effects, number};
 
-/// A listener whose queue is full, so that the kernel does not answer new connections. Also returns the connections
-/// that fill it.
+/// Returns a listener whose accept queue is full, so that the kernel does not answer new connections. Also returns the
+/// connections that fill the queue.
 async fn silent() -> (TcpListener, Vec<TcpStream>, String) {
     let socket = TcpSocket::new_v4().expect("a socket");
     socket.bind("127.0.0.1:0".parse().expect("an address")).expect("a port");

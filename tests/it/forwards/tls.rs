@@ -1,4 +1,4 @@
-//! A destination with its own certificate authority that requires client certificates.
+//! Tests forwarding to a destination that uses a private certificate authority and requires client certificates.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -44,8 +44,8 @@ impl Authority {
     }
 }
 
-/// A server that requires a client certificate of `authority` and offers HTTP/2. It records which version of HTTP was
-/// used.
+/// Starts a server that offers HTTP/2 and requires a client certificate issued by `authority`. The server records each
+/// request's HTTP version.
 async fn destination(authority: &Authority) -> (String, Arc<Mutex<Vec<Version>>>) {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let mut roots = RootCertStore::empty();
@@ -143,8 +143,8 @@ async fn a_missing_or_unknown_certificate_is_told_by_the_option_that_is_missing(
     assert!(error.contains("signed by an unknown authority") && error.contains("`tls.ca`"), "{error}");
 }
 
-/// A self-signed server certificate is accepted if `tls.ca` names it. This must work even if it is marked as a CA, as
-/// `openssl req -x509` does.
+/// A self-signed server certificate is accepted if `tls.ca` names it. This must work even if the certificate is marked
+/// as a CA, as those from `openssl req -x509` are.
 #[tokio::test]
 async fn a_self_signed_certificate_is_accepted_where_it_is_named_and_nowhere_else() {
     let certificate = |name: &str| {
@@ -170,7 +170,7 @@ async fn a_self_signed_certificate_is_accepted_where_it_is_named_and_nowhere_els
 
     let error = error_with(&to, ca(&stranger).trim_start_matches("tls = {").trim_end_matches('}')).await;
     assert!(!error.is_empty());
-    // The name must match, even if the certificate is trusted.
+    // The host name must match, even if the certificate is trusted.
     let (elsewhere, key) = certificate("elsewhere.test");
     let to = serve(elsewhere.der().clone(), &key).await;
     let error = error_with(&to, ca(&elsewhere).trim_start_matches("tls = {").trim_end_matches('}')).await;

@@ -47,7 +47,8 @@ pub(super) struct Wire {
 }
 
 impl Wire {
-    /// Handles the first requests as `script` says, over all connections, and answers 204 to the others.
+    /// Starts a server that handles its first requests as `script` says, counted across all connections. Later requests
+    /// get 204.
     pub(super) async fn doing(script: &'static [Does]) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let addr = listener.local_addr().expect("an address");

@@ -1,4 +1,4 @@
-//! Makes a backlog with one statement, as if its events had been recorded.
+//! Creates a backlog of jobs with one SQL statement, as if the gateway had recorded their events.
 
 use sqlx::PgPool;
 

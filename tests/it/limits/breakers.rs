@@ -12,7 +12,7 @@ use crate::support::work::{
     database_with_effects, execute, jobs, let_time_pass, number, unfinished, wait_for_no_lock, withhold_payloads,
 };
 
-/// Three failures open the breaker. The test decides how long it stays open.
+/// Three failures open the breaker. It then stays open until the test ends its cooldown.
 const BREAKER: &str = "breaker = { failures = 3, within = '1h', open_for = '1h', longest = '10h' }\n";
 
 pub(super) async fn state(pool: &PgPool) -> String {
@@ -50,7 +50,8 @@ fn healthy(other: &Destination) -> String {
     format!("[[forward]]\nname = 'healthy'\nfrom = 'stripe'\nto = '{}'\nsign = 'none'\n", other.url())
 }
 
-/// Jobs use no retry attempts while the circuit breaker is open, and one successful probe closes it (CASES E09).
+/// Jobs use no retry attempts while the circuit breaker is open, and one successful probe closes it
+/// (E09 in docs/CASES.md).
 #[tokio::test]
 async fn while_it_is_open_no_attempt_is_burned_and_one_success_closes_it() {
     let (database, pool) = database_with_effects().await;

@@ -101,7 +101,7 @@ async fn nothing_is_sent_before_the_time_that_a_429_names() {
     assert_eq!(moody.arrived(), 1);
     gateway.shutdown().await;
 
-    // A new gateway does not know about the pause and tries the destination.
+    // A new gateway does not know that the destination asked for a pause, so it sends the waiting events.
     moody.answer(204);
     let_time_pass(&pool).await;
     let gateway = start(&database, &toml, vec![]).await;

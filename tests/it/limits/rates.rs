@@ -14,7 +14,7 @@ use crate::support::work::{database_with_effects, execute, number, unfinished};
 const SECOND: Duration = Duration::from_secs(1);
 const HOUR: Duration = Duration::from_secs(3600);
 
-/// Fails the first time, so that there are as many retries as events.
+/// Fails each job's first attempt, so that there are as many retries as events.
 async fn second_time_lucky(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
     match cx.attempt() {
         1 => Err(HandlerError::because("not yet")),
@@ -30,7 +30,7 @@ async fn since_empty(pool: &PgPool) -> (i64, i64) {
     (number(pool, passed).await, begun)
 }
 
-/// The rate limit also applies to a backlog that built up while the destination was down (CASES E09).
+/// The rate limit also applies to a backlog that built up while the destination was down (E09 in docs/CASES.md).
 #[tokio::test]
 async fn a_rate_holds_over_two_gateways_in_lanes_and_outside_for_first_runs_and_retries() {
     for order in [Order::None, Order::Lane] {

@@ -1,4 +1,4 @@
-//! Tests each `on_failure` policy when the first job in a lane keeps failing until it is dead (CASES E02).
+//! Tests each `on_failure` policy when the first job in a lane keeps failing until it is dead (E02 in docs/CASES.md).
 
 use std::time::Duration;
 
@@ -17,8 +17,8 @@ async fn lane_state(pool: &PgPool) -> String {
     lanes(pool).await.remove(0).1
 }
 
-/// Sends three events of a key, the first of which always fails. Returns which of them ran, in order, and how often the
-/// lane was resumed.
+/// Sends three events with the same ordering key. The first event always fails. Returns which events ran, in order, and
+/// how often the lane was resumed.
 async fn log(on_failure: OnFailure, attempts: u32) -> (Vec<usize>, usize) {
     let at_once = (Duration::from_millis(1), 1, Duration::from_millis(1));
     let mut scene = Scene::new(|handler| {
@@ -173,7 +173,7 @@ async fn a_lane_keeps_its_gap_in_sight_for_as_long_as_there_is_one() {
     eventually("both ended", 0, async || unfinished(&pool).await).await;
     gateway.shutdown().await;
     execute(&pool, "update hookgate.lanes set touched_at = now() - interval '2 hours'").await;
-    // Maintenance checks the lanes when it starts.
+    // Start a new gateway, because maintenance checks the lanes at startup.
     let (handler, _calls) =
         crate::support::puppet::puppet(hookgate::on("stripe", &["*"]).name("gap").order(Order::Lane));
     let gateway = crate::support::gateway::start(&database, "", vec![handler]).await;

@@ -30,7 +30,7 @@ async fn of_a_thousand_updates_that_come_while_the_handler_runs_only_the_newest_
     let mut scene = latest().await;
     let first = scene.send("evt_0", "hot", 0).await;
     let running = scene.calls.next().await;
-    // Mixes the versions. 7919 and 1000 have no common factor, so each version occurs once.
+    // Shuffle the versions. 7919 and 1000 have no common factor, so each version occurs once.
     let versions: Vec<i64> = (0..1000).map(|n| 1 + n * 7919 % 1000).collect();
     let sent: Vec<(i64, Uuid)> = stream::iter(versions)
         .map(|version| {
@@ -132,7 +132,8 @@ async fn of_equal_versions_the_later_wins_and_both_are_marked() {
     next.succeed();
     expect_outcomes(&scene, earlier, &["superseded?"]).await;
     expect_outcomes(&scene, later, &["ok?"]).await;
-    // This event has the version that was handled last. It came later, so it is applied and marked as ambiguous.
+    // This event has the same version as the last handled event. It arrived later, so it runs and is marked as
+    // ambiguous.
     let third = scene.send("evt_c", "hot", 5).await;
     scene.calls.next().await.succeed();
     expect_outcomes(&scene, third, &["ok?"]).await;

@@ -232,7 +232,7 @@ async fn a_search_examines_so_many_lanes_a_page_and_goes_on_from_there() {
     scene.send("evt_1", "hot", 1).await;
     scene.calls.next().await.succeed();
     scene.lane_is("idle", 0).await;
-    // Twelve thousand idle lanes, and a paused one whose key sorts last.
+    // Insert twelve thousand idle lanes, and a paused lane whose key sorts last.
     execute(
         &scene.pool,
         "insert into hookgate.lanes (lane, subscription, label, state, class, pending, next_seq, due)

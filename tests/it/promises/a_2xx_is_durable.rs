@@ -1,4 +1,4 @@
-//! Promise 1: a 2xx is sent only after the delivery, its receipts and its jobs are committed in one transaction.
+//! Promise: a 2xx is sent only after the delivery, its receipts and its jobs are committed in one transaction.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -88,8 +88,8 @@ async fn nothing_stays_of_a_delivery_whose_job_fails(order: Order) {
     gateway.shutdown().await;
 }
 
-/// If inserting a job fails, the whole delivery is rolled back, and the provider's retry counts as a new event (CASES
-/// C01).
+/// If inserting a job fails, the whole delivery is rolled back, and the provider's retry counts as a new event
+/// (C01 in docs/CASES.md).
 #[tokio::test]
 async fn a_delivery_whose_job_cannot_be_made_leaves_nothing_and_its_retry_is_new() {
     nothing_stays_of_a_delivery_whose_job_fails(Order::None).await;
@@ -239,7 +239,8 @@ async fn connections_killed_in_mid_flight_lose_nothing_acknowledged_and_double_n
     });
     let mut acknowledged = BTreeSet::new();
     let mut refused = 0;
-    // Sends all events in rounds until enough sessions were killed. The next round repeats the refused ones.
+    // Send all events in rounds until enough sessions have been killed. Each round retries the events that were
+    // refused.
     let mut round = 0..;
     while !killing.is_finished() || acknowledged.len() < SENT as usize {
         assert!(round.next().unwrap() < 500, "{} of {SENT} acknowledged", acknowledged.len());

@@ -1,5 +1,5 @@
-//! Promise 6: whenever a process crashes, no acknowledged event is lost, no effect in our transaction happens twice,
-//! and the result of a rescued worker is refused. CASES E04.
+//! Promise: whenever a process crashes, no acknowledged event is lost and no write through `cx.tx()` is applied twice.
+//! A worker that was presumed dead and lost its job can't store a result (E04 in docs/CASES.md).
 
 use serde_json::{Value, json};
 use sqlx::{PgPool, Postgres, Transaction};
@@ -194,7 +194,7 @@ async fn stopped_in_the_middle_of_settling_it_holds_up_neither_ingest_nor_rescue
 #[tokio::test]
 async fn the_result_of_a_worker_that_was_taken_for_dead_is_refused() {
     for kind in KINDS {
-        // Test both without and with an open transaction.
+        // Test both with and without an open transaction in the handler.
         for (step, drill) in [
             ("called", json!({"waits_at": ["called"], "writes_nothing": true})),
             ("called", json!({"waits_at": ["called"]})),

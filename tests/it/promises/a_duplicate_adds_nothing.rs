@@ -1,5 +1,5 @@
-//! Promise 2: requests with the same source and dedup key create one set of jobs, whatever the concurrency or the
-//! number of gateways.
+//! Promise: requests with the same source and dedup key create one set of jobs, whatever the concurrency or the number
+//! of gateways.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::support::wire::Connection;
 use crate::support::witness::witness;
 use crate::support::work::number;
 
-/// Fifty concurrent duplicates, sent to two gateways, must run the handler only once (CASES D01).
+/// Fifty concurrent duplicates, sent to two gateways, must run the handler only once (D01 in docs/CASES.md).
 #[tokio::test(flavor = "multi_thread")]
 async fn fifty_copies_at_once_through_two_gateways_are_one_set_of_jobs_and_one_run() {
     let database = database().await;
@@ -46,7 +46,7 @@ async fn fifty_copies_at_once_through_two_gateways_are_one_set_of_jobs_and_one_r
     assert_eq!(count(&pool, "attempts").await, 1);
 }
 
-/// A provider that missed our answers sends everything again, all at once.
+/// Simulates a provider that missed the gateway's responses and resends everything at once.
 #[tokio::test(flavor = "multi_thread")]
 async fn thousands_of_copies_at_once_are_all_acknowledged_and_noted() {
     const CONNECTIONS: usize = 300;
@@ -129,7 +129,8 @@ async fn copies_whose_senders_gave_up_keep_no_later_one_waiting() {
     gateway.shutdown().await;
 }
 
-/// A duplicate of a finished event is recorded for operators, but does not run the handler again (CASES D03).
+/// A duplicate of a finished event is recorded for operators, but does not run the handler again
+/// (D03 in docs/CASES.md).
 #[tokio::test]
 async fn a_copy_of_finished_work_is_visible_and_does_not_run_again() {
     let database = database().await;
@@ -172,7 +173,7 @@ async fn only_source_and_delivery_id_make_a_duplicate() {
 }
 
 /// Requests without an event id can't be deduplicated. Two identical requests are stored as separate events and flagged
-/// as having no id (CASES D06).
+/// as having no id (D06 in docs/CASES.md).
 #[tokio::test]
 async fn requests_without_an_id_are_events_of_their_own() {
     let database = database().await;

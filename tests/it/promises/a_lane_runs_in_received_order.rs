@@ -1,4 +1,4 @@
-//! Promise 7: within a lane, jobs run one at a time in received order. Other lanes do not wait. CASES E01.
+//! Promise: within a lane, jobs run one at a time in received order. Other lanes do not wait (E01 in docs/CASES.md).
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -116,7 +116,7 @@ async fn events_that_come_at_the_same_moment_are_run_in_the_order_in_which_they_
     }
     eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
     {
-        // The numbers must rise strictly: none occurs twice, and none follows a higher one.
+        // The sequence numbers must increase strictly, so no job ran twice or out of order.
         let log = log.lock().unwrap();
         let done = &log.done["hot"];
         assert!(done.len() == 128 && done.is_sorted_by(|a, b| a < b), "{done:?}");
@@ -132,7 +132,8 @@ async fn a_recording_that_began_earlier_and_commits_later_stands_later_in_its_la
     let (handler, mut calls) = puppet(on("stripe", &["*"]).name("lane").order(Order::Lane));
     let first = start(&database, "", vec![handler.clone()]).await;
     let second = start(&database, "", vec![handler]).await;
-    // The function turns off ingest's lock timeout, which could end the wait before the other event is recorded.
+    // This trigger blocks the insert of `evt_slow`. It turns off ingest's lock timeout, which could otherwise end the
+    // wait before the other event is recorded.
     execute(
         &pool,
         "create function wait_here() returns trigger language plpgsql set lock_timeout = 0 as

@@ -1,5 +1,5 @@
-//! Promise 1 for handlers that are added later: jobs are created for every handler registered in the database, even if
-//! the receiving gateway does not have that handler.
+//! Promise: a handler that is added later misses no new event. Jobs are created for every handler registered in the
+//! database, even if the receiving gateway does not have that handler.
 
 use hookgate::on;
 

@@ -1,4 +1,4 @@
-//! Promise 4: a redelivery queues dead jobs again, once. It makes waiting jobs due and adds none.
+//! Promise: resending an event requeues its dead jobs once, and makes its waiting jobs due. No new job is created.
 
 use std::time::Duration;
 
@@ -116,7 +116,8 @@ async fn a_redelivery_of_waiting_work_tells_its_worker_which_may_not_look_for_an
     gateway.shutdown().await;
 }
 
-/// Copies of finished, dead, waiting and conflicting events arrive together. Each is treated as if it had come alone.
+/// Duplicates of finished, dead, waiting and conflicting events arrive together. Each must be treated as if it had
+/// arrived alone.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_crowd_of_copies_does_to_each_event_what_one_copy_would() {
     const EVENTS: i64 = 10;

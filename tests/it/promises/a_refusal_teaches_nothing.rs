@@ -1,4 +1,4 @@
-//! Promise 9: a refusal reveals nothing to the sender. Only the operator sees the reason.
+//! Promise: a refusal reveals nothing to the sender. Only the operator sees the reason.
 
 use hookgate::on;
 use hookgate_providers::Headers;

@@ -1,4 +1,4 @@
-//! Promise 3: the same id with a different body is kept, flagged as a conflict, and never silently dropped.
+//! Promise: the same id with a different body is kept, flagged as a conflict, and never silently dropped.
 
 use hookgate::on;
 
@@ -15,8 +15,8 @@ fn source(name: &str, more: &str) -> String {
     )
 }
 
-/// A request with a known id but a different body is stored as a separate, parked delivery and raises an alert (CASES
-/// D05).
+/// A request with a known id but a different body is stored as a separate, parked delivery and raises an alert
+/// (D05 in docs/CASES.md).
 #[tokio::test]
 async fn it_is_parked_as_a_delivery_of_its_own_with_an_alert() {
     metric::counting();
@@ -49,7 +49,7 @@ async fn it_is_parked_as_a_delivery_of_its_own_with_an_alert() {
     assert_eq!(metric::counter(r#"hookgate_conflicts_total{source="parked"}"#), 1, "once, however often it came");
 }
 
-/// Sends 100 different bodies with the same event id. Each response must name a stored delivery (CASES D05).
+/// Sends 100 different bodies with the same event id. Each response must name a stored delivery (D05 in docs/CASES.md).
 #[tokio::test]
 async fn an_answer_names_a_stored_delivery_however_many_bodies_come() {
     let database = database().await;

@@ -1,4 +1,4 @@
-//! Promise 10: the received bytes are stored and forwarded unchanged.
+//! Promise: the received bytes are stored and forwarded unchanged.
 
 use hookgate_providers::{Request, Secret, Verdict, find, verify};
 
@@ -8,7 +8,7 @@ use crate::support::gateway::{Signed, start};
 use crate::support::postgres::database;
 use crate::support::rows::{count, deliveries};
 
-/// The secret with which destinations verify. It differs from the source's.
+/// The secret with which destinations verify forwarded requests. It differs from the source's secret.
 const FORWARD_SECRET: &str = "whsec_C2FVsBQIhrscChlQIMV+b5sSYspob7oD";
 
 fn forward(to: &Destination, more: &str) -> String {

@@ -1,4 +1,4 @@
-//! Promise 5: what a handler writes through `cx.tx()` commits together with the job's completion, or not at all.
+//! Promise: what a handler writes through `cx.tx()` commits together with the job's completion, or not at all.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Promises of the README and of docs/RELIABILITY.md, each in a file of its own.
+//! Tests the promises in the README and in docs/RELIABILITY.md, one file for each promise.
 
 mod a_2xx_is_durable;
 mod a_crash_loses_and_doubles_nothing;

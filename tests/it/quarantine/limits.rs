@@ -86,8 +86,8 @@ async fn a_source_can_be_left_out_and_so_can_all() {
     assert_eq!(count(&pool, "refusals").await, 1, "a stopped gateway has written everything");
 }
 
-/// While the quarantine can't be written, all requests are answered as usual. Refused ones that were not stored are
-/// counted.
+/// While the quarantine can't be written to, all requests still get their usual responses. Refused requests that could
+/// not be stored are counted.
 #[tokio::test]
 async fn a_flood_that_can_not_be_kept_delays_nobody() {
     metric::counting();

@@ -1,5 +1,5 @@
-//! Tests releasing a request from quarantine. It is verified against the current secrets and its original arrival time,
-//! and then recorded normally.
+//! Tests releasing a request from quarantine. The request is verified against the current secrets and its original
+//! arrival time, and then recorded normally.
 
 use hookgate::on;
 use hookgate_providers::{CustomHmac, Headers, Secret, Unsigned, custom, sign};

@@ -6,7 +6,7 @@ use hookgate_providers::{Headers, Secret, Unsigned, find, sign};
 
 use crate::support::wire::{RawAnswer, exchange};
 
-/// The secret of every source in these tests that takes a plain text. Any text of at least 16 characters would do.
+/// The secret for every test source that accepts plain text as its secret. Any text of at least 16 characters would do.
 pub(super) const SECRET: &str = "a-secret-of-32-characters-or-more";
 
 /// Returns the TOML table for a source, with the extra settings in `more`.

@@ -87,7 +87,7 @@ fn handshakes() -> Vec<(&'static str, Expected)> {
     ]
 }
 
-/// Each provider's handshake gets exactly the expected response and stores nothing (CASES B07).
+/// Each provider's handshake gets exactly the expected response and stores nothing (B07 in docs/CASES.md).
 #[tokio::test]
 async fn each_is_answered_exactly_and_leaves_no_row() {
     metric::counting();

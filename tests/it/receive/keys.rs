@@ -27,7 +27,7 @@ const EMAIL: &str = "push@demo.iam.gserviceaccount.com";
 const GOOGLE: &str = "/oauth2/v3/certs";
 const BASE: &str = "https://hooks.test";
 
-/// A gateway that only receives, and uses this server in place of every key host.
+/// Starts an ingest-only gateway that fetches all public keys from the mock server `host`.
 async fn start(database: &TestDatabase, more: &str, host: &KeyHost) -> Running {
     let mut config = config(database, more);
     config.server.roles = [ProcessRole::Ingest].into();
@@ -40,7 +40,7 @@ fn google(name: &str) -> String {
     source_with(name, "google-pubsub", &format!("[{{ literal = {EMAIL:?} }}]"), "")
 }
 
-/// A message that Google pushes for this service account, signed with the key `hookgate`.
+/// Builds a Google Pub/Sub push request for the service account `by`, signed with the key whose id is `hookgate`.
 fn pushed(source: &str, id: u32, by: &str) -> Call {
     let body = json!({"message": {"data": "", "messageId": id.to_string(), "publishTime": "2026-01-01T00:00:00Z"}});
     Call::post(&format!("/in/{source}"), body.to_string()).signed_by("google-pubsub", &format!("{by}\n{RSA}"), BASE)

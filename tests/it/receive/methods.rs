@@ -7,7 +7,8 @@ use crate::support::rows::{count, every_count};
 
 const DOCUMENT: &str = "%7B%22repository%22%3A%7B%22id%22%3A7%7D%7D";
 
-/// A source accepts only its provider's HTTP methods, and lists them when it refuses another method (CASES B07).
+/// A source accepts only its provider's HTTP methods, and lists them when it refuses another method
+/// (B07 in docs/CASES.md).
 #[tokio::test]
 async fn a_source_answers_its_providers_methods_and_says_which() {
     let database = database().await;

@@ -19,7 +19,8 @@ fn behind_proxy(call: Call) -> Call {
         .with("x-forwarded-host", "hooks.test")
 }
 
-/// If `public_url` is set, signatures are verified against that URL, regardless of forwarding headers (CASES A13).
+/// If `public_url` is set, signatures are verified against that URL, regardless of forwarding headers
+/// (A13 in docs/CASES.md).
 #[tokio::test]
 async fn a_configured_url_is_the_one_that_was_signed_whatever_headers_say() {
     let database = database().await;
@@ -39,7 +40,7 @@ async fn a_configured_url_is_the_one_that_was_signed_whatever_headers_say() {
     gateway.shutdown().await;
 }
 
-/// Forwarding headers are honoured only on connections from a trusted proxy (CASES A13).
+/// Forwarding headers are honoured only on connections from a trusted proxy (A13 in docs/CASES.md).
 #[tokio::test]
 async fn forwarding_headers_count_from_trusted_peers_only() {
     for (trusted, status, peer) in [("127.0.0.0/8", 200, "203.0.113.9"), ("10.0.0.0/8", 401, "127.0.0.1")] {

@@ -166,8 +166,8 @@ async fn a_stop_answers_those_who_wait_with_the_fallback() {
     assert_eq!((unfinished(&pool).await, count(&pool, "answers").await), (0, 1));
 }
 
-/// Two responding handlers for the same event are an error that names both. A handler does not respond to events that
-/// its condition filters out.
+/// If two handlers would respond to the same event, startup fails with an error that names both. A handler does not
+/// respond to events that its condition filters out.
 #[tokio::test]
 async fn at_most_one_handler_answers_and_only_one_that_gets_the_event() {
     let (database, _) = database_with_effects().await;

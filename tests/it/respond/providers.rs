@@ -18,7 +18,7 @@ async fn post(
     kind: &str,
     body: &str,
 ) -> (u16, String, String) {
-    // The gateway of a test is configured with port 0, so it verifies signatures for this URL.
+    // Test gateways are configured with port 0, so they verify signatures against this URL instead of the real port.
     let url = format!("http://127.0.0.1:0/in/{provider}");
     let mut headers = Headers::new();
     headers.push("content-type", kind);

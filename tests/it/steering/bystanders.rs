@@ -39,8 +39,8 @@ async fn whoever_ran_beside_it_runs_to_its_end_and_it_alone_is_poison() {
         event(kind, "poison", json!({"dies_at": "called"})).try_send(first.ingest()).await;
         first.wait();
 
-        // The second process runs all jobs side by side and crashes. Later processes run them one at a time. A process
-        // that runs the poison job crashes, and one that runs another job continues.
+        // The second process runs all jobs concurrently and crashes. Later processes run the jobs one at a time, so a
+        // process crashes only if it runs the poison job.
         let mut processes = vec![Ledger::start_worker(&database)];
         let begun = "select count(*) from drill_reached where attempt > 2";
         while number(&pool, begun).await == 0 {

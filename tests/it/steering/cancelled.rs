@@ -207,7 +207,7 @@ async fn a_cancel_of_thousands_is_told_when_there_is_more_and_keeps_every_lane_r
     let gateway = start(&database, "", vec![mail]).await;
     post(&gateway, "pause", json!({"all": true})).await;
     deliver(&gateway, 1, "in_1").await;
-    // 21,000 jobs in the lanes of 1,000 keys, all of them replays of the same delivery.
+    // Insert 21,000 jobs in 1,000 lanes. All jobs are replays of the same delivery.
     execute(
         &pool,
         "insert into hookgate.lanes (lane, subscription, label, state, class, pending, next_seq, due)

@@ -62,7 +62,7 @@ async fn audited(pool: &PgPool, action: &str, object: &str) -> i64 {
     number(pool, &sql).await
 }
 
-/// The number of lanes whose counter differs from the number of their jobs.
+/// The number of lanes whose `pending` counter differs from their actual number of jobs.
 async fn miscounted(pool: &PgPool) -> i64 {
     number(
         pool,

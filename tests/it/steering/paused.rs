@@ -42,7 +42,7 @@ async fn each_scope_of_a_pause_stops_what_it_names_and_nothing_else() {
             mail_calls.next().await.succeed();
             eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
         }
-        // A pause of everything includes all handlers and sources.
+        // A global pause covers all handlers and sources.
         post(&gateway, "pause", json!({"all": true, "reason": "a migration"})).await;
         deliver(&gateway, 9, "in_1").await;
         Signed::standard("msg_9", "{}").send(gateway.ingest_addr().unwrap()).await;
@@ -136,7 +136,7 @@ async fn a_pause_survives_restarts_and_covers_what_is_declared_after_it() {
     let first = start(&database, "", vec![mail]).await;
     post(&first, "pause", json!({"handler": "mail", "reason": "the ledger moves"})).await;
     first.shutdown().await;
-    // A new release, with a source that did not exist when the handler was paused.
+    // Start a new release, with a source that did not exist when the handler was paused.
     let late = "registry.release = 2\n[source.late]\nprovider = 'stripe'\nsecrets = [{ literal = 'whsec_test_secret_of_stripe' }]\n";
     let (mail, mut calls) = scene();
     let gateway = start(&database, late, vec![mail]).await;
@@ -149,7 +149,7 @@ async fn a_pause_survives_restarts_and_covers_what_is_declared_after_it() {
     assert_eq!((unfinished(&pool).await, calls.has_more()), (2, false));
     let sources = get(&gateway, "sources").await;
     assert!(sources["items"].as_array().unwrap().iter().all(|source| source["paused"] == json!(["mail"])), "{sources}");
-    // A subscription continues only when every pause that covers it was resumed.
+    // A subscription stays paused until every pause that covers it has been lifted.
     post(&gateway, "pause", json!({"source": "late"})).await;
     let left = post(&gateway, "resume", json!({"handler": "mail"})).await;
     assert_eq!(left["pauses"][0]["source"], "late", "{left}");

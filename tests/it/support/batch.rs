@@ -37,7 +37,8 @@ impl Batching {
     /// Posts a request with these elements, signed now.
     pub(crate) async fn send(&self, gateway: &hookgate::Running, elements: &[String]) -> Answer {
         let body = self.body(elements);
-        // The gateway of a test is configured with port 0, so it verifies signatures for this URL.
+        // Test gateways are configured with port 0, so they verify signatures against that port instead of the real
+        // one.
         let target = format!("/in/batch{}", self.query);
         let (headers, url) = (Headers::new(), format!("http://127.0.0.1:0{target}"));
         let now = chrono::Utc::now().timestamp();

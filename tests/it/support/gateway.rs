@@ -42,8 +42,8 @@ provider = "standard-webhooks"
 secrets = [{ literal = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw" }]
 "#;
 
-/// The configuration of a test's gateway: the sources above, the test's database, and `more` TOML. `more` may begin with
-/// dotted keys of the top level and go on with tables.
+/// Builds a test gateway's configuration from [`SOURCES`], the test's database and the TOML in `more`. `more` may start
+/// with top-level dotted keys, followed by tables.
 pub(crate) fn config(database: &TestDatabase, more: &str) -> Config {
     let toml = toml(database, more);
     Config::from_toml(&toml, &BTreeMap::new(), Mode::Dev).unwrap_or_else(|error| panic!("{error}\n{toml}"))

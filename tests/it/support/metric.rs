@@ -2,8 +2,8 @@
 
 use std::sync::OnceLock;
 
-/// The value of a counter whose line begins with `series`, such as `hookgate_conflicts_total{source="a"}`; 0 while
-/// there is none.
+/// Returns the value of the counter whose line begins with `series`, such as `hookgate_conflicts_total{source="a"}`.
+/// Returns 0 if the counter does not exist yet.
 pub(crate) fn counter(series: &str) -> u64 {
     let rendered = render();
     let value = rendered.lines().find_map(|line| line.strip_prefix(series)?.trim().parse().ok());

@@ -29,8 +29,8 @@ pub(crate) struct PgBouncer {
 }
 
 impl PgBouncer {
-    /// Starts PgBouncer for the server whose socket is in this folder. It uses a few sessions in turn, so that two
-    /// statements of a client rarely get the same one.
+    /// Starts PgBouncer for the server whose socket is in the folder `socket`. PgBouncer rotates through a few
+    /// sessions, so that two statements of a client rarely run in the same session.
     pub(crate) fn start(socket: &Path, port: u16, user: &str) -> Option<Self> {
         let Some(program) = program() else {
             skipped("no PgBouncer is installed (apt-get install pgbouncer)");
@@ -67,8 +67,8 @@ impl PgBouncer {
             shell.uid(owner.uid()).gid(owner.gid());
         }
         std::fs::set_permissions(&folder, PermissionsExt::from_mode(0o755)).expect("open the folder");
-        // The shell stops PgBouncer when the pipe closes, however this process ended. It sends KILL, because background
-        // processes of a shell ignore QUIT, and because TERM waits for clients from version 1.23 on.
+        // The shell stops PgBouncer when the pipe closes, no matter how this process ended. It sends KILL, because a
+        // shell's background processes ignore QUIT, and since version 1.23 PgBouncer waits for its clients on TERM.
         let script = r#""$0" -q "$1" & server=$!; cat >/dev/null; kill -KILL $server; rm -rf "${1%/*}""#;
         shell.args(["-c", script]).args([program, file]).current_dir("/").process_group(0);
         let shell = shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();

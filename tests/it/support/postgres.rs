@@ -1,7 +1,8 @@
 //! Postgres for the tests: one cluster for each test process, and one database for each test.
 //!
-//! The cluster is the gateway's own embedded one, without fsync, in a temporary folder. A watchdog shell stops it when
-//! this process ends, whatever the reason. The shell waits until a pipe closes whose other end only this process holds.
+//! The cluster is hookgate's embedded Postgres, without fsync, in a temporary folder. A watchdog shell stops the
+//! cluster when this process ends for any reason. To detect that, the shell reads from a pipe that only this process
+//! holds open.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -64,7 +65,7 @@ impl TestDatabase {
     }
 }
 
-/// The databases of finished tests. Without dropping them, a run would write several gigabytes to the disk.
+/// The databases of finished tests, waiting to be dropped. If they were kept, a test run would fill several gigabytes.
 static FINISHED: Mutex<Vec<String>> = Mutex::new(Vec::new());
 
 /// The names of the databases that the current test created. They are tracked per thread, because each test has its own
@@ -126,7 +127,7 @@ struct Cluster {
     _watchdog: Watchdog,
 }
 
-/// Starts the cluster on a thread and a runtime of its own. Otherwise it would end with the runtime of the first test.
+/// Starts the cluster on its own thread and runtime. Otherwise the cluster would stop with the first test's runtime.
 fn cluster() -> &'static Cluster {
     static CLUSTER: OnceLock<Cluster> = OnceLock::new();
     CLUSTER.get_or_init(|| std::thread::spawn(start).join().expect("start the test cluster"))

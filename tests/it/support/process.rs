@@ -102,7 +102,7 @@ impl Ledger {
         self.child.try_wait().expect("its state").is_some()
     }
 
-    /// SIGSTOP: the process is suspended.
+    /// Suspends the process with SIGSTOP.
     pub(crate) fn stop(&self) {
         self.signal(Signal::STOP);
         // Wait until the process has stopped. Its threads keep running until one of them handles the signal.

@@ -62,8 +62,8 @@ impl Proxy {
         self.line.send_modify(|state| state.line = Line::Open);
     }
 
-    /// Existing connections pass no data any more, and are not closed either. This is what happens when the server's
-    /// host vanishes and another one takes its place. New connections work.
+    /// Makes existing connections stop passing data without closing them, while new connections work. This simulates a
+    /// database host that vanishes and is replaced by another.
     pub(crate) fn abandon_connections(&self) {
         self.line.send_modify(|state| state.since += 1);
     }

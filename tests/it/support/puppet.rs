@@ -9,7 +9,7 @@ use sqlx::{AssertSqlSafe, Executor};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::oneshot;
 
-/// Much longer than any run here takes.
+/// The timeout for a handler call to start. Calls normally start much sooner.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Builds a handler that the test controls. Each call appears in the returned `Calls` and waits for the test's
@@ -81,7 +81,7 @@ impl Calls {
         next.expect("the handler is registered")
     }
 
-    /// Whether a run has begun that the test has not taken.
+    /// Whether a handler call has started that the test has not fetched yet.
     pub(crate) fn has_more(&mut self) -> bool {
         !self.0.is_empty()
     }
@@ -110,7 +110,7 @@ impl Call {
         self.try_execute(sql).await.expect("the run goes on")
     }
 
-    /// Executes SQL through `cx.tx()`. Returns `None` if the run was cut off meanwhile.
+    /// Executes SQL through `cx.tx()`. Returns `None` if the handler call was cancelled in the meantime.
     pub(crate) async fn try_execute(&self, sql: &str) -> Option<Result<(), String>> {
         let (done, result) = oneshot::channel();
         self.order(Order::Execute(sql.to_owned(), done));

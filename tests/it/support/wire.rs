@@ -6,10 +6,11 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// Much longer than any answer here takes.
+/// The timeout for a response. Responses normally arrive much sooner.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Sends these bytes and no more, keeps the connection open, and reads one whole answer, without its `date`.
+/// Sends exactly these bytes and reads one complete response, keeping the connection open meanwhile. The `date` header
+/// is removed from the response.
 pub(crate) async fn exchange(to: SocketAddr, request: &[u8]) -> RawAnswer {
     let mut connection = Connection::open(to).await;
     connection.say(request).await;
@@ -59,7 +60,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
     }
 
-    /// Waits until the other side has closed the connection. Returns what it sent before.
+    /// Waits until the server closes the connection. Returns the unread data that the server sent before closing.
     pub(crate) async fn end(mut self) -> String {
         // Ignore read errors, because a reset also means that the connection is closed.
         let read = self.stream.read_to_end(&mut self.heard);

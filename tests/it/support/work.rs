@@ -4,7 +4,7 @@ use sqlx::{AssertSqlSafe, Executor, FromRow, PgPool, Postgres, Transaction};
 
 use super::postgres::{TestDatabase, database};
 
-/// A database with a table that handlers write to: [`super::puppet::Call::book`].
+/// Creates a database with the table `effect`, which [`super::puppet::Call::book`] writes to.
 pub(crate) async fn database_with_effects() -> (TestDatabase, PgPool) {
     let database = database().await;
     let pool = database.pool().await;

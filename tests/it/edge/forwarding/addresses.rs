@@ -1,4 +1,5 @@
-//! Tests that a forward connects to private network addresses only if the configuration allows it (CASES G01).
+//! Tests that a forward connects to private network addresses only if the configuration allows it
+//! (G01 in docs/CASES.md).
 
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};

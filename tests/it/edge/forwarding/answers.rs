@@ -1,4 +1,5 @@
-//! Tests hostile responses from a destination. The attempt must end, and the worker must keep running (CASES G02).
+//! Tests hostile responses from a destination. The attempt must end, and the worker must keep running
+//! (G02 in docs/CASES.md).
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! G07: an event that a forward sends back to the gateway does not loop forever.
+//! Tests that an event that a forward sends back to the gateway does not loop forever (G07 in docs/CASES.md).
 
 use hookgate::Running;
 use tokio::io::copy_bidirectional;

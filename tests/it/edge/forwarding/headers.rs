@@ -1,4 +1,5 @@
-//! G05 and S04: values that go into a forward's headers can't add other headers or replace hookgate's own.
+//! Tests that values in a forward's headers can't add other headers or replace hookgate's own
+//! (G05, S04 in docs/CASES.md).
 
 use super::rogue::{Rogue, Says};
 use super::{attempts, forward, refusal};

@@ -1,4 +1,4 @@
-//! E08, E09, E10, S13: a slow or failing destination affects only its own forward.
+//! Tests that a slow or failing destination affects only its own forward (E08, E09, E10, S13 in docs/CASES.md).
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpListener;
