@@ -1,12 +1,13 @@
-//! Adyen. Platform webhooks: HMAC-SHA256 of the body. Standard webhooks: an HMAC inside each item, over eight of its fields. The key is hex.
+//! Adyen signs platform webhooks with an HMAC-SHA256 of the body. In standard webhooks, each item contains an HMAC of
+//! eight of its fields. The secret is hex-encoded.
 //! <https://docs.adyen.com/development-resources/webhooks/verify-hmac-signatures>
 //!
 //! - In a standard webhook, the signature covers only the reference, original reference, account, merchant reference,
 //!   amount, event code and success flag. Fetch any other important value from the API.
 //! - The rest of a standard webhook is not signed: anyone who sees one request can change it and keep the signatures.
-//! - In a platform webhook, `data.id` is the transfer, and all its updates share it. `data.sequenceNumber` counts them:
-//!   <https://github.com/Adyen/adyen-openapi> (BalancePlatformTransferNotification). Other platform webhooks have no number, and
-//!   are told apart by the time at which Adyen queued them.
+//! - In a platform webhook, `data.id` identifies the transfer and is the same in all its updates. `data.sequenceNumber`
+//!   counts the updates: <https://github.com/Adyen/adyen-openapi> (BalancePlatformTransferNotification). Other platform
+//!   webhooks have no number, and are told apart by the time at which Adyen queued them.
 
 use std::time::Duration;
 

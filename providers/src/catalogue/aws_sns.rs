@@ -1,11 +1,11 @@
-//! Amazon SNS signs with RSA with SHA-1 or SHA-256 over the message's fields, the signature among them; the key is the
-//! certificate that the message names, fetched from SNS's own hosts.
+//! Amazon SNS signs the message's fields with RSA (SHA-1 or SHA-256). The message contains the signature and the URL of
+//! the certificate. hookgate fetches certificates only from SNS hosts.
 //! <https://docs.aws.amazon.com/sns/latest/dg/sns-verify-signature-of-message.html>
 //!
 //! - AWS signs messages from every account's topics, so the source's secrets list the ARNs of the accepted topics.
-//! - A subscription takes effect when the URL in its confirmation is visited. That message is signed like the others,
-//!   and the URL has to be SNS's. An unsubscribe confirmation also contains such a URL, which would subscribe again.
-//!   hookgate responds to that message without fetching the URL.
+//! - A subscription takes effect when the URL in its confirmation is visited. The confirmation is signed like other
+//!   messages, and the URL must be on an SNS host. An unsubscribe confirmation also contains such a URL, which would
+//!   subscribe again. hookgate responds to that message without fetching the URL.
 //! - Keep "Raw message delivery" disabled, because it removes the signature.
 //! - All fields of the body except `UnsubscribeURL` are signed. The JSON around them and the headers are not.
 //! - Each AWS partition has its own domain. `pinned.rs` lists all of them.

@@ -1,9 +1,9 @@
 //! Bitbucket Cloud signs with an HMAC-SHA256 of the body in `X-Hub-Signature`, the name GitHub uses for SHA-1.
 //! <https://support.atlassian.com/bitbucket-cloud/docs/manage-webhooks/>
 //!
-//! - No page of Atlassian says whether a retry keeps `X-Request-UUID`, so that header is not used as the id. Events of
-//!   a pull request are recognised by their name and the time of its last change. A push has no time, so a retry of it
-//!   is handled again.
+//! - Atlassian does not document whether a retry keeps `X-Request-UUID`, so that header is not used as the id.
+//!   Duplicate pull request events are detected by the event name and the time of the pull request's last change. A
+//!   push has no time, so a retried push is handled again.
 
 use std::time::Duration;
 

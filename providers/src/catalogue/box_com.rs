@@ -1,4 +1,5 @@
-//! Box signs with an HMAC-SHA256 of the body and then the time (RFC 3339), one for each of two keys.
+//! Box signs with an HMAC-SHA256 of the body and then the time (RFC 3339). It sends one signature for each of its two
+//! keys.
 //! <https://developer.box.com/guides/webhooks/v2/signatures-v2/>
 //!
 //! - Configure both keys as secrets. Each signature is checked against both keys.

@@ -3,14 +3,13 @@
 //! <https://developer.paypal.com/braintree/docs/guides/webhooks/parse>
 //!
 //! - A form may contain signatures from several keys. Only the signature for the configured public key is checked.
-//! - The payload is XML in base64 and is not parsed, so no type is found. It contains the event type, the object and
-//!   the time, so its hash is the id. The documentation does not say whether a retry has the same payload. If it does
-//!   not, it is handled again.
+//! - The payload is XML in base64 and is not parsed, so hookgate finds no event type. The payload's hash serves as the
+//!   id, because the payload includes the event type, the object and the time. The documentation does not say whether a
+//!   retry has the same payload. A retry with a different payload is handled as a new event.
 //! - Any 2xx within 30 seconds counts as success. Retries end after 24 hours, in the sandbox after 3.
-//! - The URL is checked with a challenge whose answer is signed with the same key, so hookgate accepts only short hex
-//!   strings as challenges.
-//! - Only the field `bt_payload` is signed, which holds the whole notification; other fields of the form are not
-//!   signed.
+//! - Braintree checks the URL with a challenge, whose answer is signed with the same key as events. hookgate accepts
+//!   only short hex strings as challenges, so that an attacker cannot obtain a signature for an event.
+//! - The signed field `bt_payload` holds the whole notification. Other fields of the form are not signed.
 //! - The sample follows
 //!   <https://github.com/braintree/braintree_python/blob/master/braintree/webhook_testing_gateway.py>
 

@@ -1,7 +1,8 @@
 //! Close signs with an HMAC-SHA256 of the timestamp and the body; the key is hex.
 //! <https://developer.close.com/api/resources/webhooks>
 //!
-//! - Close waits 15 seconds for an answer, 5 of them for the connection: <https://developer.close.com/api/overview/changelog/2026/11/9>
+//! - Close waits 15 seconds for an answer, 5 of them for the connection:
+//!   <https://developer.close.com/api/overview/changelog/2026/11/9>
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! CloudEvents over HTTP, from any sender: one event in the body, one in headers and body, or a batch. A shared token
-//! in `Authorization: Bearer` or, if the sender cannot set that header, in `?access_token=`.
+//! CloudEvents over HTTP, from any sender, in structured, binary or batch mode. The sender puts a shared token in
+//! `Authorization: Bearer` or, if it cannot set that header, in `?access_token=`.
 //! <https://github.com/cloudevents/spec/blob/main/cloudevents/http-webhook.md>
 //!
 //! - The handshake (`OPTIONS`) succeeds for origins that are listed in the source's secrets. Write `verify:ORIGIN`,

@@ -1,4 +1,5 @@
-//! Cloudinary. A plain hash (SHA-1 or SHA-256, by the account's setting) of body, time and API secret.
+//! Cloudinary signs with a plain hash of the body, the timestamp and the API secret. An account setting selects SHA-1
+//! or SHA-256.
 //! <https://cloudinary.com/documentation/notification_signatures>
 //!
 //! - Cloudinary's own library allows 2 hours and any future time. hookgate accepts timestamps up to one day in the

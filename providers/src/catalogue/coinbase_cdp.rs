@@ -1,4 +1,5 @@
-//! Coinbase Developer Platform. Sent by Hook0: HMAC-SHA256 of time, the headers it names, and the body.
+//! Coinbase Developer Platform sends its webhooks through Hook0. The signature is an HMAC-SHA256 of the timestamp, the
+//! headers listed in the signature header, and the body.
 //! <https://docs.cdp.coinbase.com/onramp/core-features/webhooks>
 //!
 //! - `v1` also signs headers. If it is present, the older `v0` signature is ignored.

@@ -1,13 +1,15 @@
 //! DocuSign Connect signs with an HMAC-SHA256 of the body in base64. Each active key has its own numbered header.
 //! <https://developers.docusign.com/platform/webhooks/connect/hmac/>
 //!
-//! - Events have no id, so hookgate builds one from the envelope, the event type and `generatedDateTime`. No page of
-//!   DocuSign says whether a retry keeps that time. If it does not, a retry is handled as an event of its own.
+//! - Events have no id, so hookgate builds one from the envelope, the event type and `generatedDateTime`. DocuSign does
+//!   not document whether a retry keeps that time. If it does not, a retry is handled as an event of its own.
 //! - Only 200 counts as success, and only if the configuration requires acknowledgement.
-//! - DocuSign's SDK names up to ten retries, at least a day apart, but no total time (`requiresAcknowledgement` in
-//!   <https://www.npmjs.com/package/docusign-esign>). Its logs, from which people resend, go back 15 days:
+//! - DocuSign's SDK mentions up to ten retries, at least a day apart, but no total duration (`requiresAcknowledgement`
+//!   in <https://www.npmjs.com/package/docusign-esign>). Users can resend events from DocuSign's logs, which go back 15
+//!   days:
 //!   <https://developers.docusign.com/docs/esign-rest-api/reference/connect/connectevents>
-//! - This is the layout of single messages (JSON SIM), DocuSign's default. Aggregated messages and XML have no event name.
+//! - This definition is for single messages (JSON SIM), DocuSign's default. Aggregated messages and XML have no event
+//!   name.
 
 use std::time::Duration;
 

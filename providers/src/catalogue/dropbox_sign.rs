@@ -1,9 +1,10 @@
-//! Dropbox Sign (HelloSign) signs with an HMAC-SHA256 of time and type of the event, inside a JSON document that is the
-//! field `json` of a multipart form. The key is the API key of the account, or of the app's owner.
+//! Dropbox Sign (HelloSign) signs the event's time and type with HMAC-SHA256. The signature is inside the JSON
+//! document, which is the field `json` of a multipart form. The key is the API key of the account, or of the app's
+//! owner.
 //! <https://developers.hellosign.com/docs/events/walkthrough/>
 //!
 //! - **The rest of the event is not signed**: anyone who captures one event can reuse its hash for an event about
-//!   another document. Read the signature request again by its id.
+//!   another document. Fetch the signature request by its id before acting on an event.
 //! - Any response other than the required one counts as a failure. The test request is answered the same way, signed or
 //!   not.
 

@@ -1,5 +1,5 @@
-//! eBay signs with ECDSA (P-256 with SHA-1) over the body; key id and signature are a JSON object in base64 in one
-//! header.
+//! eBay signs with ECDSA (P-256 with SHA-1) over the body. One header holds the key id and the signature, as a
+//! base64-encoded JSON object.
 //! <https://developer.ebay.com/api-docs/commerce/notification/overview.html>
 //!
 //! - The source has two secrets. `verify:TOKEN` is the endpoint's verification token (32 to 80 characters).

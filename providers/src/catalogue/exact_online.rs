@@ -1,9 +1,9 @@
-//! Exact Online signs with an HMAC-SHA256 of the text of `Content`, exactly as sent, in upper-case hex under `HashCode`
-//! beside it.
+//! Exact Online signs the raw JSON text of the body's `Content` field with HMAC-SHA256. The signature is in the body's
+//! `HashCode` field, in upper-case hex.
 //! <https://support.exactonline.com/community/s/knowledge-base#All-All-DNO-Content-webhooksc>
 //!
 //! - The signed content was determined from third-party implementations. Confirm it with a real event.
-//! - Only `Content` is signed, which holds the whole event. Anything beside it in the body is not signed.
+//! - `Content` holds the whole event. The rest of the body is not signed.
 
 use crate::locate::Locate::{Join, Json};
 use crate::scheme::{Encoding, Part, Scheme, Signed};

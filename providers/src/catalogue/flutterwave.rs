@@ -1,4 +1,5 @@
-//! Flutterwave. v4: HMAC-SHA256 of the body in base64. v3: the secret hash as it is.
+//! Flutterwave v4 signs with an HMAC-SHA256 of the body in base64. Version 3 sends the secret itself, which Flutterwave
+//! calls the "secret hash".
 //! <https://developer.flutterwave.com/docs/webhooks>
 //!
 //! - This definition is based on third-party implementations. Fetch the transaction before acting on an event, as

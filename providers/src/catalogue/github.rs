@@ -1,5 +1,6 @@
-//! GitHub signs with an HMAC-SHA256 over the raw body, JSON or form; in a form the JSON is the field `payload`, but the
-//! form is what is signed. <https://docs.github.com/en/webhooks/using-webhooks/validating-webhook-deliveries>
+//! GitHub signs with an HMAC-SHA256 of the raw body, which is JSON or a form. In a form, the JSON is in the field
+//! `payload`, but the signature covers the whole form.
+//! <https://docs.github.com/en/webhooks/using-webhooks/validating-webhook-deliveries>
 //!
 //! - The older `x-hub-signature` (SHA-1) is ignored, because accepting it would be a downgrade.
 //! - Only the body is signed, so an attacker with one captured request can give it another id or event name.

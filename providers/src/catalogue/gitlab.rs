@@ -1,4 +1,5 @@
-//! GitLab. A signing token (Standard Webhooks, since 19.0) or the older secret token, sent as it is.
+//! GitLab signs with Standard Webhooks (the "signing token", since 19.0), or sends the older secret token as plain
+//! text.
 //! <https://docs.gitlab.com/user/project/integrations/webhooks/>
 //!
 //! - A request with `webhook-signature` is verified only by that signature, with no fallback to the secret token.

@@ -1,5 +1,5 @@
-//! Google Cloud Pub/Sub, and services that push through it (Gmail, Cloud Build …). A token (RS256) of the service
-//! account that the subscription pushes as; Google's keys are fetched.
+//! Google Cloud Pub/Sub, and services that push through it (Gmail, Cloud Build …). Each request has a JSON Web Token
+//! (RS256) for the subscription's service account. hookgate fetches Google's public keys.
 //! <https://docs.cloud.google.com/pubsub/docs/authenticate-push-subscriptions>
 //!
 //! - **The body is not signed**: a token is valid for an hour, and anyone who captures it can push any message in that

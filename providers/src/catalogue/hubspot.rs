@@ -1,10 +1,13 @@
-//! HubSpot. v3: HMAC-SHA256 of method, URL, body and time (milliseconds). v2 and v1: a plain hash that starts with the secret.
+//! HubSpot's v3 signature is an HMAC-SHA256 of the method, URL, body and time (milliseconds). The v1 and v2 signatures
+//! are plain hashes of a text that starts with the secret.
 //! <https://developers.hubspot.com/docs/apps/developer-platform/build-apps/authentication/request-validation>
 //!
-//! - HubSpot sends a batch again if the answer takes more than 5 seconds or is any 4xx or 5xx: up to ten times in 24 hours.
+//! - HubSpot sends a batch again if the answer takes more than 5 seconds or is any 4xx or 5xx. It retries up to ten
+//!   times in 24 hours.
 //!   <https://developers.hubspot.com/docs/api-reference/latest/error-handling>
-//! - A contact and a company can have the same id, so the object's type is part of the ordering key where HubSpot sends it
-//!   (`object.*` subscriptions): <https://developers.hubspot.com/changelog/public-beta-generic-webhook-subscriptions>
+//! - A contact and a company can have the same id, so the object's type is part of the ordering key where HubSpot sends
+//!   it (`object.*` subscriptions):
+//!   <https://developers.hubspot.com/changelog/public-beta-generic-webhook-subscriptions>
 //! - A changed association names its objects in `fromObjectId` and `toObjectId`, and may come without an `objectId`:
 //!   <https://developers.hubspot.com/changelog/new-subscription-types-for-webhooks>
 

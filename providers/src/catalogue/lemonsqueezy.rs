@@ -2,8 +2,8 @@
 //! <https://docs.lemonsqueezy.com/help/webhooks/signing-requests>
 //!
 //! - Events have no id, so retries are detected by the event type, the object and the time of its last change.
-//! - `urls` holds links that are signed for a day, and the meaning of `webhook_id` is undocumented. Both are left out
-//!   when copies are compared.
+//! - `urls` holds links that are signed for a day, and the meaning of `webhook_id` is undocumented. Duplicate detection
+//!   ignores both.
 
 use std::time::Duration;
 

@@ -1,15 +1,17 @@
-//! Mailchimp Marketing. A token in the callback URL (`?token=…`), or HMAC-SHA256 of the timestamp and the body.
+//! Mailchimp Marketing is authenticated by a token in the callback URL (`?token=…`), or by an HMAC-SHA256 of the
+//! timestamp and the body.
 //! <https://mailchimp.com/developer/marketing/guides/sync-audience-data-webhooks/>
 //!
 //! - When a webhook is saved, a GET to the same URL must get 200.
 //! - Events have no id, so hookgate builds one from the audience, the member, the event type and the time.
 //! - For Mailchimp Transactional, which has its own signature scheme, use the provider `mandrill`.
-//! - Mailchimp shows a signing secret once, when the webhook is created. It waits 10 seconds and retries for 75 minutes.
-//!   The source of its page, with the signature's layout:
+//! - Mailchimp shows a signing secret once, when the webhook is created. It waits 10 seconds and retries for 75
+//!   minutes. The source file of its documentation describes the signature's format:
 //!   <https://github.com/mailchimp/fern-marketing-api-docs/blob/049af8b70f427c631313071890cabb20bea698f1/fern/docs/pages/api-concepts/webhooks.mdx>
-//! - If the URL has a token, only the token is checked, because the source may not have the signing secret. The body then counts
-//!   as not signed.
-//! - A GET without a token is answered unchecked: the source has no signing secret until the webhook is saved.
+//! - If the URL has a token, only the token is checked, because the source may not have the signing secret. The body
+//!   then counts as not signed.
+//! - A GET without a token is answered without verification, because the source has no signing secret until the webhook
+//!   is saved.
 
 use std::time::Duration;
 

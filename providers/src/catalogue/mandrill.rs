@@ -4,7 +4,8 @@
 //! - Mandrill shows the key only after the URL has responded to a HEAD request, so hookgate responds without
 //!   verification. The same applies to an empty batch, which Mandrill may send as a URL check, signed with the key
 //!   `test-webhook`.
-//! - Only 200 counts as success. A failed batch is retried up to 20 times, 15 to 25 minutes apart, and later batches wait.
+//! - Only 200 counts as success. A failed batch is retried up to 20 times, 15 to 25 minutes apart, and later batches
+//!   wait.
 //! - `_id` identifies the message. The test button sends the same sample ids each time.
 //! - Inbound mail has no `_id`, so its `Message-Id` is used. The test ids are second-hand.
 

@@ -1,5 +1,5 @@
-//! Marqeta signs with an HMAC of the body in hex, SHA-1 or SHA-256 as the webhook is set, and the Basic credentials
-//! sent with it are ignored.
+//! Marqeta signs with an HMAC of the body in hex. The webhook's settings select SHA-1 or SHA-256. Marqeta also sends
+//! HTTP Basic credentials, which hookgate ignores.
 //! <https://www.marqeta.com/docs/developer-guides/signature-verification>
 //!
 //! - The header's name comes from a third-party copy of Marqeta's sample.

@@ -1,5 +1,5 @@
-//! Meta (older signature) signs with an HMAC-SHA1 of the body, for senders that copied Meta's older scheme. Meta
-//! itself: use `meta`.
+//! Meta's older scheme, an HMAC-SHA1 of the body. This definition is for other senders that copied the scheme. For Meta
+//! itself, use `meta`.
 //! <https://developers.facebook.com/docs/graph-api/webhooks/getting-started>
 //!
 //! - The documented response is 200:

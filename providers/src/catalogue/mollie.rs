@@ -1,5 +1,5 @@
-//! Mollie signs with an HMAC-SHA256 of the body, for next-generation webhooks. The header may come several times; any
-//! may match.
+//! Mollie signs with an HMAC-SHA256 of the body, for next-generation webhooks. The signature header may be repeated,
+//! and one matching signature is enough.
 //! <https://docs.mollie.com/reference/webhooks-new>
 //!
 //! - Classic webhooks are unsigned forms that contain only an id. hookgate refuses them.

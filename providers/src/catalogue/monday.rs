@@ -1,4 +1,4 @@
-//! monday.com sends a JSON Web Token (HS256) keyed with the app's signing secret; it says nothing about the body.
+//! monday.com sends a JSON Web Token (HS256) keyed with the app's signing secret. The body is not signed.
 //! <https://developer.monday.com/api-reference/reference/webhooks>
 //!
 //! - Only webhooks made by an app carry the token.

@@ -1,4 +1,4 @@
-//! Moralis Streams. The Keccak-256 hash of body and secret.
+//! Moralis Streams signs with the Keccak-256 hash of the body and the secret.
 //! <https://docs.moralis.com/streams-api/evm/webhook-security>
 //!
 //! - The hash is Ethereum's Keccak, which differs from standard SHA-3. It is not an HMAC.

@@ -4,7 +4,8 @@
 //! - The token has no timestamp, so hookgate cannot check the age of a request.
 //! - The body is the object that the event is about. The members of a deploy are defined in
 //!   <https://www.npmjs.com/package/@netlify/open-api>
-//! - The header `X-Netlify-Event` is second-hand. Without the header, the deploy's state is the type.
+//! - The header `X-Netlify-Event` is known only from third parties. If it is missing, the deploy's state is used as the
+//!   event type.
 //! - The documentation mentions neither event ids nor retries. hookgate therefore treats no request as a duplicate and
 //!   does not rely on retries.
 

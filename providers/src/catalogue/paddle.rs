@@ -3,7 +3,7 @@
 //!
 //! - During secret rotation, the header has several `h1` signatures. hookgate accepts a match with any of them, while
 //!   Paddle's Node library checks only the last.
-//! - `event_id` is the same in each try and for each destination; `notification_id` is not:
+//! - `event_id` is the same for each attempt and for each destination; `notification_id` is not:
 //!   <https://developer.paddle.com/webhooks/about/how-webhooks-work>
 //! - Live accounts send up to 60 times in about two days, sandboxes three times in two minutes:
 //!   <https://developer.paddle.com/webhooks/about/respond-to-webhooks>

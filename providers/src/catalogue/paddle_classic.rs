@@ -2,7 +2,8 @@
 //! account's public key.
 //! <https://developer.paddle.com/classic/guides/verify-webhooks>
 //!
-//! - This definition is second-hand: it is based on a third-party implementation. Lengths count bytes.
+//! - This definition is second-hand: it is based on a third-party implementation. The serialised string lengths are in
+//!   bytes.
 //! - The answer is 200, as Paddle Billing requires. For Classic this is unverified:
 //!   <https://developer.paddle.com/webhooks/about/respond-to-webhooks>
 

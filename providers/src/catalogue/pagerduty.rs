@@ -3,7 +3,7 @@
 //!
 //! - `X-Webhook-Id` is the same for each attempt. Events of one incident come in order:
 //!   <https://github.com/PagerDuty/developer-docs/blob/main/docs/webhooks/02-Behavior.md>
-//! - A note or a status update has an id of its own and names its incident.
+//! - A note or a status update has its own id, so the id of its incident is used as the ordering key.
 //! - The sample follows
 //!   <https://github.com/PagerDuty/developer-docs/blob/main/docs/webhooks/01-Overview.md>
 

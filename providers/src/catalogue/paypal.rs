@@ -1,9 +1,9 @@
-//! PayPal signs with RSA with SHA-256 over transmission id, time, webhook id and the CRC-32 of the body. The key is the
-//! certificate that a header names, fetched from PayPal's own hosts.
+//! PayPal signs with RSA (SHA-256) over transmission id, time, webhook id and the CRC-32 of the body. A header contains
+//! the URL of the certificate. hookgate fetches certificates only from PayPal's hosts.
 //! <https://developer.paypal.com/api/rest/webhooks/rest/>
 //!
-//! - **The body is not signed**, only its CRC is. Anyone who has one delivery can write another body with the same CRC. Read the
-//!   event again from PayPal by its id before money moves.
+//! - **The body is not signed**, only its CRC is. Anyone who captures one request can craft another body with the same
+//!   CRC. Fetch the event from PayPal by its id before moving money.
 //! - The secret is the webhook's id.
 
 use std::time::Duration;

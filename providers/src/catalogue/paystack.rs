@@ -3,8 +3,8 @@
 //!
 //! - Until it gets a 200 response, Paystack retries live events: every three minutes for the first four attempts, and
 //!   then hourly for 72 hours.
-//! - A transfer has no `paid_at`, but each outcome comes once. A refund has no id at all, and two partial refunds can look the same, so
-//!   a retry of one is handled again:
+//! - A transfer has no `paid_at`, but each outcome occurs only once, so the event type and `transfer_code` form the id.
+//!   A refund has no id, and two partial refunds can look the same. A retried refund event is therefore handled again:
 //!   <https://github.com/PaystackOSS/doc-code-snippets/tree/main/src/doc/payments/webhooks/events>
 
 use std::time::Duration;

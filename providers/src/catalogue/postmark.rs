@@ -2,8 +2,9 @@
 //! Postmark.
 //! <https://postmarkapp.com/developer/webhooks/webhooks-overview>
 //!
-//! - Only bounces and complaints have an `ID`. `MessageID` is the message, which may be opened and clicked many times.
-//! - The test button sends the message of Postmark's documentation each time.
+//! - Only bounces and complaints have an `ID`. `MessageID` identifies the email, which may be opened and clicked many
+//!   times.
+//! - The test button always sends the example message from Postmark's documentation.
 //! - Inbound mail has no `RecordType`. hookgate recognises it by `FromFull` and gives it the type `Inbound`:
 //!   <https://postmarkapp.com/developer/webhooks/inbound-webhook>
 

@@ -1,8 +1,8 @@
 //! Qonto signs with an HMAC-SHA256 of the timestamp and the body.
 //! <https://docs.qonto.com/guides/webhooks/setup>
 //!
-//! - Qonto does not say the unit of the time; it is read as seconds. The body's fields are unverified. Confirm both with a
-//!   test event.
+//! - Qonto does not say the unit of the time; it is read as seconds. The body's fields are unverified. Confirm both
+//!   with a test event.
 
 use std::time::Duration;
 

@@ -1,8 +1,8 @@
 //! QuickBooks Online signs with an HMAC-SHA256 of the body in base64, keyed with the verifier token.
 //! <https://developer.intuit.com/app/developer/qbo/docs/develop/webhooks>
 //!
-//! - The body has one of two formats: an array of CloudEvents, and the older `eventNotifications`, which is one event
-//!   here.
+//! - The body has one of two formats: an array of CloudEvents, or the older `eventNotifications`. hookgate treats a
+//!   body in the older format as one event.
 //! - The sample follows
 //!   <https://blogs.a.intuit.com/2025/11/12/upcoming-change-to-webhooks-payload-structure>
 

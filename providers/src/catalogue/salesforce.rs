@@ -3,8 +3,8 @@
 //! <https://developer.salesforce.com/docs/atlas.en-us.api.meta/api/sforce_api_om_outboundmessaging.htm>
 //!
 //! - Anything but a SOAP acknowledgement counts as a failure, and Salesforce sends the messages again for a day.
-//! - Up to 100 notifications share a message. It is XML, which is not parsed: one message is one event, and a repeated
-//!   one is not recognised; each notification's `Id` stays the same.
+//! - A message contains up to 100 notifications. hookgate does not parse the XML, so it treats each message as one
+//!   event and can't detect duplicates. Handlers can use each notification's `Id`, which stays the same in retries.
 
 use std::time::Duration;
 

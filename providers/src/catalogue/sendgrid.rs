@@ -6,7 +6,8 @@
 //! - Every webhook of an account has a key of its own.
 //! - SendGrid retries for up to 24 hours:
 //!   <https://www.twilio.com/docs/sendgrid/for-developers/tracking-events/getting-started-event-webhook>
-//! - SendGrid says that `sg_event_id` is for recognising copies. Some users got copies with other ids, which are handled again:
+//! - SendGrid says that `sg_event_id` identifies duplicates. Some users report duplicates with different ids, which
+//!   hookgate handles as new events:
 //!   <https://github.com/sendgrid/sendgrid-nodejs/issues/1435>
 
 use std::time::Duration;

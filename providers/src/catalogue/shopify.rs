@@ -4,11 +4,11 @@
 //! - Shopify uses two header prefixes: `x-shopify-…`, and `shopify-…` for the newer Events. A request can have both.
 //!   hookgate reads only the headers with the same prefix as the signature that it checks. Like Shopify's library, it
 //!   prefers `shopify-…`.
-//! - The Webhook-Id identifies copies, and is the same on each attempt:
-//!   <https://shopify.dev/docs/apps/build/webhooks/verify-deliveries>. The Event-Id is that of the merchant's action. All its
-//!   deliveries share it, over several topics and subscriptions:
-//!   <https://shopify.dev/docs/apps/build/webhooks/delivery-structure>. So the Event-Id is shown as the id, and copies must also
-//!   have the same Webhook-Id.
+//! - The Webhook-Id identifies duplicates, and is the same on each attempt:
+//!   <https://shopify.dev/docs/apps/build/webhooks/verify-deliveries>. The Event-Id identifies the merchant's action.
+//!   It is shared by all deliveries for that action, across topics and subscriptions:
+//!   <https://shopify.dev/docs/apps/build/webhooks/delivery-structure>. So the Event-Id is shown as the id, and
+//!   duplicates must also have the same Webhook-Id.
 //! - Only the body is signed: id, topic, shop and time are headers that a forger with one captured request can change.
 //! - Webhooks made in the store's admin are signed with another secret, shown there.
 //! - After the client secret is rotated, the old one may sign for another hour, so a source needs both:

@@ -2,8 +2,8 @@
 //! the `Authorization` header. The secret is `APPLICATION_KEY:APPLICATION_SECRET`.
 //! <https://developers.sinch.com/docs/voice/api-reference/authentication/callback-signed-request/>
 //!
-//! - The body is signed only through its MD5. That resists forgers who see a request, but not those who can also influence the
-//!   signed text.
+//! - The body is signed only through its MD5. An attacker who only sees a request can't forge another body. An attacker
+//!   who can also influence the signed body could use an MD5 collision.
 //! - The time is not checked, as in Sinch's own library.
 
 use crate::locate::Locate::{Header, Join, Json};

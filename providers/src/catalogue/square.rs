@@ -2,10 +2,11 @@
 //! <https://developer.squareup.com/docs/webhooks/step3validate>
 //!
 //! - The older header `x-square-signature` (SHA-1) is ignored.
-//! - The events of one order name different types of object (`order_created`, `order_updated`), so the order's id is read from the
-//!   object:
+//! - The events of one order name different types of object (`order_created`, `order_updated`), so the ordering key
+//!   uses the `order_id` inside the object:
 //!   <https://github.com/square/square-php-sdk/blob/master/src/Types/OrderUpdatedEventData.php>
-//! - Retries end after 24 or 72 hours, depending on the page: <https://developer.squareup.com/docs/webhooks-api/delivery-sla>
+//! - Retries end after 24 or 72 hours, depending on which documentation page you read:
+//!   <https://developer.squareup.com/docs/webhooks-api/delivery-sla>
 
 use std::time::Duration;
 

@@ -2,7 +2,7 @@
 //! <https://core.telegram.org/bots/api#setwebhook>
 //!
 //! - `update_id` grows by one, but after a week without updates the next one is random:
-//!   <https://core.telegram.org/bots/api#update>. So it can't be used for ordering, and may be repeated.
+//!   <https://core.telegram.org/bots/api#update>. So the id can't be used for ordering, and may be reused.
 //! - The types are the members of `Update`. The list is second-hand, from libraries that mirror that page:
 //!   <https://docs.rs/aiogram/latest/aiogram/types/struct.Update.html>
 

@@ -1,4 +1,4 @@
-//! HCP Terraform run tasks signs with an HMAC-SHA512 of the body in hex, keyed with the HMAC key of the task.
+//! HCP Terraform run tasks sign with an HMAC-SHA512 of the body in hex, keyed with the HMAC key of the task.
 //! <https://developer.hashicorp.com/terraform/cloud-docs/api-docs/run-tasks/run-tasks-integration>
 //!
 //! - The body holds an access token for reporting the result: keep stored payloads as safe as that token.

@@ -1,7 +1,8 @@
 //! Vapi. Requests are not signed. The secret is in `X-Vapi-Secret`, or the whole `Authorization` value (`Bearer …`).
 //! <https://docs.vapi.ai/server-url/server-authentication>
 //!
-//! - Vapi can also sign, with an algorithm, header and layout of your choice: describe that one with `custom`.
+//! - Vapi can also sign, with an algorithm, header and layout of your choice: to verify such signatures, use the
+//!   provider `hmac`.
 
 use crate::locate::Locate::{Header, Json};
 use crate::scheme::{Scheme, Token};

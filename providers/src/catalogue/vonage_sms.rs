@@ -1,4 +1,4 @@
-//! Vonage (signed SMS). An HMAC or a hash over all other parameters, sent in the parameter `sig`.
+//! Vonage (signed SMS) sends the parameter `sig`, which is an HMAC or a plain hash of all other parameters.
 //! <https://developer.vonage.com/en/getting-started/concepts/signing-messages>
 //!
 //! - Choose SHA-256 or SHA-512 as the account's method. New accounts use MD5.

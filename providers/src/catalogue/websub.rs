@@ -1,5 +1,5 @@
-//! WebSub (YouTube and other feeds) signs with an HMAC of the body with the hash function the signature names, of the
-//! four the specification registers.
+//! WebSub (YouTube and other feeds) signs with an HMAC of the body. The signature names its hash function, which must
+//! be one of the four in the specification.
 //! <https://www.w3.org/TR/websub/>
 //!
 //! - The topic is a secret of the source, written `verify:TOPIC`: only subscriptions to it are confirmed.

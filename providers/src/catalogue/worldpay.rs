@@ -1,4 +1,4 @@
-//! Worldpay Access signs with an HMAC-SHA256 of the body in hex, behind the id of its key and `SHA256`. The secret is
+//! Worldpay Access signs with an HMAC-SHA256 of the body in hex, sent as `KEY_ID/SHA256/SIGNATURE`. The secret is
 //! `KEY_ID:SECRET`.
 //! <https://developer.worldpay.com/products/events/signature>
 //!

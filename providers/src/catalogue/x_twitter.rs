@@ -3,7 +3,8 @@
 //!
 //! - The response to the challenge (CRC) is its HMAC, computed in the same way as an event's signature. hookgate
 //!   accepts only short plain tokens as challenges, so that an attacker cannot obtain a signature for an event.
-//! - The Account Activity API waits 3 seconds for an answer. Where retries are part of the plan, there are three in five minutes:
+//! - The Account Activity API waits 3 seconds for an answer. If your subscription plan includes retries, X retries
+//!   three times in five minutes:
 //!   <https://developer.x.com/en/docs/x-api/enterprise/account-activity-api/guides/activity-retries>
 
 use std::time::Duration;
