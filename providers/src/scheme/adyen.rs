@@ -1,8 +1,9 @@
 //! Adyen's standard webhooks: each item of the body holds its own HMAC over eight of its fields.
 //! <https://docs.adyen.com/development-resources/webhooks/verify-hmac-signatures>
 //!
-//! Nothing else of an item is protected. The fields are joined by colons without escaping. A colon is allowed only in the
-//! merchant's own reference; in any other field it could be taken for the border between two fields, so it is refused.
+//! The rest of an item is not signed. The signed fields are joined by colons without escaping. If several fields could
+//! contain a colon, the boundaries between them would be ambiguous. So a colon is accepted only in the merchant's own
+//! reference.
 
 use serde::Deserialize;
 use subtle::ConstantTimeEq;

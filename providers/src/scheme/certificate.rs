@@ -1,7 +1,8 @@
 //! Reads the provider's certificate, which is fetched from a known host or given in a secret.
 //!
-//! The chain of issuers is not checked: TLS to that host shows that the certificate is the provider's. Its names and dates are
-//! checked, so that another certificate from the same host is not accepted for signatures.
+//! The chain of issuers is not checked, because fetching over TLS from the known host proves the certificate's origin.
+//! The certificate's names and dates are checked, so that another certificate from the same host is not accepted for
+//! signatures.
 
 use x509_cert::Certificate as Leaf;
 use x509_cert::der::{Decode, Encode};

@@ -60,8 +60,8 @@ pub(crate) fn keccak256(message: &[Cow<'_, [u8]>]) -> Bytes {
     digest::<Keccak256>(message)
 }
 
-/// A hash function that has already processed the key, which saves hashing two blocks for each message. This state is as secret
-/// as the key. It is wiped when dropped, and so are its copies.
+/// An HMAC state that has already processed the key, which saves hashing two blocks for each message. The state is as
+/// secret as the key, so the state and its clones are zeroed on drop.
 pub(crate) enum Keyed {
     Md5(Mac<Md5>),
     Sha1(Mac<Sha1>),

@@ -140,7 +140,7 @@ impl KeySet {
         if refused == Reject::SignatureMismatch { Ok(false) } else { Err(refused) }
     }
 
-    /// Signs with a private key that was given in place of a public one.
+    /// Signs with the first key in the set. This works only if a private key was configured instead of a public key.
     pub(super) fn sign(&self, kind: PublicKey, message: &[u8]) -> Result<Vec<u8>, SignError> {
         match self.0.first() {
             Some((_, Material::Der(der))) => kind.sign_with(der, message),

@@ -175,7 +175,8 @@ impl Signed {
         }
     }
 
-    /// The headers for this signature and time.
+    /// Builds the headers that carry the signature and timestamp. Returns `None` if the signature does not go in a
+    /// header, or if the timestamp goes in a form field or the query.
     pub(super) fn write(&self, family: &str, signature: String, time: Option<String>) -> Option<Headers> {
         let mut headers = Headers::new();
         let mut shared = String::new();

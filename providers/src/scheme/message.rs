@@ -25,8 +25,8 @@ pub enum Part {
     BodyHashIfAny(Hash),
     /// The first element of the JSON array in the body, or the whole body if it is not an array.
     FirstElement,
-    /// If the body is a form, the form field of this name, decoded. For a GET request, the query parameter of this name.
-    /// Otherwise the body.
+    /// The JSON payload. If the body is a form, the payload is the decoded field of this name. Otherwise it is the
+    /// query parameter of this name for a GET request, and the body for other methods.
     Document(&'static str),
     /// The decoded names and values of all form fields except the named field. They are sorted by name and value, and
     /// duplicates are removed.
@@ -62,7 +62,8 @@ pub enum Part {
     Path,
     /// The query's parameters as written, sorted.
     QuerySorted,
-    /// The public URL with its query parameters decoded and sorted, followed by the form fields in the same way, as Plivo does.
+    /// Plivo's format: the public URL followed by the form fields. The query parameters and the form fields are each
+    /// decoded and sorted.
     UrlAndFormSorted,
     /// The secret key, for schemes that use a plain hash instead of an HMAC.
     Key,

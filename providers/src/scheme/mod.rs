@@ -1,15 +1,17 @@
-//! Authenticates requests. All security-relevant code of the providers is here.
+//! Authenticates requests by checking their signatures or tokens.
 //!
-//! Official libraries are lenient in different ways. The schemes here are strict in all of them:
+//! The providers' official libraries are each lenient in different ways. These schemes apply the same strict rules to
+//! all providers:
 //!
-//! - Hex has one case, and base64 is canonical and padded, unless the provider's own library accepts more. Signatures are
-//!   compared in constant time after decoding.
-//! - A timestamp is plain decimal digits, signed as written. It may be neither older nor newer than the tolerance (inclusive),
-//!   although some libraries accept any future time.
-//! - If the sender writes a header, a key in one, a form field or a query parameter once, a repeated one is refused.
-//! - Any listed signature may match under any live secret. The number of both is bounded.
-//! - The time is checked after the signature, so only authentic requests are refused as "too old". If that would require fetching
-//!   a key, the request is refused as not verified instead, so replays never cause a fetch.
+//! - Hex must be in the expected case, and base64 must be canonical and padded, unless the provider's own library
+//!   accepts more. Signatures are compared in constant time after decoding.
+//! - A Unix timestamp is plain decimal digits, signed as written. Any timestamp must be within the tolerance
+//!   (inclusive), whether in the past or the future. Some libraries accept any future time.
+//! - A request is refused if it repeats a value that the provider sends only once. This applies to headers, keys within
+//!   a header, form fields and query parameters.
+//! - Any listed signature may match under any live secret. The numbers of signatures and secrets are limited.
+//! - The time is checked after the signature, so only authentic requests are refused as "too old". If an old request
+//!   needs a key that has not been fetched, it is refused with `KeyNotFetched`. So old requests never cause a fetch.
 
 mod adyen;
 mod algorithm;
@@ -69,7 +71,7 @@ pub const MAX_SIGNATURES: usize = 20;
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]
 pub enum Scheme {
-    /// No scheme: refuses everything. The default in [`crate::Provider::DEFAULT`].
+    /// No scheme is set, so every request is refused. This is the value in [`crate::Provider::DEFAULT`].
     Undeclared,
     /// A signature over parts of the request.
     Signed(Signed),
@@ -261,7 +263,8 @@ impl Scheme {
         }
     }
 
-    /// The JSON document if it is not the body itself: the claims of a token, or a field of a multipart form.
+    /// Extracts the JSON document from a body that wraps it: a token's claims, or a field of a multipart form. Returns
+    /// `None` for other schemes.
     pub(crate) fn document<'r>(&self, request: &Request<'r>) -> Option<Cow<'r, [u8]>> {
         match self {
             Self::Jwt(jwt) => jwt.document(request.body).map(Cow::Owned),

@@ -1,7 +1,8 @@
 //! PayPal: an RSA signature over transmission id, time, webhook id and the CRC-32 of the body.
 //! <https://developer.paypal.com/api/rest/webhooks/rest/>
 //!
-//! A CRC protects only against accidents: anybody who has one delivery can write another body with the same checksum.
+//! A CRC protects only against accidents: anybody who has captured one request can craft another body with the same
+//! checksum.
 
 use super::key_set::Use;
 use super::message::text;

@@ -1,7 +1,7 @@
 //! Reads public keys in the forms that providers show, and verifies signatures with them.
 //!
-//! A private key (PKCS#8) is accepted in place of a public one, and can also sign. Simulators and tests use this to make requests
-//! of providers that never share their own private key.
+//! A private key (PKCS#8) is accepted in place of a public one, and can also sign. Providers never share their private
+//! keys, so the simulator and the tests sign with their own.
 
 use base64::Engine;
 use ed25519_dalek::{Signer as _, SigningKey, VerifyingKey};
@@ -32,7 +32,7 @@ pub enum PublicKey {
     /// ECDSA on P-256 with SHA-256 and a DER signature. Signatures are malleable: anybody can derive a second valid
     /// signature from the first.
     EcdsaP256,
-    /// ECDSA on P-256 with SHA-256, with the signature as two numbers (JOSE).
+    /// ECDSA on P-256 with SHA-256, with the signature as the raw numbers `r` and `s`, concatenated (the JOSE format).
     EcdsaP256Jose,
     /// ECDSA on P-256 with SHA-1, with the signature in DER.
     EcdsaP256Sha1,
@@ -119,8 +119,8 @@ impl PublicKey {
         self.sign_with(&der(secret)?, message)
     }
 
-    /// Signs with a private key (PKCS#8, DER). PSS is not supported, since its salts are random and this crate has no source of
-    /// randomness.
+    /// Signs with a private key (PKCS#8, DER). PSS is not supported, since its salts are random and this crate has no
+    /// source of randomness.
     pub(crate) fn sign_with(self, der: &[u8], message: &[u8]) -> Result<Vec<u8>, SignError> {
         let rsa = || rsa::PrivateKey::from_pkcs8_der(der).map_err(|_| SignError::NotSignable);
         let p256 = || p256::ecdsa::SigningKey::from_pkcs8_der(der).map_err(|_| SignError::NotSignable);

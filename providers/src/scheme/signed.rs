@@ -38,7 +38,8 @@ pub struct Signed {
     pub or_signs: &'static [Part],
     /// The time of sending, if it is signed.
     pub timestamp: Option<Timestamp>,
-    /// Headers that must have this value if they are present: the version or algorithm of the signature.
+    /// Optional headers, each with the value that it must have if present. They state the signature's version or
+    /// algorithm.
     pub only_if: &'static [(&'static str, &'static str)],
     /// Required headers and their values. They distinguish this scheme from the provider's other schemes.
     pub only_with: &'static [(&'static str, &'static str)],
@@ -211,7 +212,8 @@ impl Signed {
         }
     }
 
-    /// Decodes a signature. `None` if it is not valid: such entries are ignored, since providers may add new kinds of signatures.
+    /// Decodes a signature, or returns `None` if it is malformed. The caller skips such entries, since providers may
+    /// add new kinds of signatures.
     fn decode(&self, text: &str, named: Option<Hash>) -> Option<Candidate> {
         let (key_name, text) = match self.listing {
             Listing::Named(_, separator) => {

@@ -1,8 +1,8 @@
 //! Amazon SNS: an RSA signature in the message, over its fields in sorted order.
 //! <https://docs.aws.amazon.com/sns/latest/dg/sns-verify-signature-of-message.html>
 //!
-//! Only the body is signed. The headers repeat some of its fields, and requests whose headers differ from the body are refused.
-//! Raw message delivery has no signature and is refused.
+//! Only the body is signed. The headers repeat some of its fields, and requests whose headers differ from the body are
+//! refused. Raw message delivery has no signature and is refused.
 
 use serde::Deserialize;
 

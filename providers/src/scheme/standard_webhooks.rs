@@ -2,10 +2,11 @@
 //!
 //! <https://github.com/standard-webhooks/standard-webhooks/blob/main/spec/standard-webhooks.md>
 //!
-//! The kind of key determines the version. A `v1` signature is never checked with a public key, since anybody could compute an
-//! HMAC keyed with a public key. Nor is a `v1a` signature checked with a shared secret.
+//! The kind of key determines the version. A `v1` signature is never checked with a public key, since anybody could
+//! compute an HMAC keyed with a public key. Nor is a `v1a` signature checked with a shared secret.
 //!
-//! An id with a dot is refused, since its end could be taken for the timestamp.
+//! An id that contains a dot is refused. Dots separate the signed parts, so the text after the dot could be read as the
+//! timestamp.
 
 use std::borrow::Cow;
 

@@ -5,7 +5,7 @@ use chrono::{DateTime, NaiveDateTime, SecondsFormat};
 use super::Clock;
 use crate::{Locate, Reject};
 
-/// The place and format of the time of sending, and how far it may be from the gateway's clock.
+/// The location and format of a request's timestamp, and how far the timestamp may be from the gateway's clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timestamp {
     /// The location of the time.
@@ -148,8 +148,8 @@ pub(crate) fn version(text: &str, is_number: bool) -> Option<i64> {
     }
 }
 
-/// Reads a date, in microseconds. Accepts RFC 3339, and variants of it: with a space, without a zone (read as UTC), or with a
-/// zone such as `UTC` or `+0000`.
+/// Parses a date and returns microseconds since the Unix epoch. Accepts RFC 3339, and variants of it: with a space,
+/// without a zone (read as UTC), or with a zone such as `UTC` or `+0000`.
 fn date(text: &str) -> Option<i64> {
     if let Ok(time) = DateTime::parse_from_rfc3339(text) {
         return Some(time.timestamp_micros());

@@ -1,4 +1,5 @@
-//! Checks a secret that the sender includes in each request. Nothing is signed, so anybody who sees one request can send others.
+//! Checks a secret that the sender includes in each request. Nothing is signed, so anybody who sees one request can
+//! send others.
 
 use std::borrow::Cow;
 
@@ -17,7 +18,8 @@ pub struct Token {
     pub at: Locate,
     /// The text before the token.
     pub prefix: &'static str,
-    /// An array in the body. If set, each of its elements must hold the token at [`Token::at`].
+    /// The JSON pointer of an array in the body. If set, each element of the array must hold the token at
+    /// [`Token::at`].
     pub in_each: Option<&'static str>,
 }
 

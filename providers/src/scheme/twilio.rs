@@ -1,10 +1,10 @@
 //! Twilio: an HMAC over the URL and the form's fields, or over a URL that holds the hash of the body.
 //! <https://www.twilio.com/docs/usage/security#validating-requests>
 //!
-//! - Twilio signs the URL as it knows it. That URL may include or omit the default port, and its query may be written in one of
-//!   three ways. Each distinct combination is tried.
-//! - If the request has a settings header, it is signed with the shared key named there, and not with the auth token. The header
-//!   itself is not signed, so only known hash functions are accepted.
+//! - The signed URL may differ from the received URL. It may include or omit the port, and its query may be escaped in
+//!   one of three ways. Each distinct combination is tried.
+//! - If the request has a settings header, the request is signed with the shared key named there, and not with the auth
+//!   token. The header itself is not signed, so only known hash functions are accepted.
 
 use subtle::ConstantTimeEq;
 

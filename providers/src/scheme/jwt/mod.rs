@@ -198,7 +198,7 @@ impl Jwt {
         })
     }
 
-    /// Whether this secret made the signature, and the secret's name.
+    /// Returns whether the signature is valid under `secret`, and the key's name if it has one.
     fn verifies(&self, secret: &Secret, parts: &Parts<'_>) -> Result<(bool, Option<String>), SecretError> {
         let message = parts.signed.as_bytes();
         match parts.algorithm.hash() {
