@@ -27,7 +27,7 @@ pub enum BodyChange {
     ByteOrderMark,
     /// The JSON was parsed and reserialized in transit. `Style` is the formatting of the original, signed body.
     Rewritten(Style),
-    /// A form was decoded. The signature covers its encoded text.
+    /// The form was decoded in transit, but the signature covers the encoded form.
     FormDecoded,
     /// The form was re-encoded in transit: it has the same fields, but different escaping.
     FormRewritten,

@@ -7,7 +7,7 @@ use crate::{Reject, SecretError};
 
 /// A reason why a request was refused. `Display` says what to change.
 ///
-/// Findings up to [`Finding::AnotherProvider`] are certain: the signature is valid once the named change is undone.
+/// Some findings are proven, and the others are only likely: see [`Finding::is_certain`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Finding {
@@ -56,7 +56,7 @@ pub enum Finding {
         /// The header's name.
         header: String,
     },
-    /// A header has the right signature in another text encoding.
+    /// A header has the correct signature, but not in the text encoding that the provider uses.
     WrittenOtherwise {
         /// The header's name.
         header: String,
@@ -104,7 +104,7 @@ pub enum Finding {
     },
     /// The body was decompressed on the way.
     Decompressed,
-    /// The request is authentic, but has more events than a request may have.
+    /// The request is authentic, but contains more than [`crate::MAX_EVENTS`] events.
     TooManyEvents,
     /// The body can't be decompressed, and the signature covers the uncompressed body.
     Undecodable,

@@ -1,8 +1,8 @@
 //! Explains why a request was refused.
 //!
 //! The module guesses how the request may have been changed, undoes that change, and verifies the request again. If the
-//! signature is then valid, the finding is certain. If no guess succeeds, the findings list likely causes. The cost is
-//! bounded at a few hundred guesses, each of which hashes the body.
+//! signature is then valid, the finding is certain. If no guess succeeds, the findings list likely causes. Each
+//! verification hashes the body, so `trial.rs` limits the number of verifications and the total bytes hashed.
 //!
 //! Show findings only to operators, never to senders. They contain only header names and numbers, and no part of a
 //! secret, a signature or a body.
@@ -44,7 +44,7 @@ pub struct Refused<'a> {
     pub retired: &'a [Secret],
     /// Fetched keys, for providers that need them.
     pub keys: &'a Keys,
-    /// Other providers that may have sent the request: [`crate::ALL`], or none.
+    /// Other providers that may have sent the request. Pass [`crate::ALL`], or an empty slice to skip this check.
     pub others: &'a [&'a Provider],
     /// The time when the request was received, in Unix seconds.
     pub now: i64,

@@ -71,7 +71,7 @@ pub(super) fn readings(trial: &Trial<'_>) -> Option<Finding> {
     None
 }
 
-/// The keys that this text may represent.
+/// Returns the keys that a sender might derive from a secret's text.
 fn keys(text: &[u8]) -> Vec<(SecretReading, Key)> {
     let trimmed = text.trim_ascii();
     let end = text.iter().rposition(|byte| !matches!(byte, b'\n' | b'\r')).map_or(0, |last| last + 1);

@@ -2,7 +2,7 @@
 
 use crate::{Coding, Request};
 
-/// The largest decompressed body. Providers send less, and a few bytes can expand to gigabytes.
+/// The maximum size of a decompressed body. Real bodies are smaller, while a malicious one can expand to gigabytes.
 const LARGEST: usize = 16 << 20;
 
 /// Decompresses the body. gzip and zlib are detected by their magic bytes. Other formats have none, so they are

@@ -1,4 +1,4 @@
-//! Finds signatures that are right, but truncated or in another text encoding.
+//! Finds signatures that were computed correctly, but are truncated or have the wrong text encoding.
 
 use base64::Engine;
 use base64::alphabet::{STANDARD, URL_SAFE};
@@ -12,8 +12,8 @@ use crate::{Headers, Secret, Unsigned, sign};
 /// The shortest piece of a signature, in bytes, that counts as a match.
 const SHORTEST: usize = 12;
 
-/// Detects a truncated or differently encoded signature by comparing it with the correct signature, which is never
-/// returned.
+/// Detects a truncated or differently encoded signature by comparing it with the correct signature. The finding never
+/// includes the correct signature.
 pub(super) fn otherwise(trial: &Trial<'_>) -> Option<Finding> {
     let request = trial.refused.request;
     let names: Vec<String> =
