@@ -9,7 +9,7 @@ use ruzstd::decoding::StreamingDecoder;
 
 use crate::{Headers, Provider, Reject, Request};
 
-/// The largest decoded body in bytes. Larger ones are not decoded, since ten kilobytes can expand to ten gigabytes.
+/// The largest decoded body in bytes. The limit is needed because ten kilobytes can expand to ten gigabytes.
 pub const MAX_DECODED: usize = 64 << 20;
 
 /// The maximum zstd window size, in bytes. RFC 9659 sets this limit for HTTP.
@@ -83,7 +83,8 @@ impl Coding {
         match self {
             Self::Identity => (body.to_vec(), true),
             Self::Gzip => read(GzDecoder::new(body), most, GzDecoder::into_inner),
-            // Tell zlib from raw deflate by the first byte. In a zlib header, it means "deflate, window up to 32 kB".
+            // Tell zlib from raw deflate by the first byte. In a zlib header, that byte means "deflate, window up to 32
+            // kB".
             Self::Deflate if body.first().is_some_and(|first| first & 0x8f == 8) => {
                 read(ZlibDecoder::new(body), most, ZlibDecoder::into_inner)
             }

@@ -220,8 +220,8 @@ fn covered(locators: &[Locate], signs: &[Part]) -> bool {
     locators.iter().all(signed)
 }
 
-/// Whether a part is signed and clearly separated from its neighbours. If an id is directly followed by the body, for example,
-/// characters could be moved from one to the other, and the signature would still match.
+/// Whether a part is signed and clearly separated from its neighbours. For example, if the body directly follows the
+/// id, an attacker could move characters between them without breaking the signature.
 fn stands_apart(part: Part, signs: &[Part]) -> bool {
     let is_of_any_length = |at: usize| matches!(signs.get(at), Some(Part::Body | Part::Header(_) | Part::Url));
     let at = signs.iter().position(|signed| *signed == part);

@@ -19,9 +19,10 @@ pub const MAX_EVENTS: usize = 25_000;
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Event {
-    /// Position in the request: 0 unless it is a batch.
+    /// The event's position in its batch, or 0 if the request is not a batch.
     pub index: usize,
-    /// The location of the event in the JSON document, as a JSON pointer such as `/events/3`. `None` if the request is one event.
+    /// The location of the event in the JSON document, as a JSON pointer such as `/events/3`. `None` if the request is
+    /// one event.
     pub pointer: Option<String>,
     /// The id that the provider assigned to the event. It stays the same across retries.
     pub delivery_id: Option<String>,
@@ -31,8 +32,8 @@ pub struct Event {
     pub dedup_key: Option<String>,
     /// The event type.
     pub event_type: Option<String>,
-    /// Whether the event type comes from an unsigned header and does not fit the signed body. Somebody may have changed the
-    /// header.
+    /// Whether the event type comes from an unsigned header and does not fit the signed body. Somebody may have changed
+    /// the header.
     pub type_contradicted: bool,
     /// The id of the object that the event is about, such as a customer.
     pub ordering_key: Option<String>,

@@ -25,7 +25,8 @@ pub(crate) fn of(text: &[u8], volatile: &[&str]) -> [u8; 32] {
     }
 }
 
-/// Hashes each token with its kind, and texts with their length, so that different documents never produce the same input.
+/// Hashes the document's tokens. Each token is prefixed with its kind and length, so that different documents never
+/// give the hash function the same bytes.
 fn hash(document: &Document<'_>) -> [u8; 32] {
     let mut hasher = Sha256::new();
     let mut absorb = |kind: u8, text: &[u8]| {

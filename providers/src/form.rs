@@ -10,12 +10,13 @@ pub(crate) fn is_form(content_type: &[u8]) -> bool {
     essence.trim_ascii().eq_ignore_ascii_case(b"application/x-www-form-urlencoded")
 }
 
-/// The last field of this name, decoded.
+/// Returns the decoded value of the field `name`. If the field is repeated, the last value is used.
 pub(crate) fn field<'a>(form: &'a [u8], name: &str) -> Option<Cow<'a, str>> {
     form_urlencoded::parse(form).filter(|(key, _)| key == name).last().map(|(_, value)| value)
 }
 
-/// The only field of this name, decoded. A repeated field is an error, since it could be used to fool authentication.
+/// Returns the decoded value of the field `name`. A repeated field is an error, because authentication and a later
+/// parser could read different values.
 pub(crate) fn only_field<'a>(form: &'a [u8], name: &str) -> Result<Option<Cow<'a, str>>, Repeated> {
     let mut values = form_urlencoded::parse(form).filter(|(key, _)| key == name).map(|(_, value)| value);
     match (values.next(), values.next()) {
@@ -24,13 +25,13 @@ pub(crate) fn only_field<'a>(form: &'a [u8], name: &str) -> Result<Option<Cow<'a
     }
 }
 
-/// The only query parameter of this name in a URL, decoded.
+/// Like `only_field`, but reads the URL's query.
 pub(crate) fn only_query<'a>(url: &'a str, name: &str) -> Result<Option<Cow<'a, str>>, Repeated> {
     let Some((_, query)) = url.split_once('?') else { return Ok(None) };
     only_field(query.split('#').next().unwrap_or_default().as_bytes(), name)
 }
 
-/// The last query parameter of this name in a URL, decoded.
+/// Like `field`, but reads the URL's query.
 pub(crate) fn query<'a>(url: &'a str, name: &str) -> Option<Cow<'a, str>> {
     let (_, query) = url.split_once('?')?;
     let query = query.split_once('#').map_or(query, |(query, _)| query);

@@ -41,13 +41,14 @@ pub enum Proof {
     /// A valid signature.
     Signature,
     /// The request must contain, at this location, the token that the operator chose when subscribing. The token is
-    /// configured as the secret `verify:TOKEN`. It is sent in URLs, so it is never used as a key.
+    /// configured as the secret `verify:TOKEN`. Providers send the token in URLs, so hookgate never uses it as a
+    /// signing key.
     Token(Locate),
     /// No proof is needed. The provider does not sign this handshake, and the response reveals nothing.
     Nothing,
     /// The handshake is unauthenticated and contains, at this location, the secret that will sign later requests.
-    /// Anybody can send such a request, so the caller may store [`Reply::offers`] and respond only while the operator
-    /// has opened pairing.
+    /// Anybody can send such a request. So the caller must refuse it, and not store [`Reply::offers`], unless the
+    /// operator has opened pairing.
     Offered(Locate),
 }
 
@@ -73,8 +74,9 @@ pub enum Answer {
     Object(&'static [(&'static str, Member)]),
     /// The value as plain text.
     Text(Locate),
-    /// The answer that Braintree expects: `NAME|` and the HMAC-SHA1, in hex, of a value. The value must be 20 to 32 lower-case
-    /// hex digits. The key is the newest secret, read as [`KeyForm::NamedSha1`].
+    /// The answer that Braintree expects: the key's name, `|`, and the hex HMAC-SHA1 of the challenge at this location.
+    /// The challenge must be 20 to 32 lower-case hex digits. The key is the newest secret, read as
+    /// [`KeyForm::NamedSha1`].
     NamedMac(Locate),
     /// This content type and body.
     Fixed(&'static str, &'static str),
@@ -82,14 +84,16 @@ pub enum Answer {
     Header(&'static str),
     /// These headers.
     Headers(&'static [(&'static str, &'static str)]),
-    /// The answer that eBay expects: `{"key": hash}`, with the SHA-256, in hex, of the value, the source's `verify:TOKEN` and the
-    /// URL without its query. Only short plain values are accepted.
+    /// The answer that eBay expects: `{"key": hash}`. The hash is the hex SHA-256 of three concatenated parts: the
+    /// challenge at this location, the source's verify token, and the URL without its query. Only short ASCII
+    /// challenges are accepted.
     Hashed(&'static str, Locate),
     /// An empty response. The caller must also fetch the URL found in the request, whose host must be in the given
     /// list.
     Visit(Locate, Hosts),
-    /// The permission defined by the CloudEvents webhook specification. It is given if the requesting origin is among the
-    /// source's secrets, written as `verify:ORIGIN` or `verify:ORIGIN RATE` (requests a minute), with `*` for any origin.
+    /// Grants permission to send, as defined by the CloudEvents webhook specification. The source's secrets must list
+    /// the requesting origin as `verify:ORIGIN` or `verify:ORIGIN RATE`. `RATE` is in requests per minute, and the
+    /// origin `*` matches any origin.
     /// <https://github.com/cloudevents/spec/blob/main/cloudevents/http-webhook.md#4-abuse-protection>
     AllowOrigin,
 }
@@ -114,11 +118,11 @@ pub struct Reply {
     pub headers: Vec<(&'static str, String)>,
     /// The body.
     pub body: Vec<u8>,
-    /// A URL that must be fetched for the handshake to take effect, as for SNS subscriptions. It uses `https` and a host that the
-    /// provider's definition allows; fetch it with GET.
+    /// A URL that must be fetched for the handshake to take effect, as for SNS subscriptions. It uses `https` and a
+    /// host that the provider's definition allows; fetch it with GET.
     pub visit: Option<String>,
-    /// The secret that the sender offers to verify later requests. Anybody can offer one. Store it only while the operator has
-    /// opened pairing, and refuse the handshake otherwise.
+    /// A secret, offered by the sender, for verifying later requests. Anybody can offer a secret, so store it only
+    /// while the operator has opened pairing, and refuse the handshake otherwise.
     pub offers: Option<Secret>,
 }
 
@@ -177,7 +181,7 @@ fn check_token(token: Option<String>, secrets: &[Secret]) -> Result<(), Reject> 
     if is_known { Ok(()) } else { Err(Reject::HandshakeRefused) }
 }
 
-/// Checks an offered secret: its length, and that it has only characters that providers' secrets have.
+/// Validates an offered secret. It must be at most 512 visible ASCII characters, and must not be a `verify:` token.
 fn offered(secret: Option<String>) -> Result<Secret, Reject> {
     let secret = secret.ok_or(Reject::HandshakeIncomplete)?;
     let plain = secret.len() <= 512 && secret.bytes().all(|byte| byte.is_ascii_graphic());

@@ -1,7 +1,8 @@
-//! Reads a few values from a JSON document without building it.
+//! Reads a few values from a JSON document without building a tree.
 //!
-//! The document is read in one pass. Only objects on the way to a wanted value are examined. Everything else is skipped without
-//! recursion, so deep nesting costs no memory. A document that is not valid JSON to its end has no values.
+//! The document is read in one pass. Only objects on the way to a wanted value are examined. Everything else is skipped
+//! without recursion, so deep nesting costs no memory. If any part of the document is invalid JSON, no values are
+//! returned.
 
 pub(crate) mod document;
 
@@ -10,7 +11,7 @@ use std::borrow::Cow;
 use serde::de::{Deserialize, DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 
-/// Removes the byte order mark that some senders put first. JSON parsers refuse it.
+/// Removes a leading byte order mark, which some senders add and JSON parsers refuse.
 pub(crate) fn without_bom(document: &[u8]) -> &[u8] {
     document.strip_prefix(b"\xef\xbb\xbf").unwrap_or(document)
 }
@@ -106,7 +107,7 @@ impl<'de> Deserialize<'de> for Key<'de> {
     }
 }
 
-/// The elements of a JSON array, each as its text. `None`: not an array.
+/// Returns the JSON text of each array element, or `None` if the text is not an array.
 pub(crate) fn elements(array: &str) -> Option<Vec<&str>> {
     elements_up_to(array, usize::MAX)
 }
@@ -135,8 +136,8 @@ pub(crate) fn elements_up_to(array: &str, most: usize) -> Option<Vec<&str>> {
     deserializer.end().ok().map(|()| elements)
 }
 
-/// A scalar as text: strings unescaped, numbers and booleans as written, so that no digit is lost. `None` for null, objects,
-/// arrays, and strings with a lone surrogate, which is not valid Unicode.
+/// Converts a JSON scalar to text. Strings are unescaped. Numbers and booleans stay as written, so no digit is lost.
+/// Returns `None` for null, objects, arrays, and strings that are invalid Unicode (a lone surrogate).
 pub(crate) fn scalar(json: &str) -> Option<Cow<'_, str>> {
     match json.as_bytes().first()? {
         b'"' => serde_json::from_str::<String>(json).ok().map(Cow::Owned),

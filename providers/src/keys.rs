@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use zeroize::Zeroizing;
 
-/// A key to fetch before a request can be verified. Only returned after the request has passed every check that needs no key.
+/// A request for a key that is needed to verify a webhook. A key is requested only after the webhook request has passed
+/// every check that needs no key.
 ///
-/// The URL uses `https` without credentials, port or fragment, on a host that the provider's definition allows. The caller must
-/// follow no redirects, connect only to public addresses, and limit time and size. Requests with the same [`KeyRequest::id`]
-/// share one fetch. The sender chooses the key's name in the URL, so the caller must also limit how many fetches of a source may
-/// fail in a minute.
+/// The URL uses `https` and a host that the provider's definition allows. It has no credentials, port or fragment. The
+/// caller must follow no redirects, connect only to public addresses, and limit time and size. Requests with the same
+/// [`KeyRequest::id`] share one fetch. The sender chooses the key id, and so could trigger any number of fetches. The
+/// caller must therefore limit each source's failed fetches per minute.
 #[derive(Clone, PartialEq, Eq)]
 pub struct KeyRequest {
     pub(crate) method: &'static str,
@@ -23,7 +24,7 @@ pub struct KeyRequest {
 
 pub(crate) const HOUR: Duration = Duration::from_secs(3_600);
 
-/// The fetched keys, by [`KeyRequest::id`]: the bodies of responses with status 200.
+/// The fetched keys. Maps each [`KeyRequest::id`] to the body of its response, which must have had status 200.
 #[derive(Clone, Default)]
 pub struct Keys(BTreeMap<String, Arc<[u8]>>);
 

@@ -1,8 +1,9 @@
-//! Webhook providers as values.
+//! Describes webhook providers as data, and verifies and signs their requests.
 //!
-//! A [`Provider`] describes one kind of sender: how it signs its requests, where it puts the delivery id, the event type and the
-//! ordering key, which handshakes it expects to be answered, and how it retries. [`verify`] turns a request into a [`Verified`]
-//! proof (or a handshake's [`Reply`], or a [`Reject`]). [`sign`] makes a request as that provider would send it.
+//! A [`Provider`] describes one kind of sender: its signature scheme, its handshakes and its retries. It also says
+//! where to find the delivery id, the event type and the ordering key. [`verify`] checks a request. The result is a
+//! [`Verified`] delivery, a [`Reply`] to a handshake, a [`KeyRequest`] for a missing key, or a [`Reject`]. [`sign`]
+//! makes a request as that provider would send it.
 //!
 //! The crate is pure: no I/O, no clock, no environment, no async. The current time is an argument.
 //!

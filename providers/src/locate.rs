@@ -9,8 +9,9 @@ pub(crate) use text::header as header_name;
 
 /// The location of a value: in a header, the JSON body, a form field, or the query.
 ///
-/// If a JSON key, form field or query parameter is repeated, the last one counts, as with `JSON.parse`. If a header is repeated,
-/// the request is refused, since that may be an attack.
+/// If a JSON key, form field or query parameter is repeated, the last one counts, as with `JSON.parse`. A repeated
+/// header may be an attack, so the request is refused. The same applies to any repeated value that is used for
+/// authentication.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Locate {

@@ -4,7 +4,8 @@ use crate::Provider;
 use crate::handshake::When;
 
 impl Provider {
-    /// Every method that this provider uses, those for events first. These are also the values for `Allow`.
+    /// Returns the HTTP methods that this provider uses for events, followed by those for handshakes. The list is also
+    /// the value of the `Allow` header.
     pub fn accepts(&self) -> impl Iterator<Item = &'static str> + use<> {
         let handshakes = self.handshake.iter().flat_map(|handshake| handshake.when).filter_map(|when| match *when {
             When::Method(method) => Some(method),

@@ -1,7 +1,8 @@
 //! Checks URLs from requests before they are fetched: only hosts listed here are allowed.
 //!
-//! The sender of a request chooses such a URL, so the text is compared as it is, without normalising it. URL parsers disagree
-//! about userinfo, backslashes, escapes, ports, trailing dots and non-ASCII letters. The provider's own URLs have none of these.
+//! The sender chooses such a URL, and could exploit differences between URL parsers. Parsers disagree about userinfo,
+//! backslashes, escapes, ports, trailing dots and non-ASCII letters. The providers' own URLs have none of these, so the
+//! host is compared literally, without parsing or normalising the URL.
 
 /// The longest URL that is accepted.
 const LONGEST: usize = 2_048;
@@ -16,8 +17,9 @@ pub enum Hosts {
     Sns,
 }
 
-/// The domains of AWS's partitions: the commercial regions with GovCloud, China, the European Sovereign Cloud, and the isolated
-/// ones. Only AWS can have hosts there. <https://github.com/boto/botocore/blob/develop/botocore/data/partitions.json>
+/// The domains of AWS's partitions: the commercial regions with GovCloud, China, the European Sovereign Cloud, and the
+/// isolated regions. AWS controls these domains.
+/// <https://github.com/boto/botocore/blob/develop/botocore/data/partitions.json>
 pub(crate) const AWS_DOMAINS: &[&str] = &[
     "amazonaws.com",
     "amazonaws.com.cn",

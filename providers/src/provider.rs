@@ -25,8 +25,8 @@ pub struct Provider {
     /// The maximum difference between a signed timestamp and the current time, in seconds. Overrides the scheme's
     /// default.
     pub tolerance_s: Option<u32>,
-    /// Prefixes of the provider's header names, preferred first, if it uses several (`x-shopify-…` or `shopify-…`). Only headers
-    /// with the same prefix as the signature's are read.
+    /// The prefixes of the provider's header names, if it uses several (`x-shopify-…` or `shopify-…`). The preferred
+    /// prefix comes first. Only headers with the same prefix as the signature header are read.
     pub families: &'static [&'static str],
     /// The form field that holds the JSON document when the body is a form.
     pub form_payload: Option<&'static str>,
@@ -52,8 +52,8 @@ pub struct Provider {
     pub version: &'static [Locate],
     /// Whether a request carries one event or many.
     pub events: Events,
-    /// JSON pointers to values that change between the provider's retries, such as attempt counters. The fingerprint leaves them
-    /// out.
+    /// JSON pointers to values that change between the provider's retries, such as attempt counters. The fingerprint
+    /// leaves them out.
     pub volatile: &'static [&'static str],
     /// The provider's handshakes: requests that check the endpoint and expect a specific response, but carry no event.
     pub handshake: &'static [Handshake],
@@ -120,8 +120,8 @@ pub enum IdNames {
 pub enum Events {
     /// The whole request is one event.
     Whole,
-    /// Each element of the array at this JSON pointer (`""` is the whole document) is an event. Pointers are relative to the
-    /// element.
+    /// Each element of the array at this JSON pointer (`""` is the whole document) is an event. The pointers in
+    /// [`Locate::Json`] are then relative to the element.
     Each(&'static str),
     /// Like `Each`, but only for bodies of this content type. Other bodies are one event.
     EachIn(&'static str, &'static str),

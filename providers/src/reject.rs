@@ -52,7 +52,7 @@ pub enum Reject {
     /// The request's signing key is not among the keys fetched from the provider. It may be new, so discard the cached
     /// keys and fetch them again. Refetch at most once a minute, because anybody can send an unknown key id.
     KeyUnknown,
-    /// The fetched or configured key is not of the required kind, or not the provider's.
+    /// The fetched or configured key is of the wrong kind, or does not belong to the provider.
     KeyUnusable,
     /// The verification key was not fetched, either because the request's timestamp is outside the tolerance or because
     /// the caller does not fetch keys.

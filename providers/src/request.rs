@@ -71,7 +71,8 @@ impl std::fmt::Debug for Headers {
 pub struct Request<'a> {
     /// The method as received, upper case.
     pub method: &'a str,
-    /// The source's public URL with the raw request target, as the sender called it. A proxy may have changed it on the way.
+    /// The URL that the sender called: the source's public URL with the raw path and query. A proxy may have changed
+    /// the path or query in transit.
     pub url: &'a str,
     /// The headers as received.
     pub headers: &'a Headers,

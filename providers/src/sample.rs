@@ -5,9 +5,14 @@ use sha2::{Digest, Sha256};
 use crate::Headers;
 use crate::scheme::timestamp::rfc3339;
 
-/// A sample event. Its texts may hold `{{id}}` (delivery id), `{{object}}` (the object it is about), `{{now}}` (Unix
-/// seconds), `{{now_rfc3339}}` and `{{now_zoneless}}`, which is the same without its `Z`. `{{number}}` is the delivery id as a
-/// number, for providers that count their events.
+/// A sample event. Its header values and body may contain these placeholders:
+///
+/// - `{{id}}`: the delivery id.
+/// - `{{number}}`: the delivery id as a number, for providers with numeric ids.
+/// - `{{object}}`: the id of the object that the event is about.
+/// - `{{now}}`: the time in Unix seconds.
+/// - `{{now_rfc3339}}`: the time in RFC 3339 format.
+/// - `{{now_zoneless}}`: like `{{now_rfc3339}}`, but without the final `Z`.
 #[derive(Debug, Clone, Copy)]
 pub struct Sample {
     /// The event type, as handlers see it.

@@ -9,11 +9,12 @@ use crate::scheme::{Key, KeyForm};
 
 /// A shared secret or key, exactly as the provider shows it.
 ///
-/// An HMAC under an empty key can be computed by anybody, so an empty or blank secret cannot be made.
+/// Anybody can compute an HMAC with an empty key, so [`Secret::new`] refuses an empty or blank secret.
 #[derive(Clone)]
 pub struct Secret {
     text: Zeroizing<Vec<u8>>,
-    /// The parsed key, cached after its first use. Parsing it for every request would take a fifth of the time of a verification.
+    /// The parsed key, cached after its first use. Without the cache, parsing would take a fifth of each verification's
+    /// time.
     kept: OnceLock<Arc<(KeyForm, Key)>>,
 }
 

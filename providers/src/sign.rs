@@ -83,17 +83,18 @@ fn as_signed<'a>(provider: &Provider, unsigned: &Unsigned<'a>) -> Cow<'a, [u8]> 
     provider.signed_body(&unsigned.request()).unwrap_or(Cow::Borrowed(unsigned.body))
 }
 
-/// The names of the headers that authenticate a request: its signature, the signature's parameters, and its time. The delivery id
-/// and the event type are not included, since they stay the same under any signature.
+/// The names of the headers that authenticate a request: its signature, the signature's parameters, and its time. The
+/// delivery id and the event type are not included, since they stay the same under any signature.
 pub fn signature_headers<'h>(provider: &Provider, headers: &'h Headers) -> Vec<&'h str> {
     let names = headers.iter().map(|(name, _)| name);
     names.filter(|name| provider.scheme.writes(provider.families, name)).collect()
 }
 
-/// Signs a received request again, as `provider` would send it now to another URL and with another secret. Returns all headers:
-/// those that authenticate the request are replaced, and the others are unchanged.
+/// Signs a received request again with a new URL, secret and time, using the scheme of `provider`. Returns the complete
+/// set of headers. Authentication headers are replaced, and the others are unchanged.
 ///
-/// `request.headers` are the received headers. An id in them is kept; `request.id` is used only if a signed id is missing.
+/// `request.headers` are the received headers. An id in them is kept; `request.id` is used only if a signed id is
+/// missing.
 pub fn resign(provider: &Provider, request: &Unsigned<'_>, secret: &Secret) -> Result<Headers, SignError> {
     // Fail if re-signing would require changing the body. Falling back to another of the provider's schemes would not
     // help, because the destination would refuse the request.
@@ -112,7 +113,8 @@ pub fn resign(provider: &Provider, request: &Unsigned<'_>, secret: &Secret) -> R
 }
 
 impl Provider {
-    /// Whether a header of this name (in lower case) holds a signature or a token of this provider, and must not be shown.
+    /// Whether a header of this name (in lower case) holds this provider's signature or token. The value of such a
+    /// header must not be shown.
     pub fn vouches_in_header(&self, name: &str) -> bool {
         self.scheme.vouchers().iter().any(|place| match place {
             // Match by prefix, because some providers number their signature headers, as in `x-docusign-signature-1`.

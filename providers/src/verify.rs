@@ -48,10 +48,11 @@ impl Verified {
     }
 }
 
-/// Verifies a request: is it authentic under one of the secrets and fresh at `now` (Unix seconds), and which events does it
-/// carry?
+/// Verifies a request and extracts its events. The request must be authentic under one of `secrets`. A signed timestamp
+/// must be within the tolerance of `now` (Unix seconds).
 ///
-/// Never panics. Work and memory are bounded by a small multiple of the request's size.
+/// Never panics. Work and memory are bounded by a small multiple of the request's size after decompression, which is
+/// limited to [`coding::MAX_DECODED`].
 pub fn verify(provider: &Provider, request: &Request<'_>, secrets: &[Secret], now: i64) -> Result<Verdict, Reject> {
     verify_with_keys(provider, request, secrets, &Keys::new(), now)
 }
@@ -89,8 +90,8 @@ pub fn verify_with_keys(
         Err(Stop::Reject(reject)) => return Err(reject),
         Err(Stop::NeedKey(request)) => return Ok(Verdict::NeedKey(*request)),
     };
-    // If the signature covers the compressed body, it is decompressed only now, after verification. So forged requests cost no
-    // decompression.
+    // If the signature covers the compressed body, decompress the body only after verification. A forged request then
+    // causes no decompression.
     let plain = match provider.signed {
         SignedForm::Decoded => signed,
         SignedForm::Received => coding::decoded(request),

@@ -58,7 +58,8 @@ pub(crate) struct Plan<'v> {
 }
 
 impl<'v> Plan<'v> {
-    /// In a batch, pointers are relative to its elements, except those of [`Locate::Root`].
+    /// Prepares the JSON pointers in `locators`. In a batch, pointers are relative to each element, except those of
+    /// [`Locate::Root`].
     pub(crate) fn new(view: &'v View<'v>, is_batch: bool, locators: &[&[Locate]]) -> Self {
         let mut wanted: Vec<(Locate, &'static str)> = Vec::new();
         for locate in locators.iter().copied().flatten() {
@@ -108,12 +109,13 @@ impl<'v> Values<'v> {
         Ok(None)
     }
 
-    /// Whether the value at a location is a JSON number, and not a text.
+    /// Whether the value at a location is a JSON number.
     pub(crate) fn is_number(&self, locate: &Locate) -> bool {
         self.json(*locate).is_some_and(|json| json.starts_with(|c: char| c == '-' || c.is_ascii_digit()))
     }
 
-    /// The text at a location. Empty and blank texts count as absent, since many senders write `""` when they have no value.
+    /// The text at a location. Empty and blank texts count as absent, since many senders write `""` when they have no
+    /// value.
     pub(crate) fn text(&self, locate: &Locate) -> Result<Option<String>, Repeated> {
         let request = self.view.request;
         let text = match *locate {

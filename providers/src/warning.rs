@@ -1,4 +1,4 @@
-//! Warnings about the gaps in a provider's authentication, and what somebody who has seen one request could do with them.
+//! Warnings about gaps in a provider's authentication. Each says what an attacker who has seen one request could do.
 
 use std::fmt;
 
@@ -12,8 +12,8 @@ use crate::{Locate, Provider};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum Warning {
-    /// Requests contain the secret itself, in a header, the body, or as HTTP Basic. Some senders do so always, others if
-    /// configured.
+    /// Requests contain the secret itself, in a header, the body, or as HTTP Basic. Some providers always send the
+    /// secret, and others only in certain configurations.
     SecretInRequest,
     /// The secret is part of the URL.
     SecretInUrl,

@@ -7,11 +7,12 @@ use serde::de::IgnoredAny;
 
 use super::scan;
 
-/// A JSON document with the positions of its objects, in the order of their opening braces. Arrays and scalars are not parsed.
+/// A JSON document with an index of its objects, sorted by the position of their opening braces. Arrays and scalars are
+/// not indexed.
 pub(crate) struct Document<'t> {
     text: &'t str,
     objects: Vec<Object>,
-    /// The members of all objects. Those of one object are contiguous.
+    /// The members of all objects. Each object's members are contiguous.
     members: Vec<Member>,
 }
 
@@ -52,7 +53,7 @@ struct Member {
     value: u32,
 }
 
-/// A part that is still to be visited.
+/// A part of the document that `walk` has yet to visit.
 enum Todo {
     Value(usize),
     /// The remaining elements of an array, to be visited after a nested object.
@@ -64,8 +65,8 @@ enum Todo {
 }
 
 impl<'t> Document<'t> {
-    /// Reads a document. `None` if it is not JSON, or is longer than four gigabytes. Members at the pointers in `without` are
-    /// left out.
+    /// Reads a document. `None` if it is not JSON, or is longer than four gigabytes. Members at the pointers in
+    /// `without` are left out.
     pub(crate) fn read(text: &'t str, keys: Keys, without: &[&str]) -> Option<Self> {
         u32::try_from(text.len()).ok()?;
         serde_json::from_str::<IgnoredAny>(text).ok()?;
@@ -210,7 +211,7 @@ impl<'t> Document<'t> {
     }
 }
 
-/// The end of the string, number or word that starts here.
+/// Returns the offset just past the string, number or keyword that begins at `start`.
 fn scalar_end(text: &str, start: usize) -> usize {
     let bytes = &text.as_bytes()[start..];
     let length = if bytes.first() == Some(&b'"') {

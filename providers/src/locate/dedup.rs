@@ -6,7 +6,7 @@ use super::Locate;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Reason {
-    /// A new value for each HTTP request, made by the sender or by a proxy.
+    /// The value is a request or trace id, which the sender or a proxy generates for each HTTP request.
     #[error(
         "it is a request or trace id, new on every attempt: duplicates would not be recognised. Use the provider's event id"
     )]
