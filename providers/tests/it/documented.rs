@@ -260,7 +260,7 @@ fn a_retry_of_mandrill_s_inbound_mail_is_a_copy_unless_it_is_the_test_mail() {
     assert_eq!(key("999.20130510192820.aaaaaaaaaaaaaa.aaaaaaaa@mail115.us4.mandrillapp.com"), None);
 }
 
-/// `check` warns about these providers, because an event that is sent during an outage may never come again.
+/// `hookgate check` warns about these providers, because an event that is sent during an outage may never come again.
 #[test]
 fn providers_whose_pages_name_no_retries_are_not_expected_to_retry() {
     for name in ["bitbucket-server", "buildkite", "docker-hub", "huggingface", "netlify"] {

@@ -118,8 +118,8 @@ fn for_every_provider_with_shared_keys_a_line_break_behind_the_secret_is_recogni
 #[test]
 fn for_every_provider_that_signs_the_url_another_url_is_told_of() {
     let mut names = Vec::new();
-    // Skip google-pubsub: its test secret is only a key, so the token's audience (the URL) is not checked.
-    // `provider_keys` tests that check.
+    // Skip google-pubsub: its test secret is only a key, so the token's audience (the URL) is not checked. The audience
+    // is tested in `provider_keys.rs`.
     let signs_url = |signed: &&Signed| signed.provider.scheme.signs_url() && signed.provider.name != "google-pubsub";
     for signed in Signed::every().iter().filter(signs_url) {
         let url = "https://hooks.example.com/api/elsewhere";

@@ -173,7 +173,7 @@ fn each_provider_asks_at_its_own_address_and_says_nothing_secret_about_it() {
 #[test]
 fn nothing_is_fetched_for_a_request_that_is_refused_anyway() {
     let none = Keys::new();
-    // An old request still needs its key. eBay's signature has no timestamp, so its requests are never too old.
+    // A request that is too old causes no fetch. eBay is skipped, because its signature has no timestamp.
     for sent in Sent::every().iter().filter(|sent| sent.provider.name != "ebay") {
         let late = |keys: &Keys| sent.judge_at(std::slice::from_ref(&sent.secret), keys, NOW + 4 * 86_400);
         assert_eq!(late(&none), Err(Reject::KeyNotFetched), "{}", sent.provider.name);
