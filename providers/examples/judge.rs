@@ -7,10 +7,10 @@
 //! {"op":"verify","provider":"stripe","secrets":["whsec_x"],"method":"POST","url":"https://example.com/","headers":[["stripe-signature","…"]],"body":"e30=","now":1764500000}
 //! ```
 //!
-//! The body is in base64, `now` in Unix seconds, `sign` uses the first secret. The answer is one of
+//! `body` is in base64, and `now` is in Unix seconds. `sign` uses only the first secret. The answer is one of
 //! `{"headers":[["name","value"]]}`, `{"verdict":"delivery","secret":0,"ids":["evt_1"]}`, `{"verdict":"handshake"}`,
-//! `{"verdict":"refused","reason":"signature_mismatch"}`, `{"verdict":"needs_key"}` and `{"error":"a sentence"}`. No answer
-//! repeats a secret.
+//! `{"verdict":"refused","reason":"signature_mismatch"}`, `{"verdict":"needs_key"}` and `{"error":"a sentence"}`. No
+//! answer repeats a secret.
 
 use std::error::Error;
 use std::io::{BufRead, Write};

@@ -1,4 +1,4 @@
-//! Writes the list of providers as a document: `cargo run -p hookgate-providers --example catalogue > docs/PROVIDERS.md`
+//! Generates the provider reference: `cargo run -p hookgate-providers --example catalogue > docs/PROVIDERS.md`
 
 mod page;
 

@@ -1,5 +1,5 @@
-//! Reads test vector files, verifies each vector under the strict policy, and compares the result with the expected
-//! result.
+//! Reads test vector files, verifies each vector, and compares the result with the expected result. If a vector has
+//! `strict_valid`, that field overrides `valid`.
 
 use std::collections::BTreeMap;
 use std::error::Error;
