@@ -1,4 +1,5 @@
-//! Fuzzes every provider with arbitrary requests. Verification must never panic or accept a signature.
+//! Fuzzes every provider with arbitrary requests. Verification must never panic. If a provider signs the body, an
+//! unsigned request must never be accepted as a delivery.
 #![no_main]
 
 #[path = "input.rs"]
