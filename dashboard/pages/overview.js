@@ -111,10 +111,14 @@ function figures({ traffic, backlog, refused, text }) {
   );
 }
 
-/** Counts the refusals in the chart's time range. Only the newest refusals are loaded, so `+` marks a lower bound. */
-function refusals(items, since) {
-  const found = items.filter(({ at }) => Date.parse(at) >= since * 1000).length;
-  return `${count(found)}${found === REMEMBERED ? '+' : ''}`;
+/**
+ * Counts the refusals in the chart's time range, of one source if `name` is given. Only the newest refusals of all
+ * sources together are loaded, so `+` marks a lower bound.
+ */
+function refusals(items, since, name) {
+  const recent = items.filter(({ at }) => Date.parse(at) >= since * 1000);
+  const found = recent.filter(({ source }) => name === undefined || source === name).length;
+  return `${count(found)}${recent.length === REMEMBERED ? '+' : ''}`;
 }
 
 function figure(name, value, note) {
@@ -149,10 +153,7 @@ function history(traffic, range) {
 function sourceTable({ sources, traffic, refused, text }) {
   const rows = sources.map(({ name, provider, paused_at: pausedAt }) => {
     const steps = traffic.sources.get(name);
-    const refusedHere = refusals(
-      refused.items.filter(({ source }) => source === name),
-      traffic.since,
-    );
+    const refusedHere = refusals(refused.items, traffic.since, name);
     return [
       [
         h('a', { href: to('sources', name) }, name),
