@@ -86,7 +86,7 @@ pub(super) async fn claim(
     tx.commit().await?;
     for demand in demands {
         let next = demand.record(&picked, took);
-        // One search should cover the fronts of all handlers' queues, so wait for the last of them.
+        // Use the longest `front_in`, so that a single search reads all handlers' queues from the front.
         (again_in, front_in) = (sooner(again_in, next.again_in), front_in.max(next.front_in));
     }
     Ok((claims.into_iter().map(|(_, claim)| claim).collect(), sooner(again_in, front_in)))

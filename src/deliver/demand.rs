@@ -46,7 +46,7 @@ impl Schedule {
     }
 }
 
-/// One handler's part of a claim query.
+/// The part of a claim query that belongs to one handler.
 #[derive(Debug)]
 pub(super) struct Demand {
     pub(super) active: Arc<ActiveHandler>,

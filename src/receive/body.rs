@@ -177,7 +177,7 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    /// CASES B03: even after many large uploads have taken all the memory they can get, a small body is still accepted.
+    /// B03 in docs/CASES.md: a small body is accepted even after many large uploads have taken all the memory they can.
     #[test]
     fn many_large_bodies_leave_room_for_a_small_one() {
         for strangers in [1, 10, 100] {

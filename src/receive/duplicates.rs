@@ -19,7 +19,7 @@ use tokio::sync::Semaphore;
 use super::recorder::Pending;
 use super::write::Writer;
 pub(super) use known::is_past;
-use together::Step;
+use together::Pass;
 
 /// The limit on events per transaction. A full transaction takes about 50 ms, which bounds how long it delays other
 /// senders.
@@ -78,10 +78,10 @@ pub(super) fn look_up(writer: &Arc<Writer>, arrivals: Vec<Pending>) {
             if fresh.is_empty() && reviving.is_empty() && alone.is_none() {
                 return;
             }
-            together::settle(&writer, fresh, Step::Note).await;
-            together::settle(&writer, reviving, Step::Revive).await;
+            together::process(&writer, fresh, Pass::Note).await;
+            together::process(&writer, reviving, Pass::Revive).await;
             if let Some(pending) = alone {
-                alone::settle(&writer, pending).await;
+                alone::process(&writer, pending).await;
             }
         }
     });

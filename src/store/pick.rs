@@ -18,7 +18,7 @@ pub(crate) struct Queue {
     pub(crate) in_lanes: bool,
 }
 
-/// One scan of a queue for due lanes or jobs.
+/// A scan of one queue for due lanes or jobs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Scan {
     pub(crate) queue: Queue,

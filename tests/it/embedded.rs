@@ -12,6 +12,7 @@ use sqlx::{ConnectOptions, Connection, Executor, PgConnection, Row};
 
 use crate::support::eventually::eventually;
 use crate::support::postgres::{Watchdog, database, fresh_folder};
+use crate::support::skipped::skipped;
 
 /// A temporary folder. When it is dropped, a server that still runs in it is stopped, too.
 struct Place {
@@ -115,7 +116,7 @@ async fn two_gateways_starting_at_once_share_one_server_and_the_last_to_leave_st
 #[tokio::test]
 async fn as_root_a_folder_the_server_cannot_reach_is_replaced_and_stays_replaced() {
     if !is_root() {
-        return; // Only root runs the server as somebody else.
+        return skipped("only root runs the server as another user");
     }
     let place = Place::new();
     let closed = place.folder.join("closed");

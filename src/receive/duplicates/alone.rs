@@ -28,7 +28,7 @@ use crate::telemetry::{self, outage};
 const BODIES_ALARMING: i64 = 3;
 
 /// Compares one request's events with the stored receipts, and responds to the sender.
-pub(super) async fn settle(writer: &Arc<Writer>, mut pending: Pending) {
+pub(super) async fn process(writer: &Arc<Writer>, mut pending: Pending) {
     let plan = writer.plan();
     pending.arrival.apply_conditions(&plan);
     let Some(source) = plan.source(&pending.arrival.source) else {
@@ -42,13 +42,13 @@ pub(super) async fn settle(writer: &Arc<Writer>, mut pending: Pending) {
     }
     outage::noted("duplicate", &outcome);
     match outcome {
-        Ok(Settled::Recorded(recorded, Work(is_due))) => {
+        Ok(Handled::Recorded(recorded, Work(is_due))) => {
             if is_due {
                 writer.wake.poke();
             }
             pending.answer(Ok(recorded));
         }
-        Ok(Settled::Expired) => Box::pin(writer.write(vec![pending])).await,
+        Ok(Handled::Expired) => Box::pin(writer.write(vec![pending])).await,
         Err(_) => pending.answer(Err(NotDurable::Failed)),
     }
 }
@@ -62,7 +62,7 @@ struct Parts<'a> {
 }
 
 /// The outcome for a request in which at least one event was received before.
-enum Settled {
+enum Handled {
     Recorded(Recorded, Work),
     /// A receipt had expired and is deleted now, so the arrival has to be recorded as new.
     Expired,
@@ -72,7 +72,7 @@ enum Settled {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Work(bool);
 
-async fn look_up(conn: sqlx::Result<PoolConnection<Postgres>>, parts: &Parts<'_>) -> sqlx::Result<Settled> {
+async fn look_up(conn: sqlx::Result<PoolConnection<Postgres>>, parts: &Parts<'_>) -> sqlx::Result<Handled> {
     let mut conn = conn?;
     let outcome = answered(transact(&mut conn, parts)).await;
     give_back(conn, &outcome);
@@ -80,7 +80,7 @@ async fn look_up(conn: sqlx::Result<PoolConnection<Postgres>>, parts: &Parts<'_>
 }
 
 /// Records the duplicate or conflict, and requeues the affected dead jobs, in one transaction.
-async fn transact(conn: &mut PgConnection, parts: &Parts<'_>) -> sqlx::Result<Settled> {
+async fn transact(conn: &mut PgConnection, parts: &Parts<'_>) -> sqlx::Result<Handled> {
     let mut wanted: Vec<NewReceipt> = parts.arrival.receipts(parts.source).collect();
     // Sort by key, so that two transactions that record the same conflicts lock rows in the same order and can't
     // deadlock.
@@ -88,13 +88,13 @@ async fn transact(conn: &mut PgConnection, parts: &Parts<'_>) -> sqlx::Result<Se
     let mut tx = begin_on(&parts.writer.pool, conn).await?;
     let existing = receipts::find(&mut tx, wanted.iter()).await?;
     let Some(known) = Known::of(&wanted, &existing, |delivery| is_past(delivery, parts.writer)) else {
-        return Ok(Settled::Expired);
+        return Ok(Handled::Expired);
     };
     if let Some(past) = known.past {
         let former_key = wanted.iter().find(|event| event.key == past.key).and_then(|event| event.former_key);
         receipts::expire(&mut tx, past, former_key).await?;
         tx.commit().await?;
-        return Ok(Settled::Expired);
+        return Ok(Handled::Expired);
     }
     let released: Vec<NewJob> = known.conflicts.iter().flat_map(|(event, _)| released(parts, event)).collect();
     let copied: Vec<_> = known.copies.iter().map(|receipt| receipt.id()).collect();
@@ -112,7 +112,7 @@ async fn transact(conn: &mut PgConnection, parts: &Parts<'_>) -> sqlx::Result<Se
         (found, work) = (found.max(Some(copied)), work.max(due));
     }
     tx.commit().await?;
-    Ok(Settled::Recorded(Found::recorded(found, parts.arrival, parts.source, parts.plan), work))
+    Ok(Handled::Recorded(Found::recorded(found, parts.arrival, parts.source, parts.plan), work))
 }
 
 /// Handles a duplicate of a known event. Requeues the event's dead jobs, unless an operator cancelled them, and makes

@@ -20,7 +20,7 @@ use crate::telemetry::{self, outage};
 
 /// The work that a transaction does for a batch of duplicates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Step {
+pub(super) enum Pass {
     /// Records duplicates whose jobs need no change. Never waits for a lock.
     Note,
     /// Requeues the duplicated events' dead jobs, and cuts short the retry delays of their waiting jobs.
@@ -28,17 +28,17 @@ pub(super) enum Step {
 }
 
 /// The outcome for one request after its batch of duplicates was processed.
-enum Settled {
+enum Handled {
     Recorded(Recorded),
-    /// The request duplicates events whose jobs are dead or waiting for a retry, so it needs `Step::Revive`.
+    /// The request duplicates events whose jobs are dead or waiting for a retry, so it needs `Pass::Revive`.
     ToRevive,
     /// The arrival needs its own transaction, for example because of a conflict or an expired receipt.
     Alone,
 }
 
-/// Runs `step` for a batch of duplicate requests. Responds to those that need no further work, and queues the rest for
+/// Runs `pass` for a batch of duplicate requests. Responds to those that need no further work, and queues the rest for
 /// another transaction.
-pub(super) async fn settle(writer: &Writer, mut arrivals: Vec<Pending>, step: Step) {
+pub(super) async fn process(writer: &Writer, mut arrivals: Vec<Pending>, pass: Pass) {
     if arrivals.is_empty() {
         return;
     }
@@ -46,9 +46,9 @@ pub(super) async fn settle(writer: &Writer, mut arrivals: Vec<Pending>, step: St
     for pending in &mut arrivals {
         pending.arrival.apply_conditions(&plan);
     }
-    let batch = Batch { writer, plan: &plan, step };
+    let batch = Batch { writer, plan: &plan, pass };
     let mut outcome = batch.look_up(acquire(&writer.pool).await, &arrivals).await;
-    if outcome.is_err() && step == Step::Revive {
+    if outcome.is_err() && pass == Pass::Revive {
         // A long-held lock on one lane fails the whole batch. Retry the arrivals one by one, so that each waits only
         // for its own lanes.
         return writer.duplicates.queue().alone.extend(arrivals);
@@ -59,15 +59,15 @@ pub(super) async fn settle(writer: &Writer, mut arrivals: Vec<Pending>, step: St
         outcome = batch.look_up(writer.writable_connection().await, &arrivals).await;
     }
     outage::noted("duplicate", &outcome);
-    let Ok(settled) = outcome else {
+    let Ok(handled) = outcome else {
         return arrivals.into_iter().for_each(|pending| pending.answer(Err(NotDurable::Failed)));
     };
     let mut queue = writer.duplicates.queue();
-    for (pending, settled) in arrivals.into_iter().zip(settled) {
-        match settled {
-            Settled::Recorded(recorded) => pending.answer(Ok(recorded)),
-            Settled::ToRevive => queue.reviving.push_back(pending),
-            Settled::Alone => queue.alone.push_back(pending),
+    for (pending, handled) in arrivals.into_iter().zip(handled) {
+        match handled {
+            Handled::Recorded(recorded) => pending.answer(Ok(recorded)),
+            Handled::ToRevive => queue.reviving.push_back(pending),
+            Handled::Alone => queue.alone.push_back(pending),
         }
     }
 }
@@ -76,7 +76,7 @@ pub(super) async fn settle(writer: &Writer, mut arrivals: Vec<Pending>, step: St
 struct Batch<'a> {
     writer: &'a Writer,
     plan: &'a Plan,
-    step: Step,
+    pass: Pass,
 }
 
 impl Batch<'_> {
@@ -84,7 +84,7 @@ impl Batch<'_> {
         &self,
         conn: sqlx::Result<PoolConnection<Postgres>>,
         arrivals: &[Pending],
-    ) -> sqlx::Result<Vec<Settled>> {
+    ) -> sqlx::Result<Vec<Handled>> {
         let mut conn = conn?;
         let outcome = answered(self.transact(&mut conn, arrivals)).await;
         give_back(conn, &outcome);
@@ -92,8 +92,8 @@ impl Batch<'_> {
     }
 
     /// Records all duplicates, and updates their dead and waiting jobs, in one transaction.
-    async fn transact(&self, conn: &mut PgConnection, arrivals: &[Pending]) -> sqlx::Result<Vec<Settled>> {
-        let Self { writer, plan, step } = *self;
+    async fn transact(&self, conn: &mut PgConnection, arrivals: &[Pending]) -> sqlx::Result<Vec<Handled>> {
+        let Self { writer, plan, pass } = *self;
         let events = |pending: &Pending| -> Vec<NewReceipt> {
             let source = plan.source(&pending.arrival.source);
             source.map(|source| pending.arrival.receipts(source).collect()).unwrap_or_default()
@@ -110,9 +110,9 @@ impl Batch<'_> {
             let copies = known.iter().flat_map(|known| &known.copies);
             came.extend(copies.map(|receipt| Copy { arrival, event: receipt.id(), act: Act::Noted }));
         }
-        let unsettled = match step {
-            Step::Note => copies::note(&mut tx, &came, writer.gateway).await?,
-            Step::Revive => {
+        let unfinished = match pass {
+            Pass::Note => copies::note(&mut tx, &came, writer.gateway).await?,
+            Pass::Revive => {
                 // Unlike a resent webhook, a resent command does not requeue dead jobs. They stay dead until an
                 // operator retries them.
                 let revives = |copy: &Copy| !arrivals[copy.arrival as usize].arrival.is_command();
@@ -127,13 +127,13 @@ impl Batch<'_> {
             writer.wake.poke();
         }
         let mut came = came.iter().peekable();
-        let settled = (0..).zip(known).zip(arrivals).map(|((n, known), Pending { arrival, .. })| {
+        let handled = (0..).zip(known).zip(arrivals).map(|((n, known), Pending { arrival, .. })| {
             let copies: Vec<_> = std::iter::from_fn(|| came.next_if(|copy| copy.arrival == n)).collect();
             let (Some(known), Some(source)) = (known, plan.source(&arrival.source)) else {
-                return Settled::Alone;
+                return Handled::Alone;
             };
-            if unsettled.contains(&n) {
-                return Settled::ToRevive;
+            if unfinished.contains(&n) {
+                return Handled::ToRevive;
             }
             let mut found = known.own(arrival);
             for Copy { event, act, .. } in copies {
@@ -141,9 +141,9 @@ impl Batch<'_> {
                 metrics::counter!(telemetry::DUPLICATES, "source" => source, "act" => act.as_str()).increment(1);
                 found = found.max(Some(Found::copy(*event, *act)));
             }
-            Settled::Recorded(Found::recorded(found, arrival, source, plan))
+            Handled::Recorded(Found::recorded(found, arrival, source, plan))
         });
-        Ok(settled.collect())
+        Ok(handled.collect())
     }
 }
 
