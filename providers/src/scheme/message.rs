@@ -25,8 +25,8 @@ pub enum Part {
     BodyHashIfAny(Hash),
     /// The first element of the JSON array in the body, or the whole body if it is not an array.
     FirstElement,
-    /// The JSON payload. If the body is a form, the payload is the decoded field of this name. Otherwise it is the
-    /// query parameter of this name for a GET request, and the body for other methods.
+    /// The JSON payload. For a GET request, it is the query parameter of this name, and the body must be empty.
+    /// Otherwise it is the body or, in a form, the decoded field of this name, which must be the only field.
     Document(&'static str),
     /// The decoded names and values of all form fields except the named field. They are sorted by name and value, and
     /// duplicates are removed.
@@ -168,11 +168,24 @@ fn raw_json<'r>(body: &'r [u8], pointer: &str) -> Result<&'r [u8], Reject> {
     if json::repeats(body, pointer) { Err(Reject::SignatureMalformed) } else { Ok(found.as_bytes()) }
 }
 
+/// Refuses a request with a body. Call this if the signed text includes nothing of the body. Otherwise, a captured
+/// signature would be valid for any body.
+pub(super) fn require_empty_body(request: &Request<'_>) -> Result<(), Reject> {
+    if request.body.is_empty() { Ok(()) } else { Err(Reject::SignatureMismatch) }
+}
+
+/// Returns the signed JSON payload. Gitea sends a GET without a body, and a form without other fields:
+/// <https://github.com/go-gitea/gitea/blob/main/services/webhook/deliver.go>
 fn document<'r>(request: &Request<'r>, field: &str) -> Result<Cow<'r, [u8]>, Reject> {
-    let found = if is_form(request.headers) {
-        form::only_field(request.body, field)?
-    } else if request.method == "GET" {
+    let found = if request.method == "GET" {
+        require_empty_body(request)?;
         form::only_query(request.url, field)?
+    } else if is_form(request.headers) {
+        let found = form::only_field(request.body, field)?;
+        if found.is_some() && form_urlencoded::parse(request.body).nth(1).is_some() {
+            return Err(Reject::SignatureMismatch);
+        }
+        found
     } else {
         return Ok(Cow::Borrowed(request.body));
     };
