@@ -7,10 +7,11 @@
 //! Before signing, `&` and `=` in names and values are replaced by `_`. So a forger could move text between two
 //! parameters, but change nothing else.
 
-use serde_json::{Map, Value};
+use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
+use serde_json::Value;
 use subtle::ConstantTimeEq;
 
-use super::message::is_form;
+use super::message::{is_form, require_empty_body};
 use super::{Clock, Encoding, Hash, Timestamp};
 use crate::{Locate, Reject, Request, Secret};
 
@@ -44,17 +45,42 @@ pub(super) fn check(request: &Request<'_>, secrets: &[Secret], clock: Clock) -> 
 
 fn parameters(request: &Request<'_>) -> Result<Vec<(String, String)>, Reject> {
     if request.method == "GET" {
+        require_empty_body(request)?;
         let query = request.url.split_once('?').map_or("", |(_, query)| query.split('#').next().unwrap_or_default());
         return Ok(form_urlencoded::parse(query.as_bytes()).into_owned().collect());
     }
     if is_form(request.headers) {
         return Ok(form_urlencoded::parse(request.body).into_owned().collect());
     }
-    let object: Map<String, Value> = serde_json::from_slice(request.body).map_err(|_| Reject::SignatureMissing)?;
+    let Members(members) = serde_json::from_slice(request.body).map_err(|_| Reject::SignatureMissing)?;
     let text = |value: Value| match value {
         Value::String(text) => Ok(text),
         Value::Number(number) => Ok(number.to_string()),
         _ => Err(Reject::SignatureMalformed),
     };
-    object.into_iter().map(|(name, value)| Ok((name, text(value)?))).collect()
+    members.into_iter().map(|(name, value)| Ok((name, text(value)?))).collect()
+}
+
+/// All members of a JSON object. A map would drop the first value of a repeated key, and leave that value unsigned.
+struct Members(Vec<(String, Value)>);
+
+impl<'de> Deserialize<'de> for Members {
+    fn deserialize<D: Deserializer<'de>>(input: D) -> Result<Self, D::Error> {
+        input.deserialize_map(Self(Vec::new()))
+    }
+}
+
+impl<'de> Visitor<'de> for Members {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Self, A::Error> {
+        while let Some(member) = map.next_entry()? {
+            self.0.push(member);
+        }
+        Ok(self)
+    }
 }

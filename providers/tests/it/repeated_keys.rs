@@ -145,3 +145,14 @@ fn of_a_tokens_claims_the_last_counts_and_its_header_names_one_algorithm() {
     assert_eq!(late.unwrap_err(), Reject::TimestampTooOld);
     assert!(judge(r#"{"alg":"HS256","alg":"none"}"#, "{}").is_err());
 }
+
+#[test]
+fn vonage_sms_parameters_must_not_be_repeated_in_json() {
+    let sig = hex::encode(mac(b"s3cret", &format!("&text=hello&timestamp={NOW}")));
+    let judge = |more: &str| {
+        let body = format!(r#"{{{more}"text":"hello","timestamp":{NOW},"sig":"{sig}"}}"#);
+        judge(provider("vonage-sms"), &[Secret::new("s3cret").unwrap()], &Headers::new(), body.as_bytes())
+    };
+    assert!(judge("").is_ok());
+    assert_eq!(judge(r#""text":"forged","#), Err(Reject::HeaderRepeated));
+}
