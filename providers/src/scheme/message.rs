@@ -63,7 +63,7 @@ pub enum Part {
     /// The query's parameters as written, sorted.
     QuerySorted,
     /// Plivo's format: the public URL followed by the form fields. The query parameters and the form fields are each
-    /// decoded and sorted.
+    /// decoded and sorted. A body that is not a form is refused.
     UrlAndFormSorted,
     /// The secret key, for schemes that use a plain hash instead of an HMAC.
     Key,
@@ -111,7 +111,7 @@ pub(crate) fn message<'m>(
         }
         Part::Path => borrowed(target(request.url).split(['?', '#']).next().unwrap_or_default()),
         Part::QuerySorted => Ok(Cow::Owned(query_sorted(request.url).into_bytes())),
-        Part::UrlAndFormSorted => Ok(Cow::Owned(super::plivo::url_and_form(request).into_bytes())),
+        Part::UrlAndFormSorted => Ok(Cow::Owned(super::plivo::url_and_form(request)?.into_bytes())),
         Part::Key => Ok(Cow::Borrowed(&key.bytes[..])),
         Part::KeyName => borrowed(key.name.as_deref().unwrap_or_default()),
     };
@@ -172,6 +172,14 @@ fn raw_json<'r>(body: &'r [u8], pointer: &str) -> Result<&'r [u8], Reject> {
 /// signature would be valid for any body.
 pub(super) fn require_empty_body(request: &Request<'_>) -> Result<(), Reject> {
     if request.body.is_empty() { Ok(()) } else { Err(Reject::SignatureMismatch) }
+}
+
+/// Returns the body for a scheme that signs form fields. Any other body would be unsigned, so it is refused.
+pub(super) fn form_body<'r>(request: &Request<'r>) -> Result<&'r [u8], Reject> {
+    if !is_form(request.headers) {
+        require_empty_body(request)?;
+    }
+    Ok(request.body)
 }
 
 /// Returns the signed JSON payload. Gitea sends a GET without a body, and a form without other fields:
