@@ -29,7 +29,7 @@ pub enum Part {
     /// Otherwise it is the body or, in a form, the decoded field of this name, which must be the only field.
     Document(&'static str),
     /// The decoded names and values of all form fields except the named field. They are sorted by name and value, and
-    /// duplicates are removed.
+    /// duplicates are removed. An empty name excludes no field. A body that is not a form is refused.
     FormPairs(&'static str),
     /// All form fields except the named field, decoded and sorted by name. They are formatted as PHP's `serialize`
     /// formats an array of strings.
@@ -87,7 +87,7 @@ pub(crate) fn message<'m>(
         }
         Part::FirstElement => first_element(request.body).map(Cow::Borrowed),
         Part::Document(field) => document(request, field),
-        Part::FormPairs(except) => Ok(Cow::Owned(form_pairs(request, except))),
+        Part::FormPairs(except) => Ok(Cow::Owned(form_pairs(form_body(request)?, except))),
         Part::FormAsPhp(except) => Ok(Cow::Owned(form_as_php(request, except))),
         Part::Lit(text) => borrowed(text),
         Part::At(locate) => match at(locate, request)? {
@@ -203,11 +203,9 @@ fn document<'r>(request: &Request<'r>, field: &str) -> Result<Cow<'r, [u8]>, Rej
     })
 }
 
-fn form_pairs(request: &Request<'_>, except: &str) -> Vec<u8> {
-    if !is_form(request.headers) {
-        return Vec::new();
-    }
-    let mut pairs: Vec<_> = form_urlencoded::parse(request.body).filter(|(name, _)| name != except).collect();
+fn form_pairs(form: &[u8], except: &str) -> Vec<u8> {
+    let mut pairs: Vec<_> =
+        form_urlencoded::parse(form).filter(|(name, _)| except.is_empty() || name != except).collect();
     pairs.sort_unstable();
     pairs.dedup();
     pairs.into_iter().flat_map(|(name, value)| [name, value]).flat_map(|text| text.into_owned().into_bytes()).collect()

@@ -38,7 +38,7 @@ pub(super) fn check(request: &Request<'_>, secrets: &[Secret]) -> Result<usize, 
         refused = Reject::SignatureMismatch;
         for url in spellings(request.url) {
             let request = Request { url: &url, ..*request };
-            let message = message(&[Part::Url, Part::FormPairs("")], &request, "", &key)?;
+            let message = message(signed_parts(&request), &request, "", &key)?;
             if bool::from(signature.ct_eq(&settings.hash.hmac(&key.bytes, &message))) {
                 return Ok(index);
             }
@@ -62,13 +62,18 @@ fn settings<'r>(request: &Request<'r>) -> Result<Settings<'r>, Reject> {
     if settings.key.is_none() { Err(Reject::SignatureMalformed) } else { Ok(settings) }
 }
 
+/// The parts that Twilio signs. If the body is not a form, [`check_body_hash`] ties it to the signed URL.
+fn signed_parts(request: &Request<'_>) -> &'static [Part] {
+    if is_form(request.headers) { &[Part::Url, Part::FormPairs("")] } else { &[Part::Url] }
+}
+
 /// Checks the body against the hash in the signed URL. Twilio protects non-form bodies this way instead of signing them
-/// directly.
+/// directly. A hash in the URL is checked for any body, because the content type is not signed.
 fn check_body_hash(request: &Request<'_>) -> Result<(), Reject> {
-    if request.body.is_empty() || is_form(request.headers) {
-        return Ok(());
-    }
-    let claimed = at(&Locate::Query("bodySHA256"), request)?.ok_or(Reject::SignatureMissing)?;
+    let Some(claimed) = at(&Locate::Query("bodySHA256"), request)? else {
+        let needs_hash = !request.body.is_empty() && !is_form(request.headers);
+        return if needs_hash { Err(Reject::SignatureMissing) } else { Ok(()) };
+    };
     let hash = Hash::Sha256.digest(&[request.body.into()]);
     let is_right = Encoding::Hex.decode(&claimed).is_some_and(|claimed| claimed.ct_eq(&hash).into());
     if is_right { Ok(()) } else { Err(Reject::SignatureMismatch) }
@@ -116,8 +121,7 @@ pub(super) fn sign(unsigned: &Unsigned<'_>, secret: &Secret) -> Result<Headers, 
     let shared = secret.bytes().starts_with(SHARED_KEY);
     let key = if shared { KeyForm::Named } else { KeyForm::Text }.of(secret)?;
     let hash = if shared { Hash::Sha256 } else { Hash::Sha1 };
-    let message =
-        message(&[Part::Url, Part::FormPairs("")], &request, "", &key).map_err(|_| SignError::SignedHeaderMissing)?;
+    let message = message(signed_parts(&request), &request, "", &key).map_err(|_| SignError::SignedHeaderMissing)?;
     let mut headers = Headers::new();
     headers.push(SIGNATURE, Encoding::Base64.encode(&hash.hmac(&key.bytes, &message)));
     if let Some(name) = &key.name {

@@ -195,12 +195,13 @@ fn a_url_or_method_that_a_proxy_changed_is_recognised() {
     ];
     let headers = [("x-forwarded-host", "hooks.example.com"), ("x-original-uri", "/in/source?a=1&b=x%20y")];
     for name in ["hubspot", "square", "trello", "mandrill"] {
+        let body = if name == "mandrill" { "" } else { "{}" };
         for (url, part) in spoilt {
-            let mut case = Case::signed(name, "s3cret-key", &headers, "{}");
+            let mut case = Case::signed(name, "s3cret-key", &headers, body);
             case.url = url.into();
             assert_eq!(case.first(), Finding::Url(part), "{name} {url}");
         }
-        let mut case = Case::signed(name, "s3cret-key", &[], "{}");
+        let mut case = Case::signed(name, "s3cret-key", &[], body);
         case.url = "https://elsewhere.example/x".into();
         assert!(case.all().contains(&Finding::UrlMayDiffer), "{name}");
     }
