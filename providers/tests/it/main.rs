@@ -28,6 +28,7 @@ mod signatures;
 mod signed;
 mod tampering;
 mod tries;
+mod unsigned_bodies;
 mod vectors;
 
 #[path = "../../examples/catalogue/page.rs"]
