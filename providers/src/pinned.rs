@@ -46,13 +46,23 @@ impl Hosts {
                 let region = host.strip_prefix("sns.").and_then(|rest| {
                     AWS_DOMAINS.iter().find_map(|domain| rest.strip_suffix(domain)?.strip_suffix('.'))
                 });
-                region.is_some_and(|region| {
-                    let plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
-                    (3..=32).contains(&region.len()) && region.bytes().all(plain)
-                })
+                region.is_some_and(is_region)
             }
         }
     }
+}
+
+/// Whether `label` has the form of an AWS region: two or three words and a number, as in `us-gov-west-1`. See
+/// `regionRegex` in <https://github.com/boto/botocore/blob/develop/botocore/data/partitions.json>.
+///
+/// The words must have no digits. Otherwise `sns.s3-us-west-2.amazonaws.com` would match, which is the S3 bucket `sns`.
+fn is_region(label: &str) -> bool {
+    let Some((words, number)) = label.rsplit_once('-') else { return false };
+    let consists_of = |text: &str, is: fn(&u8) -> bool| !text.is_empty() && text.as_bytes().iter().all(is);
+    label.len() <= 32
+        && (2..=3).contains(&words.split('-').count())
+        && words.split('-').all(|word| consists_of(word, u8::is_ascii_lowercase))
+        && consists_of(number, u8::is_ascii_digit)
 }
 
 #[cfg(test)]
@@ -113,6 +123,22 @@ mod tests {
             assert_eq!(target(url), None, "{url}");
         }
         assert_eq!(target(&format!("https://sns.us-east-1.amazonaws.com/{}", "a".repeat(LONGEST))), None);
+    }
+
+    #[test]
+    fn an_s3_bucket_named_sns_is_not_an_sns_host() {
+        for label in [
+            "s3-us-west-2",
+            "s3-external-1",
+            "s3-accelerate",
+            "s3-website-us-east-1",
+            "s3-fips-us-gov-west-1",
+            "compute-1",
+            "us-east-",
+            "us--1",
+        ] {
+            assert!(!Hosts::Sns.has(&format!("sns.{label}.amazonaws.com")), "{label}");
+        }
     }
 
     #[test]
