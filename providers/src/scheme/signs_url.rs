@@ -7,7 +7,7 @@ impl Scheme {
     /// Whether the signature covers the public URL or a part of it, which a proxy could change.
     pub fn signs_url(&self) -> bool {
         match self {
-            Self::Signed(signed) => signed.signs.iter().any(Part::is_of_the_url),
+            Self::Signed(signed) => signed.signs.iter().chain(signed.or_signs).any(Part::is_of_the_url),
             // Google's tokens contain the URL as their audience claim, unless the secret configures a different
             // audience.
             Self::Jwt(jwt) => jwt.url.is_some() || jwt.signer == Signer::Google,
@@ -28,13 +28,24 @@ impl Part {
                 | Self::TargetEscapedTwice
                 | Self::UrlWithoutQuery
                 | Self::UrlAndFormSorted
+                | Self::Path
+                | Self::QuerySorted
         )
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use crate::find;
+    use crate::scheme::{Part, Scheme, Signed};
+    use crate::{Locate, find};
+
+    #[test]
+    fn a_signed_path_or_query_counts_as_the_url() {
+        assert!(find("sinch-application").is_some_and(|provider| provider.scheme.signs_url()));
+        let signed = Signed::hex(Locate::Header("signature"));
+        assert!(Scheme::Signed(signed.signs(&[Part::QuerySorted])).signs_url());
+        assert!(Scheme::Signed(signed.or_signs(&[Part::Url])).signs_url());
+    }
 
     #[test]
     fn schemes_over_the_url_say_so_and_others_do_not() {
