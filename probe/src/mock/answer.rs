@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use axum::body::{Body, to_bytes};
+use axum::body::{Body, Bytes, to_bytes};
 use axum::response::{IntoResponse, Response};
 use hookgate_idempotency::Problem;
 use hookgate_idempotency::contract::{Covers, REPLAYED, key, preferred_wait};
@@ -29,7 +29,14 @@ pub(super) async fn answer(shared: Arc<Shared>, request: Request<Incoming>) -> R
     if parts.method == Method::GET && parts.uri.path() == STATE {
         return Ok(json_answer(StatusCode::OK, &shared.memory.state(&shared.routes)));
     }
-    let (call, response) = match to_bytes(Body::new(body), LONGEST).await {
+    let body = to_bytes(Body::new(body), LONGEST).await;
+    // Spawn a task, so that the request completes and is logged even if the caller disconnects.
+    let task = tokio::spawn(logged(shared, parts, body));
+    task.await.unwrap_or_else(|_| Ok(StatusCode::INTERNAL_SERVER_ERROR.into_response()))
+}
+
+async fn logged(shared: Arc<Shared>, parts: Parts, body: Result<Bytes, axum::Error>) -> Result<Response, Lost> {
+    let (call, response) = match body {
         Ok(body) => routed(&shared, &parts, &body).await,
         Err(_) => (call(&parts), Problem::BodyTooLarge(LONGEST).into_response()),
     };
@@ -52,7 +59,7 @@ fn call(parts: &Parts) -> Call {
     }
 }
 
-async fn routed(shared: &Arc<Shared>, parts: &Parts, body: &[u8]) -> (Call, Response) {
+async fn routed(shared: &Shared, parts: &Parts, body: &[u8]) -> (Call, Response) {
     let call = call(parts);
     let Some((number, route, names)) = shared.routes.find(&parts.method, parts.uri.path()) else {
         let known: Vec<_> =
@@ -86,12 +93,8 @@ async fn routed(shared: &Arc<Shared>, parts: &Parts, body: &[u8]) -> (Call, Resp
             Claim::Refused(problem) => return (call, problem.into_response()),
         }
     }
-    // Spawn a task, so that the request completes even if the caller disconnects.
-    let run = tokio::spawn(run(Arc::clone(shared), number, route.clone(), facts, scope, fingerprint));
-    match run.await {
-        Ok(stored) => (Call { effect: has_effect(stored.status), lost, ..call }, stored.into_response()),
-        Err(_) => (call, StatusCode::INTERNAL_SERVER_ERROR.into_response()),
-    }
+    let stored = run(shared, number, route, facts, scope, fingerprint).await;
+    (Call { effect: has_effect(stored.status), lost, ..call }, stored.into_response())
 }
 
 /// Returns whether a request with this response status took effect. A 4xx or 5xx request has no effect and does not use
@@ -101,9 +104,9 @@ fn has_effect(status: StatusCode) -> bool {
 }
 
 async fn run(
-    shared: Arc<Shared>,
+    shared: &Shared,
     number: usize,
-    route: Route,
+    route: &Route,
     facts: Facts,
     scope: Option<Scope>,
     fingerprint: Fingerprint,

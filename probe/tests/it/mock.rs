@@ -94,6 +94,8 @@ async fn a_caller_that_disconnects_does_not_stop_its_request() {
     assert!(gone.is_err());
     let (_, headers, id) = send(&mock, "POST /payments", "patient", "").await.expect("an answer");
     assert_eq!((id, headers.contains_key("idempotent-replayed")), (json!(1), true));
+    let logged: Vec<_> = mock.calls().iter().map(|call| (call.effect, call.replayed)).collect();
+    assert_eq!(logged, [(true, false), (false, true)], "the disconnected request is logged too");
 }
 
 #[tokio::test]
