@@ -104,7 +104,7 @@ impl Relay {
         let mut arrivals = Vec::with_capacity(messages.len());
         for message in messages {
             let mut arrival = Arrival::published(clock.stamp(), OUTBOX.into(), message);
-            arrival.place(plan);
+            arrival.find_custom_keys(plan);
             arrival.apply_conditions(plan);
             arrival.seal(&self.data_keys).map_err(|why| sqlx::Error::Encode(why.into()))?;
             arrivals.push(arrival);

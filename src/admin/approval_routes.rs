@@ -13,7 +13,7 @@ use super::api_error::ApiError;
 use super::auth::MayOperate;
 use super::bulk_replay_routes::Number;
 use super::cursor::{self, Page};
-use super::json_body::{Asking, Body};
+use super::json_body::{Body, RequestBody};
 use super::parameters::{CURSOR, HANDLER, LIMIT, Parameter, Parameters};
 use super::path::{Acted, Segment};
 use super::pause_routes::reason;
@@ -41,13 +41,12 @@ pub(super) async fn list(
 
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[schemars(rename = "DecisionRequest")]
-pub(super) struct Asked {
+pub(super) struct DecisionRequest {
     /// The reason to store with the decision, at most 500 characters.
     reason: String,
 }
 
-impl Asking for Asked {
+impl RequestBody for DecisionRequest {
     const EXAMPLE: &'static str = r#"{"reason": "agreed by phone"}"#;
 }
 
@@ -76,7 +75,7 @@ pub(super) async fn decide(
     State(operator): State<Arc<Operator>>,
     caller: MayOperate,
     Acted(Number(id), decision): Acted<Number, Decision>,
-    Body(asked): Body<Asked>,
+    Body(asked): Body<DecisionRequest>,
 ) -> Result<Json<Answer>, ApiError> {
     let state = decision.as_str();
     let Some(reason) = reason(Some(&asked.reason))? else {

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::api_error::ApiError;
 use super::auth::MayOperate;
 use super::cursor::Page;
-use super::json_body::{Asking, Body};
+use super::json_body::{Body, RequestBody};
 use super::{Operator, Settings};
 use crate::breaker::names::{self, Meant};
 use crate::config::parse_duration;
@@ -32,19 +32,18 @@ pub(super) async fn list(State(operator): State<Arc<Operator>>) -> Result<Json<P
 
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[schemars(rename = "BreakerRequest")]
-pub(super) struct Asked {
+pub(super) struct BreakerRequest {
     /// A name from GET /api/v1/breakers, or an origin (scheme, host and port) to select all forwards to that origin.
     name: String,
     /// How long the breaker stays open: 1s to 30d, 10m by default. Omit it when closing a breaker.
     r#for: Option<String>,
 }
 
-impl Asking for Asked {
+impl RequestBody for BreakerRequest {
     const EXAMPLE: &'static str = r#"{"name": "https://app.example.com:443"}"#;
 }
 
-impl Asked {
+impl BreakerRequest {
     /// Returns the breakers that the request selects, and the unparsed duration from its `for` field.
     fn meant(self) -> Result<(Meant, Option<String>), ApiError> {
         let meant = Meant::by(self.name);
@@ -75,7 +74,7 @@ pub(super) struct Answer {
 pub(super) async fn open(
     State(operator): State<Arc<Operator>>,
     caller: MayOperate,
-    Body(asked): Body<Asked>,
+    Body(asked): Body<BreakerRequest>,
 ) -> Result<Json<Answer>, ApiError> {
     let (meant, asked_for) = asked.meant()?;
     let length = length(asked_for.as_deref())?;
@@ -88,7 +87,7 @@ pub(super) async fn open(
 pub(super) async fn close(
     State(operator): State<Arc<Operator>>,
     caller: MayOperate,
-    Body(asked): Body<Asked>,
+    Body(asked): Body<BreakerRequest>,
 ) -> Result<Json<Answer>, ApiError> {
     let (meant, asked_for) = asked.meant()?;
     if asked_for.is_some() {
@@ -119,7 +118,7 @@ mod tests {
 
     #[test]
     fn a_breaker_is_opened_for_a_while_and_by_a_name() {
-        let parse = |body: &[u8]| Asked::read(body).and_then(Asked::meant);
+        let parse = |body: &[u8]| BreakerRequest::read(body).and_then(BreakerRequest::meant);
         assert_eq!(length(None).ok(), Some(OPEN));
         assert_eq!(length(Some("90s")).ok(), Some(Duration::from_secs(90)));
         for bad in ["0s", "31d", "soon"] {

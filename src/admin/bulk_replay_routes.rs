@@ -20,7 +20,7 @@ use super::api_error::ApiError;
 use super::auth::MayOperate;
 use super::confirmation::{UNCONFIRMED, is_confirmed};
 use super::cursor::Page;
-use super::json_body::{Asking, Body};
+use super::json_body::{Body, RequestBody};
 use super::openapi::{Accepted, Answers, Description, Reads};
 use super::parameters::{Parameters, bound};
 use super::path::{Acted, Path, Segment};
@@ -121,7 +121,7 @@ fn existing_replay(there: BulkReplay, request: &Value) -> Result<Started, ApiErr
     )))
 }
 
-impl Asking for BulkReplayRequest {
+impl RequestBody for BulkReplayRequest {
     const EXAMPLE: &'static str = r#"{"filter": {"source": "stripe", "state": "dead"}, "plan": true}"#;
 }
 

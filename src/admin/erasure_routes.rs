@@ -19,7 +19,7 @@ use super::auth::MayAdmin;
 use super::bulk_replay_routes::{MOST_IDS, Number, limits, page, range};
 use super::confirmation::{UNCONFIRMED, is_confirmed};
 use super::cursor::Page;
-use super::json_body::{Asking, Body};
+use super::json_body::{Body, RequestBody};
 use super::openapi::{Accepted, Answers, Description};
 use super::parameters::Parameters;
 use super::path::Path;
@@ -34,8 +34,7 @@ use crate::store::search::like;
 
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
-#[schemars(rename = "ErasureRequest")]
-pub(super) struct Asked {
+pub(super) struct ErasureRequest {
     /// Selects the deliveries. Set at least one field; `handler` and `state` are not allowed.
     filter: Filter,
     /// Also erase deliveries with waiting jobs, and cancel these jobs.
@@ -47,7 +46,7 @@ pub(super) struct Asked {
     count: Option<i64>,
 }
 
-impl Asking for Asked {
+impl RequestBody for ErasureRequest {
     const EXAMPLE: &'static str = r#"{"filter": {"ordering_key": "cus_1"}, "plan": true}"#;
 }
 
@@ -83,7 +82,7 @@ impl Answers for Started {
 pub(super) async fn start(
     State(operator): State<Arc<Operator>>,
     caller: MayAdmin,
-    Body(asked): Body<Asked>,
+    Body(asked): Body<ErasureRequest>,
 ) -> Result<Started, ApiError> {
     let (reason, unfinished) = (reason(asked.reason.as_deref())?, asked.unfinished);
     let request = json!({ "filter": asked.filter, "unfinished": unfinished });

@@ -12,7 +12,7 @@ use super::Operator;
 use super::api_error::ApiError;
 use super::auth::MayOperate;
 use super::confirmation::confirm_jobs;
-use super::json_body::{Asking, Body};
+use super::json_body::{Body, RequestBody};
 use super::path::Path;
 use crate::steer::{self, Chosen, Redriven, Retired};
 
@@ -28,7 +28,7 @@ pub(super) struct Retiring {
     count: Option<i64>,
 }
 
-impl Asking for Retiring {
+impl RequestBody for Retiring {
     const EXAMPLE: &'static str = r#"{"force": false}"#;
     const IS_OPTIONAL: bool = true;
 }
@@ -61,8 +61,7 @@ pub(super) async fn retire(
 
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[schemars(rename = "RedriveRequest")]
-pub(super) struct Asked {
+pub(super) struct RedriveRequest {
     /// The handler that takes the jobs over.
     to: String,
     /// Count the jobs without moving them.
@@ -73,7 +72,7 @@ pub(super) struct Asked {
     count: Option<i64>,
 }
 
-impl Asking for Asked {
+impl RequestBody for RedriveRequest {
     const EXAMPLE: &'static str = r#"{"to": "billing-2", "dry_run": true}"#;
 }
 
@@ -99,9 +98,9 @@ pub(super) async fn redrive(
     State(operator): State<Arc<Operator>>,
     caller: MayOperate,
     Path(name): Path<String>,
-    Body(asked): Body<Asked>,
+    Body(asked): Body<RedriveRequest>,
 ) -> Result<Json<Handover>, ApiError> {
-    let Asked { to, dry_run, count } = asked;
+    let RedriveRequest { to, dry_run, count } = asked;
     let redrive = |dry_run| steer::redrive(&operator.pool, &operator.data_keys, &name, &to, &caller.name, dry_run);
     if let Some(count) = count {
         confirm_jobs(redrive(true).await?.moved, count)?;

@@ -15,7 +15,7 @@ use super::confirmation::confirm_jobs;
 use super::cursor::{self, Page};
 use super::delivery_job_routes::must_exist;
 use super::delivery_routes::delivery_id;
-use super::json_body::{Asking, Body};
+use super::json_body::{Body, RequestBody};
 use super::parameters::{CURSOR, HANDLER, LIMIT, Parameter, Parameters, SOURCE};
 use super::pause_routes::reason;
 use crate::receive::arrival::lane;
@@ -81,8 +81,7 @@ async fn filter(conn: &mut PgConnection, parameters: &Parameters) -> Result<Filt
 /// Selects the jobs to cancel: either the jobs of one delivery, or queued jobs filtered by handler, source or both.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[schemars(rename = "CancelRequest")]
-pub(super) struct Asked {
+pub(super) struct CancelRequest {
     /// The delivery whose jobs are cancelled. Without it, `handler` or `source` is needed.
     delivery: Option<String>,
     /// Cancel only jobs of the delivery's event with this index, counted from 0.
@@ -104,7 +103,7 @@ pub(super) struct Asked {
     reason: Option<String>,
 }
 
-impl Asking for Asked {
+impl RequestBody for CancelRequest {
     const EXAMPLE: &'static str = r#"{"handler": "billing", "dry_run": true}"#;
 }
 
@@ -123,7 +122,7 @@ pub(super) struct Answer {
 pub(super) async fn cancel(
     State(operator): State<Arc<Operator>>,
     caller: MayOperate,
-    Body(asked): Body<Asked>,
+    Body(asked): Body<CancelRequest>,
 ) -> Result<Json<Answer>, ApiError> {
     let reason = reason(asked.reason.as_deref())?;
     let dry_run = asked.dry_run;
@@ -141,7 +140,7 @@ pub(super) async fn cancel(
     Ok(Json(Answer { dry_run, cancelled, running, more }))
 }
 
-fn chosen(asked: &Asked) -> Result<Chosen, ApiError> {
+fn chosen(asked: &CancelRequest) -> Result<Chosen, ApiError> {
     let delivery = asked.delivery.as_deref().map(delivery_id).transpose()?;
     if delivery.is_none() && (asked.event.is_some() || asked.run.is_some()) {
         return Err(ApiError::Invalid("\"event\" and \"run\" can only be used with \"delivery\"".to_owned()));
@@ -165,7 +164,7 @@ mod tests {
 
     #[test]
     fn nothing_is_cancelled_that_was_not_named() {
-        let chosen = |body: &str| chosen(&Asked::read(body.as_bytes())?);
+        let chosen = |body: &str| chosen(&CancelRequest::read(body.as_bytes())?);
         assert!(chosen(r#"{"handler": "billing"}"#).is_ok());
         assert!(chosen(r#"{"delivery": "01998f6e-7a11-7c3e-9d0b-2f4c1a7be502", "event": 1, "run": 0}"#).is_ok());
         for bad in

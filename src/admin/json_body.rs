@@ -12,7 +12,7 @@ use super::api_error::ApiError;
 use super::openapi::{Description, Reads};
 
 /// A type that can be parsed from the JSON body of an API request.
-pub(super) trait Asking: DeserializeOwned + JsonSchema {
+pub(super) trait RequestBody: DeserializeOwned + JsonSchema {
     /// An example of a valid body, shown in errors and in `/openapi.json`.
     const EXAMPLE: &'static str;
     /// Whether an empty body means `{}`.
@@ -38,7 +38,7 @@ pub(super) trait Asking: DeserializeOwned + JsonSchema {
 #[derive(Debug)]
 pub(super) struct Body<T>(pub(super) T);
 
-impl<S: Send + Sync, T: Asking> FromRequest<S> for Body<T> {
+impl<S: Send + Sync, T: RequestBody> FromRequest<S> for Body<T> {
     type Rejection = ApiError;
 
     async fn from_request(request: Request, state: &S) -> Result<Self, ApiError> {
@@ -51,7 +51,7 @@ impl<S: Send + Sync, T: Asking> FromRequest<S> for Body<T> {
     }
 }
 
-impl<T: Asking> Reads for Body<T> {
+impl<T: RequestBody> Reads for Body<T> {
     fn describe(route: &mut Description<'_>) {
         debug_assert!(T::read(T::EXAMPLE.as_bytes()).is_ok(), "the example is refused: {}", T::EXAMPLE);
         route.reads::<T>(T::EXAMPLE, T::IS_OPTIONAL);
@@ -63,7 +63,7 @@ impl<T: Asking> Reads for Body<T> {
 #[serde(deny_unknown_fields)]
 pub(super) struct Nothing {}
 
-impl Asking for Nothing {
+impl RequestBody for Nothing {
     const EXAMPLE: &'static str = "{}";
     const IS_OPTIONAL: bool = true;
 }
@@ -83,7 +83,7 @@ mod tests {
         ids: Vec<u8>,
     }
 
-    impl Asking for Asked {
+    impl RequestBody for Asked {
         const EXAMPLE: &'static str = r#"{"filter": {"ids": [1]}}"#;
     }
 

@@ -16,7 +16,7 @@ use super::api_error::ApiError;
 use super::auth::MayOperate;
 use super::confirmation::confirm_jobs;
 use super::cursor::{self, Page};
-use super::json_body::{Asking, Body};
+use super::json_body::{Body, RequestBody};
 use super::parameters::{CURSOR, HANDLER, LIMIT, Parameter, Parameters, SOURCE};
 use super::path::{Acted, Path, Segment};
 use crate::steer::lane_actions::{self, Act, LaneError};
@@ -178,7 +178,7 @@ pub(super) struct LaneRequest {
     count: Option<i64>,
 }
 
-impl Asking for LaneRequest {
+impl RequestBody for LaneRequest {
     const EXAMPLE: &'static str = "{}";
     const IS_OPTIONAL: bool = true;
 }

@@ -16,7 +16,7 @@ use super::auth::{MayAdmin, MayOperate};
 use super::bulk_replay_routes::{Number, limits, page};
 use super::cursor::Page;
 use super::erasure_routes::scope;
-use super::json_body::{Asking, Body};
+use super::json_body::{Body, RequestBody};
 use super::openapi::Created;
 use super::parameters::Parameters;
 use super::path::Path;
@@ -27,22 +27,21 @@ use crate::store::legal_holds::{self as store, LegalHold};
 
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
-#[schemars(rename = "LegalHoldRequest")]
-pub(super) struct Asked {
+pub(super) struct LegalHoldRequest {
     /// Selects the deliveries. Set at least one field; `handler` and `state` are not allowed.
     filter: Filter,
     /// Why the deliveries must be kept, at most 500 characters.
     reason: Option<String>,
 }
 
-impl Asking for Asked {
+impl RequestBody for LegalHoldRequest {
     const EXAMPLE: &'static str = r#"{"filter": {"ordering_key": "cus_1"}, "reason": "case 12"}"#;
 }
 
 pub(super) async fn add(
     State(operator): State<Arc<Operator>>,
     caller: MayOperate,
-    Body(asked): Body<Asked>,
+    Body(asked): Body<LegalHoldRequest>,
 ) -> Result<Created<LegalHold>, ApiError> {
     let Some(reason) = reason(asked.reason.as_deref())? else {
         return Err(ApiError::Invalid("reason: say why these deliveries must be kept, such as \"case 12\"".to_owned()));

@@ -23,7 +23,7 @@ use subtle::ConstantTimeEq;
 
 use super::api_error::ApiError;
 use super::auth::{self, Caller, OperatorToken};
-use super::json_body::{Asking, Body};
+use super::json_body::{Body, RequestBody};
 use super::openapi::{Answers, Description};
 use super::{Operator, Settings};
 use crate::config::TokenHash;
@@ -56,12 +56,11 @@ pub(super) async fn show(caller: Caller) -> Result<Json<Session>, ApiError> {
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[schemars(rename = "LoginRequest")]
-pub(super) struct Asked {
+pub(super) struct LoginRequest {
     token: String,
 }
 
-impl Asking for Asked {
+impl RequestBody for LoginRequest {
     const EXAMPLE: &'static str = r#"{"token": "…"}"#;
 
     fn read(body: &[u8]) -> Result<Self, ApiError> {
@@ -75,7 +74,7 @@ impl Asking for Asked {
 pub(super) async fn login(
     State(operator): State<Arc<Operator>>,
     headers: HeaderMap,
-    Body(asked): Body<Asked>,
+    Body(asked): Body<LoginRequest>,
 ) -> Result<([(HeaderName, HeaderValue); 1], Json<Session>), ApiError> {
     let settings = operator.settings();
     if settings.tokens.is_empty() {

@@ -12,7 +12,7 @@ use super::Operator;
 use super::api_error::ApiError;
 use super::auth::MayOperate;
 use super::cursor::Page;
-use super::json_body::{Asking, Body};
+use super::json_body::{Body, RequestBody};
 use crate::steer::{self, Paused};
 use crate::store::pauses::{self, PauseRow, Scope};
 
@@ -22,8 +22,7 @@ const REASON: usize = 500;
 /// The scope to pause or resume. An empty body is refused, so that nobody pauses everything by accident.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[schemars(rename = "PauseRequest")]
-pub(super) struct Asked {
+pub(super) struct PauseRequest {
     /// Selects every handler on every source. Can't be combined with `source` or `handler`.
     #[serde(default)]
     all: bool,
@@ -33,7 +32,7 @@ pub(super) struct Asked {
     reason: Option<String>,
 }
 
-impl Asking for Asked {
+impl RequestBody for PauseRequest {
     const EXAMPLE: &'static str = r#"{"source": "stripe", "handler": "billing"}"#;
 }
 
@@ -60,7 +59,7 @@ pub(super) async fn list(State(operator): State<Arc<Operator>>) -> Result<Json<P
 pub(super) async fn pause(
     State(operator): State<Arc<Operator>>,
     caller: MayOperate,
-    Body(asked): Body<Asked>,
+    Body(asked): Body<PauseRequest>,
 ) -> Result<Json<Answer>, ApiError> {
     let reason = reason(asked.reason.as_deref())?;
     let done = steer::pause(&operator.pool, scope(&asked)?, reason, &caller.name).await?;
@@ -73,7 +72,7 @@ pub(super) async fn pause(
 pub(super) async fn resume(
     State(operator): State<Arc<Operator>>,
     caller: MayOperate,
-    Body(asked): Body<Asked>,
+    Body(asked): Body<PauseRequest>,
 ) -> Result<Json<Answer>, ApiError> {
     if asked.reason.is_some() {
         return Err(ApiError::Invalid("a resume takes no reason: leave it out".to_owned()));
@@ -83,7 +82,7 @@ pub(super) async fn resume(
     Ok(Json(done.into()))
 }
 
-fn scope(asked: &Asked) -> Result<Scope<'_>, ApiError> {
+fn scope(asked: &PauseRequest) -> Result<Scope<'_>, ApiError> {
     match (asked.all, asked.source.as_deref(), asked.handler.as_deref()) {
         (true, None, None) => Ok(Scope::All),
         (false, Some(source), None) => Ok(Scope::Source(source)),
@@ -112,8 +111,9 @@ mod tests {
 
     #[test]
     fn everything_is_paused_only_when_it_is_asked_for_by_name() {
-        let scoped =
-            |body: &str| Asked::read(body.as_bytes()).and_then(|asked| scope(&asked).map(|scope| format!("{scope:?}")));
+        let scoped = |body: &str| {
+            PauseRequest::read(body.as_bytes()).and_then(|asked| scope(&asked).map(|scope| format!("{scope:?}")))
+        };
         assert_eq!(scoped(r#"{"all": true}"#).ok().as_deref(), Some("All"));
         assert!(scoped(r#"{"source": "a", "handler": "b"}"#).is_ok_and(|scope| scope.starts_with("Subscription")));
         for bad in ["", "{}", r#"{"all": false}"#, r#"{"all": true, "source": "a"}"#, r#"{"sauce": "a"}"#] {

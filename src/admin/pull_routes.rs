@@ -18,7 +18,7 @@ use uuid::Uuid;
 use super::Operator;
 use super::api_error::ApiError;
 use super::auth::MayWork;
-use super::json_body::{Asking, Body};
+use super::json_body::{Body, RequestBody};
 use super::path::Path;
 use super::pause_routes::reason;
 use crate::config::parse_duration;
@@ -48,7 +48,7 @@ pub(super) struct Claim {
     max: usize,
 }
 
-impl Asking for Claim {
+impl RequestBody for Claim {
     const EXAMPLE: &'static str = r#"{"claim": "an id of your own", "max": 10}"#;
 }
 
@@ -143,7 +143,7 @@ pub(super) struct Done {
     result: Option<Box<RawValue>>,
 }
 
-impl Asking for Done {
+impl RequestBody for Done {
     const EXAMPLE: &'static str = r#"{"claim": "id", "job": "id"}"#;
 }
 
@@ -173,7 +173,7 @@ pub(super) struct Failed {
     permanent: bool,
 }
 
-impl Asking for Failed {
+impl RequestBody for Failed {
     const EXAMPLE: &'static str = r#"{"claim": "id", "job": "id", "delay": "5m", "reason": "text"}"#;
 }
 
@@ -210,7 +210,7 @@ pub(super) struct Longer {
     length: Option<String>,
 }
 
-impl Asking for Longer {
+impl RequestBody for Longer {
     const EXAMPLE: &'static str = r#"{"claim": "id", "for": "10m"}"#;
 }
 

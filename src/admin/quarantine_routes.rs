@@ -15,7 +15,7 @@ use super::auth::MayOperate;
 use super::confirmation::{UNCONFIRMED, is_confirmed};
 use super::cursor::Page;
 use super::delivery_routes::{BodyShown, body_shown};
-use super::json_body::{Asking, Body};
+use super::json_body::{Body, RequestBody};
 use super::masking::{self, HeaderLine};
 use super::parameters::{AFTER, BEFORE, CURSOR, LIMIT, Parameter, Parameters, SOURCE, bound};
 use super::path::{Path, Segment};
@@ -136,8 +136,7 @@ pub(super) async fn show(
 
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
-#[schemars(rename = "ReleaseRequest")]
-pub(super) struct Asked {
+pub(super) struct ReleaseRequest {
     /// Selects the requests to release. Set at least one field.
     filter: Wanted,
     /// The number of requests that you expect to release, accurate to within 10%. Required if more than 1,000 match.
@@ -165,11 +164,11 @@ struct Wanted {
     ids: Option<Vec<Uuid>>,
 }
 
-impl Asking for Asked {
+impl RequestBody for ReleaseRequest {
     const EXAMPLE: &'static str = r#"{"filter": {"source": "stripe"}}"#;
 }
 
-impl Asked {
+impl ReleaseRequest {
     fn checked(self) -> Result<Self, ApiError> {
         if self.filter == Wanted::default() {
             return Err(ApiError::Invalid(
@@ -221,9 +220,9 @@ impl Item {
 pub(super) async fn release(
     State(operator): State<Arc<Operator>>,
     caller: MayOperate,
-    Body(asked): Body<Asked>,
+    Body(asked): Body<ReleaseRequest>,
 ) -> Result<Json<Done>, ApiError> {
-    let Asked { filter: wanted, count, cursor } = asked.checked()?;
+    let ReleaseRequest { filter: wanted, count, cursor } = asked.checked()?;
     let bound = |name: &str, text: &Option<String>| text.as_deref().map(|text| bound(name, text)).transpose();
     let mut range = Range {
         from: bound("filter.after", &wanted.after)?.unwrap_or(Uuid::nil()),

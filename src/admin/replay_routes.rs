@@ -11,7 +11,7 @@ use super::Operator;
 use super::api_error::ApiError;
 use super::auth::MayOperate;
 use super::delivery_routes::{DeliveryId, NO_DELIVERY};
-use super::json_body::{Asking, Body};
+use super::json_body::{Body, RequestBody};
 use super::openapi::Accepted;
 use super::path::Path;
 use crate::steer::replay::{self, ReplayError, Replayed};
@@ -27,7 +27,7 @@ pub(super) struct ReplayRequest {
     force: bool,
 }
 
-impl Asking for ReplayRequest {
+impl RequestBody for ReplayRequest {
     const EXAMPLE: &'static str = r#"{"handlers": ["billing"], "force": true}"#;
     const IS_OPTIONAL: bool = true;
 }

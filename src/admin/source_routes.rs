@@ -18,7 +18,7 @@ use super::Operator;
 use super::api_error::ApiError;
 use super::auth::MayOperate;
 use super::cursor::Page;
-use super::json_body::{Asking, Body};
+use super::json_body::{Body, RequestBody};
 use super::path::Path;
 use super::provider_info::Facts;
 use crate::breaker::names;
@@ -237,13 +237,12 @@ fn shown(configured: &Configured, row: SourceRow, uses: &[UseRow]) -> Shown {
 
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[schemars(rename = "PairRequest")]
-pub(super) struct Asked {
+pub(super) struct PairRequest {
     /// How long the pairing window stays open: 1s to 1d, 10m by default.
     r#for: Option<String>,
 }
 
-impl Asking for Asked {
+impl RequestBody for PairRequest {
     const EXAMPLE: &'static str = r#"{"for": "10m"}"#;
     const IS_OPTIONAL: bool = true;
 }
@@ -261,7 +260,7 @@ pub(super) async fn pair(
     State(operator): State<Arc<Operator>>,
     caller: MayOperate,
     Path(name): Path<String>,
-    Body(asked): Body<Asked>,
+    Body(asked): Body<PairRequest>,
 ) -> Result<Json<Opened>, ApiError> {
     let length = length(asked)?;
     let row = {
@@ -293,7 +292,7 @@ pub(super) async fn pair(
     Ok(Json(Opened { source: name, closes_at: Stamp(closes_at) }))
 }
 
-fn length(asked: Asked) -> Result<Duration, ApiError> {
+fn length(asked: PairRequest) -> Result<Duration, ApiError> {
     let Some(text) = asked.r#for else { return Ok(WINDOW) };
     let length = parse_duration(&text).map_err(ApiError::Invalid)?;
     if (SHORTEST..=LONGEST).contains(&length) {
@@ -310,7 +309,7 @@ pub(super) struct Named {
     secret: i16,
 }
 
-impl Asking for Named {
+impl RequestBody for Named {
     const EXAMPLE: &'static str = r#"{"secret": 100}"#;
 }
 
@@ -341,7 +340,7 @@ mod tests {
 
     #[test]
     fn a_window_is_neither_endless_nor_over_at_once() {
-        let length = |body: &[u8]| Asked::read(body).and_then(length);
+        let length = |body: &[u8]| PairRequest::read(body).and_then(length);
         assert_eq!(length(b"").ok(), Some(WINDOW));
         assert_eq!(length(br#"{"for": "90s"}"#).ok(), Some(Duration::from_secs(90)));
         for bad in [r#"{"for": "0s"}"#, r#"{"for": "2d"}"#, r#"{"for": "soon"}"#, r#"{"until": "1h"}"#, "1h"] {

@@ -86,7 +86,7 @@ impl Wire {
 
 /// The result of successfully verifying a request.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Known<'v> {
+pub(crate) struct Verification<'v> {
     pub(crate) provider: &'v Provider,
     pub(crate) verified: &'v Verified,
     /// Identifies the secret that verified the request. Configured secrets use their index in the configuration.
@@ -101,7 +101,7 @@ impl Arrival {
         (id, received_at): (Uuid, DateTime<Utc>),
         source: Arc<str>,
         wire: Wire,
-        Known { provider, verified, secret }: Known<'_>,
+        Verification { provider, verified, secret }: Verification<'_>,
     ) -> Self {
         let events: Vec<_> =
             verified.events().iter().map(|event| ArrivedEvent::new(id, event, provider.id_names)).collect();
@@ -134,7 +134,7 @@ impl Arrival {
 
     /// Extracts the events' ordering keys and versions for handlers that override where these values are found. Runs
     /// before the arrival is queued, so that parsing a large body does not delay the recorder's writers.
-    pub(crate) fn place(&mut self, plan: &Plan) {
+    pub(crate) fn find_custom_keys(&mut self, plan: &Plan) {
         let Some(source) = plan.source(&self.source) else { return };
         let placements = plan.placements(source.id);
         let placed = self.placed_at(&placements);
@@ -148,7 +148,7 @@ impl Arrival {
     }
 
     /// The ordering key and version of an event for a subscription. The handler's settings override the source's.
-    fn place_of(&self, n: usize, subscription: &Subscription) -> (Option<String>, Option<i64>) {
+    fn key_and_version(&self, n: usize, subscription: &Subscription) -> (Option<String>, Option<i64>) {
         let event = &self.events[n];
         let Some(placement) = &subscription.placement else {
             return (event.readable_key.clone(), event.version);
@@ -164,7 +164,7 @@ impl Arrival {
         (key.or_else(|| event.readable_key.clone()), found.version.or(event.version))
     }
 
-    /// Encrypts the request's target, headers and body, if payload encryption is enabled. Like [`Arrival::place`], this
+    /// Encrypts the request's target, headers and body, if payload encryption is enabled. Like the search for keys, this
     /// runs before the request is queued for writing.
     pub(crate) fn seal(&mut self, keys: &DataKeys) -> Result<(), TooLarge> {
         self.sealed = keys.seal_request(self.id, &self.target, &self.headers, &self.body)?;
@@ -287,7 +287,7 @@ impl Arrival {
     /// its jobs are merged into one when they are written.
     pub(crate) fn jobs<'a>(&'a self, source: &'a PlannedSource, plan: &'a Plan) -> impl Iterator<Item = NewJob> + 'a {
         self.fan_out(source, plan).map(move |(n, subscription)| {
-            let (index, (key, version)) = (self.events[n].index, self.place_of(n, subscription));
+            let (index, (key, version)) = (self.events[n].index, self.key_and_version(n, subscription));
             let place = (key.as_deref(), version);
             let options = JobOptions::from(&**subscription);
             let job = options.job((self.id, index), self.events.len() > 1, &source.retention, place);

@@ -8,7 +8,7 @@ use chrono::DateTime;
 use hookgate_providers::{Headers, Provider, Request, Secret, Unsigned, Verdict, Verified, find, sign, verify};
 use uuid::Uuid;
 
-use super::arrival::{Arrival, Known, Wire};
+use super::arrival::{Arrival, Verification, Wire};
 use super::recorder::{NotDurable, Recorded};
 use super::release::Receiving;
 use super::request_spans::Spans;
@@ -41,8 +41,8 @@ impl Receiving {
             signed(provider, id, body.as_bytes(), stamp.1.timestamp()).ok_or(NotDurable::Failed)?;
         let memory = ingest.limits.hold(body.as_bytes()).map_err(|_| NotDurable::Busy)?;
         let wire = Wire::new("POST", "/", &headers, body.to_owned().into());
-        let known = Known { provider, verified: &verified, secret: 0 };
-        let arrival = Box::new(Arrival::new(stamp, SOURCE.into(), wire, known));
+        let verification = Verification { provider, verified: &verified, secret: 0 };
+        let arrival = Box::new(Arrival::new(stamp, SOURCE.into(), wire, verification));
         let mut spans = Spans::begin(ingest.tracer.as_ref(), &arrival, None);
         let recorded = ingest.intake.record_or_spool(arrival, memory).await;
         spans.recorded(&recorded);

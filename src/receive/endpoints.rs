@@ -13,10 +13,10 @@ use crate::config::Config;
 
 /// The sources that currently accept requests.
 #[derive(Debug)]
-pub(crate) struct Endpoints(ArcSwap<Known>);
+pub(crate) struct Endpoints(ArcSwap<SourceTable>);
 
 #[derive(Debug, Default)]
-struct Known {
+struct SourceTable {
     sources: HashMap<String, Arc<Source>>,
     /// The provider of every source that was configured since the process started. Includes removed sources, because
     /// the intake log may still hold their requests.
@@ -25,7 +25,7 @@ struct Known {
 
 impl Endpoints {
     pub(crate) fn new(config: &Config) -> Self {
-        Self(ArcSwap::from_pointee(Known::default().followed_by(config, |_| true)))
+        Self(ArcSwap::from_pointee(SourceTable::default().followed_by(config, |_| true)))
     }
 
     /// Replaces the sources. Sources not listed in `changed` are reused, so their rate limiters keep their state.
@@ -58,7 +58,7 @@ impl Endpoints {
     }
 }
 
-impl Known {
+impl SourceTable {
     fn followed_by(&self, config: &Config, is_changed: impl Fn(&str) -> bool) -> Self {
         let mut providers = self.providers.clone();
         providers.extend(config.sources.values().map(|source| (source.name.to_string(), source.provider)));

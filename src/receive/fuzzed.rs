@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use sqlx::types::Json;
 use uuid::Uuid;
 
-use super::arrival::{Arrival, Known, Wire};
+use super::arrival::{Arrival, Verification, Wire};
 use crate::deliver;
 use crate::handler::{Context, FromDelivery, Handler, Raw, on};
 use crate::headers;
@@ -149,10 +149,10 @@ pub fn receive_any(bytes: &[u8]) -> bool {
         content_type: input.headers.single("content-type").ok().flatten().map(|value| value.escape_ascii().to_string()),
         body: Bytes::copy_from_slice(input.body),
     };
-    let known = Known { provider: &input.provider, verified: &verified, secret: 0 };
-    let mut arrival = Arrival::new((Uuid::from_u128(7), DateTime::UNIX_EPOCH), "x".into(), wire, known);
+    let verification = Verification { provider: &input.provider, verified: &verified, secret: 0 };
+    let mut arrival = Arrival::new((Uuid::from_u128(7), DateTime::UNIX_EPOCH), "x".into(), wire, verification);
     let plan = plan();
-    arrival.place(plan);
+    arrival.find_custom_keys(plan);
     arrival.apply_conditions(plan);
     let Some(source) = plan.source("x") else { return false };
     arrival.push_into(&mut Batch::default(), source, plan);

@@ -59,7 +59,7 @@ use crate::config::Network;
 use crate::telemetry::traces::Tracer;
 use crate::{hops, telemetry};
 use address::Address;
-use arrival::{Arrival, Known, Wire};
+use arrival::{Arrival, Verification, Wire};
 use database_clock::DatabaseClock;
 use endpoints::Endpoints;
 use handshake::Outcome;
@@ -235,11 +235,11 @@ impl Ingest {
                     self.quarantine_request(call, &body, "rate");
                     return self.refuse(call, reply::too_many(wait), "rate", body.len());
                 }
-                let known = Known { provider: &source.provider, verified: &verified, secret };
+                let verification = Verification { provider: &source.provider, verified: &verified, secret };
                 if source.provider.takes_commands() {
-                    return Box::pin(command::post(self, call, body, memory, known)).await;
+                    return Box::pin(command::post(self, call, body, memory, verification)).await;
                 }
-                self.record(call, body, memory, known).await
+                self.record(call, body, memory, verification).await
             }
             Ok(Accepted::Handshake(reply)) => {
                 match Box::pin(handshake::answer(source, &self.keys, &self.pairing, reply)).await {
@@ -281,13 +281,19 @@ impl Ingest {
         verdict
     }
 
-    fn build_arrival(&self, call: &Call<'_>, body: bytes::Bytes, known: Known<'_>) -> Arrival {
+    fn build_arrival(&self, call: &Call<'_>, body: bytes::Bytes, verification: Verification<'_>) -> Arrival {
         let wire = Wire::new(call.parts.method.as_str(), &call.kept_target, &call.headers, body);
-        Arrival::new(self.clock.stamp(), Arc::clone(&call.source.name), wire, known)
+        Arrival::new(self.clock.stamp(), Arc::clone(&call.source.name), wire, verification)
     }
 
-    async fn record(&self, call: &Call<'_>, body: bytes::Bytes, memory: body::Memory, known: Known<'_>) -> Answered {
-        let arrival = Box::new(self.build_arrival(call, body, known).guarded(call.source.guard));
+    async fn record(
+        &self,
+        call: &Call<'_>,
+        body: bytes::Bytes,
+        memory: body::Memory,
+        verification: Verification<'_>,
+    ) -> Answered {
+        let arrival = Box::new(self.build_arrival(call, body, verification).guarded(call.source.guard));
         let mut spans = Spans::begin(self.tracer.as_ref(), &arrival, Some(call.started));
         let recorded = self.intake.record_or_spool(arrival, memory).await;
         spans.recorded(&recorded);

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::address::PathRules;
-use super::arrival::{Arrival, Known, Wire};
+use super::arrival::{Arrival, Verification, Wire};
 use super::recorder::{NotDurable, Recorded};
 use super::reply::Status;
 use super::request_spans::Spans;
@@ -99,9 +99,9 @@ impl Receiving {
             };
         let memory = ingest.limits.hold(&refusal.body).map_err(|_| NotDurable::Busy)?;
         let wire = Wire::new(&refusal.method, &refusal.target, &received, refusal.body.into());
-        let known = Known { provider: &source.provider, verified: &verified, secret };
+        let verification = Verification { provider: &source.provider, verified: &verified, secret };
         let stamp = (refusal.id, refusal.received_at);
-        let arrival = Arrival::new(stamp, Arc::clone(&source.name), wire, known);
+        let arrival = Arrival::new(stamp, Arc::clone(&source.name), wire, verification);
         let is_command = arrival.is_command();
         let arrival = if is_command {
             let map = headers::decode_map(&refusal.headers);

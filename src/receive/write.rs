@@ -57,11 +57,11 @@ impl Writer {
         Self { pool, gateway: Uuid::new_v4(), clock, retention, wake, recording, data_keys, plan, duplicates }
     }
 
-    /// Finds ordering keys, evaluates conditions and encrypts the payload. Runs before the arrival is queued, so that
-    /// this work does not delay a whole batch.
+    /// Finds handlers' custom ordering keys, evaluates conditions and encrypts the payload. Runs before the arrival is
+    /// queued, so that this work does not delay a whole batch.
     pub(crate) fn prepare(&self, arrival: &mut Arrival) -> Result<(), TooLarge> {
         let plan = self.plan();
-        arrival.place(&plan);
+        arrival.find_custom_keys(&plan);
         arrival.apply_conditions(&plan);
         arrival.seal(&self.data_keys)
     }

@@ -25,7 +25,7 @@ impl Redriven {
 
 /// The origin of a request to run dead jobs again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Asking {
+pub(crate) enum Requester {
     /// The provider sent the event again. A redelivery does not requeue jobs that an operator cancelled.
     Sender,
     Operator,
@@ -44,7 +44,7 @@ pub(crate) async fn redrive(
     deliveries: &[Uuid],
     events: Option<&[i32]>,
     subscriptions: Option<&[i32]>,
-    asking: Asking,
+    asking: Requester,
 ) -> sqlx::Result<Vec<Redriven>> {
     sqlx::query_as(
         "with ticket as (
@@ -87,8 +87,8 @@ pub(crate) async fn redrive(
     .bind(deliveries)
     .bind(events)
     .bind(subscriptions)
-    .bind(asking != Asking::Sender)
-    .bind(asking == Asking::Bulk)
+    .bind(asking != Requester::Sender)
+    .bind(asking == Requester::Bulk)
     .fetch_all(conn)
     .await
 }

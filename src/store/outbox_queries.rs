@@ -15,8 +15,8 @@ pub(crate) struct Message {
     pub(crate) ordering_key: Option<String>,
     /// The payload as JSON text.
     pub(crate) payload: String,
-    /// The id of the operation that led to this message: the original caller's key, or else the id of the original
-    /// delivery.
+    /// Identifies the request that started this chain of messages. It is the `Idempotency-Key` of that request if it
+    /// was a command, and otherwise its delivery id.
     pub(crate) operation: String,
     /// The number of gateways that the original event passed through.
     pub(crate) hops: i32,

@@ -2,7 +2,8 @@
 //! batch.
 //!
 //! Because there is only one statement, a gateway can't stall between two writes while holding locks that other
-//! gateways need. A busy lane is locked only from near the end of the statement until the commit.
+//! gateways need. A busy lane is locked only from near the end of the statement until the commit. For some providers,
+//! `receipts::carry_over` runs first. That statement commits by itself, unless a pooler requires a transaction.
 //!
 //! Each CTE reads from the previous CTE, if only through an always true condition such as
 //! `(select count(*) from delivery) >= 0`. This forces the write order receipts → contents (`repeats.rs`) → deliveries

@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashSet};
 use sqlx::PgConnection;
 use uuid::Uuid;
 
-use super::dead::Asking;
+use super::dead::Requester;
 
 /// Makes these events' waiting jobs due now, along with the jobs' lanes. `subscriptions` is an optional filter. Returns
 /// the jobs as (delivery, event, subscription). For an operator's request, each job's failure count is reduced by one,
@@ -16,7 +16,7 @@ pub(crate) async fn hasten(
     conn: &mut PgConnection,
     events: &[(Uuid, i32)],
     subscriptions: Option<&[i32]>,
-    asking: Asking,
+    asking: Requester,
 ) -> sqlx::Result<HashSet<(Uuid, i32, i32)>> {
     if events.is_empty() {
         return Ok(HashSet::new());
@@ -57,7 +57,7 @@ pub(crate) async fn hasten(
     .bind(&events)
     .bind(Vec::from_iter(BTreeSet::from_iter(deliveries.iter().copied())))
     .bind(subscriptions)
-    .bind(asking != Asking::Sender)
+    .bind(asking != Requester::Sender)
     .fetch_all(conn)
     .await?;
     let each = |(delivery, events, subscription): (Uuid, Vec<i32>, i32)| {

@@ -27,7 +27,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use uuid::Uuid;
 
-use super::arrival::{Known, receipt_key};
+use super::arrival::{Verification, receipt_key};
 use super::body::Memory;
 use super::database_timeouts::{answered, give_back};
 use super::duplicates::is_past;
@@ -153,9 +153,15 @@ impl Commands {
 
 /// Records a command and responds with its status URL. With `Prefer: wait=N`, responds with the handlers' results if
 /// they are ready in time.
-pub(super) async fn post(ingest: &Ingest, call: &Call<'_>, body: Bytes, memory: Memory, known: Known<'_>) -> Answered {
+pub(super) async fn post(
+    ingest: &Ingest,
+    call: &Call<'_>,
+    body: Bytes,
+    memory: Memory,
+    verification: Verification<'_>,
+) -> Answered {
     let (commands, size) = (&ingest.commands, body.len());
-    let tenant = call.source.caller(known.secret);
+    let tenant = call.source.caller(verification.secret);
     let command = match parse(call.source, tenant, &call.kept_target, (&call.headers, &call.parts.headers), &body) {
         Ok(command) => command,
         Err(problem) => {
@@ -165,7 +171,7 @@ pub(super) async fn post(ingest: &Ingest, call: &Call<'_>, body: Bytes, memory: 
             return ingest.refuse(call, problem.into_response(), word, size);
         }
     };
-    let arrival = Box::new(ingest.build_arrival(call, body, known).commanded(&command));
+    let arrival = Box::new(ingest.build_arrival(call, body, verification).commanded(&command));
     let (stamp, pointer) = ((arrival.id, arrival.received_at), command.pointer);
     let mut spans = Spans::begin(ingest.tracer.as_ref(), &arrival, Some(call.started));
     let recorded = ingest.intake.record_or_refuse(arrival, memory).await;

@@ -17,7 +17,7 @@ use crate::receive::recorder::{NotDurable, Pending, Recorded};
 use crate::receive::write::Writer;
 use crate::registry::{Plan, PlannedSource};
 use crate::store::copies::Act;
-use crate::store::dead::Asking;
+use crate::store::dead::Requester;
 use crate::store::receipts::{ConflictNote, Receipt};
 use crate::store::record::{NewJob, NewReceipt};
 use crate::store::{copies, dead, deliveries, lanes, receipts, replays, waiting};
@@ -123,8 +123,8 @@ async fn copy(tx: &mut PgConnection, receipt: &Receipt, parts: &Parts<'_>) -> sq
         copies::insert(tx, delivery, event, Act::Noted, parts.writer.gateway).await?;
         return Ok((Found::Copy((delivery, event)), Work(false)));
     }
-    let redriven = dead::redrive(&mut *tx, &[delivery], Some(&[event]), None, Asking::Sender).await?;
-    let hastened = waiting::hasten(&mut *tx, &[(delivery, event)], None, Asking::Sender).await?.len();
+    let redriven = dead::redrive(&mut *tx, &[delivery], Some(&[event]), None, Requester::Sender).await?;
+    let hastened = waiting::hasten(&mut *tx, &[(delivery, event)], None, Requester::Sender).await?.len();
     let act = match (redriven.is_empty(), hastened) {
         (false, _) => Act::Requeued,
         (true, 1..) => Act::Hastened,

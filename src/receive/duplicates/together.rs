@@ -13,7 +13,7 @@ use crate::receive::recorder::{NotDurable, Pending, Recorded};
 use crate::receive::write::Writer;
 use crate::registry::Plan;
 use crate::store::copies::{self, Act, Copy};
-use crate::store::dead::{self, Asking};
+use crate::store::dead::{self, Requester};
 use crate::store::record::NewReceipt;
 use crate::store::{lanes, receipts, waiting};
 use crate::telemetry::{self, outage};
@@ -160,12 +160,12 @@ async fn revive(conn: &mut PgConnection, came: Vec<&mut Copy>) -> sqlx::Result<(
         dead.entry(delivery).or_default().push(event);
     }
     for (delivery, events) in dead {
-        let redriven = dead::redrive(&mut *conn, &[delivery], Some(&events), None, Asking::Sender).await?;
+        let redriven = dead::redrive(&mut *conn, &[delivery], Some(&events), None, Requester::Sender).await?;
         // A single job may cover several events of a batch. Only the first of these events is marked as requeued.
         let events: HashSet<i32> = events.into_iter().collect();
         requeued.extend(redriven.iter().filter_map(|job| job.first_of(&events)).map(|event| (delivery, event)));
     }
-    let hastened = waiting::hasten(conn, &events, None, Asking::Sender).await?;
+    let hastened = waiting::hasten(conn, &events, None, Requester::Sender).await?;
     let hastened: HashSet<_> = hastened.into_iter().map(|(delivery, event, _)| (delivery, event)).collect();
     for copy in came {
         copy.act = match (requeued.remove(&copy.event), hastened.contains(&copy.event)) {

@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use super::{Only, Part, Replayed, Request};
 use crate::steer::approval_actions;
-use crate::store::dead::{self, Asking};
+use crate::store::dead::{self, Requester};
 use crate::store::replays::{self, Queued, WorkState};
 use crate::store::{lanes, waiting};
 
@@ -97,7 +97,7 @@ pub(super) async fn apply(
     }
 
     lanes::lock(&mut *tx, &events, &queued.iter().map(|queued| queued.job).collect::<Vec<_>>()).await?;
-    let asking = if bulk.is_some() { Asking::Bulk } else { Asking::Operator };
+    let asking = if bulk.is_some() { Requester::Bulk } else { Requester::Operator };
     for (subscription, mut deliveries) in dead {
         deliveries.dedup();
         dead::redrive(&mut *tx, &deliveries, None, Some(&[subscription]), asking).await?;

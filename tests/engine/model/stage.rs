@@ -19,7 +19,7 @@ use super::process::{self, Process};
 use super::reference::{Handler, JobId, Key, Policy, Violation};
 use crate::config::Retention;
 use crate::database::ENGINE;
-use crate::receive::arrival::{Arrival, Known, Wire, lane};
+use crate::receive::arrival::{Arrival, Verification, Wire, lane};
 use crate::receive::database_clock::DatabaseClock;
 use crate::receive::recorder::{NotDurable, Recorded, Recorder, Settings};
 use crate::receive::write::Writer;
@@ -237,7 +237,7 @@ impl Stage {
             content_type: None,
             body: body.clone().into(),
         };
-        Ok(Arrival::new(stamp, "s".into(), wire, Known { verified: &verified, provider: stripe, secret: 0 }))
+        Ok(Arrival::new(stamp, "s".into(), wire, Verification { verified: &verified, provider: stripe, secret: 0 }))
     }
 
     /// Submits a verified event to a gateway for storage.
