@@ -44,8 +44,8 @@ pub(crate) struct Pools {
     pub(crate) ingest: PgPool,
     /// For claiming jobs, storing results and reading payloads. Handlers never use this pool.
     pub(crate) engine: PgPool,
-    /// The pool for the transactions that handlers run their own SQL in.
-    pub(crate) worker: PgPool,
+    /// For the transactions in which handlers run their own SQL. Its size is `database.worker_connections`.
+    pub(crate) handlers: PgPool,
     pub(crate) operator: PgPool,
 }
 
@@ -68,8 +68,8 @@ impl Pools {
         }
         Self {
             ingest: kept(settings.ingest_connections, 2).connect_lazy_with(to(&connections::INGEST)),
-            engine: kept(ENGINE, 30).connect_lazy_with(to(&connections::WORKER)),
-            worker: lent.connect_lazy_with(to(&connections::LENT)),
+            engine: kept(ENGINE, 30).connect_lazy_with(to(&connections::ENGINE)),
+            handlers: lent.connect_lazy_with(to(&connections::LENT)),
             operator: kept(settings.operator_connections, 3).connect_lazy_with(to(&connections::OPERATOR)),
         }
     }
@@ -78,7 +78,7 @@ impl Pools {
     /// database stopped responding or a handler blocks its thread. Such a connection closes when the process exits.
     pub(crate) async fn close(&self, within: Duration) {
         let closed = async {
-            tokio::join!(self.ingest.close(), self.engine.close(), self.worker.close(), self.operator.close())
+            tokio::join!(self.ingest.close(), self.engine.close(), self.handlers.close(), self.operator.close())
         };
         if tokio::time::timeout(within, closed).await.is_err() {
             tracing::warn!("database.grace_over: some connections were still in use and are closed with the process");
@@ -193,7 +193,7 @@ mod tests {
         let other = database.pool().await;
         let waiting = "select exists (select from pg_stat_activity
                                        where datname = current_database() and wait_event = 'advisory')";
-        for (pool, is_answered) in [(&pools.operator, true), (&pools.worker, true), (&pools.worker, false)] {
+        for (pool, is_answered) in [(&pools.operator, true), (&pools.handlers, true), (&pools.handlers, false)] {
             let mut lock = Some(begin_with(&other, "select pg_advisory_xact_lock(1)").await.unwrap());
             let blocked = async { while !sqlx::query_scalar::<_, bool>(waiting).fetch_one(&other).await.unwrap() {} };
             tokio::select! {
@@ -222,13 +222,13 @@ mod tests {
         let settings = Config::from_toml(&toml, &BTreeMap::new(), Mode::Dev).unwrap().database;
         let pools = Pools::new(&database.options(), &settings);
         alter("set default_transaction_read_only = on").await;
-        for pool in [&pools.ingest, &pools.worker, &pools.operator] {
+        for pool in [&pools.ingest, &pools.handlers, &pools.operator] {
             assert!(!may_write(&mut pool.acquire().await.unwrap()).await.unwrap());
         }
         alter("reset default_transaction_read_only").await;
         // Our sessions must also ignore a default isolation level that was set for another program.
         alter("set default_transaction_isolation = 'repeatable read'").await;
-        for pool in [&pools.ingest, &pools.worker, &pools.operator] {
+        for pool in [&pools.ingest, &pools.handlers, &pools.operator] {
             // The pool's only connection was closed on release, so this opens a new connection.
             let mut connection = pool.acquire().await.unwrap();
             assert!(may_write(&mut connection).await.unwrap(), "{pool:?}");

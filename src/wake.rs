@@ -86,7 +86,7 @@ pub(crate) async fn listen(pools: Pools, wake: Arc<Wake>) {
 async fn receive_notifications(pools: &Pools, wake: &Wake) -> sqlx::Result<()> {
     // Use a separate pool. A dropped listener sends UNLISTEN and waits for the reply. If the database's host has
     // vanished, the wait never ends, and the workers' pool would lose one connection each time.
-    let own = PgPoolOptions::new().max_connections(1).connect_lazy_with((*pools.worker.connect_options()).clone());
+    let own = PgPoolOptions::new().max_connections(1).connect_lazy_with((*pools.handlers.connect_options()).clone());
     let mut listener = answered(PATIENCE, listener(&own)).await?;
     // Work may have been announced while this process was not listening.
     wake.poke_local();

@@ -53,7 +53,7 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
     } else {
         invocation.screen.table(&table(&done));
     }
-    let held = held(&client, id, &done).await.unwrap_or_default();
+    let held = blockers(&client, id, &done).await.unwrap_or_default();
     for sentence in &held {
         invocation.screen.line(sentence);
     }
@@ -75,7 +75,7 @@ fn is_empty(done: &Value) -> bool {
 }
 
 /// Returns messages that explain why the delivery's queued jobs can't start yet, and which command unblocks them.
-async fn held(client: &Client, id: Uuid, done: &Value) -> Result<Vec<String>, Failure> {
+async fn blockers(client: &Client, id: Uuid, done: &Value) -> Result<Vec<String>, Failure> {
     let queued: Vec<&str> = ["queued", "redriven", "hastened"]
         .iter()
         .flat_map(|key| done[*key].as_array().into_iter().flatten().filter_map(Value::as_str))

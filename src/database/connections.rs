@@ -44,7 +44,7 @@ const IDLE_TIMEOUT: (&str, &str) = ("idle_in_transaction_session_timeout", "5s")
 
 /// Session settings for the worker's own queries. They include a statement timeout, because Postgres keeps waiting for
 /// a lock even after the client has given up. Each retry would otherwise leak a blocked session.
-pub(super) const WORKER: Limits = Limits {
+pub(super) const ENGINE: Limits = Limits {
     name: "hookgate worker",
     settings: &[("statement_timeout", "30s"), IDLE_TIMEOUT],
     planning: &ONCE_BY_INDEX,
@@ -93,7 +93,7 @@ impl Limits {
     fn of_lent(pool: &PgPool) -> Option<&'static Self> {
         let options = pool.connect_options();
         let name = options.get_application_name()?.strip_suffix(POOLED)?;
-        [&INGEST, &WORKER, &LENT, &OPERATOR].into_iter().find(|limits| limits.name == name)
+        [&INGEST, &ENGINE, &LENT, &OPERATOR].into_iter().find(|limits| limits.name == name)
     }
 
     fn begin(&self, begin: &str) -> String {

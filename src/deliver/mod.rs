@@ -166,7 +166,7 @@ impl Worker {
             memory: payload::Memory::new(settings.memory),
             heartbeats: heartbeat::Heartbeats::new(settings.lease),
             pool: pools.engine.clone(),
-            lent: pools.worker.clone(),
+            lent: pools.handlers.clone(),
             settings,
             state,
             wake,

@@ -19,18 +19,18 @@ use place::Place;
 
 /// The party that controls which IP address a destination resolves to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Word {
+pub(crate) enum Controller {
     /// The operator: the destination is an IP literal, or a name that exists only in the operator's network.
     Operator,
     /// The owner of the domain name.
     Owner,
 }
 
-impl Word {
+impl Controller {
     /// Decides who controls a host name's address. The operator controls names without a dot, and names reserved for
     /// private networks (RFC 6761, 6762, 8375, and `.internal`). The same goes for `.svc`, which clusters use for
     /// services and which is not a public domain.
-    fn on(name: &str) -> Self {
+    fn of(name: &str) -> Self {
         let name = name.trim_end_matches('.').to_ascii_lowercase();
         let is_own = match name.rsplit_once('.') {
             None => true,
@@ -51,12 +51,12 @@ pub(crate) struct Unexpected {
     what: &'static str,
 }
 
-/// Checks whether hookgate may connect to `address`, given who controls the destination (`word`). `allow` is the
+/// Checks whether hookgate may connect to `address`, given who controls the destination (`controller`). `allow` is the
 /// operator's list of additional networks.
-pub(crate) fn judge(word: Word, address: IpAddr, allow: &[Network]) -> Result<(), Unexpected> {
-    let what = match (Place::of(address), word) {
-        (Place::Public, _) | (Place::Private, Word::Operator) => return Ok(()),
-        (Place::Private, Word::Owner) => "an address of a private network",
+pub(crate) fn judge(controller: Controller, address: IpAddr, allow: &[Network]) -> Result<(), Unexpected> {
+    let what = match (Place::of(address), controller) {
+        (Place::Public, _) | (Place::Private, Controller::Operator) => return Ok(()),
+        (Place::Private, Controller::Owner) => "an address of a private network",
         (Place::Special(what), _) => what,
     };
     if allow.iter().any(|network| network.contains(address)) { Ok(()) } else { Err(Unexpected { address, what }) }
@@ -71,7 +71,7 @@ type Lead = dyn Fn(&str) -> Vec<IpAddr> + Send + Sync;
 /// Resolves names as the system does, and leaves out addresses that are not allowed.
 #[derive(Debug, Clone)]
 pub(crate) struct Resolver {
-    word: fn(&str) -> Word,
+    controller: fn(&str) -> Controller,
     allow: Arc<[Network]>,
     names: Option<Names>,
 }
@@ -79,12 +79,12 @@ pub(crate) struct Resolver {
 impl Resolver {
     /// Creates a resolver for destinations that the operator configured.
     pub(crate) fn of_operators(allow: &[Network], names: Option<Names>) -> Self {
-        Self { word: Word::on, allow: allow.into(), names }
+        Self { controller: Controller::of, allow: allow.into(), names }
     }
 
     /// Creates a resolver for outgoing requests that a sender triggers. It allows only public addresses.
     pub(crate) fn of_strangers() -> Self {
-        Self { word: |_| Word::Owner, allow: Arc::default(), names: None }
+        Self { controller: |_| Controller::Owner, allow: Arc::default(), names: None }
     }
 
     async fn look_up(&self, name: &str) -> io::Result<Vec<SocketAddr>> {
@@ -103,7 +103,7 @@ impl Resolver {
         let mut why: Box<dyn std::error::Error + Send + Sync> = "the name has no address".into();
         let mut right = Vec::new();
         for address in self.look_up(name).await? {
-            match judge((self.word)(name), address.ip(), &self.allow) {
+            match judge((self.controller)(name), address.ip(), &self.allow) {
                 Ok(()) => right.push(address),
                 Err(unexpected) => why = unexpected.into(),
             }
@@ -142,7 +142,7 @@ mod tests {
             "shop.test",
             "nas.home.arpa",
         ] {
-            assert_eq!(Word::on(own), Word::Operator, "{own}");
+            assert_eq!(Controller::of(own), Controller::Operator, "{own}");
         }
         for anybodys in [
             "example.com",
@@ -154,14 +154,14 @@ mod tests {
             "test.com",
             "app.lan",
         ] {
-            assert_eq!(Word::on(anybodys), Word::Owner, "{anybodys}");
+            assert_eq!(Controller::of(anybodys), Controller::Owner, "{anybodys}");
         }
     }
 
     #[test]
     fn private_addresses_are_for_the_operators_word_and_special_ones_for_his_list() {
         let list = ["10.0.0.0/8".parse().unwrap(), "169.254.169.254".parse().unwrap()];
-        // Whether each address is allowed for: `Word::Operator`, `Word::Owner`, and `Word::Owner` with an allow list.
+        // Whether each address is allowed for: `Controller::Operator`, `Controller::Owner`, and `Controller::Owner` with an allow list.
         let table = [
             ("1.1.1.1", [true, true, true]),
             ("10.1.2.3", [true, false, true]),
@@ -172,8 +172,9 @@ mod tests {
             ("0.0.0.0", [false, false, false]),
         ];
         for (address, expected) in table {
-            let right = |word, allow: &[Network]| judge(word, address.parse().unwrap(), allow).is_ok();
-            let found = [right(Word::Operator, &[]), right(Word::Owner, &[]), right(Word::Owner, &list)];
+            let right = |controller, allow: &[Network]| judge(controller, address.parse().unwrap(), allow).is_ok();
+            let found =
+                [right(Controller::Operator, &[]), right(Controller::Owner, &[]), right(Controller::Owner, &list)];
             assert_eq!(found, expected, "{address}");
         }
     }

@@ -65,7 +65,7 @@ impl Pending {
 
     /// Whether `record` has already returned `TooSlow` for this arrival. If so, the arrival must not be written. A
     /// disconnect does not set this flag, so a disconnected sender's delivery is still recorded.
-    pub(super) fn is_refused(&self) -> bool {
+    pub(super) fn has_timed_out(&self) -> bool {
         self.refused.load(Ordering::Acquire)
     }
 
@@ -178,7 +178,7 @@ async fn run(queue: Arc<Mutex<mpsc::Receiver<Pending>>>, writer: Arc<Writer>, ba
         }
         loop {
             // Drop requests that have already timed out, so that no connection is acquired just for them.
-            taken.retain(|pending| !pending.is_refused());
+            taken.retain(|pending| !pending.has_timed_out());
             if taken.is_empty() {
                 break;
             }

@@ -148,7 +148,7 @@ impl Writer {
             let mut conn = if tries.again { self.writable_connection().await? } else { acquire(&self.pool).await? };
             // Acquiring a connection may have taken seconds. Skip requests that timed out meanwhile, because they could
             // otherwise be recorded after a newer event.
-            pending.retain(|pending| !pending.is_refused());
+            pending.retain(|pending| !pending.has_timed_out());
             let plan = self.plan();
             let mut batch = Batch::default();
             for pending in &mut *pending {

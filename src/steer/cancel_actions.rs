@@ -131,7 +131,7 @@ pub(super) async fn end(pool: &PgPool, wanted: &Selection, order: Order<'_>) -> 
         after = last.key();
         let mut tx = begin(pool).await?;
         if let Some(handler) = retired {
-            registry_queries::hold(&mut tx).await?;
+            registry_queries::lock_shared(&mut tx).await?;
             if !registry_queries::is_retired(&mut tx, handler).await? {
                 return Ok(done);
             }

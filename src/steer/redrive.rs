@@ -76,7 +76,7 @@ pub(crate) async fn redrive(
         };
         after = last.key();
         let mut tx = begin(pool).await?;
-        registry_queries::hold(&mut tx).await?;
+        registry_queries::lock_shared(&mut tx).await?;
         let whole = picked.len() as i64 == BATCH;
         let batch = Batch { keys, old: &old, new: &new, from, to };
         let (moved, made) = batch.move_all(&mut tx, &picked).await?;

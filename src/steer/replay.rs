@@ -129,7 +129,7 @@ async fn replay_in_transaction(
     actor: &str,
 ) -> Result<Replayed, ReplayError> {
     // This lock makes a concurrent handler retirement wait, so that the retirement also cancels the jobs queued here.
-    registry_queries::hold(&mut *tx).await?;
+    registry_queries::lock_shared(&mut *tx).await?;
     session::plan_by_index(&mut *tx).await?;
     // This lock serializes concurrent replays of a delivery, so the second replay sees the jobs that the first created.
     let locked = deliveries::lock(&mut *tx, ids).await?;

@@ -254,7 +254,7 @@ pub(crate) async fn subscriptions(conn: &mut PgConnection, retired: bool) -> sql
 
 /// Blocks registry changes until this transaction ends, with the same lock that T1 takes. A concurrent command to
 /// retire a handler therefore waits, and then sees the jobs that this transaction queued.
-pub(crate) async fn hold(conn: &mut PgConnection) -> sqlx::Result<()> {
+pub(crate) async fn lock_shared(conn: &mut PgConnection) -> sqlx::Result<()> {
     sqlx::query("select from hookgate.registry for key share").execute(conn).await?;
     Ok(())
 }

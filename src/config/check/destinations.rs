@@ -6,7 +6,7 @@ use reqwest::Url;
 
 use super::Findings;
 use crate::config::{Config, Forward, Network};
-use crate::outbound::{Unexpected, Word, judge};
+use crate::outbound::{Controller, Unexpected, judge};
 
 pub(super) fn check(config: &Config, found: &mut Findings) {
     if config.outbound.allow.iter().any(Network::is_everybody) {
@@ -45,7 +45,7 @@ pub(super) fn check(config: &Config, found: &mut Findings) {
 
 /// Checks whether the outbound rules allow connecting to an IP address from the configuration.
 fn permit(address: IpAddr, config: &Config) -> Result<(), Unexpected> {
-    judge(Word::Operator, address, &config.outbound.allow)
+    judge(Controller::Operator, address, &config.outbound.allow)
 }
 
 /// Whether `host` ends in a suffix such as `.lan`, which private networks commonly use although no standard reserves
