@@ -227,7 +227,7 @@ pub(crate) enum Transition {
         /// The delay before the job is due again.
         wait: Duration,
         /// Whether this deferral starts the `give_up_after` timer. A running timer is not restarted.
-        ends: bool,
+        starts_timer: bool,
     },
     /// The job waits for a person's approval. Later jobs in the same lane wait too.
     Hold {
@@ -260,9 +260,9 @@ pub(crate) fn decide(outcome: &Outcome, history: History, policy: &Policy, jitte
             // Deferrals do not count towards the retry limit, so they need a time limit even if `give_up_after` is not
             // set.
             let after = policy.give_up_after.unwrap_or(GIVE_UP_AFTER);
-            given_up(after, *wait, history).unwrap_or(Transition::Defer { wait: *wait, ends: true })
+            given_up(after, *wait, history).unwrap_or(Transition::Defer { wait: *wait, starts_timer: true })
         }
-        Outcome::Deferred { wait } => Transition::Defer { wait: *wait, ends: false },
+        Outcome::Deferred { wait } => Transition::Defer { wait: *wait, starts_timer: false },
         Outcome::Failed { retry_after } => after_failure(*retry_after, history, policy, jitter),
         Outcome::Timeout | Outcome::Panic => after_failure(None, history, policy, jitter),
     }

@@ -203,7 +203,7 @@ mod tests {
     async fn who_wants_to_change_the_registry_waits_for_those_before_him_only() {
         let pool = database().await.pool().await;
         let mut recording = begin(&pool).await.unwrap();
-        store::hold(&mut recording).await.unwrap();
+        store::lock_shared(&mut recording).await.unwrap();
         let declared = tokio::spawn({
             let pool = pool.clone();
             async move { declare(&pool, &[], &[], 1).await }
@@ -219,7 +219,7 @@ mod tests {
             let pool = pool.clone();
             async move {
                 let mut recording = begin(&pool).await.unwrap();
-                store::hold(&mut recording).await.unwrap();
+                store::lock_shared(&mut recording).await.unwrap();
                 // Keep the transaction open, and its lock held, until the test aborts this task.
                 std::future::pending::<()>().await;
             }

@@ -136,7 +136,7 @@ fn step(worker: &Worker, ended: &Ended<'_>) -> Step {
         Transition::Retry { wait } | Transition::RetryOutside { wait } => Fate::Back(Waiting::InPlace(wait)),
         Transition::Halt => Fate::Back(Waiting::InPlace(Duration::ZERO)),
         Transition::StepAside { wait } => Fate::Back(Waiting::Aside(wait)),
-        Transition::Defer { wait, ends } => Fate::Back(Waiting::Deferred { wait, ends }),
+        Transition::Defer { wait, starts_timer } => Fate::Back(Waiting::Deferred { wait, starts_timer }),
         Transition::Hold { tried, .. } => Fate::Back(Waiting::Held { tried }),
     };
     let (is_done, on_failure) = (*transition == Transition::Done, claim.active.handler.policy.on_failure);

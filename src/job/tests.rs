@@ -22,7 +22,7 @@ fn each_outcome_has_its_transition() {
         (Outcome::Panic, Transition::Retry { wait: secs(5) }),
         (failed(), Transition::Retry { wait: secs(5) }),
         (Outcome::Snoozed { wait: secs(60) }, Transition::StepAside { wait: secs(60) }),
-        (Outcome::Deferred { wait: secs(600) }, Transition::Defer { wait: secs(600), ends: false }),
+        (Outcome::Deferred { wait: secs(600) }, Transition::Defer { wait: secs(600), starts_timer: false }),
         (Outcome::Held { tried: true, unanswered: false }, Transition::Hold { expires_in: None, tried: true }),
     ];
     for (outcome, expected) in table {
@@ -51,7 +51,7 @@ fn the_table_tells_every_transition_and_the_database_knows_every_state() {
         Transition::RetryOutside { wait },
         Transition::Halt,
         Transition::StepAside { wait },
-        Transition::Defer { wait, ends: true },
+        Transition::Defer { wait, starts_timer: true },
         Transition::Hold { expires_in: None, tried: true },
         Transition::Dead(Death::Exhausted),
     ] {
@@ -133,13 +133,13 @@ fn a_forwards_job_that_is_only_ever_deferred_is_given_up_in_time_and_a_functions
     let function = Policy { attempts: 1, give_up_after: Some(secs(600)), ..Policy::default() };
     let forward = Policy { ends_deferral: true, ..function.clone() };
     let given_up = |after| Transition::Dead(Death::GivenUp { after: secs(after) });
-    assert_eq!(deferred(&forward, None), Transition::Defer { wait: secs(60), ends: true });
-    assert_eq!(deferred(&forward, Some(540)), Transition::Defer { wait: secs(60), ends: true });
+    assert_eq!(deferred(&forward, None), Transition::Defer { wait: secs(60), starts_timer: true });
+    assert_eq!(deferred(&forward, Some(540)), Transition::Defer { wait: secs(60), starts_timer: true });
     assert_eq!(deferred(&forward, Some(541)), given_up(600));
-    assert_eq!(deferred(&function, Some(9_999_999)), Transition::Defer { wait: secs(60), ends: false });
+    assert_eq!(deferred(&function, Some(9_999_999)), Transition::Defer { wait: secs(60), starts_timer: false });
     // If the policy limits only attempts, deferrals get the default time limit, because they never use up attempts.
     let counted = Policy { give_up_after: None, ..forward };
-    assert_eq!(deferred(&counted, Some(600)), Transition::Defer { wait: secs(60), ends: true });
+    assert_eq!(deferred(&counted, Some(600)), Transition::Defer { wait: secs(60), starts_timer: true });
     assert_eq!(deferred(&counted, Some(3 * 86_400)), given_up(3 * 86_400));
 }
 

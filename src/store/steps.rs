@@ -66,9 +66,9 @@ pub(crate) enum Waiting {
     InPlace(Duration),
     /// The job leaves its lane to wait for a retry, so that later jobs can run.
     Outside(Duration),
-    /// The job keeps its position and is postponed by `wait`, without counting a failure. If `ends` is true, the wait
+    /// The job keeps its position and is postponed by `wait`, without counting a failure. If `starts_timer` is true, the wait
     /// counts towards the job's time limit for retries.
-    Deferred { wait: Duration, ends: bool },
+    Deferred { wait: Duration, starts_timer: bool },
     /// The job is snoozed. It keeps its position, but later jobs may run meanwhile. No failure is counted.
     Aside(Duration),
     /// The job awaits approval. The attempt is counted only if it may have taken effect (`tried`).
@@ -284,9 +284,9 @@ impl Waiting {
                 row.serialize_entry("wait", &milliseconds(wait))?;
                 row.serialize_entry("outside", &matches!(self, Self::Outside(_)))
             }
-            Self::Deferred { wait, ends } => {
+            Self::Deferred { wait, starts_timer } => {
                 row.serialize_entry("wait", &milliseconds(wait))?;
-                row.serialize_entry("fails", &ends)
+                row.serialize_entry("starts_timer", &starts_timer)
             }
             Self::Aside(wait) => row.serialize_entry("snooze", &milliseconds(wait)),
             Self::Held { tried } => {

@@ -24,9 +24,10 @@ with step as materialized (
                delivery uuid, event int, subscription int, run int,
                -- Whether the job leaves the queue, because it is done or dead.
                leaves bool, dead_reason text, dead_error text,
-               -- If the job stays queued: its new state, the increments of its counters, and its delay. `fails` starts
-               -- the `give_up_after` timer without counting a failure. `outside` moves the job out of its lane.
-               state text, attempts int, failures int, fails bool, rescues int, wait float8, outside bool, snooze float8,
+               -- If the job stays queued: its new state, the increments of its counters, and its delay. `starts_timer`
+               -- starts the `give_up_after` timer without counting a failure. `outside` moves the job out of its lane.
+               state text, attempts int, failures int, starts_timer bool, rescues int, wait float8, outside bool,
+               snooze float8,
                -- The attempt's row.
                outcome text, started_at timestamptz, status smallint, error text,
                -- When the lane is due again, if its claim ends. Without `lane_wait`, the lane keeps its position. With
@@ -103,7 +104,7 @@ with step as materialized (
            failures = j.failures + coalesce(s.failures, 0),
            rescues = j.rescues + coalesce(s.rescues, 0),
            class = case when s.failures > 0 then greatest(j.class, 1::smallint) else j.class end,
-           failing_since = case when s.failures > 0 or s.fails then coalesce(j.failing_since, clock_timestamp())
+           failing_since = case when s.failures > 0 or s.starts_timer then coalesce(j.failing_since, clock_timestamp())
                                 else j.failing_since end,
            due = case when s.wait is null then j.due else clock_timestamp() + s.wait * interval '1 millisecond' end,
            lane = case when s.outside then null else j.lane end,
