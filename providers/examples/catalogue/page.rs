@@ -20,9 +20,9 @@ a fact comes from a third party or has not been verified.
 
 The overview table has these columns:
 
-- **Signature**: how a request is authenticated.
-- **Covers**: the parts of a request that the signature protects. An attacker who captures a request can change all
-  other parts.
+- **Signature**: how a request is authenticated, and where the signature is. The notation is explained below.
+- **Covers**: the parts of a request that the signature protects. An attacker who captures a request may be able to
+  change other parts.
 - **Id, Type, Key, Version**: whether events have a delivery id, an event type, an ordering key and a version. The
   ordering key identifies the object that the event is about. The version increases with each change to that object.
 - **Batch**: whether one request can contain many events. Each event is deduplicated, ordered and handled separately,
@@ -34,7 +34,8 @@ The overview table has these columns:
 - **Keeps id**: whether a resent event has the same id as the original.
 
 Each provider's section says where hookgate finds these values. For example, `json:/data/id` is a JSON pointer into the
-event, and `header:x-id` is a request header. The sections also use these labels:
+event, and `header:x-id` is a request header. Brackets name a field inside a header: `header:x-sig[s]` is the value of
+`s=` in `x-sig: t=…,s=…`. The sections also use these labels:
 
 - **Same id with a different body**: if the provider documents that it never reuses an id, such a request is a conflict.
   hookgate parks it, which means that it waits for an operator. For other providers, it is handled as a new event.
