@@ -1,7 +1,8 @@
 //! Queues verified requests and groups them into batches. `write.rs` runs the transaction (T1) for each batch.
 //!
 //! Promise: `Recorder::record` returns `Ok` only after the delivery, its receipts and its jobs are committed in one
-//! transaction. Once a request is handed over, the recorder owns it, even if the sender disconnects.
+//! transaction. Once a request is handed over, a new event is recorded even if the sender disconnects. A request with
+//! a known id may be dropped in that case (`duplicates.rs`).
 //!
 //! Writers use group commit: all requests that queued up during one commit go into the next. An idle gateway thus adds
 //! no delay, and a busy gateway stores many requests per commit.
@@ -64,7 +65,7 @@ impl Pending {
     }
 
     /// Whether `record` has already returned `TooSlow` for this arrival. If so, the arrival must not be written. A
-    /// disconnect does not set this flag, so a disconnected sender's delivery is still recorded.
+    /// disconnect does not set this flag, so a disconnected sender's new event is still recorded.
     pub(super) fn has_timed_out(&self) -> bool {
         self.refused.load(Ordering::Acquire)
     }

@@ -35,7 +35,10 @@ The overview table has these columns:
 
 Each provider's section says where hookgate finds these values. For example, `json:/data/id` is a JSON pointer into the
 event, and `header:x-id` is a request header. Brackets name a field inside a header: `header:x-sig[s]` is the value of
-`s=` in `x-sig: t=…,s=…`. The sections also use these labels:
+`s=` in `x-sig: t=…,s=…`. Values joined by `+` are combined into one. If a value is missing, the next
+alternative after *otherwise* is used.
+
+The sections also use these labels:
 
 - **Same id with a different body**: if the provider documents that it never reuses an id, such a request is a conflict.
   hookgate parks it, which means that it waits for an operator. For other providers, it is handled as a new event.
