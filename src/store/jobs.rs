@@ -54,7 +54,7 @@ impl Job {
         JobKey { delivery: self.delivery, event: self.event, subscription: self.subscription, run: self.run }
     }
 
-    /// The object of the claim under which this job runs.
+    /// Returns the lane that a worker claims to run this job, or the job itself if it has no lane.
     pub(crate) fn target(&self) -> ClaimTarget {
         self.lane.map_or(ClaimTarget::Job(self.key()), ClaimTarget::Lane)
     }

@@ -52,9 +52,9 @@ pub(super) const PROVIDER: Provider = Provider {
     ack_deadline: Duration::from_secs(3),
     retry_horizon: Duration::from_secs(600),
     covers: Coverage { body: true, id: true, event_type: true, time: true },
-    quirks: "Interactions need their result in the HTTP response within 3 seconds. hookgate cannot provide that, \
-             because it queues events and handles them later. Discord retries webhook events for 10 minutes. It tests \
-             the endpoint with invalid signatures and expects a 401 response to them.",
+    quirks: "Interactions need their result in the HTTP response within 3 seconds. Only a handler with `respond` can \
+             provide that. Discord retries webhook events for 10 minutes. It tests the endpoint with invalid \
+             signatures and expects a 401 response to them.",
     samples: &[
         Sample {
             event: "APPLICATION_AUTHORIZED",

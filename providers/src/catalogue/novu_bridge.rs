@@ -18,8 +18,7 @@ pub(super) const PROVIDER: Provider = Provider {
     ),
     ordering_key: &[Json("/subscriber/subscriberId")],
     covers: Coverage { body: true, id: false, event_type: false, time: true },
-    quirks: "A bridge request needs its result in the HTTP response. hookgate cannot provide that, because it queues \
-             events and handles them later.",
+    quirks: "A bridge request needs its result in the HTTP response. Only a handler with `respond` can provide that.",
     samples: &[Sample {
         event: "",
         headers: &[("content-type", "application/json")],

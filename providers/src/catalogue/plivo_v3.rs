@@ -25,8 +25,8 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Form("CallUUID"), Query("CallUUID")],
     covers: Coverage { body: true, id: true, event_type: true, time: false },
     quirks: "In the signed text, the form's field names and values are joined without separators. Requests that \
-             control a call need XML in the HTTP response. hookgate cannot provide that, because it queues events and \
-             handles them later. Use this provider only for call events.",
+             control a call need XML in the HTTP response. Only a handler with `respond` can provide that. Use this \
+             provider only for call events.",
     samples: &[Sample {
         event: "Hangup",
         headers: &[

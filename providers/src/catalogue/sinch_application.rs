@@ -37,8 +37,8 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/callid"), Json("/id")],
     version: &[Json("/timestamp")],
     covers: Coverage { body: true, id: true, event_type: true, time: false },
-    quirks: "The signature covers the URL path, but not the host or the query string. Call events need instructions in \
-             the HTTP response. hookgate cannot provide that, because it queues events and handles them later.",
+    quirks: "The signature covers the URL path, but not the host or the query string. Call events need instructions \
+             in the HTTP response. Only a handler with `respond` can provide that.",
     samples: &[Sample {
         event: "dice",
         headers: &[("content-type", "application/json; charset=utf-8"), ("x-timestamp", "{{now_rfc3339}}")],

@@ -21,8 +21,8 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/message/timestamp")],
     covers: Coverage { body: false, id: false, event_type: false, time: false },
     quirks: "Requests are not signed, so anyone who captures one request can send any event. `assistant-request`, \
-             `tool-calls` and `transfer-destination-request` need their result in the HTTP response. hookgate cannot \
-             provide that, because it queues events and handles them later. Events have no id.",
+             `tool-calls` and `transfer-destination-request` need their result in the HTTP response. Only a handler \
+             with `respond` can provide that. Events have no id.",
     samples: &[
         Sample {
             event: "status-update",
