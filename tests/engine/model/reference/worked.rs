@@ -130,8 +130,8 @@ impl Reference {
             self.hit(if work.wrote { "fenced, and its effect rolled back" } else { "fenced" });
             return Ok(Went::Ended);
         }
-        let transition = self.transition(id, end);
-        let Some(job) = self.jobs.get_mut(&id) else {
+        let transition = self.jobs.contains_key(&id).then(|| self.transition(id, end));
+        let (Some(transition), Some(job)) = (transition, self.jobs.get_mut(&id)) else {
             return Err(format!("{id:?} is held, runs, and is not there"));
         };
         let before = job.clone();
