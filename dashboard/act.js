@@ -1,7 +1,7 @@
 // Buttons that make changes through the API. They are rendered only for users who have permission to make changes.
 import { mayOperate, post } from './api.js';
 import { h } from './dom.js';
-import { refresh } from './main.js';
+import { refresh } from './refresh.js';
 
 const notices = document.getElementById('notices');
 

@@ -3,7 +3,7 @@ import { act, button, confirm, notify } from './act.js';
 import { get, post } from './api.js';
 import { h } from './dom.js';
 import { many } from './format.js';
-import { refresh } from './main.js';
+import { refresh } from './refresh.js';
 
 /** The buttons for a lane, depending on what stopped it. */
 export function laneButtons({ id, key, state, pausing, head }) {

@@ -4,6 +4,7 @@ import { h, patch } from './dom.js';
 import { form } from './login.js';
 import { pages } from './pages.js';
 import { failure } from './parts.js';
+import { onRefresh, refresh } from './refresh.js';
 import { current, to } from './route.js';
 
 const PAUSE_MS = 5000;
@@ -15,11 +16,10 @@ const nav = document.querySelector('nav');
 let shown = { hash: undefined, stop: new AbortController() };
 let timer;
 
-/** Reads the page's data again now, for example after a change. */
-export function refresh() {
+onRefresh(() => {
   clearTimeout(timer);
   return show();
-}
+});
 
 async function show() {
   const route = current();

@@ -3,7 +3,7 @@ import { button, confirm, notify } from './act.js';
 import { post } from './api.js';
 import { h } from './dom.js';
 import { many } from './format.js';
-import { refresh } from './main.js';
+import { refresh } from './refresh.js';
 
 /** A button that verifies the chosen requests again. `filter` has the API's format. */
 export function release(filter, words) {

@@ -2,7 +2,7 @@
 import { button, confirm, notify } from './act.js';
 import { post } from './api.js';
 import { h } from './dom.js';
-import { refresh } from './main.js';
+import { refresh } from './refresh.js';
 
 const PLANS = {
   dead: 'runs again, with all its tries',

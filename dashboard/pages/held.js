@@ -4,8 +4,8 @@ import { get, post } from '../api.js';
 import { h } from '../dom.js';
 import { moment } from '../format.js';
 import { coloured, lines } from '../json.js';
-import { refresh } from '../main.js';
 import { badge, choice, empty, page, table } from '../parts.js';
+import { refresh } from '../refresh.js';
 import { to } from '../route.js';
 
 const STATES = { waiting: 'Waiting', approved: 'Approved', confirmed: 'Confirmed', rejected: 'Rejected', expired: 'Expired' };

@@ -4,8 +4,8 @@ import { get, mayOperate, post } from '../api.js';
 import { h } from '../dom.js';
 import { inWords } from '../filter.js';
 import { count, duration, many, moment, when } from '../format.js';
-import { refresh } from '../main.js';
 import { badge, empty, page, table } from '../parts.js';
+import { refresh } from '../refresh.js';
 import { to } from '../route.js';
 
 export const every = 2000;

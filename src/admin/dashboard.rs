@@ -56,6 +56,7 @@ const FILES: &[(&str, &[u8])] = files! {
     "parts.css"
     "parts.js"
     "reasons.js"
+    "refresh.js"
     "release.js"
     "replay.js"
     "route.js"
