@@ -16,6 +16,10 @@ export function notify(text, isBad = false) {
  * Creates a button that posts `body` to the API's `path`, then shows `done(answer)` and refreshes the page. If `ask` is
  * given, the button first opens a confirmation dialog with the heading `title` and the text `ask`. Returns false if the
  * user lacks permission to make changes.
+ *
+ * @param {string} words
+ * @param {{path: string, body?: object, ask?: string, title?: string, done?: string | ((answer: any) => string),
+ *   kind?: string}} options
  */
 export function act(words, { path, body, ask, title = `${words}?`, done, kind = '' }) {
   const run = async () => {

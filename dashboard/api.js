@@ -37,7 +37,13 @@ export async function logout() {
   Object.assign(session, { name: '', role: '', csrf: null });
 }
 
-/** Reads `api/v1/{path}`. Empty parameters are left out. */
+/**
+ * Reads `api/v1/{path}`. Empty parameters are left out.
+ *
+ * @param {string} path
+ * @param {Record<string, unknown>} parameters
+ * @param {AbortSignal} [signal]
+ */
 export function get(path, parameters = {}, signal = undefined) {
   const given = Object.entries(parameters).filter(([, value]) => value !== undefined && value !== null && value !== '');
   const query = new URLSearchParams(given).toString();
