@@ -30,12 +30,12 @@ const SENTENCES = {
   'replay.cancel': ({ object }) => `cancelled replay ${object}`,
   pause: ({ object }) => `paused ${object === 'all' ? 'everything' : `the ${object}`}`,
   resume: ({ object }) => `resumed ${object === 'all' ? 'everything' : `the ${object}`}`,
-  'lane.pause': ({ detail }) => ['paused the events of one object', left(detail)],
-  'lane.resume': ({ detail }) => ['resumed the events of one object', left(detail)],
-  'lane.skip': () => 'skipped the first event of one object',
-  'lane.cancel': ({ detail }) => `cancelled ${many(detail.left ?? 0, 'event')} of one object`,
-  'breaker.open': ({ object, detail }) => `stopped calls to ${object} for ${detail.for}`,
-  'breaker.close': ({ object }) => `allowed calls to ${object} again`,
+  'lane.pause': ({ detail }) => ['paused a lane', left(detail)],
+  'lane.resume': ({ detail }) => ['resumed a lane', left(detail)],
+  'lane.skip': () => 'skipped the first job of a lane',
+  'lane.cancel': ({ detail }) => `cancelled ${many(detail.left ?? 0, 'job')} of a lane`,
+  'breaker.open': ({ object, detail }) => `opened the breaker of ${object} for ${detail.for}`,
+  'breaker.close': ({ object }) => `closed the breaker of ${object}`,
   'jobs.cancel': ({ detail: { asked = {}, cancelled = 0 } }) => [
     `cancelled ${many(cancelled, 'job')}`,
     asked.handler && ` of ${asked.handler}`,
@@ -51,9 +51,9 @@ const SENTENCES = {
   'job.reject': ({ object, detail }) => [`rejected a job of ${detail.handler} for `, delivery(object)],
   'erasure.start': ({ detail: { request = {}, expected = 0 } }) =>
     `erased ${count(expected)} ${inWords(request.filter ?? request, deliveries(expected))}`,
-  'erasure.cancel': ({ object }) => `stopped erasure ${object}`,
+  'erasure.cancel': ({ object }) => `cancelled erasure ${object}`,
   'legal_hold.add': ({ detail: { filter } }) => `put a legal hold on ${inWords(filter)}`,
-  'legal_hold.release': ({ object }) => `ended legal hold ${object}`,
+  'legal_hold.release': ({ object }) => `released legal hold ${object}`,
   'config.reload': ({ detail: { changes = [] } }) =>
     changes.length > 0
       ? ['changed the configuration: ', h('span', { class: 'mono' }, list(changes))]

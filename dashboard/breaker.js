@@ -29,19 +29,19 @@ export function parts(name) {
 /** Explains why a breaker is open, and until when. */
 export function why({ name, state, failures, holder, open_until: until }) {
   const isOver = Date.parse(until) <= Date.now();
-  if (holder && !isOver) return `Held by ${holder} until ${when(until)}.`;
+  if (holder && !isOver) return `Opened by ${holder} until ${when(until)}.`;
   const next =
     state === 'half_open'
       ? 'One event is being tried now.'
       : isOver
         ? 'The next event tries it.'
-        : `The next try is at ${when(until)}.`;
+        : `The next attempt is at ${when(until)}.`;
   return holder ? next : `${parts(name).destination} failed ${many(failures, 'time')} in a row. ${next}`;
 }
 
 /** Creates the button that closes a breaker. */
 export function callNow({ name }, kind) {
-  return act('Call it now', {
+  return act('Close breaker', {
     path: 'breakers/close',
     body: { name },
     done: `${parts(name).forward ?? name} is called again`,

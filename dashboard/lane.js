@@ -15,9 +15,9 @@ export function laneButtons({ id, key, state, pausing, head }) {
       head &&
       act('Skip', {
         path: `lanes/${id}/skip`,
-        done: 'The event was skipped',
-        title: `Skip the first event of ${key}?`,
-        ask: 'The lane continues without its first event. You can replay that event later.',
+        done: 'The job was skipped',
+        title: `Skip the first job of ${key}?`,
+        ask: 'The lane continues without its first job, which is then dead. You can replay it later.',
       }),
   ];
 }
@@ -33,18 +33,18 @@ export function resumeAll(handler, words = 'Resume all') {
       resumed += items.length;
       cursor = next;
     } while (cursor);
-    notify(`${many(resumed, 'object')} resumed`);
+    notify(`${many(resumed, 'lane')} resumed`);
     await refresh();
   };
   const ask = () =>
     confirm({
-      title: 'Resume everything that stopped',
+      title: 'Resume all halted lanes',
       words: 'Resume',
       run,
       content: h(
         'p',
         null,
-        `${handler ?? 'Every handler'} tries the events again at which it stopped. Do this once the cause is mended.`,
+        `${handler ?? 'Every handler'} tries the jobs again that halted its lanes. Do this once the cause is mended.`,
       ),
     });
   return button(words, ask);

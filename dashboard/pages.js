@@ -1,4 +1,4 @@
-// The dashboard's pages. A new page needs a file in `pages/`, a line here, and a line in `src/admin/dashboard.rs`.
+// The dashboard's pages. A new page needs a file in `pages/` and a line here.
 //
 // The file exports two functions. `load(route, signal)` reads data from the API, and `view(data, route)` renders that
 // data as an element. Both are called again every few seconds while the page is visible. To change this interval,
@@ -9,7 +9,7 @@ export const pages = {
   deliveries: { title: 'Deliveries', load: () => import('./pages/deliveries.js'), one: () => import('./pages/delivery.js') },
   held: { title: 'Held', load: () => import('./pages/held.js') },
   replays: { title: 'Replays', load: () => import('./pages/replays.js') },
-  refused: { title: 'Refused', load: () => import('./pages/refused.js'), one: () => import('./pages/refusal.js') },
+  refused: { title: 'Refusals', load: () => import('./pages/refused.js'), one: () => import('./pages/refusal.js') },
   lanes: { title: 'Lanes', load: () => import('./pages/lanes.js') },
   sources: { title: 'Sources', load: () => import('./pages/sources.js'), one: () => import('./pages/source.js') },
   handlers: { title: 'Handlers', load: () => import('./pages/handlers.js') },

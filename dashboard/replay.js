@@ -5,10 +5,10 @@ import { h } from './dom.js';
 import { refresh } from './refresh.js';
 
 const PLANS = {
-  dead: 'runs again, with all its tries',
+  dead: 'runs again, with all its attempts',
   ready: 'is queued already',
   running: 'is running',
-  waiting: 'is tried now, without waiting for its next try',
+  waiting: 'is tried now, without waiting for its next attempt',
   held: 'waits for a person, and stays so: decide on the page Held',
   done: 'is done, and stays so',
   filtered: 'is excluded by its conditions',

@@ -9,7 +9,7 @@ const LAST = 30;
 const COPIES = {
   noted: 'A duplicate arrived, and was not run again',
   requeued: 'A duplicate arrived, and the dead jobs were queued again',
-  hastened: 'A duplicate arrived, and the next try was made at once',
+  hastened: 'A duplicate arrived, and the next attempt was made at once',
 };
 
 const WORDS = {
@@ -22,13 +22,13 @@ const WORDS = {
     outcome === 'ok' ? ' was done' : ` ${outcome}`,
     times && ` ${times} times`,
     status && `, the answer was ${status}`,
-    attempt > 1 && !times && `, try ${attempt}`,
+    attempt > 1 && !times && `, attempt ${attempt}`,
   ],
   held: ({ handler }) => [h('b', null, handler), ' waits for a person'],
   decided: ({ handler, decision, by, reason }) => [h('b', null, handler), ` was ${decision} by ${by}: ${reason}`],
   answered: ({ handler, status }) => [h('b', null, handler), ` answered the sender with ${status}`],
   erased: () => ['The content was erased'],
-  dead: ({ handler }) => [h('b', null, handler), ' gave up'],
+  dead: ({ handler }) => ['The job of ', h('b', null, handler), ' is dead'],
 };
 
 export function timeline({ timeline: all }) {

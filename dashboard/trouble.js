@@ -30,15 +30,15 @@ export function troubles(data) {
  */
 const VIEWS = {
   'job.dead': ({ about, count }) => [
-    [h('b', null, about), ` gave up ${many(count, 'event')}`],
+    [h('b', null, about), ` has ${many(count, 'dead job')}`],
     'They run again only when you replay them.',
     look(to('deliveries', '', { state: 'dead' })),
     replay(about),
   ],
   'compensation.dead': (finding) => [...plain(finding), look(to('deliveries', '', { source: '@outbox', state: 'dead' }))],
   'lane.halted': ({ about, count, detail }) => [
-    [h('b', null, about), ` stopped at ${many(count, 'object')}`],
-    `${many(detail.jobs, 'event')} waiting behind a failure.`,
+    [h('b', null, about), ` has ${many(count, 'halted lane')}`],
+    `${many(detail.jobs, 'job')} waiting behind a failure.`,
     look(to('lanes', '', { state: 'halted', handler: about })),
     resumeAll(about, 'Resume all…'),
   ],
@@ -53,7 +53,7 @@ const VIEWS = {
     look(to('deliveries', '', { state: 'retrying' })),
   ],
   'job.held': ({ about, count }) => [
-    [h('b', null, about), ` asks about ${many(count, 'job')}`],
+    [h('b', null, about), ` has ${many(count, 'held job')}`],
     count === 1 ? 'It waits until a person approves it.' : 'They wait until a person approves them.',
     h('a', { class: 'button primary', href: to('held') }, 'Decide'),
   ],

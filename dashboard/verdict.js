@@ -2,7 +2,7 @@
 import { callNow, parts, why } from './breaker.js';
 import { act } from './act.js';
 import { h } from './dom.js';
-import { moment } from './format.js';
+import { many, moment } from './format.js';
 import { laneButtons } from './lane.js';
 import { to } from './route.js';
 import { asked, scope } from './trouble.js';
@@ -20,7 +20,11 @@ export function verdicts(delivery, { lanes, pauses, breakers }) {
     .filter((job) => job.state === 'dead')
     .map((job) => ({
       tone: job.reason === 'cancelled' ? 'warn' : 'bad',
-      title: [h('b', null, job.handler), job.reason === 'cancelled' ? ' was cancelled' : ` gave up after ${tries(job.attempt)}`],
+      title: [
+        'The job of ',
+        h('b', null, job.handler),
+        job.reason === 'cancelled' ? ' was cancelled' : ` is dead after ${many(job.attempt, 'attempt')}`,
+      ],
       help: job.error ?? (job.reason === 'cancelled' ? 'An operator cancelled it. A replay runs it.' : 'There is no error text.'),
     }));
   for (const { handler } of jobs.filter(({ state }) => state === 'held')) {
@@ -88,7 +92,7 @@ function hold({ handler }, source, pauses, breakers) {
   const breaker = breakers.find(({ name, state }) => state !== 'closed' && parts(name).forward === handler);
   return (
     breaker && {
-      title: [h('b', null, handler), ' waits: calls to its destination are stopped'],
+      title: [h('b', null, handler), ' waits: the breaker of its destination is open'],
       help: why(breaker),
       buttons: callNow(breaker),
     }
@@ -117,7 +121,7 @@ function inLane(delivery, job, lane) {
   }
   if (state === 'halted') {
     const help = [job.error, `\nLater events of ${key} wait until you resume or skip this one.`];
-    return [{ tone: 'bad', title: [h('b', null, handler), ' stopped at this event'], help, buttons }];
+    return [{ tone: 'bad', title: [h('b', null, handler), ' halted at this event'], help, buttons }];
   }
   const found = job.failures > 0 && !stands ? [retry(job, `Later events of ${key} wait for it.`)] : [];
   if (state === 'paused') {
@@ -138,10 +142,6 @@ function retry({ handler, state, failures, due, error }, consequence) {
 
 function overtaken({ ordering_key: key }) {
   return `It failed for so long that later events of ${key} no longer wait for it. They may run before it.`;
-}
-
-function tries(count) {
-  return count === 1 ? 'one try' : `${count} tries`;
 }
 
 /**

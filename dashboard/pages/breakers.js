@@ -16,7 +16,7 @@ export function view(items) {
     h(
       'p',
       { class: 'faint' },
-      'A breaker stops the calls to a destination that can’t be reached or answers with 5xx. Its events wait, and use up no tries.',
+      'An open breaker stops the calls to a destination that can’t be reached or answers with 5xx. Its events wait, and use up no attempts.',
     ),
     items.length > 0
       ? table('Breakers', ['Destination', 'State', '>Failures in a row', 'Until when', 'Actions'], items.map(row))
@@ -32,15 +32,15 @@ function row(breaker) {
   const { destination, forward } = parts(name);
   return [
     [forward && h('b', null, forward), h('div', null, address(destination))],
-    badge(state, { closed: 'called normally', open: 'not called', half_open: 'being tried' }[state]),
+    badge(state),
     count(failures),
     state === 'closed' ? '–' : why(breaker),
     state === 'closed'
-      ? act('Stop calls', {
+      ? act('Open breaker', {
           path: 'breakers/open',
           body: { name, for: '10m' },
           done: 'It gets no calls for 10 minutes',
-          title: `Stop calls to ${forward ?? destination}?`,
+          title: `Open the breaker of ${forward ?? destination}?`,
           ask: 'The destination gets no calls for 10 minutes. Its jobs wait.',
         })
       : callNow(breaker, 'primary'),

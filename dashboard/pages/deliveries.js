@@ -23,7 +23,7 @@ export async function load({ query }, signal) {
   const key = JSON.stringify(query);
   const isKnown = key === listed;
   if (!isKnown) {
-    list = new LongList({ label: 'Deliveries', columns: ['State', 'Event', 'Source', 'Object', 'Received'], row, none, read });
+    list = new LongList({ label: 'Deliveries', columns: ['State', 'Event', 'Source', 'Ordering key', 'Received'], row, none, read });
     listed = key;
   }
   const [sources] = await Promise.all([get('sources', {}, signal), list.update(signal)]);
@@ -128,7 +128,7 @@ function filters(sources, query) {
       value: query.search ?? '',
       oninput: search,
       autocomplete: 'off',
-      placeholder: 'Search by id, object, event or any text  ( / )',
+      placeholder: 'Search by id, ordering key, event or any text  ( / )',
       'aria-label': 'Search',
     }),
     select('state', 'State', [['', 'Any state'], ['retrying', 'retrying'], ...STATES.map((state) => [state, state])]),

@@ -110,7 +110,7 @@ function handling({ jobs, attempts }, handlers) {
           h(
             'span',
             { class: 'faint' },
-            ` ${tries.length > 0 ? many(tries.length, 'try', 'tries') : 'not tried yet'}`,
+            ` ${tries.length > 0 ? many(tries.length, 'attempt') : 'no attempt yet'}`,
             lane && `, in order with other events of ${lane}`,
             late && ', out of order',
           ),
@@ -118,8 +118,8 @@ function handling({ jobs, attempts }, handlers) {
         url && h('p', { class: 'faint' }, 'Destination as configured now: ', h('span', { class: 'mono' }, url)),
         tries.length > 0 &&
           table(
-            `Tries of ${handler}`,
-            ['Try', 'Started', '>Took', 'Outcome', 'Answer'],
+            `Attempts of ${handler}`,
+            ['Attempt', 'Started', '>Took', 'Outcome', 'Answer'],
             folded(tries).map(({ newest, oldest }) => [
               newest === oldest ? newest.attempt : `${oldest.attempt}–${newest.attempt}`,
               [clock(oldest.started_at), newest !== oldest && ` to ${clock(newest.started_at)}`],
@@ -164,7 +164,7 @@ function about(delivery, handlers) {
     h('h2', null, 'Facts'),
     facts(
       fact('Provider’s id', delivery.provider_id),
-      fact('Object', delivery.ordering_key),
+      fact('Ordering key', delivery.ordering_key),
       fact('Version (handlers run only the newest)', isVersioned && delivery.version),
       fact('Events', delivery.events > 1 && count(delivery.events)),
       fact('Tenant', delivery.tenant),

@@ -32,7 +32,7 @@ export function view({ handlers, backlog }) {
     undefined,
     table(
       'Handlers',
-      ['Handler', 'Takes', 'Goes to', '>Waiting', '>Gave up', 'Actions'],
+      ['Handler', 'Takes', 'Goes to', '>Pending', '>Dead', 'Actions'],
       current.map((handler) => {
         const {
           name,

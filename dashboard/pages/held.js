@@ -66,7 +66,7 @@ function job(held) {
         'div',
         { class: 'row' },
         decide(held, name, 'reject', 'Reject…', 'danger'),
-        why && decide(held, name, 'confirm', 'It did happen…', ''),
+        why && decide(held, name, 'confirm', 'Confirm…', ''),
         decide(held, name, 'approve', 'Approve…', 'primary'),
       ),
     ),

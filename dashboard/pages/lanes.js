@@ -7,13 +7,13 @@ import { laneButtons, resumeAll } from '../lane.js';
 import { badge, choice, empty, page, table } from '../parts.js';
 import { amend, to } from '../route.js';
 
-const VIEWS = { halted: 'Stopped', blocked: 'Retrying', paused: 'Paused', unapplied: 'Newest failed', all: 'All' };
+const VIEWS = { halted: 'Halted', blocked: 'Blocked', paused: 'Paused', unapplied: 'Unapplied', all: 'All' };
 
 const NONE = {
-  halted: 'No failure has stopped an object.',
-  blocked: 'No object waits for a retry. Events that fail for long leave their lane, and are retried on their own.',
-  paused: 'Nobody has paused an object.',
-  unapplied: 'This is about handlers with order = "latest". None has given up the newest event of an object.',
+  halted: 'No failure has halted a lane.',
+  blocked: 'No lane waits for a retry. Jobs that fail for long leave their lane, and are retried on their own.',
+  paused: 'Nobody has paused a lane.',
+  unapplied: 'This is about handlers with order = "latest". No lane has a dead job for its newest event.',
   all: 'No event waits in order.',
 };
 
@@ -44,11 +44,11 @@ export function view({ items, next, state: found }, { query }) {
     h(
       'p',
       { class: 'faint' },
-      'Events of one object, such as an invoice, run one after the other. This queue is a lane. Each handler has its own.',
+      'Events with one ordering key, such as an invoice’s id, run one after the other. This queue is a lane. Each handler has its own.',
       handler && [` Only ${handler}. `, h('a', { href: to('lanes', '', { state }) }, 'Show all handlers')],
     ),
     items.length > 0
-      ? table('Lanes', ['Object', 'Handler', 'State', '>Waiting', 'First event', 'Actions'], items.map(row))
+      ? table('Lanes', ['Ordering key', 'Handler', 'State', '>Pending', 'First job', 'Actions'], items.map(row))
       : empty('Nothing here', h('p', null, NONE[state])),
     state === 'halted' && items.length > 1 && h('div', { class: 'row' }, resumeAll(handler, 'Resume all…')),
     next && h('a', { href: to('lanes', '', { ...query, cursor: next }) }, 'More'),
@@ -61,17 +61,17 @@ function row(lane) {
   return [
     [h('span', { class: 'mono' }, key), h('div', { class: 'faint' }, source)],
     handler,
-    badge(pausing ? 'paused' : state, pausing ? 'pausing' : { halted: 'stopped', blocked: 'retrying' }[state]),
+    pausing ? badge('paused', 'pausing') : badge(state),
     [
       count(pending),
       outside > 0 && h('div', { class: 'faint' }, `${count(outside)} retried out of order`),
-      gaps > 0 && h('div', { class: 'faint' }, `${count(gaps)} given up or cancelled`),
+      gaps > 0 && h('div', { class: 'faint' }, `${count(gaps)} dead`),
     ],
     head && [
-      h('a', { href: to('deliveries', head.delivery) }, head.failures > 0 ? `failed ${count(head.failures)} ×` : 'next event'),
+      h('a', { href: to('deliveries', head.delivery) }, head.failures > 0 ? `failed ${count(head.failures)} ×` : 'next job'),
       head.failing_since && h('div', { class: 'faint' }, `failing for ${duration(head.blocked_seconds)}`),
       head.error && h('div', { class: 'error' }, head.error),
-      state === 'blocked' && head.next_try && h('div', { class: 'faint' }, 'next try ', moment(head.next_try)),
+      state === 'blocked' && head.next_try && h('div', { class: 'faint' }, 'next attempt ', moment(head.next_try)),
     ],
     h('div', { class: 'row' }, laneButtons(lane), runs && act('Pause', { path: `lanes/${id}/pause`, done: `${key} is paused` })),
   ];

@@ -79,8 +79,8 @@ function figures({ traffic, backlog, refused, text }) {
     'dl',
     { class: 'figures' },
     figure('Received', count(received) + more, copies > 0 && `and ${many(copies, 'duplicate')}`),
-    figure('Handled', count(handled.good) + more, handled.bad > 0 && many(handled.bad, 'failed try', 'failed tries')),
-    figure('Waiting', count(queued), first && ['oldest: ', moment(first)]),
+    figure('Handled', count(handled.good) + more, handled.bad > 0 && many(handled.bad, 'failed attempt')),
+    figure('Pending', count(queued), first && ['oldest: ', moment(first)]),
     figure('Refused', refusals(refused.items, traffic.since)),
     figure('Answer to senders in', half === undefined ? '–' : duration(half), most !== undefined && `99% in ${duration(most)}`),
   );
@@ -173,7 +173,7 @@ function handlerTable(handlers, backlog, traffic) {
     null,
     h('h2', null, 'Handlers'),
     rows.length > 0
-      ? table('Handlers', ['Handler', 'Handled', '>Done', '>Failed tries', '>Waiting', '>Oldest', '>Gave up'], rows)
+      ? table('Handlers', ['Handler', 'Handled', '>Done', '>Failed attempts', '>Pending', '>Oldest', '>Dead'], rows)
       : h('p', null, 'No handler takes events yet. Add a [[forward]] to hookgate.toml with the URL of your application.'),
   );
 }

@@ -18,11 +18,11 @@ export async function load({ query }, signal) {
 export function view({ counts, items, kept, isFirst }) {
   if (items.length === 0 && kept.items.length === 0) {
     const help = h('p', null, 'Requests with a wrong signature or URL appear here, with the reason.');
-    return page('Refused', undefined, empty('Nothing was refused', help));
+    return page('Refusals', undefined, empty('Nothing was refused', help));
   }
   const sorted = counts.toSorted((a, b) => b.refusals - a.refusals);
   return page(
-    'Refused',
+    'Refusals',
     kept.items.length > 0 && release({ before: new Date().toISOString() }, 'Release…'),
     counts.length > 0 &&
       h(

@@ -13,7 +13,7 @@ const PAGES = {
   deliveries: 'Deliveries',
   held: 'Held',
   replays: 'Replays',
-  refused: 'Refused',
+  refused: 'Refusals',
   lanes: 'Lanes',
   sources: 'Sources',
   'sources/stripe': 'stripe',
@@ -112,12 +112,12 @@ test('a dead delivery says why, and a click runs it again', async () => {
   const { id } = await stage.send(partner(order('mended')));
   const page = await stage.dashboard('anna');
   await stage.visit(page, `deliveries/${id}`, 'parcel.sent');
-  await page.getByText('gave up after one try').waitFor();
+  await page.getByText('is dead after 1 attempt').waitFor();
   await page.getByText('column "vat_id" does not exist').first().waitFor();
 
   stage.application.refuses = () => false;
   await page.getByRole('button', { name: 'Replay…' }).click();
-  await page.getByRole('dialog').getByText('runs again, with all its tries').waitFor();
+  await page.getByRole('dialog').getByText('runs again, with all its attempts').waitFor();
   await page.getByRole('dialog').getByRole('button', { name: 'Replay' }).click();
   await page.getByText('Running again: shipping').waitFor();
   await page.getByText('Handled by').waitFor();
@@ -176,7 +176,7 @@ test('events that keep failing are on the overview with their cause, and a cance
   for (const { id } of sent) await stage.command('jobs/cancel', { delivery: id, running: true });
   await trouble.waitFor({ state: 'detached' });
   await page.getByRole('row', { name: 'archive' }).getByText('+2 cancelled').waitFor();
-  assert.equal(await page.getByText('archive gave up').count(), 0);
+  assert.equal(await page.getByText(/archive has \d+ dead job/).count(), 0);
   stage.application.refuses = () => false;
 });
 
@@ -195,8 +195,8 @@ test('a delivery says which pause or breaker holds it', async () => {
   await new Promise((resolve) => setTimeout(resolve, 1500));
   const held = await stage.send(partner(order('held-by-a-breaker')));
   await stage.visit(page, `deliveries/${held.id}`, 'parcel.sent');
-  await page.getByText(/^Held by anna until \d\d:\d\d\.$/).waitFor();
-  await page.getByRole('button', { name: 'Call it now' }).click();
+  await page.getByText(/^Opened by anna until \d\d:\d\d\.$/).waitFor();
+  await page.getByRole('button', { name: 'Close breaker' }).click();
   await page.getByText('Handled by').waitFor();
 });
 
@@ -224,7 +224,7 @@ test('a person sees what a held job would do, and approves one and rejects the o
   await stage.send(payout('acme'));
   await stage.send(payout('globex'));
   const page = await stage.dashboard('anna');
-  await page.getByText('payout asks about 2 jobs').waitFor();
+  await page.getByText('payout has 2 held jobs').waitFor();
   await page.getByRole('link', { name: 'Decide' }).click();
   const job = (to) => page.getByRole('region', { name: /^Job / }).filter({ hasText: to });
   await job('acme').getByText('129900').waitFor();
@@ -255,20 +255,20 @@ test('a person is shown a call that may have happened, and says that it did', as
   await page.getByRole('link', { name: 'Decide' }).click();
   const [job, dialog] = [page.getByRole('region', { name: /^Job / }).filter({ hasText: 'initech' }), page.getByRole('dialog')];
   await job.getByRole('button', { name: 'Approve…' }).waitFor();
-  assert.equal(await job.getByRole('button', { name: 'It did happen…' }).count(), 0);
+  assert.equal(await job.getByRole('button', { name: 'Confirm…' }).count(), 0);
   await job.getByRole('button', { name: 'Approve…' }).click();
   await dialog.getByLabel('Reason').fill('agreed');
   await dialog.getByRole('button', { name: 'Approve' }).click();
 
-  await job.getByRole('button', { name: 'It did happen…' }).click();
+  await job.getByRole('button', { name: 'Confirm…' }).click();
   await dialog.getByText(/the call with the idempotency key/).waitFor();
   await dialog.getByLabel('Reason').fill('the bank has it');
   await dialog.getByLabel('Result').fill('po_1');
-  await dialog.getByRole('button', { name: 'It did happen' }).click();
+  await dialog.getByRole('button', { name: 'Confirm' }).click();
   await dialog.getByText(/must be JSON/).waitFor();
   await dialog.getByLabel('Result').fill('{"id": 12345678901234567891}');
   const asked = page.waitForRequest(/confirm$/);
-  await dialog.getByRole('button', { name: 'It did happen' }).click();
+  await dialog.getByRole('button', { name: 'Confirm' }).click();
   assert.match((await asked).postData(), /"result":{"id":12345678901234567891}/);
   await job.waitFor({ state: 'detached' });
   await stage.visit(page, `deliveries/${sent.id}`, 'payout.requested');
@@ -284,7 +284,7 @@ test('the overview leads to a stopped lane, and resuming it delivers the event',
   const page = await stage.dashboard('anna');
   await stage.visit(page, `deliveries/${id}`, 'invoice.paid halted');
   await stage.visit(page, '', 'Overview');
-  const trouble = page.getByRole('listitem').filter({ hasText: 'billing stopped at 1 object' });
+  const trouble = page.getByRole('listitem').filter({ hasText: 'billing has 1 halted lane' });
   await trouble.getByRole('link', { name: 'Look' }).click();
   const lane = page.getByRole('row', { name: new RegExp(invoice) });
   await lane.getByText('column "vat_id" does not exist').waitFor();
@@ -303,7 +303,7 @@ test('a request that was refused for a missing secret is released once the secre
   assert.equal(status, 401);
   const page = await stage.dashboard('anna');
   const open = async () => {
-    await stage.visit(page, 'refused', 'Refused');
+    await stage.visit(page, 'refused', 'Refusals');
     await page.getByRole('link', { name: 'The signature does not match' }).first().click();
     await page.getByText(invoice).waitFor();
   };
@@ -318,7 +318,7 @@ test('a request that was refused for a missing secret is released once the secre
   await page.getByText('1 request released').waitFor();
   await until('the event arrives', () => stage.application.accepted.some(({ body }) => body.includes(invoice)));
 
-  await stage.visit(page, 'refused', 'Refused');
+  await stage.visit(page, 'refused', 'Refusals');
   await page.getByRole('row', { name: /The signature does not match.*released/ }).waitFor();
   await stage.visit(page, '', 'Overview');
   await page.getByRole('region', { name: 'Needs attention' }).waitFor();
@@ -336,7 +336,7 @@ test('who may only read sees no buttons that change something', async () => {
     let buttons = 0;
     for (const [hash, heading] of Object.entries({ ...PAGES, [`deliveries/${id}`]: 'parcel.sent' })) {
       await stage.visit(page, hash, heading);
-      if (hash === `deliveries/${id}`) await page.getByText('gave up after').waitFor();
+      if (hash === `deliveries/${id}`) await page.getByText('is dead after').waitFor();
       if (hash === 'lanes') await page.getByText('in_reader').waitFor();
       buttons +=
         (await page.getByRole('button', { name: changing }).count()) +

@@ -33,7 +33,7 @@ function pages() {
     [`deliveries/${deliveries.plain}`]: 'invoice.paid',
     held: 'Held',
     replays: 'Replays',
-    refused: 'Refused',
+    refused: 'Refusals',
     lanes: 'Lanes',
     sources: 'Sources',
     'sources/stripe': 'stripe',
