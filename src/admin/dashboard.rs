@@ -7,66 +7,16 @@ use std::sync::LazyLock;
 use axum::extract::Path;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, HeaderName, StatusCode, header};
+use include_dir::{Dir, include_dir};
 use sha2::{Digest, Sha256};
 
 use super::api_error::ApiError;
 
-/// Embeds the given files in the binary as `(path, contents)` pairs. Paths are relative to `dashboard/`.
-macro_rules! files {
-    ($($path:literal)*) => {
-        &[$(($path, include_bytes!(concat!("../../dashboard/", $path)).as_slice())),*]
-    };
-}
-
 const PAGE: &str = "index.html";
-const FILES: &[(&str, &[u8])] = files! {
-    "act.js"
-    "api.js"
-    "audit.js"
-    "backlog.js"
-    "body.js"
-    "breaker.js"
-    "chart.js"
-    "curl.js"
-    "dom.js"
-    "filter.js"
-    "format.js"
-    "headers.js"
-    "icon.svg"
-    "index.html"
-    "json.js"
-    "lane.js"
-    "list.js"
-    "login.js"
-    "main.js"
-    "pages.js"
-    "pages/audit.js"
-    "pages/breakers.js"
-    "pages/deliveries.js"
-    "pages/delivery.js"
-    "pages/handlers.js"
-    "pages/held.js"
-    "pages/lanes.js"
-    "pages/overview.js"
-    "pages/refusal.js"
-    "pages/refused.js"
-    "pages/replays.js"
-    "pages/source.js"
-    "pages/sources.js"
-    "parts.css"
-    "parts.js"
-    "reasons.js"
-    "refresh.js"
-    "release.js"
-    "replay.js"
-    "route.js"
-    "style.css"
-    "timeline.js"
-    "traffic.js"
-    "trouble.js"
-    "verdict.js"
-    "views.css"
-};
+
+/// Cargo builds the program again when one of these files changes. It notices a new file only through such a change,
+/// for example the line that imports it.
+static FOLDER: Dir<'static> = include_dir!("$CARGO_MANIFEST_DIR/dashboard");
 
 /// The Content Security Policy. Scripts, styles and data may come only from this listener. Trusted Types stop the
 /// browser from parsing payload text as HTML, even if a dashboard script has a bug.
@@ -81,19 +31,28 @@ struct File {
     tag: String,
 }
 
-static READY: LazyLock<BTreeMap<&str, File>> =
-    LazyLock::new(|| FILES.iter().map(|(path, plain)| (*path, File::new(path, plain))).collect());
+/// The files by their paths below `dashboard/`.
+static READY: LazyLock<BTreeMap<&str, File>> = LazyLock::new(|| files_in(&FOLDER));
+
+fn files_in(folder: &'static Dir<'static>) -> BTreeMap<&'static str, File> {
+    let own = folder.files().filter_map(|file| {
+        let path = file.path().to_str()?;
+        Some((path, File::new(path, file.contents())?))
+    });
+    own.chain(folder.dirs().flat_map(files_in)).collect()
+}
 
 impl File {
-    fn new(path: &str, plain: &'static [u8]) -> Self {
-        let media = match path.rsplit('.').next() {
-            Some("html") => "text/html; charset=utf-8",
-            Some("css") => "text/css; charset=utf-8",
-            Some("js") => "text/javascript; charset=utf-8",
-            Some("svg") => "image/svg+xml",
-            _ => "application/octet-stream",
+    /// Returns `None` for other kinds of file, so that an editor's backup is never served.
+    fn new(path: &str, plain: &'static [u8]) -> Option<Self> {
+        let media = match path.rsplit('.').next()? {
+            "html" => "text/html; charset=utf-8",
+            "css" => "text/css; charset=utf-8",
+            "js" => "text/javascript; charset=utf-8",
+            "svg" => "image/svg+xml",
+            _ => return None,
         };
-        Self { media, plain, tag: format!("W/\"{}\"", tag(plain)) }
+        Some(Self { media, plain, tag: format!("W/\"{}\"", tag(plain)) })
     }
 
     fn answer(&self, headers: &HeaderMap) -> Response {
@@ -153,6 +112,6 @@ mod tests {
         }
         found.sort();
         let listed: Vec<&str> = READY.keys().copied().collect();
-        assert_eq!(listed, found);
+        assert_eq!(listed, found, "give `File::new` the content type of a new kind of file");
     }
 }
