@@ -16,7 +16,7 @@ use crate::{Failed, load, processor};
 
 /// Just under the default of `server.max_body`.
 const BODY: usize = (25 << 20) - 1;
-/// The default of `server.bytes_in_flight`. According to docs/OPERATIONS.md, a gateway's memory use stays below
+/// The default of `server.bytes_in_flight`. According to docs/reference/requests.md, a gateway's memory use stays below
 /// `IN_FLIGHT + connections * CONNECTION + REST`, where `REST` is the fixed overhead.
 pub(crate) const IN_FLIGHT: u64 = 256 << 20;
 pub(crate) const CONNECTION: u64 = 64 << 10;

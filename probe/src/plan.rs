@@ -33,7 +33,7 @@ fn post() -> String {
     Method::POST.to_string()
 }
 
-/// The responses that the service is expected to give. The defaults follow docs/IDEMPOTENCY.md.
+/// The responses that the service is expected to give. The defaults follow docs/reference/idempotency-keys.md.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Expect {

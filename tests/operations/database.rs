@@ -110,7 +110,7 @@ impl Database {
         self.look(&tables.iter().map(search).collect::<Vec<_>>().join(" union "))
     }
 
-    /// Backs up the schema as docs/OPERATIONS.md says.
+    /// Backs up the schema as docs/how-to/back-up-and-restore.md says.
     pub(crate) fn dump(&mut self) {
         self.tool("pg_dump", &["--schema=hookgate", "--format=custom", "--file=backup"]);
     }

@@ -1,4 +1,4 @@
-//! Tests the behaviour that `docs/IDEMPOTENCY.md` specifies, against a real Postgres server.
+//! Tests the behaviour that `docs/reference/idempotency-keys.md` specifies, against a real Postgres server.
 
 mod effect;
 mod forms;

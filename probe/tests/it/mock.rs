@@ -1,4 +1,4 @@
-//! Tests that the mock behaves as docs/IDEMPOTENCY.md specifies.
+//! Tests that the mock behaves as docs/reference/idempotency-keys.md specifies.
 
 use std::time::Duration;
 
