@@ -20,7 +20,7 @@ use crate::receive::database_clock::DatabaseClock;
 use crate::receive::recorder::Recorded;
 use crate::receive::reply::Status;
 use crate::receive::request_spans::Spans;
-use crate::registry::{self, Plan};
+use crate::registry::{self, RoutingTable};
 use crate::sealing::DataKeys;
 use crate::store::{outbox_queries as store, record, session};
 use crate::telemetry::outage;
@@ -38,9 +38,9 @@ const BYTES_A_TURN: i64 = 4 << 20;
 /// Turns outbox messages into deliveries, until the future is dropped.
 pub(crate) async fn run(pool: PgPool, data_keys: Arc<DataKeys>, wake: Arc<Wake>, tracer: Option<Tracer>) {
     let relay = Relay { pool, data_keys, wake, tracer };
-    let mut plan = None;
+    let mut table = None;
     loop {
-        let turn = with_timeout(TIME_LIMIT, relay.turn(&mut plan)).await;
+        let turn = with_timeout(TIME_LIMIT, relay.turn(&mut table)).await;
         outage::noted("outbox", &turn);
         if !matches!(turn, Ok(Turn::More)) {
             // Wake early if a handler in this process publishes a message.
@@ -65,28 +65,28 @@ struct Relay {
 }
 
 impl Relay {
-    async fn turn(&self, plan: &mut Option<Plan>) -> sqlx::Result<Turn> {
+    async fn turn(&self, table: &mut Option<RoutingTable>) -> sqlx::Result<Turn> {
         if !polled(async { store::has_some(&mut *single(&self.pool).await?).await }).await? {
             return Ok(Turn::Nothing);
         }
-        let planned = match plan.take() {
-            Some(planned) => planned,
-            None => self.plan().await?,
+        let current = match table.take() {
+            Some(current) => current,
+            None => self.routing_table().await?,
         };
-        let turn = self.record(&planned).await?;
-        // Keep `planned`, the copy of the registry, for the next batch. If `turn` is `None`, the registry has changed,
+        let turn = self.record(&current).await?;
+        // Keep `current`, the copy of the registry, for the next batch. If `turn` is `None`, the registry has changed,
         // so drop the copy. The next batch then loads a new one.
         if turn.is_some() {
-            *plan = Some(planned);
+            *table = Some(current);
         }
         Ok(turn.unwrap_or(Turn::More))
     }
 
     /// Loads the registry, and declares the source `@outbox` if it is missing.
-    async fn plan(&self) -> sqlx::Result<Plan> {
-        let plan = registry::load(&self.pool).await?;
-        if plan.source(OUTBOX).is_some() {
-            return Ok(plan);
+    async fn routing_table(&self) -> sqlx::Result<RoutingTable> {
+        let table = registry::load(&self.pool).await?;
+        if table.source(OUTBOX).is_some() {
+            return Ok(table);
         }
         registry::declare(&self.pool, &[registry::internal_source(OUTBOX)], &[], 0).await?;
         registry::load(&self.pool).await
@@ -94,8 +94,8 @@ impl Relay {
 
     /// Transaction: inserts the deliveries and their jobs, and deletes the messages from the outbox. Returns `None` if
     /// the registry has changed.
-    async fn record(&self, plan: &Plan) -> sqlx::Result<Option<Turn>> {
-        let Some(source) = plan.source(OUTBOX) else { return Ok(None) };
+    async fn record(&self, table: &RoutingTable) -> sqlx::Result<Option<Turn>> {
+        let Some(source) = table.source(OUTBOX) else { return Ok(None) };
         let mut tx = begin(&self.pool).await?;
         session::plan_by_index(&mut tx).await?;
         let Some(now) = store::lead(&mut tx).await? else { return Ok(Some(Turn::Nothing)) };
@@ -104,23 +104,23 @@ impl Relay {
         let mut arrivals = Vec::with_capacity(messages.len());
         for message in messages {
             let mut arrival = Arrival::published(clock.stamp(), OUTBOX.into(), message);
-            arrival.find_custom_keys(plan);
-            arrival.apply_conditions(plan);
+            arrival.find_custom_keys(table);
+            arrival.apply_conditions(table);
             arrival.seal(&self.data_keys).map_err(|why| sqlx::Error::Encode(why.into()))?;
             arrivals.push(arrival);
         }
         let mut batch = record::Batch::default();
         for arrival in &arrivals {
-            arrival.push_into(&mut batch, source, plan);
+            arrival.push_into(&mut batch, source, table);
         }
-        let written = record::record(&mut tx, plan.generation, &batch).await?;
-        if written.generation != plan.generation {
+        let written = record::record(&mut tx, table.generation, &batch).await?;
+        if written.generation != table.generation {
             tx.rollback().await?;
             return Ok(None);
         }
         store::remove(&mut tx, &ids).await?;
         tx.commit().await?;
-        self.wake.poke();
+        self.wake.notify();
         for arrival in &arrivals {
             let recorded = Recorded { delivery: arrival.id, event: 0, status: Status::Accepted, responder: None };
             Spans::begin(self.tracer.as_ref(), arrival, None).recorded(&Ok(recorded));

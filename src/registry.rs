@@ -1,7 +1,7 @@
 //! Reads and updates the registry: the database's list of sources, handlers and subscriptions. The registry's
 //! generation number increases with each change.
 //!
-//! The recording transaction (T1) creates jobs from a cached copy of the registry, and writes only if that copy's
+//! The recording transaction creates jobs from a cached copy of the registry, and writes only if that copy's
 //! generation is still current. The registry lists the handlers of all gateways, so a gateway also creates jobs for
 //! handlers that it does not run itself. For example, an ingest-only gateway runs no handlers, and in a rolling deploy
 //! an old gateway lacks the new handlers. Once a handler's declaration has committed, the handler gets every event that
@@ -21,18 +21,18 @@ use crate::store::pauses;
 use crate::store::registry_queries::{self as store, HandlerRow, Routing, SourceRow};
 pub(crate) use routing::{Placement, Received};
 
-/// A copy of the registry at one generation. The recording transaction (T1) uses the copy to decide which jobs to
+/// A copy of the registry at one generation. The recording transaction uses the copy to decide which jobs to
 /// create.
 #[derive(Debug, Clone)]
-pub(crate) struct Plan {
+pub(crate) struct RoutingTable {
     pub(crate) generation: i64,
-    sources: HashMap<String, PlannedSource>,
+    sources: HashMap<String, RoutedSource>,
     subscriptions: HashMap<i32, Vec<Arc<Subscription>>>,
 }
 
 /// A source's settings, as stored in the database's registry.
 #[derive(Debug, Clone)]
-pub(crate) struct PlannedSource {
+pub(crate) struct RoutedSource {
     pub(crate) id: i32,
     pub(crate) retention: String,
     pub(crate) parks_conflicts: bool,
@@ -66,7 +66,7 @@ impl Subscription {
     }
 }
 
-impl Plan {
+impl RoutingTable {
     pub(crate) fn from_snapshot(snapshot: store::Snapshot) -> Self {
         let mut subscriptions: HashMap<i32, Vec<Arc<Subscription>>> = HashMap::new();
         for row in snapshot.subscriptions {
@@ -86,12 +86,12 @@ impl Plan {
             }));
         }
         let sources = snapshot.sources.into_iter().map(|(name, id, retention, on_conflict)| {
-            (name, PlannedSource { id, retention, parks_conflicts: on_conflict == "park" })
+            (name, RoutedSource { id, retention, parks_conflicts: on_conflict == "park" })
         });
         Self { generation: snapshot.generation, sources: sources.collect(), subscriptions }
     }
 
-    pub(crate) fn source(&self, name: &str) -> Option<&PlannedSource> {
+    pub(crate) fn source(&self, name: &str) -> Option<&RoutedSource> {
         self.sources.get(name)
     }
 
@@ -118,9 +118,9 @@ impl Plan {
 }
 
 /// Reads the registry.
-pub(crate) async fn load(pool: &PgPool) -> sqlx::Result<Plan> {
+pub(crate) async fn load(pool: &PgPool) -> sqlx::Result<RoutingTable> {
     let mut conn = single(pool).await?;
-    store::snapshot(&mut conn).await.map(Plan::from_snapshot)
+    store::snapshot(&mut conn).await.map(RoutingTable::from_snapshot)
 }
 
 /// Registers this process's sources and handlers in the database. Never removes rows, and never overwrites rows that

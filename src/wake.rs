@@ -1,4 +1,4 @@
-//! Wakes workers when there may be work. An in-memory signal (a poke) wakes this process, and LISTEN/NOTIFY wakes other
+//! Wakes workers when there may be work. An in-memory signal wakes this process, and LISTEN/NOTIFY wakes other
 //! processes. If a signal is lost, the regular poll still finds the work.
 //!
 //! NOTIFY is never sent inside a transaction that writes data, because it takes a lock that makes such transactions
@@ -37,18 +37,22 @@ pub(crate) struct Wake {
 
 impl Wake {
     /// Wakes the workers of all processes. Call this after committing new jobs.
-    pub(crate) fn poke(&self) {
+    pub(crate) fn notify(&self) {
         self.local.notify_one();
         self.outward.notify_one();
     }
 
+    pub(crate) fn poke(&self) {
+        self.notify();
+    }
+
     /// Wakes only this process's worker: a concurrency slot became free, or another process sent a notification.
-    pub(crate) fn poke_local(&self) {
+    pub(crate) fn notify_local(&self) {
         self.local.notify_one();
     }
 
     /// Wakes this process's outbox relay. Call this after committing a handler's messages.
-    pub(crate) fn poke_outbox(&self) {
+    pub(crate) fn notify_outbox(&self) {
         self.outbox.notify_one();
     }
 
@@ -56,7 +60,7 @@ impl Wake {
         self.outbox.notified().await;
     }
 
-    pub(crate) async fn poked(&self) {
+    pub(crate) async fn notified(&self) {
         self.local.notified().await;
     }
 }
@@ -91,12 +95,12 @@ async fn receive_notifications(pools: &Pools, wake: &Wake) -> sqlx::Result<()> {
     let own = PgPoolOptions::new().max_connections(1).connect_lazy_with((*pools.handlers.connect_options()).clone());
     let mut listener = with_timeout(TIME_LIMIT, listener(&own)).await?;
     // Work may have been announced while this process was not listening.
-    wake.poke_local();
+    wake.notify_local();
     loop {
         match tokio::time::timeout(SILENCE, listener.recv()).await {
             Ok(notification) => {
                 notification?;
-                wake.poke_local();
+                wake.notify_local();
             }
             Err(_) => with_timeout(TIME_LIMIT, check_listener(&pools.operator, &mut listener)).await?,
         }

@@ -316,7 +316,7 @@ impl Breakers {
             }
             _ => return,
         }
-        self.wake.poke_local();
+        self.wake.notify_local();
     }
 
     /// Caches a breaker's row. The caller must have just read or written the row while holding its lock.

@@ -1,4 +1,4 @@
-//! The claim transaction (T2), in which a worker reserves ready lanes and jobs. The first job of each claim is marked
+//! The claim transaction, in which a worker reserves ready lanes and jobs. The first job of each claim is marked
 //! as started. If this process will run that job, the same statement returns the job's payload, unless that is large.
 
 use std::collections::{HashMap, HashSet};
@@ -79,7 +79,7 @@ pub(super) async fn claim(
     permits.consume(&mut tx, demands, token, &worker.breakers).await?;
     let (mut again_in, mut front_in) = (None, None);
     for demand in demands.iter().filter(|demand| demand.needs_early_retry(&worker.breakers)).collect::<Vec<_>>() {
-        if pick::hasten_one(&mut tx, &demand.sources.keys().copied().collect::<Vec<_>>()).await? {
+        if pick::run_one_now(&mut tx, &demand.sources.keys().copied().collect::<Vec<_>>()).await? {
             again_in = Some(Duration::ZERO);
         }
     }

@@ -14,12 +14,12 @@ use super::{locked, sooner, suspects};
 use crate::breaker::{Availability, Breakers};
 use crate::handler::Handler;
 use crate::job::Policy;
-use crate::registry::Plan;
+use crate::registry::RoutingTable;
 use crate::store::pick::{Group, Picked, Scan};
 
 /// The minimum interval between two early retries. An early retry cuts a job's retry delay short, to test a failing
 /// destination (see [`Demand::needs_early_retry`]). It may have to be repeated, if that job can't be claimed.
-const HASTEN_EVERY: Duration = Duration::from_secs(5);
+const EARLY_RETRY_EVERY: Duration = Duration::from_secs(5);
 
 /// The delay before the next search, if a search reached a row limit and may therefore have missed runnable jobs.
 const SEARCH_AGAIN: Duration = Duration::from_millis(25);
@@ -36,7 +36,7 @@ pub(super) struct Schedule {
     /// backlog.
     favours_fresh: bool,
     /// The last time that a job's retry delay was cut short.
-    hastened: Option<Instant>,
+    retried_early: Option<Instant>,
     /// The last time that a job was claimed or an early retry became due. An early retry cuts a job's retry delay
     /// short, to test a failing destination. The wait for the next early retry is measured from this time.
     last_tried: Instant,
@@ -45,7 +45,7 @@ pub(super) struct Schedule {
 impl Schedule {
     pub(super) fn new(shares: [u32; 3]) -> Self {
         let (shares, low_water, last_tried) = (Shares::new(shares), LowWater::default(), Instant::now());
-        Self { shares, low_water, blocked_until: None, favours_fresh: false, hastened: None, last_tried }
+        Self { shares, low_water, blocked_until: None, favours_fresh: false, retried_early: None, last_tried }
     }
 }
 
@@ -71,7 +71,7 @@ impl Demand {
     pub(super) fn new(
         active: &Arc<ActiveHandler>,
         slots: usize,
-        plan: &Plan,
+        table: &RoutingTable,
         breakers: &Breakers,
         now: Instant,
     ) -> Result<Self, Option<Duration>> {
@@ -84,7 +84,7 @@ impl Demand {
         if let Some(until) = schedule.blocked_until.filter(|until| *until > now) {
             return Err(Some(until - now));
         }
-        let sources: HashMap<i32, f64> = plan.of_handler(&handler.name).map(|s| (s.id, s.weight.into())).collect();
+        let sources: HashMap<i32, f64> = table.of_handler(&handler.name).map(|s| (s.id, s.weight.into())).collect();
         // Claim a probe only if a slot is free, so that it starts at once. A breaker allows one probe at a time, so a
         // probe that waited for a slot would keep other gateways from testing the destination.
         let slots = if probes.is_some() { active.slots.free(0).min(slots).min(1) } else { slots } as i64;
@@ -114,10 +114,11 @@ impl Demand {
         if is_due || self.started > 0 {
             schedule.last_tried = Instant::now();
         }
-        let is_allowed = self.group.slots > 0 && schedule.hastened.is_none_or(|last| last.elapsed() >= HASTEN_EVERY);
+        let is_allowed =
+            self.group.slots > 0 && schedule.retried_early.is_none_or(|last| last.elapsed() >= EARLY_RETRY_EVERY);
         let is_needed = self.started == 0 && is_allowed && (is_due || self.probes.is_some());
         if is_needed {
-            schedule.hastened = Some(Instant::now());
+            schedule.retried_early = Some(Instant::now());
         }
         is_needed
     }

@@ -76,7 +76,7 @@ pub(super) async fn sweep(worker: &Worker, pool: &PgPool) -> sqlx::Result<()> {
         let token = Token { worker: worker.id, n };
         if hand_back(pool, target, token, Back::Interrupted(WHY)).await? {
             tracing::warn!(claim = n, "claim.stray: handed back");
-            worker.wake.poke();
+            worker.wake.notify();
         }
     }
     Ok(())

@@ -10,7 +10,7 @@ use super::demand::Demand;
 use super::hand_back::{Back, give_back};
 use super::{Worker, claiming, sooner, work};
 use crate::database::{single, with_timeout};
-use crate::registry::{self, Plan};
+use crate::registry::{self, RoutingTable};
 use crate::telemetry::{self, outage};
 
 /// The minimum sleep between two searches for work, even if a job is due sooner.
@@ -26,10 +26,10 @@ impl Worker {
     /// Claims and runs jobs until `stop` is cancelled. Claimed jobs that have not started are then handed back at once.
     /// Running jobs get the time `grace` to finish. After that they are cancelled and requeued as interrupted.
     pub(crate) async fn run(self: Arc<Self>, grace: Duration) {
-        let (mut plan, mut round) = (None, 0);
+        let (mut table, mut round) = (None, 0);
         while !self.stop.is_cancelled() {
             round += 1;
-            let searched = self.search(&mut plan, round).await;
+            let searched = self.search(&mut table, round).await;
             outage::noted("claim", &searched);
             match searched {
                 Ok((claims, again_in)) if claims.is_empty() => self.wait_for_work(again_in).await,
@@ -70,7 +70,7 @@ impl Worker {
         tokio::pin!(sleep);
         loop {
             tokio::select! {
-                () = self.wake.poked() => self.changed.notify_waiters(),
+                () = self.wake.notified() => self.changed.notify_waiters(),
                 () = self.stop.cancelled() => return,
                 () = &mut sleep => return,
             }
@@ -86,16 +86,20 @@ impl Worker {
 
     /// Claims work for every handler that has free slots and is not blocked by a breaker or a rate limit. Also returns
     /// the time until more work is expected, if known.
-    async fn search(&self, plan: &mut Option<Plan>, round: usize) -> sqlx::Result<(Vec<Claim>, Option<Duration>)> {
+    async fn search(
+        &self,
+        table: &mut Option<RoutingTable>,
+        round: usize,
+    ) -> sqlx::Result<(Vec<Claim>, Option<Duration>)> {
         if !self.heartbeats.cover(Instant::now()) {
             // Claim nothing: the last heartbeat is so old that crash recovery might revoke new claims. But search again
             // soon. If a notification of new jobs triggered this search, that notification will not be repeated, and
             // the next regular poll may be much later.
             return Ok((Vec::new(), Some(AFTER_FAILURE)));
         }
-        let plan = with_timeout(self.timeout(), self.current_plan(plan)).await?;
+        let table = with_timeout(self.timeout(), self.routing_table(table)).await?;
         self.breakers.refresh().await;
-        let (mut demands, blocked_for) = self.demands(plan, Instant::now());
+        let (mut demands, blocked_for) = self.demands(table, Instant::now());
         if demands.is_empty() {
             return Ok((Vec::new(), blocked_for));
         }
@@ -112,10 +116,10 @@ impl Worker {
 
     /// Returns a [`Demand`] for each handler that can take jobs now. Also returns the time until the first of the
     /// blocked handlers can take jobs again, if known.
-    pub(super) fn demands(&self, plan: &Plan, now: Instant) -> (Vec<Demand>, Option<Duration>) {
+    pub(super) fn demands(&self, table: &RoutingTable, now: Instant) -> (Vec<Demand>, Option<Duration>) {
         let (list, mut demands, mut blocked_for) = (self.handlers.load(), Vec::new(), None);
         for active in list.all.iter().filter(|active| !active.is_pulled()) {
-            match Demand::new(active, active.free_slots(list.all.len()), plan, &self.breakers, now) {
+            match Demand::new(active, active.free_slots(list.all.len()), table, &self.breakers, now) {
                 Ok(demand) => demands.push(demand),
                 Err(wait) => blocked_for = sooner(blocked_for, wait),
             }
@@ -134,17 +138,20 @@ impl Worker {
             }
             // Drop the claim before waking the worker, so that the next search sees the free slot.
             drop(claim);
-            worker.wake.poke_local();
+            worker.wake.notify_local();
         })
     }
 
     /// Returns the cached registry of sources, handlers and subscriptions, after reloading it if it has changed. The
     /// reload matters because a new source may add subscriptions for this worker's handlers.
-    pub(super) async fn current_plan<'a>(&self, plan: &'a mut Option<Plan>) -> sqlx::Result<&'a Plan> {
+    pub(super) async fn routing_table<'a>(
+        &self,
+        table: &'a mut Option<RoutingTable>,
+    ) -> sqlx::Result<&'a RoutingTable> {
         let generation = crate::store::registry_queries::generation(&mut *single(&self.pool).await?).await?;
-        match plan.take().filter(|plan| plan.generation == generation) {
-            Some(current) => Ok(plan.insert(current)),
-            None => Ok(plan.insert(registry::load(&self.pool).await?)),
+        match table.take().filter(|table| table.generation == generation) {
+            Some(current) => Ok(table.insert(current)),
+            None => Ok(table.insert(registry::load(&self.pool).await?)),
         }
     }
 }

@@ -56,7 +56,7 @@ use crate::answers::Answers;
 use crate::breaker::{self, Breakers};
 use crate::database::Pools;
 use crate::handler::{Handler, State};
-use crate::registry::Plan;
+use crate::registry::RoutingTable;
 use crate::sealing::DataKeys;
 use crate::telemetry::traces::Tracer;
 use crate::wake::Wake;
@@ -154,7 +154,7 @@ pub(crate) struct Worker {
     changed: Notify,
     /// The cached registry for pull workers' claim requests. A request holds the lock while it searches for jobs, so
     /// only one request searches at a time.
-    pulling: tokio::sync::Mutex<Option<Plan>>,
+    pulling: tokio::sync::Mutex<Option<RoutingTable>>,
 }
 
 impl Worker {

@@ -162,11 +162,11 @@ impl Worker {
         most: usize,
     ) -> sqlx::Result<Option<Duration>> {
         // Run one search at a time, to leave database connections free for the gateway's own jobs.
-        let mut plan = self.pulling.lock().await;
-        let plan = self.current_plan(&mut plan).await?;
+        let mut table = self.pulling.lock().await;
+        let table = self.routing_table(&mut table).await?;
         self.breakers.refresh().await;
         let demand =
-            match Demand::new(active, most.min(active.handler.concurrency), plan, &self.breakers, Instant::now()) {
+            match Demand::new(active, most.min(active.handler.concurrency), table, &self.breakers, Instant::now()) {
                 Ok(demand) => demand,
                 Err(again_in) => return Ok(again_in.map(|wait| wait.max(Duration::from_millis(1)))),
             };
@@ -300,7 +300,7 @@ impl Worker {
         }
         work::report(&claim, job, &ran, transition);
         // Wake the workers, because the next job in the lane may be ready now.
-        self.wake.poke();
+        self.wake.notify();
         Ok(true)
     }
 }

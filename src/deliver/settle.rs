@@ -1,4 +1,4 @@
-//! Settle, **T3**: stores a job's result, records the attempt and starts the lane's next job, all in one transaction.
+//! Stores a job's result, records the attempt and starts the lane's next job, all in one transaction.
 //! Nothing is stored unless the claim's token still matches.
 //!
 //! Most results are stored in batches (`settler.rs`). A job commits separately if its handler opened a transaction, or

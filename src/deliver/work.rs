@@ -79,7 +79,7 @@ pub(super) async fn work(worker: &Worker, claim: &mut Claim) {
         let settled = settle_with_retries(worker, claim, &job, ran, transition, next.as_ref()).await;
         drop((slot, settling));
         if has_published {
-            worker.wake.poke_outbox();
+            worker.wake.notify_outbox();
         }
         worker.progress.fetch_add(1, Ordering::Relaxed);
         match (settled, next) {

@@ -83,7 +83,7 @@ pub(super) async fn start(
 async fn ingest(process: &ProcessState, seam: Option<Seam>) -> Result<(Ingest, Seen, JoinSet<()>), Error> {
     let ProcessState { config, pools, wake, answers, data_keys, reloadable, tracer } = process;
     let unreachable = || Error::database("the database can't be reached");
-    let plan = registry::load(&pools.ingest).await.map_err(unreachable())?;
+    let table = registry::load(&pools.ingest).await.map_err(unreachable())?;
     let now = {
         let mut conn = database::single(&pools.ingest).await.map_err(unreachable())?;
         partitions::now(&mut conn).await.map_err(unreachable())?
@@ -92,7 +92,7 @@ async fn ingest(process: &ProcessState, seam: Option<Seam>) -> Result<(Ingest, S
     let writer = Arc::new(Writer::new(
         pools.ingest.clone(),
         Arc::clone(&clock),
-        plan,
+        table,
         Arc::clone(&reloadable.retention),
         Arc::clone(wake),
         Arc::clone(data_keys),

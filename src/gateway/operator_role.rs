@@ -67,7 +67,7 @@ fn operator(
         expects_worker: config.server.roles.contains(&ProcessRole::Worker),
         receipt_key,
         data_keys: Arc::clone(data_keys),
-        work_queued: Box::new(move || wake.poke()),
+        work_queued: Box::new(move || wake.notify()),
         pulls: Pulls(reload.worker.clone()),
         reload: Box::new(move |actor| {
             let reloaded = Arc::clone(&reload).run(actor, ReloadRequest::default());

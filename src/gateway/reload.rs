@@ -163,7 +163,7 @@ impl Reload {
             worker.breakers.follow(worker::policy(&config.breaker));
             let handlers = handlers.into_iter().map(|handler| worker::limited(handler, config)).collect();
             worker.set_handlers(handlers, &changes.forwards, config.registry.release, config.fingerprint());
-            worker.wake.poke_local();
+            worker.wake.notify_local();
         }
         endpoints.replace(config, &changes.sources);
         settings.store(Arc::new(admin::Settings::of(config)));

@@ -36,7 +36,7 @@ pub(crate) async fn watch(pool: PgPool, receiving: Receiving) {
 }
 
 /// Finds and reports problems. Transaction: all current problems are stored together. Each problem's event is then
-/// recorded separately, like a webhook (T1). After a crash, the next check records the events that are not marked as
+/// recorded separately, like a webhook. After a crash, the next check records the events that are not marked as
 /// reported. An event that was already recorded before the crash has the same id, so it is detected as a duplicate.
 async fn detect_and_report(pool: &PgPool, process: &Process) -> sqlx::Result<()> {
     let receiving = &process.receiving;

@@ -1,5 +1,4 @@
-//! Defines `Arrival`, a verified request that is not stored yet, and builds its rows for the recording transaction
-//! (T1).
+//! Defines `Arrival`, a verified request that is not stored yet, and builds its rows for the recording transaction.
 
 mod command;
 mod event;
@@ -22,7 +21,7 @@ use super::stored_keys;
 use crate::config::OUTBOX;
 use crate::handler::envelope::Envelope;
 use crate::headers;
-use crate::registry::{Placement, Plan, PlannedSource, Received, Subscription};
+use crate::registry::{Placement, Received, RoutedSource, RoutingTable, Subscription};
 use crate::sealing::{DataKeys, SealedRequest, TooLarge};
 use crate::store::deliveries::Sender;
 use crate::store::receipts::origins;
@@ -160,9 +159,9 @@ impl Arrival {
 
     /// Extracts the events' ordering keys and versions for handlers that override where these values are found. Runs
     /// before the arrival is queued, so that parsing a large body does not delay the other requests in its write batch.
-    pub(crate) fn find_custom_keys(&mut self, plan: &Plan) {
-        let Some(source) = plan.source(&self.source) else { return };
-        let placements = plan.placements(source.id);
+    pub(crate) fn find_custom_keys(&mut self, table: &RoutingTable) {
+        let Some(source) = table.source(&self.source) else { return };
+        let placements = table.placements(source.id);
         let placed = self.placed_at(&placements);
         self.placed = placements.into_iter().cloned().zip(placed).collect();
     }
@@ -199,16 +198,16 @@ impl Arrival {
     }
 
     /// Evaluates the handlers' conditions to find out which events they filter out. The result is cached until the
-    /// plan's generation changes. Later calls to `jobs` and `status` must pass the same plan.
-    pub(crate) fn apply_conditions(&mut self, plan: &Plan) {
-        if self.routed == Some(plan.generation) {
+    /// routing table's generation changes. Later calls to `jobs` and `status` must pass the same table.
+    pub(crate) fn apply_conditions(&mut self, table: &RoutingTable) {
+        if self.routed == Some(table.generation) {
             return;
         }
-        let Some(source) = plan.source(&self.source) else { return };
-        self.routed = Some(plan.generation);
+        let Some(source) = table.source(&self.source) else { return };
+        self.routed = Some(table.generation);
         let was_filtered = self.is_filtered();
         // Fast path: for most sources, no handler has a filter condition.
-        if !was_filtered && plan.on(source.id).iter().all(|subscription| subscription.filter.is_none()) {
+        if !was_filtered && table.on(source.id).iter().all(|subscription| subscription.filter.is_none()) {
             return;
         }
         let array = self.events.first().and_then(|event| event.pointer.as_deref()?.rsplit_once('/'));
@@ -221,7 +220,7 @@ impl Arrival {
             array: array.map(|(array, _)| array),
         };
         let types: Vec<_> = self.events.iter().map(|event| event.readable_type.as_deref()).collect();
-        let mut decided = matching::filtered(&read, &types, plan.on(source.id)).into_iter();
+        let mut decided = matching::filtered(&read, &types, table.on(source.id)).into_iter();
         for event in &mut self.events {
             event.filtered = decided.next().unwrap_or_default();
         }
@@ -270,7 +269,7 @@ impl Arrival {
         self.events.len()
     }
 
-    pub(crate) fn receipts(&self, source: &PlannedSource) -> impl Iterator<Item = NewReceipt> {
+    pub(crate) fn receipts(&self, source: &RoutedSource) -> impl Iterator<Item = NewReceipt> {
         let (id, source) = (self.id, source.id);
         self.events.iter().map(move |event| NewReceipt {
             source,
@@ -284,7 +283,7 @@ impl Arrival {
         })
     }
 
-    pub(crate) fn row<'a>(&'a self, source: &'a PlannedSource) -> NewDelivery<'a> {
+    pub(crate) fn row<'a>(&'a self, source: &'a RoutedSource) -> NewDelivery<'a> {
         let first = self.events.first();
         let (target, headers, body) = match &self.sealed {
             // For an encrypted request, only the path is stored in plain text. The query string is cut off, because it
@@ -325,20 +324,24 @@ impl Arrival {
     }
 
     /// Adds this request's rows to the write batch, assuming that none of its events is a duplicate.
-    pub(crate) fn push_into<'a>(&'a self, batch: &mut Batch<'a>, source: &'a PlannedSource, plan: &Plan) {
+    pub(crate) fn push_into<'a>(&'a self, batch: &mut Batch<'a>, source: &'a RoutedSource, table: &RoutingTable) {
         batch.push_delivery(self.row(source));
         for receipt in self.receipts(source) {
             batch.push_receipt(&receipt);
         }
-        for job in self.jobs(source, plan) {
+        for job in self.jobs(source, table) {
             batch.push_job(job);
         }
     }
 
     /// Builds one job for each pair of an event and a matching subscription. If a subscription handles whole batches,
     /// its jobs are merged into one when they are written.
-    pub(crate) fn jobs<'a>(&'a self, source: &'a PlannedSource, plan: &'a Plan) -> impl Iterator<Item = NewJob> + 'a {
-        self.fan_out(source, plan).map(move |(n, subscription)| {
+    pub(crate) fn jobs<'a>(
+        &'a self,
+        source: &'a RoutedSource,
+        table: &'a RoutingTable,
+    ) -> impl Iterator<Item = NewJob> + 'a {
+        self.fan_out(source, table).map(move |(n, subscription)| {
             let (index, (key, version)) = (self.events[n].index, self.key_and_version(n, subscription));
             let place = (key.as_deref(), version);
             let options = JobOptions::from(&**subscription);
@@ -349,8 +352,8 @@ impl Arrival {
 
     /// Returns the status for the response to a new request. It is `Accepted` if any event has a handler. Otherwise it
     /// is `Filtered` if a condition filtered an event out, and `Unhandled` if not.
-    pub(crate) fn status(&self, source: &PlannedSource, plan: &Plan) -> Status {
-        match self.fan_out(source, plan).next() {
+    pub(crate) fn status(&self, source: &RoutedSource, table: &RoutingTable) -> Status {
+        match self.fan_out(source, table).next() {
             Some(_) => Status::Accepted,
             None if self.is_filtered() => Status::Filtered,
             None => Status::Unhandled,
@@ -360,11 +363,11 @@ impl Arrival {
     /// The subscription whose handler produces the HTTP response. If several qualify, the first by handler name is
     /// chosen, so that all gateways agree. Returns `None` for a request with several events, which has no single
     /// response.
-    pub(crate) fn responder(&self, source: &PlannedSource, plan: &Plan) -> Option<i32> {
+    pub(crate) fn responder(&self, source: &RoutedSource, table: &RoutingTable) -> Option<i32> {
         if self.events.len() != 1 {
             return None;
         }
-        let responders = self.fan_out(source, plan).filter(|(_, subscription)| subscription.routing.respond);
+        let responders = self.fan_out(source, table).filter(|(_, subscription)| subscription.routing.respond);
         let first = responders.min_by(|(_, one), (_, other)| one.handler.cmp(&other.handler));
         first.map(|(_, subscription)| subscription.id)
     }
@@ -372,10 +375,10 @@ impl Arrival {
     /// Pairs each event's index in `self.events` with each subscription that takes the event.
     fn fan_out<'a>(
         &'a self,
-        source: &PlannedSource,
-        plan: &'a Plan,
+        source: &RoutedSource,
+        table: &'a RoutingTable,
     ) -> impl Iterator<Item = (usize, &'a Arc<Subscription>)> {
-        let subscriptions = plan.on(source.id);
+        let subscriptions = table.on(source.id);
         self.events.iter().enumerate().flat_map(move |(n, event)| {
             subscriptions
                 .iter()

@@ -19,7 +19,7 @@ use super::arrival::{Arrival, Verification, Wire};
 use crate::deliver;
 use crate::handler::{Context, FromDelivery, Handler, Raw, on};
 use crate::headers;
-use crate::registry::Plan;
+use crate::registry::RoutingTable;
 use crate::store::deliveries::Stored;
 use crate::store::jobs::Job;
 use crate::store::record::{Batch, NewJob};
@@ -72,9 +72,9 @@ impl<'i> Input<'i> {
     }
 }
 
-/// A plan with two handlers: a function with its own conditions and ordering key, and a forward.
-fn plan() -> &'static Plan {
-    static PLAN: LazyLock<Plan> = LazyLock::new(|| {
+/// A routing table with two handlers: a function with its own conditions and ordering key, and a forward.
+fn routing_table() -> &'static RoutingTable {
+    static TABLE: LazyLock<RoutingTable> = LazyLock::new(|| {
         let when = json!([
             {"any": [{"json": "/id", "exists": true}, {"json": "/a/0/b~1c", "in": [1, "x", true]}, {"header": "x", "prefix": "y"}]},
             {"not": {"json": "/type", "equals": 1.5}},
@@ -92,13 +92,13 @@ fn plan() -> &'static Plan {
             whole,
             active: true,
         };
-        Plan::from_snapshot(Snapshot {
+        RoutingTable::from_snapshot(Snapshot {
             generation: 1,
             sources: vec![("x".to_owned(), 1, "standard".to_owned(), "park".to_owned())],
             subscriptions: vec![subscription(1, false, own), subscription(2, true, json!({}))],
         })
     });
-    &PLAN
+    &TABLE
 }
 
 fn handler() -> &'static Handler {
@@ -151,11 +151,11 @@ pub fn receive_any(bytes: &[u8]) -> bool {
     };
     let verification = Verification { provider: &input.provider, verified: &verified, secret: 0 };
     let mut arrival = Arrival::new((Uuid::from_u128(7), DateTime::UNIX_EPOCH), "x".into(), wire, verification);
-    let plan = plan();
-    arrival.find_custom_keys(plan);
-    arrival.apply_conditions(plan);
-    let Some(source) = plan.source("x") else { return false };
-    arrival.push_into(&mut Batch::default(), source, plan);
+    let table = routing_table();
+    arrival.find_custom_keys(table);
+    arrival.apply_conditions(table);
+    let Some(source) = table.source("x") else { return false };
+    arrival.push_into(&mut Batch::default(), source, table);
 
     let row = arrival.row(source);
     let texts = [Some(row.target), row.content_type, row.provider_id, row.event_type, row.ordering_key];
@@ -181,7 +181,7 @@ pub fn receive_any(bytes: &[u8]) -> bool {
         origins: Some(row.origins.clone()),
         reused: None,
     };
-    for new in arrival.jobs(source, plan).take(4) {
+    for new in arrival.jobs(source, table).take(4) {
         let delivery = deliver::delivery(stored.clone(), &first_try(&new), handler());
         let raw = Raw::from_delivery(&delivery);
         assert!(raw.is_ok() || delivery.event() > 0 || row.events > 0, "whatever came, its bytes can be had");

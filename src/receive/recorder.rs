@@ -1,4 +1,4 @@
-//! Queues verified requests and groups them into batches. `write.rs` runs the transaction (T1) for each batch.
+//! Queues verified requests and groups them into batches. `write.rs` runs the transaction for each batch.
 //!
 //! Promise: `Recorder::record` returns `Ok` only after the delivery, its receipts and its jobs are committed in one
 //! transaction. Once a request is handed over, a new event is recorded even if the sender disconnects. But if the event

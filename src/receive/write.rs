@@ -1,4 +1,4 @@
-//! Records a batch of requests from `recorder.rs` in one transaction (**T1**): decides which jobs to create, writes the
+//! Records a batch of requests from `recorder.rs` in one transaction: decides which jobs to create, writes the
 //! rows, and handles database errors.
 
 use std::collections::{HashMap, HashSet};
@@ -21,7 +21,7 @@ use super::reply::Status;
 use super::write_error::{WriteError, classify};
 use crate::config::Retention;
 use crate::database::{acquire, partition_creation, single_on, without_rows};
-use crate::registry::{self, Plan, PlannedSource};
+use crate::registry::{self, RoutedSource, RoutingTable};
 use crate::sealing::{DataKeys, TooLarge};
 use crate::store::receipts::of_objects;
 use crate::store::record::{self as store, Batch, Written};
@@ -39,7 +39,7 @@ pub(crate) struct Writer {
     pub(crate) wake: Arc<Wake>,
     pub(crate) recording: Arc<Recording>,
     pub(crate) data_keys: Arc<DataKeys>,
-    plan: RwLock<Arc<Plan>>,
+    table: RwLock<Arc<RoutingTable>>,
     /// Duplicates are looked up in separate tasks, so they never block a writer.
     pub(super) duplicates: Duplicates,
 }
@@ -48,32 +48,32 @@ impl Writer {
     pub(crate) fn new(
         pool: PgPool,
         clock: Arc<DatabaseClock>,
-        plan: Plan,
+        table: RoutingTable,
         retention: Arc<ArcSwap<Retention>>,
         wake: Arc<Wake>,
         data_keys: Arc<DataKeys>,
     ) -> Self {
-        let plan = RwLock::new(Arc::new(plan));
+        let table = RwLock::new(Arc::new(table));
         let (recording, duplicates) = (Arc::default(), Duplicates::default());
-        Self { pool, gateway: Uuid::new_v4(), clock, retention, wake, recording, data_keys, plan, duplicates }
+        Self { pool, gateway: Uuid::new_v4(), clock, retention, wake, recording, data_keys, table, duplicates }
     }
 
     /// Extracts the ordering keys that handlers configure, evaluates the handlers' conditions and encrypts the payload.
     /// Runs before the arrival is queued, so that this work does not delay a whole batch.
     pub(crate) fn prepare(&self, arrival: &mut Arrival) -> Result<(), TooLarge> {
-        let plan = self.plan();
-        arrival.find_custom_keys(&plan);
-        arrival.apply_conditions(&plan);
+        let table = self.routing_table();
+        arrival.find_custom_keys(&table);
+        arrival.apply_conditions(&table);
         arrival.seal(&self.data_keys)
     }
 
-    pub(crate) fn plan(&self) -> Arc<Plan> {
-        Arc::clone(&self.plan.read().unwrap_or_else(PoisonError::into_inner))
+    pub(crate) fn routing_table(&self) -> Arc<RoutingTable> {
+        Arc::clone(&self.table.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    async fn reload_plan(&self) -> sqlx::Result<()> {
-        let plan = with_ingest_timeout(registry::load(&self.pool)).await?;
-        *self.plan.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(plan);
+    async fn reload_routing_table(&self) -> sqlx::Result<()> {
+        let table = with_ingest_timeout(registry::load(&self.pool)).await?;
+        *self.table.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(table);
         Ok(())
     }
 
@@ -152,15 +152,15 @@ impl Writer {
             // an error and may already have sent newer events, so a late write could put an older event behind a newer
             // one.
             pending.retain(|pending| !pending.has_timed_out());
-            let plan = self.plan();
+            let table = self.routing_table();
             let mut batch = Batch::default();
             let mut former = Vec::new();
             for pending in &mut *pending {
-                pending.arrival.apply_conditions(&plan);
+                pending.arrival.apply_conditions(&table);
             }
             for pending in &*pending {
-                if let Some(source) = plan.source(&pending.arrival.source) {
-                    pending.arrival.push_into(&mut batch, source, &plan);
+                if let Some(source) = table.source(&pending.arrival.source) {
+                    pending.arrival.push_into(&mut batch, source, &table);
                     former.extend(pending.arrival.object_receipts(source.id));
                 }
             }
@@ -168,7 +168,7 @@ impl Writer {
             let outcome = with_ingest_timeout(async {
                 let mut single = single_on(&self.pool, &mut conn).await?;
                 of_objects::carry_over(&mut single, &former, self.oldest_receipt()).await?;
-                let written = store::record(&mut single, plan.generation, &batch).await?;
+                let written = store::record(&mut single, table.generation, &batch).await?;
                 single.done().await?;
                 Ok(written)
             })
@@ -179,10 +179,10 @@ impl Writer {
             self.recording.worked();
             metrics::histogram!(telemetry::RECORD_SECONDS).record(started.elapsed());
             self.clock.sync(written.at);
-            if written.generation == plan.generation {
+            if written.generation == table.generation {
                 return Ok(written);
             }
-            self.reload_plan().await?;
+            self.reload_routing_table().await?;
         }
     }
 
@@ -206,26 +206,26 @@ impl Writer {
     /// Responds at once to the requests that were recorded as new. Possible duplicates are checked in the background
     /// while the next batch is written.
     fn answer(self: &Arc<Self>, batch: Vec<Pending>, written: &Written) {
-        let plan = self.plan();
+        let table = self.routing_table();
         let new = NewRows::of(written);
         note_repeats(&batch, &written.repeats);
         let (mut woke, mut known) = (false, Vec::new());
         for mut pending in batch {
-            pending.arrival.apply_conditions(&plan);
+            pending.arrival.apply_conditions(&table);
             let arrival = &pending.arrival;
-            let Some(source) = plan.source(&arrival.source) else {
+            let Some(source) = table.source(&arrival.source) else {
                 // The source's row was deleted, so nothing was written for the request.
                 pending.answer(Err(NotDurable::Unstorable));
                 continue;
             };
             if new.deliveries.contains(&arrival.id) {
                 let is_parked = arrival.events() > 0 && new.parked(arrival.id) == arrival.events();
-                let status = if is_parked { Status::Conflict } else { arrival.status(source, &plan) };
+                let status = if is_parked { Status::Conflict } else { arrival.status(source, &table) };
                 woke |= status == Status::Accepted;
-                count_filtered(arrival, source, &plan, written);
+                count_filtered(arrival, source, &table, written);
                 let delivery = arrival.id;
                 if new.events(delivery) == arrival.receipts(source).count() {
-                    let responder = if is_parked { None } else { arrival.responder(source, &plan) };
+                    let responder = if is_parked { None } else { arrival.responder(source, &table) };
                     pending.answer(Ok(Recorded { delivery, event: 0, status, responder }));
                     continue;
                 }
@@ -234,7 +234,7 @@ impl Writer {
         }
         duplicates::look_up(self, known);
         if woke {
-            self.wake.poke();
+            self.wake.notify();
         }
     }
 }
@@ -246,13 +246,13 @@ fn count_failure(error: &sqlx::Error) {
 }
 
 /// Counts the new events that handlers' conditions filtered out.
-fn count_filtered(arrival: &Arrival, source: &PlannedSource, plan: &Plan, written: &Written) {
+fn count_filtered(arrival: &Arrival, source: &RoutedSource, table: &RoutingTable, written: &Written) {
     if arrival.kept_from(|_| true).next().is_none() {
         return;
     }
     let new: HashSet<i32> = written.new.iter().filter(|(id, _)| *id == arrival.id).map(|(_, event)| *event).collect();
     for kept_from in arrival.kept_from(|event| new.contains(&event)) {
-        if let Some(subscription) = plan.on(source.id).iter().find(|subscription| subscription.id == kept_from) {
+        if let Some(subscription) = table.on(source.id).iter().find(|subscription| subscription.id == kept_from) {
             metrics::counter!(telemetry::FILTERED, "handler" => subscription.handler.clone()).increment(1);
         }
     }

@@ -13,7 +13,7 @@ pub(crate) enum Act {
     /// A dead job went back into the queue.
     Requeued,
     /// A waiting job's delay was cut short, so that it can run now.
-    Hastened,
+    MadeDue,
 }
 
 impl Act {
@@ -22,7 +22,7 @@ impl Act {
         match self {
             Self::Noted => "noted",
             Self::Requeued => "requeued",
-            Self::Hastened => "hastened",
+            Self::MadeDue => "hastened",
         }
     }
 }

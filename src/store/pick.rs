@@ -141,7 +141,7 @@ pub(crate) async fn pick(conn: &mut PgConnection, groups: &[&Group]) -> sqlx::Re
 /// The job's failure count is reduced by one, so that the extra attempt does not use up a retry. The count is no longer
 /// reduced once the job has been failing for [`GIVE_UP_AFTER`]. Otherwise a job that always fails would never reach its
 /// retry limit, and could remain the probe forever.
-pub(crate) async fn hasten_one(conn: &mut PgConnection, subscriptions: &[i32]) -> sqlx::Result<bool> {
+pub(crate) async fn run_one_now(conn: &mut PgConnection, subscriptions: &[i32]) -> sqlx::Result<bool> {
     sqlx::query_scalar(
         "with unpaused as (
              select id from hookgate.subscriptions where id = any($1) and not paused

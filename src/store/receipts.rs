@@ -36,8 +36,8 @@ pub(crate) type Receipts = HashMap<(i32, [u8; 16]), Receipt>;
 
 /// Looks up the receipts for these dedup keys. Keys without a receipt are omitted.
 ///
-/// Run this as a separate statement after T1 has tried to insert the receipts. If a concurrent transaction inserted the
-/// same key first, T1's own statement can't see that row.
+/// Run this as a separate statement after `record` has tried to insert the receipts. If a concurrent transaction
+/// inserted the same key first, the recording statement can't see that row.
 pub(crate) async fn find(conn: &mut PgConnection, wanted: impl Iterator<Item = &NewReceipt>) -> sqlx::Result<Receipts> {
     let (sources, keys): (Vec<i32>, Vec<[u8; 16]>) = wanted.map(|r| (r.source, r.key)).unzip();
     let found: Vec<Receipt> = sqlx::query_as(
@@ -54,10 +54,10 @@ pub(crate) async fn find(conn: &mut PgConnection, wanted: impl Iterator<Item = &
     Ok(found.into_iter().map(|receipt| ((receipt.source, receipt.key), receipt)).collect())
 }
 
-/// Copies these events' receipts from their legacy dedup keys to the current keys, because T1 detects duplicates only
-/// by the current key. The legacy key, used before migration 0012, is a hash of the provider's id alone. The current
-/// key differs for providers whose id identifies an object instead of an event: it is a hash of the body too. The
-/// legacy receipt is kept for older gateways.
+/// Copies these events' receipts from their legacy dedup keys to the current keys, because recording detects duplicates
+/// only by the current key. The legacy key, used before migration 0012, is a hash of the provider's id alone. The
+/// current key differs for providers whose id identifies an object instead of an event: it is a hash of the body too.
+/// The legacy receipt is kept for older gateways.
 pub(super) async fn carry_over(conn: &mut PgConnection, events: &[NewReceipt]) -> sqlx::Result<()> {
     if events.is_empty() {
         return Ok(());

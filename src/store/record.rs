@@ -1,4 +1,4 @@
-//! Records incoming deliveries (the transaction T1). One statement writes the receipts, deliveries, jobs and lanes of a
+//! Records incoming deliveries. One statement writes the receipts, deliveries, jobs and lanes of a
 //! batch.
 //!
 //! Because there is only one statement, a gateway can't stall between two writes while holding locks that other
@@ -49,7 +49,7 @@ struct ItemColumns {
     event: Vec<i32>,
     fingerprint: Vec<[u8; 16]>,
     /// Whether to check if this content was already received with another id. If no event in the batch needs the check,
-    /// T1 uses a cheaper statement.
+    /// recording uses a cheaper statement.
     repeatable: Vec<bool>,
     /// Whether to withhold the event from handlers if its content was received before.
     parked: Vec<bool>,
@@ -158,8 +158,8 @@ pub(crate) struct NewJob {
     /// The key and display label of the job's lane, if it has one.
     pub(crate) lane: Option<(LaneKey, String)>,
     pub(crate) version: Option<i64>,
-    /// The job's events, if the handler processes whole batches. For such a handler, T1 creates one job per delivery
-    /// and subscription, containing only the new events.
+    /// The job's events, if the handler processes whole batches. For such a handler, recording creates one job per
+    /// delivery and subscription, containing only the new events.
     pub(crate) elements: Option<Vec<i32>>,
     /// How long an idle lane waits before starting this job, so that events that arrive out of order can be sorted.
     pub(crate) wait_ms: i32,
@@ -223,7 +223,7 @@ impl<'a> Batch<'a> {
     }
 }
 
-/// The result of writing a batch of deliveries to the database (T1).
+/// The result of writing a batch of deliveries to the database.
 #[derive(Debug)]
 pub(crate) struct Written {
     /// The registry's current generation. If the batch was planned for a different generation, nothing was written.

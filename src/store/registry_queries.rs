@@ -77,7 +77,7 @@ pub(crate) struct SubscriptionRow {
 
 /// Locks the registry, so that only one transaction at a time changes it. Returns the generation.
 ///
-/// This function locks the table, because a row lock alone could wait for ever. On a busy gateway, some T1 transaction
+/// This function locks the table, because a row lock alone could wait for ever. On a busy gateway, some recording
 /// always holds a shared lock on the row. Postgres grants new shared row locks ahead of a waiting exclusive lock. Table
 /// locks, in contrast, are granted in request order.
 pub(crate) async fn lock(conn: &mut PgConnection) -> sqlx::Result<i64> {
@@ -85,8 +85,8 @@ pub(crate) async fn lock(conn: &mut PgConnection) -> sqlx::Result<i64> {
     sqlx::query_scalar("select generation from hookgate.registry for update").fetch_one(conn).await
 }
 
-/// Increments the registry's generation. After the commit, T1 refuses any batch of deliveries that was prepared for the
-/// old generation. The gateway then decides again which jobs to create for that batch.
+/// Increments the registry's generation. After the commit, recording refuses any batch of deliveries that was prepared
+/// for the old generation. The gateway then decides again which jobs to create for that batch.
 pub(crate) async fn raise(conn: &mut PgConnection) -> sqlx::Result<()> {
     sqlx::query("update hookgate.registry set generation = generation + 1").execute(conn).await?;
     Ok(())
@@ -277,8 +277,8 @@ pub(crate) async fn subscriptions(conn: &mut PgConnection, retired: bool) -> sql
     .await
 }
 
-/// Blocks registry changes until this transaction ends, with the same lock that T1 takes. A concurrent command to
-/// retire a handler therefore waits, and then sees the jobs that this transaction queued.
+/// Blocks registry changes until this transaction ends, with the same lock that recording takes. A concurrent command
+/// to retire a handler therefore waits, and then sees the jobs that this transaction queued.
 pub(crate) async fn lock_shared(conn: &mut PgConnection) -> sqlx::Result<()> {
     sqlx::query("select from hookgate.registry for key share").execute(conn).await?;
     Ok(())

@@ -1,7 +1,7 @@
 //! Detects signed content that is received again with a different id, using the table `contents`. This matters for
 //! providers that don't sign the id.
 //!
-//! The check is part of the statement that records deliveries (T1), so a repeat is detected before any job is created
+//! The check is part of the statement that records deliveries, so a repeat is detected before any job is created
 //! for it. The check also withholds events whose unsigned type contradicts their signed body. Batches that need neither
 //! of these two checks use a cheaper statement.
 
@@ -37,7 +37,7 @@ pub(crate) struct Repeat {
 }
 
 impl Repeat {
-    /// Reads the repeated and mistyped events from the row that T1 returns.
+    /// Reads the repeated and mistyped events from the row that the recording statement returns.
     pub(super) fn all(row: &PgRow) -> sqlx::Result<Vec<Self>> {
         let deliveries: Vec<Uuid> = row.try_get("again")?;
         let events: Vec<i32> = row.try_get("again_events")?;
@@ -51,7 +51,8 @@ impl Repeat {
     }
 }
 
-/// The SQL for the check, as pairs of a placeholder in T1's statement and the text that replaces the placeholder.
+/// The SQL for the check, as pairs of a placeholder in the recording statement and the text that replaces the
+/// placeholder.
 ///
 /// Rows of `contents` are locked in key order, after `receipts` and before any lane. If several events in a batch have
 /// the same content, the first is the original. If a concurrent transaction recorded the same content, the event counts
@@ -99,7 +100,7 @@ const LOOK: [(&str, &str); 5] = [
     ),
 ];
 
-/// Adds the check for repeated content to the SQL statement that records deliveries (T1).
+/// Adds the check for repeated content to the SQL statement that records deliveries.
 pub(super) fn looking(statement: &str) -> String {
     LOOK.iter().fold(statement.to_owned(), |statement, (mark, look)| statement.replace(mark, look))
 }

@@ -12,7 +12,7 @@ use super::dead::Requester;
 /// so that the extra attempt does not use up an automatic retry.
 ///
 /// The caller must have locked the lanes, as the lock order is dead → lanes → jobs. Jobs are locked in key order.
-pub(crate) async fn hasten(
+pub(crate) async fn run_now(
     conn: &mut PgConnection,
     events: &[(Uuid, i32)],
     subscriptions: Option<&[i32]>,
@@ -22,7 +22,7 @@ pub(crate) async fn hasten(
         return Ok(HashSet::new());
     }
     let (deliveries, events): (Vec<Uuid>, Vec<i32>) = events.iter().copied().unzip();
-    let hastened: Vec<(Uuid, Vec<i32>, i32)> = sqlx::query_as(
+    let made_due: Vec<(Uuid, Vec<i32>, i32)> = sqlx::query_as(
         "with waiting as materialized (
              select distinct j.delivery, j.event, j.subscription, j.run, j.lane
                from unnest($3::uuid[]) as c(delivery)
@@ -63,5 +63,7 @@ pub(crate) async fn hasten(
     let each = |(delivery, events, subscription): (Uuid, Vec<i32>, i32)| {
         events.into_iter().map(move |event| (delivery, event, subscription))
     };
-    Ok(hastened.into_iter().flat_map(each).collect())
+    Ok(made_due.into_iter().flat_map(each).collect())
 }
+
+pub(crate) use run_now as hasten;

@@ -155,12 +155,12 @@ async fn rate(pool: &PgPool, jobs: u64, takes: Duration) -> f64 {
 async fn claims(pool: &PgPool, times: usize) -> Vec<Duration> {
     fill(pool, CROWD, 0).await;
     let worker = worker(pool, &Turnstile::open(), Duration::ZERO).await;
-    let mut plan = None;
-    let plan = worker.current_plan(&mut plan).await.expect("a plan");
+    let mut table = None;
+    let table = worker.routing_table(&mut table).await.expect("a table");
     let mut took = Vec::new();
     for _ in 0..times {
         let began = Instant::now();
-        let (claims, _) = claiming::claim(&worker, &mut worker.demands(plan, began).0, None).await.expect("a claim");
+        let (claims, _) = claiming::claim(&worker, &mut worker.demands(table, began).0, None).await.expect("a claim");
         took.push(began.elapsed());
         assert_eq!(claims.len(), PLACES);
     }

@@ -1,4 +1,4 @@
-//! Computes the values that the recording transaction (T1) writes for each event of a request.
+//! Computes the values that the recording transaction writes for each event of a request.
 
 mod occasion;
 

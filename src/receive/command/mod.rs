@@ -109,8 +109,8 @@ impl Commands {
     }
 
     async fn find(&self, conn: &mut PgConnection, source: &str, pointer: &Pointer) -> sqlx::Result<Found> {
-        let plan = self.writer.plan();
-        let Some(source) = plan.source(source) else { return Ok(Found::Unknown) };
+        let table = self.writer.routing_table();
+        let Some(source) = table.source(source) else { return Ok(Found::Unknown) };
         let delivery = receipts::delivery(&mut *conn, source.id, &receipt_key(&pointer.identity())).await?;
         let Some(delivery) = delivery.filter(|delivery| !is_past(*delivery, &self.writer)) else {
             return Ok(Found::Unknown);
@@ -133,8 +133,8 @@ impl Commands {
             let value = call.headers.single(name).ok().flatten()?;
             Some(storable(&String::from_utf8_lossy(value), LONGEST_NAME)).filter(|name| !name.is_empty())
         };
-        let plan = self.writer.plan();
-        let (Some(task), Some(source)) = (named("hookgate-task"), plan.source(&call.source.name)) else { return };
+        let table = self.writer.routing_table();
+        let (Some(task), Some(source)) = (named("hookgate-task"), table.source(&call.source.name)) else { return };
         let operation = behind(call.source, &call.kept_target).trim_start_matches('/');
         let operation = storable(operation, LONGEST_NAME);
         self.calls

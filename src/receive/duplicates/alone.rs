@@ -17,7 +17,7 @@ use crate::receive::command::same_form;
 use crate::receive::database_timeouts::{give_back, with_ingest_timeout};
 use crate::receive::recorder::{NotDurable, Pending, Recorded};
 use crate::receive::write::Writer;
-use crate::registry::{Plan, PlannedSource};
+use crate::registry::{RoutedSource, RoutingTable};
 use crate::store::copies::Act;
 use crate::store::dead::Requester;
 use crate::store::receipts::{ConflictNote, Receipt};
@@ -31,12 +31,12 @@ const BODIES_ALARMING: i64 = 3;
 
 /// Compares one request's events with the stored receipts, and responds to the sender.
 pub(super) async fn process(writer: &Arc<Writer>, mut pending: Pending) {
-    let plan = writer.plan();
-    pending.arrival.apply_conditions(&plan);
-    let Some(source) = plan.source(&pending.arrival.source) else {
+    let table = writer.routing_table();
+    pending.arrival.apply_conditions(&table);
+    let Some(source) = table.source(&pending.arrival.source) else {
         return pending.answer(Err(NotDurable::Unstorable));
     };
-    let parts = Parts { writer, plan: &plan, source, arrival: &pending.arrival };
+    let parts = Parts { writer, table: &table, source, arrival: &pending.arrival };
     // Retry once after any error. This is safe, because a failed transaction is rolled back.
     let mut outcome = look_up(acquire(&writer.pool).await, &parts).await;
     if outcome.is_err() {
@@ -46,7 +46,7 @@ pub(super) async fn process(writer: &Arc<Writer>, mut pending: Pending) {
     match outcome {
         Ok(Handled::Recorded(recorded, Work(is_due))) => {
             if is_due {
-                writer.wake.poke();
+                writer.wake.notify();
             }
             pending.answer(Ok(recorded));
         }
@@ -58,8 +58,8 @@ pub(super) async fn process(writer: &Arc<Writer>, mut pending: Pending) {
 #[derive(Clone, Copy)]
 struct Parts<'a> {
     writer: &'a Writer,
-    plan: &'a Plan,
-    source: &'a PlannedSource,
+    table: &'a RoutingTable,
+    source: &'a RoutedSource,
     arrival: &'a Arrival,
 }
 
@@ -114,7 +114,7 @@ async fn transact(conn: &mut PgConnection, parts: &Parts<'_>) -> sqlx::Result<Ha
         (found, work) = (found.max(Some(copied)), work.max(due));
     }
     tx.commit().await?;
-    Ok(Handled::Recorded(Found::recorded(found, parts.arrival, parts.source, parts.plan), work))
+    Ok(Handled::Recorded(Found::recorded(found, parts.arrival, parts.source, parts.table), work))
 }
 
 /// Handles a duplicate of a known event. Requeues the event's dead jobs, unless an operator cancelled them, and makes
@@ -126,10 +126,10 @@ async fn copy(tx: &mut PgConnection, receipt: &Receipt, parts: &Parts<'_>) -> sq
         return Ok((Found::Copy((delivery, event)), Work(false)));
     }
     let redriven = dead::redrive(&mut *tx, &[delivery], Some(&[event]), None, Requester::Sender).await?;
-    let hastened = waiting::hasten(&mut *tx, &[(delivery, event)], None, Requester::Sender).await?.len();
-    let act = match (redriven.is_empty(), hastened) {
+    let made_due = waiting::run_now(&mut *tx, &[(delivery, event)], None, Requester::Sender).await?.len();
+    let act = match (redriven.is_empty(), made_due) {
         (false, _) => Act::Requeued,
-        (true, 1..) => Act::Hastened,
+        (true, 1..) => Act::MadeDue,
         (true, 0) => Act::Noted,
     };
     copies::insert(tx, delivery, event, act, parts.writer.gateway).await?;
@@ -177,7 +177,7 @@ async fn conflict(
 fn released(parts: &Parts<'_>, event: &NewReceipt) -> impl Iterator<Item = NewJob> {
     let processes = !parts.source.parks_conflicts && !parts.arrival.is_command();
     let number = event.event;
-    parts.arrival.jobs(parts.source, parts.plan).filter(move |job| processes && job.event == number)
+    parts.arrival.jobs(parts.source, parts.table).filter(move |job| processes && job.event == number)
 }
 
 fn raise_alarm(parks: bool, source: &str, event: &NewReceipt, receipt: &Receipt, bodies: i64) {

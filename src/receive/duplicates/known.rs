@@ -6,7 +6,7 @@ use crate::receive::arrival::Arrival;
 use crate::receive::recorder::Recorded;
 use crate::receive::reply::Status;
 use crate::receive::write::Writer;
-use crate::registry::{Plan, PlannedSource};
+use crate::registry::{RoutedSource, RoutingTable};
 use crate::store::copies::Act;
 use crate::store::partitions::stamped_at;
 use crate::store::receipts::{Receipt, Receipts};
@@ -33,14 +33,19 @@ impl Found {
 
     /// Builds the outcome that is reported to the sender. `found` is `None` if the request has no events and an earlier
     /// write attempt already stored it. Such a request is reported as new.
-    pub(super) fn recorded(found: Option<Self>, arrival: &Arrival, source: &PlannedSource, plan: &Plan) -> Recorded {
+    pub(super) fn recorded(
+        found: Option<Self>,
+        arrival: &Arrival,
+        source: &RoutedSource,
+        table: &RoutingTable,
+    ) -> Recorded {
         let ((delivery, event), status) = match found.unwrap_or(Self::New((arrival.id, 0))) {
-            Self::New(id) => (id, arrival.status(source, plan)),
+            Self::New(id) => (id, arrival.status(source, table)),
             Self::Conflict(id) => (id, Status::Conflict),
             Self::Requeued(id) => (id, Status::Requeued),
             Self::Copy(id) => (id, Status::Duplicate),
         };
-        Recorded { delivery, event, status, responder: arrival.responder(source, plan) }
+        Recorded { delivery, event, status, responder: arrival.responder(source, table) }
     }
 }
 

@@ -11,7 +11,7 @@ use crate::database::{acquire, begin_on};
 use crate::receive::database_timeouts::{give_back, with_ingest_timeout};
 use crate::receive::recorder::{NotDurable, Pending, Recorded};
 use crate::receive::write::Writer;
-use crate::registry::Plan;
+use crate::registry::RoutingTable;
 use crate::store::copies::{self, Act, Copy};
 use crate::store::dead::{self, Requester};
 use crate::store::record::NewReceipt;
@@ -42,11 +42,11 @@ pub(super) async fn process(writer: &Writer, mut arrivals: Vec<Pending>, pass: P
     if arrivals.is_empty() {
         return;
     }
-    let plan = writer.plan();
+    let table = writer.routing_table();
     for pending in &mut arrivals {
-        pending.arrival.apply_conditions(&plan);
+        pending.arrival.apply_conditions(&table);
     }
-    let batch = Batch { writer, plan: &plan, pass };
+    let batch = Batch { writer, table: &table, pass };
     let mut outcome = batch.look_up(acquire(&writer.pool).await, &arrivals).await;
     if outcome.is_err() && pass == Pass::Revive {
         // If another transaction holds the lock on one lane for too long, the whole batch fails. Retry the arrivals one
@@ -75,7 +75,7 @@ pub(super) async fn process(writer: &Writer, mut arrivals: Vec<Pending>, pass: P
 #[derive(Clone, Copy)]
 struct Batch<'a> {
     writer: &'a Writer,
-    plan: &'a Plan,
+    table: &'a RoutingTable,
     pass: Pass,
 }
 
@@ -93,9 +93,9 @@ impl Batch<'_> {
 
     /// Records all duplicates, and updates their dead and waiting jobs, in one transaction.
     async fn transact(&self, conn: &mut PgConnection, arrivals: &[Pending]) -> sqlx::Result<Vec<Handled>> {
-        let Self { writer, plan, pass } = *self;
+        let Self { writer, table, pass } = *self;
         let events = |pending: &Pending| -> Vec<NewReceipt> {
-            let source = plan.source(&pending.arrival.source);
+            let source = table.source(&pending.arrival.source);
             source.map(|source| pending.arrival.receipts(source).collect()).unwrap_or_default()
         };
         let wanted: Vec<_> = arrivals.iter().map(events).collect();
@@ -124,12 +124,12 @@ impl Batch<'_> {
         tx.commit().await?;
 
         if came.iter().any(|copy| copy.act != Act::Noted) {
-            writer.wake.poke();
+            writer.wake.notify();
         }
         let mut came = came.iter().peekable();
         let handled = (0..).zip(known).zip(arrivals).map(|((n, known), Pending { arrival, .. })| {
             let copies: Vec<_> = std::iter::from_fn(|| came.next_if(|copy| copy.arrival == n)).collect();
-            let (Some(known), Some(source)) = (known, plan.source(&arrival.source)) else {
+            let (Some(known), Some(source)) = (known, table.source(&arrival.source)) else {
                 return Handled::Alone;
             };
             if unfinished.contains(&n) {
@@ -141,7 +141,7 @@ impl Batch<'_> {
                 metrics::counter!(telemetry::DUPLICATES, "source" => source, "act" => act.as_str()).increment(1);
                 found = found.max(Some(Found::copy(*event, *act)));
             }
-            Handled::Recorded(Found::recorded(found, arrival, source, plan))
+            Handled::Recorded(Found::recorded(found, arrival, source, table))
         });
         Ok(handled.collect())
     }
@@ -165,12 +165,12 @@ async fn revive(conn: &mut PgConnection, came: Vec<&mut Copy>) -> sqlx::Result<(
         let events: HashSet<i32> = events.into_iter().collect();
         requeued.extend(redriven.iter().filter_map(|job| job.first_of(&events)).map(|event| (delivery, event)));
     }
-    let hastened = waiting::hasten(conn, &events, None, Requester::Sender).await?;
-    let hastened: HashSet<_> = hastened.into_iter().map(|(delivery, event, _)| (delivery, event)).collect();
+    let made_due = waiting::run_now(conn, &events, None, Requester::Sender).await?;
+    let made_due: HashSet<_> = made_due.into_iter().map(|(delivery, event, _)| (delivery, event)).collect();
     for copy in came {
-        copy.act = match (requeued.remove(&copy.event), hastened.contains(&copy.event)) {
+        copy.act = match (requeued.remove(&copy.event), made_due.contains(&copy.event)) {
             (true, _) => Act::Requeued,
-            (false, true) => Act::Hastened,
+            (false, true) => Act::MadeDue,
             (false, false) => Act::Noted,
         };
     }

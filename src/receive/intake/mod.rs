@@ -152,9 +152,9 @@ impl Intake {
 
 impl Spool {
     fn wants_an_answer(&self, arrival: &mut Arrival) -> bool {
-        let plan = self.writer.plan();
-        arrival.apply_conditions(&plan);
-        plan.source(&arrival.source).is_some_and(|source| arrival.responder(source, &plan).is_some())
+        let table = self.writer.routing_table();
+        arrival.apply_conditions(&table);
+        table.source(&arrival.source).is_some_and(|source| arrival.responder(source, &table).is_some())
     }
 
     async fn keep(&self, arrival: &Arrival, memory: Memory, why: SpoolReason) -> Result<Recorded, NotDurable> {

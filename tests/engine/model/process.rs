@@ -19,7 +19,7 @@ use crate::answers::Answers;
 use crate::breaker;
 use crate::database::Pools;
 use crate::handler::{Context, Fail, Handler, HandlerError, OnFailure, Order, Raw, State, on};
-use crate::registry::Plan;
+use crate::registry::RoutingTable;
 
 /// The workers' lease. It is longer than any test, so a worker looks dead only when the test simulates that.
 pub(super) const LEASE: Duration = Duration::from_secs(3600);
@@ -53,7 +53,7 @@ pub(super) struct Slot {
 
 pub(super) struct Process {
     pub(super) worker: Arc<Worker>,
-    plan: Option<Plan>,
+    table: Option<RoutingTable>,
     looks: u32,
     pub(super) started: UnboundedReceiver<Started>,
     pub(super) slots: Vec<Slot>,
@@ -67,8 +67,8 @@ pub(super) struct Looked {
 }
 
 impl Process {
-    /// Creates a simulated worker process with the registry `plan` already loaded.
-    pub(super) fn new(pool: PgPool, engine: PgPool, plan: Plan, wake: Arc<Wake>, policy: Policy) -> Self {
+    /// Creates a simulated worker process with the registry `table` already loaded.
+    pub(super) fn new(pool: PgPool, engine: PgPool, table: RoutingTable, wake: Arc<Wake>, policy: Policy) -> Self {
         let (told, started) = unbounded_channel();
         let mut state = State::default();
         state.insert(Stage(told));
@@ -91,7 +91,7 @@ impl Process {
         let answers = Arc::new(Answers::new(0, stop.clone()));
         let shared = Shared { state: Arc::new(state), wake, answers, data_keys: Arc::default(), stop, tracer: None };
         let worker = Worker::new(&pools, settings, handlers(policy), shared);
-        Self { worker: Arc::new(worker), plan: Some(plan), looks: 0, started, slots: Vec::new() }
+        Self { worker: Arc::new(worker), table: Some(table), looks: 0, started, slots: Vec::new() }
     }
 
     pub(super) fn id(&self) -> Uuid {
@@ -99,8 +99,8 @@ impl Process {
     }
 
     /// Refreshes the worker's registry, as happens before every claim.
-    pub(super) async fn read_registry(&mut self) -> Result<&Plan, Violation> {
-        self.worker.current_plan(&mut self.plan).await.map_err(|error| error.to_string())
+    pub(super) async fn read_registry(&mut self) -> Result<&RoutingTable, Violation> {
+        self.worker.routing_table(&mut self.table).await.map_err(|error| error.to_string())
     }
 
     /// Spawns a task that claims work, as a real worker would. Returns `None` if no concurrency slot is free.

@@ -8,7 +8,7 @@ use super::reference::{self, EventStage, Handler, Held, Key, State, Violation, W
 use super::world::{Beside, Doing, Message, Seen, World, text};
 use crate::receive::arrival::Arrival;
 use crate::receive::reply::Status;
-use crate::registry::Plan;
+use crate::registry::RoutingTable;
 use crate::steer::lane_actions::Act;
 use crate::store::record::{self, Batch};
 use sqlx::PgConnection;
@@ -80,7 +80,7 @@ impl World<'_> {
         let prepared = self.prepare(held)?;
         let (messages, arrivals): (Vec<Message>, Vec<Arrival>) = prepared.into_iter().unzip();
         self.stage.hold("begin").await?;
-        write(&mut self.stage.holder, &self.stage.plan, &arrivals).await?;
+        write(&mut self.stage.holder, &self.stage.table, &arrivals).await?;
         let keys = messages.iter().map(|message| &self.reference.events[message.event]);
         let ordered = keys.filter(|event| Handler::Ordered.takes(event.takers));
         let locked = ordered.map(|event| Held::Lane(event.key)).collect();
@@ -97,7 +97,7 @@ impl World<'_> {
                 self.judge(seen, &Beside { locked, others: false }).await?;
                 self.stage.hold("commit").await?;
                 self.judge_new(&messages).await?;
-                self.reference.ledger.hit("beside a T1, without waiting");
+                self.reference.ledger.hit("beside a recording, without waiting");
             }
             Some((doing, false)) => {
                 self.stage.hold("commit").await?;
@@ -105,9 +105,9 @@ impl World<'_> {
                 self.judge_new(&messages).await?;
                 self.judge(seen, &Beside::default()).await?;
                 self.reference.ledger.hit(match beside {
-                    Operation::Receive(_) => "a T1 waited for a T1",
-                    Operation::Settle(..) => "a settle waited for a T1",
-                    _ => "a replay waited for a T1",
+                    Operation::Receive(_) => "a recording waited for a recording",
+                    Operation::Settle(..) => "a settle waited for a recording",
+                    _ => "a replay waited for a recording",
                 });
             }
             None => {
@@ -116,7 +116,7 @@ impl World<'_> {
             }
         }
         // Notify the workers of the new jobs, as the real gateway does after a commit.
-        self.stage.wakes[0].poke();
+        self.stage.wakes[0].notify();
         Ok(true)
     }
 
@@ -140,7 +140,7 @@ impl World<'_> {
         let hit = match (self.run_beside(settle, work.held, beside).await?, beside) {
             (Ran::Alone, _) => return Ok(true),
             (Ran::WithoutWaiting, _) => "beside a settle, without waiting",
-            (_, Operation::Receive(_)) => "a T1 or a redelivery waited for a settle",
+            (_, Operation::Receive(_)) => "a recording or a redelivery waited for a settle",
             (_, Operation::Lane(..)) => "an operator waited for a settle",
             _ => "a replay waited for a settle",
         };
@@ -212,7 +212,7 @@ impl World<'_> {
         let hit = match (self.run_beside(acting, held, beside).await?, beside) {
             (Ran::Alone, _) => return Ok(true),
             (Ran::WithoutWaiting, _) => "beside an operator, without waiting",
-            (_, Operation::Receive(_)) => "a T1 waited for an operator",
+            (_, Operation::Receive(_)) => "a recording waited for an operator",
             _ => "a settle waited for an operator",
         };
         self.reference.ledger.hit(hit);
@@ -263,11 +263,12 @@ impl World<'_> {
         let (there, second): (Vec<Message>, Vec<Arrival>) = there.into_iter().unzip();
         let (back, third): (Vec<Message>, Vec<Arrival>) = back.into_iter().unzip();
         self.stage.hold("begin").await?;
-        write(&mut self.stage.holder, &self.stage.plan, &first).await?;
+        write(&mut self.stage.holder, &self.stage.table, &first).await?;
         let mut tasks = Vec::new();
         for arrivals in [second, third] {
-            let (plan, mut conn) = (self.stage.plan.clone(), self.stage.crossing.pop().ok_or("no connection is left")?);
-            tasks.push(tokio::spawn(async move { write(&mut conn, &plan, &arrivals).await.map(|()| conn) }));
+            let (table, mut conn) =
+                (self.stage.table.clone(), self.stage.crossing.pop().ok_or("no connection is left")?);
+            tasks.push(tokio::spawn(async move { write(&mut conn, &table, &arrivals).await.map(|()| conn) }));
             // Wait until the transaction that was just spawned blocks or finishes. It has then taken its locks before
             // the loop starts the next transaction.
             while self.stage.waiting().await? < tasks.len() as i64 && !tasks.iter().any(|task| task.is_finished()) {}
@@ -286,7 +287,7 @@ impl World<'_> {
             self.judge_new(&messages).await?;
         }
         self.reference.ledger.hit("two T1s in opposite order");
-        self.stage.wakes[0].poke();
+        self.stage.wakes[0].notify();
         Ok(())
     }
 
@@ -356,15 +357,16 @@ impl World<'_> {
 }
 
 /// Stores these events and their jobs, using the transaction that is open on `conn`.
-async fn write(conn: &mut PgConnection, plan: &Plan, arrivals: &[Arrival]) -> Result<(), Violation> {
-    let source = plan.source("s").ok_or("the source is gone")?;
+async fn write(conn: &mut PgConnection, table: &RoutingTable, arrivals: &[Arrival]) -> Result<(), Violation> {
+    let source = table.source("s").ok_or("the source is gone")?;
     let mut batch = Batch::default();
     for arrival in arrivals {
-        arrival.push_into(&mut batch, source, plan);
+        arrival.push_into(&mut batch, source, table);
     }
-    let written = record::record(&mut *conn, plan.generation, &batch).await.map_err(|error| format!("T1: {error}"))?;
+    let written =
+        record::record(&mut *conn, table.generation, &batch).await.map_err(|error| format!("recording: {error}"))?;
     match written.new.len() == arrivals.len() {
         true => Ok(()),
-        false => Err(format!("T1 found {} of {} new", written.new.len(), arrivals.len())),
+        false => Err(format!("recording found {} of {} new", written.new.len(), arrivals.len())),
     }
 }

@@ -23,7 +23,7 @@ use crate::receive::arrival::{Arrival, Verification, Wire, lane};
 use crate::receive::database_clock::DatabaseClock;
 use crate::receive::recorder::{NotDurable, Recorded, Recorder, Settings};
 use crate::receive::write::Writer;
-use crate::registry::{self, Plan};
+use crate::registry::{self, RoutingTable};
 use crate::store::registry_queries::SourceRow;
 use crate::store::session::BY_INDEX;
 use crate::store::{JobKey, LaneKey, partitions};
@@ -71,7 +71,7 @@ pub(super) struct Stage {
     pub(super) read_only: Recorder,
     memory: Arc<Semaphore>,
     pub(super) clock: Arc<DatabaseClock>,
-    pub(super) plan: Plan,
+    pub(super) table: RoutingTable,
     /// The failure policy with which the handlers are currently registered.
     policy: Policy,
     pub(super) wakes: [Arc<Wake>; 2],
@@ -152,7 +152,7 @@ impl Stage {
         observer.execute("update hookgate.handlers set paused_at = null").await?;
         let policy = Policy::default();
         registry::declare(&workers, &[source], &process::rows(policy), 1).await?;
-        let plan = registry::load(&workers).await?;
+        let table = registry::load(&workers).await?;
         let clock = Arc::new(DatabaseClock::new(partitions::now(&mut observer).await?));
         let wakes = [Arc::new(Wake::default()), Arc::new(Wake::default())];
         let settings = Settings {
@@ -170,7 +170,7 @@ impl Stage {
             let writer = Writer::new(
                 pool.clone(),
                 clock,
-                plan.clone(),
+                table.clone(),
                 Arc::new(ArcSwap::from_pointee(kept)),
                 wake,
                 Arc::default(),
@@ -179,7 +179,7 @@ impl Stage {
         };
         let ((gateway, writer), (read_only, idle_writer)) = (recorder(&ingest), recorder(&replica));
         Ok(Self {
-            names: names(&plan),
+            names: names(&table),
             options,
             pool: workers,
             engines,
@@ -187,7 +187,7 @@ impl Stage {
             read_only,
             memory: Arc::new(Semaphore::new(1 << 20)),
             clock,
-            plan,
+            table,
             policy,
             wakes,
             observer,
@@ -205,7 +205,7 @@ impl Stage {
     pub(super) async fn declare(&mut self, policy: Policy) -> sqlx::Result<()> {
         if self.policy != policy {
             registry::declare(&self.pool, &[], &process::rows(policy), 1).await?;
-            (self.plan, self.policy) = (registry::load(&self.pool).await?, policy);
+            (self.table, self.policy) = (registry::load(&self.pool).await?, policy);
         }
         Ok(())
     }
@@ -213,7 +213,7 @@ impl Stage {
     /// Creates simulated worker process `n` (0 or 1).
     pub(super) fn process(&self, n: usize) -> Process {
         let (pool, engine, wake) = (self.pool.clone(), self.engines[n].clone(), Arc::clone(&self.wakes[n]));
-        Process::new(pool, engine, self.plan.clone(), wake, self.policy)
+        Process::new(pool, engine, self.table.clone(), wake, self.policy)
     }
 
     /// A signed and verified request.
@@ -321,8 +321,8 @@ impl Stage {
     }
 }
 
-fn names(plan: &Plan) -> Names {
-    let subscription = |name: &str| plan.of_handler(name).next().map_or(0, |subscription| subscription.id);
+fn names(table: &RoutingTable) -> Names {
+    let subscription = |name: &str| table.of_handler(name).next().map_or(0, |subscription| subscription.id);
     let (ordered, free) = (subscription("ordered"), subscription("free"));
     let lanes = KEYS.iter().zip(0..).map(|(key, n)| (hex::encode(lane(ordered, Some(key)).0), n));
     Names {

@@ -100,7 +100,7 @@ impl<'s> World<'s> {
         stage.clear().await?;
         stage.declare(policy).await.map_err(text)?;
         for wake in &stage.wakes {
-            while wake.poked().now_or_never().is_some() {}
+            while wake.notified().now_or_never().is_some() {}
         }
         let processes = [0, 1].map(|n: usize| stage.process(n));
         for process in &processes {
@@ -132,14 +132,14 @@ impl<'s> World<'s> {
 
     /// Records which processes were notified of new jobs. Fails if an expected notification is missing.
     fn hear(&mut self) -> Result<(), Violation> {
-        let poked = [0, 1].map(|n: usize| self.stage.wakes[n].poked().now_or_never().is_some());
+        let notified = [0, 1].map(|n: usize| self.stage.wakes[n].notified().now_or_never().is_some());
         for n in [0, 1] {
-            if std::mem::take(&mut self.owed[n]) && !poked[n] {
+            if std::mem::take(&mut self.owed[n]) && !notified[n] {
                 return Err(format!("wake-up: work was committed, and process {n} was not told"));
             }
             // Assume that waking process 0 also wakes process 1. Production uses LISTEN for this, which is not tested
             // here.
-            self.heard[n] |= poked[n] || poked[0];
+            self.heard[n] |= notified[n] || notified[0];
         }
         Ok(())
     }

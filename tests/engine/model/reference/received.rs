@@ -45,11 +45,11 @@ impl Reference {
             lane.wake();
             self.hit(match (fresh, was) {
                 (true, _) => "lane made",
-                (false, LaneState::Idle) => "lane idle → ready, by a T1",
-                (false, LaneState::Ready) => "lane ready, and a T1",
-                (false, LaneState::Claimed) => "lane claimed, and a T1",
-                (false, LaneState::Halted) => "lane halted, and a T1",
-                (false, LaneState::Paused) => "lane paused, and a T1",
+                (false, LaneState::Idle) => "lane idle → ready, by a recording",
+                (false, LaneState::Ready) => "lane ready, and a recording",
+                (false, LaneState::Claimed) => "lane claimed, and a recording",
+                (false, LaneState::Halted) => "lane halted, and a recording",
+                (false, LaneState::Paused) => "lane paused, and a recording",
             });
         }
         Ok(())

@@ -19,7 +19,7 @@ impl World<'_> {
             return Err(format!("pause: nothing changed by {pauses}"));
         }
         // Notify the workers, as the operator API does. They then reload the registry to see the change.
-        self.stage.wakes[0].poke();
+        self.stage.wakes[0].notify();
         for process in &mut self.processes {
             process.read_registry().await?;
         }
@@ -69,7 +69,7 @@ impl World<'_> {
         approval_actions::decide(&self.stage.pool, id, decision, "model", Some("as the history says"))
             .await
             .map_err(text)?;
-        self.stage.wakes[0].poke();
+        self.stage.wakes[0].notify();
         if approves {
             self.reference.approve(job)
         } else {

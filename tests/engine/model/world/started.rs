@@ -111,12 +111,12 @@ impl World<'_> {
             Doing::Replay { event, plan, task } => {
                 let done = task.await.map_err(text)?.map_err(text)?;
                 // Wake the workers, as the operator API does after a replay.
-                self.stage.wakes[0].poke();
+                self.stage.wakes[0].notify();
                 Seen::Replayed { event, plan, done }
             }
             Doing::Lane { key, act, task } => {
                 let left = task.await.map_err(text)?;
-                self.stage.wakes[0].poke();
+                self.stage.wakes[0].notify();
                 Seen::Lane { key, act, left }
             }
         })
