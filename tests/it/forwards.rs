@@ -2,6 +2,7 @@
 
 mod authentication;
 mod early;
+mod many;
 mod proxies;
 mod resends;
 mod slow;
