@@ -58,7 +58,7 @@ pub(crate) use provider_key::Stop;
 pub use public_key::PublicKey;
 pub use signed::{EmptyBody, Signed};
 use standard_webhooks::SharedSecret;
-pub use standard_webhooks::StandardWebhooks;
+pub use standard_webhooks::{SharedKey, StandardWebhooks};
 pub use timestamp::{Timestamp, Unit};
 pub use token::Token;
 

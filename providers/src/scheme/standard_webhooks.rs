@@ -10,6 +10,7 @@
 //! timestamp. Two different requests could then share a signature.
 
 use std::borrow::Cow;
+use std::ops::RangeInclusive;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -50,8 +51,59 @@ pub enum SharedSecret {
     TextOrBase64,
 }
 
+/// The key of `v1` signatures. It is wiped when dropped, and never printed.
+pub struct SharedKey(Zeroizing<Vec<u8>>);
+
+impl SharedKey {
+    /// The key lengths in bytes that the specification allows.
+    const LENGTHS: RangeInclusive<usize> = 24..=64;
+
+    /// Decodes a base64 secret. The prefix `whsec_` and the padding are optional.
+    pub fn parse(secret: &[u8]) -> Result<Self, SecretError> {
+        let key = decode(secret.strip_prefix(b"whsec_").unwrap_or(secret))?;
+        if key.is_empty() { Err(SecretError::NoKey) } else { Ok(Self(key)) }
+    }
+
+    /// Whether a secret is exactly as the specification asks, so that every receiver's library takes it: `whsec_` and
+    /// the padded base64 of 24 to 64 bytes.
+    pub fn is_standard(secret: &[u8]) -> bool {
+        let is_padded = secret.strip_prefix(b"whsec_").is_some_and(|text| text.len().is_multiple_of(4));
+        is_padded && Self::parse(secret).is_ok_and(|key| Self::LENGTHS.contains(&key.0.len()))
+    }
+
+    /// Whether the key has fewer bytes than the specification allows.
+    pub fn is_short(&self) -> bool {
+        self.0.len() < *Self::LENGTHS.start()
+    }
+
+    /// The value of `webhook-signature` for the time `now`, in Unix seconds. `id` must not contain a dot.
+    pub fn sign(&self, id: &str, now: i64, body: &[u8]) -> String {
+        format!("v1,{}", BASE64_STANDARD.encode(self.hmac(&message(id, &now.to_string(), body))))
+    }
+
+    fn hmac(&self, message: &[&[u8]]) -> Vec<u8> {
+        let message: Vec<_> = message.iter().map(|part| Cow::Borrowed(*part)).collect();
+        Hash::Sha256.hmac(&self.0, &message).into_vec()
+    }
+}
+
+impl std::fmt::Debug for SharedKey {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("SharedKey(redacted)")
+    }
+}
+
+fn decode(text: &[u8]) -> Result<Zeroizing<Vec<u8>>, SecretError> {
+    KEYS.decode(text).map(Zeroizing::new).map_err(|_| SecretError::NotBase64)
+}
+
+/// The parts that a signature covers.
+fn message<'a>(id: &'a str, time: &'a str, body: &'a [u8]) -> [&'a [u8]; 5] {
+    [id.as_bytes(), b".", time.as_bytes(), b".", body]
+}
+
 pub(crate) enum Key {
-    Shared(Zeroizing<Vec<u8>>),
+    Shared(SharedKey),
     Public(Box<VerifyingKey>),
     Signing(Box<SigningKey>),
 }
@@ -60,7 +112,6 @@ impl Key {
     /// `whpk_…` is a public key, `whsk_…` a signing key, and everything else (`whsec_…`, or no prefix) a shared secret.
     pub(crate) fn of(secret: &Secret) -> Result<Self, SecretError> {
         let text = secret.bytes();
-        let decode = |text: &[u8]| KEYS.decode(text).map(Zeroizing::new).map_err(|_| SecretError::NotBase64);
         if let Some(text) = text.strip_prefix(b"whpk_") {
             let bytes: [u8; 32] = decode(text)?.as_slice().try_into().map_err(|_| SecretError::NotEd25519)?;
             return VerifyingKey::from_bytes(&bytes)
@@ -70,22 +121,20 @@ impl Key {
         if let Some(text) = text.strip_prefix(b"whsk_") {
             return signing_key(&decode(text)?).map(|key| Self::Signing(Box::new(key))).ok_or(SecretError::NotEd25519);
         }
-        let key = decode(text.strip_prefix(b"whsec_").unwrap_or(text))?;
-        if key.is_empty() { Err(SecretError::NoKey) } else { Ok(Self::Shared(key)) }
+        SharedKey::parse(text).map(Self::Shared)
     }
 
     /// Returns all keys in a secret. Only `VersionedList` and `TextOrBase64` can give more than one key.
     fn all(secret: &Secret, shared: SharedSecret) -> Result<Vec<Self>, SecretError> {
         let text = secret.bytes();
+        let undecoded = || Self::Shared(SharedKey(Zeroizing::new(text.to_vec())));
         match shared {
             _ if secret.verify_token().is_some() => Err(SecretError::VerifyToken),
-            SharedSecret::Text => Ok(vec![Self::Shared(Zeroizing::new(text.to_vec()))]),
-            SharedSecret::Base64IfPrefixed if !text.starts_with(b"whsec_") => {
-                Ok(vec![Self::Shared(Zeroizing::new(text.to_vec()))])
-            }
+            SharedSecret::Text => Ok(vec![undecoded()]),
+            SharedSecret::Base64IfPrefixed if !text.starts_with(b"whsec_") => Ok(vec![undecoded()]),
             SharedSecret::TextOrBase64 => {
                 let decoded = Self::of(secret).ok().filter(|key| matches!(key, Self::Shared(_)));
-                Ok([Self::Shared(Zeroizing::new(text.to_vec()))].into_iter().chain(decoded).collect())
+                Ok([undecoded()].into_iter().chain(decoded).collect())
             }
             SharedSecret::VersionedList => {
                 let listed = text.split(|byte| *byte == b'|').filter(|entry| !entry.is_empty());
@@ -106,7 +155,7 @@ impl Key {
     fn verifies(&self, message: &[&[u8]], signatures: &[Vec<u8>]) -> bool {
         let public = match self {
             Self::Shared(key) => {
-                let expected = sha256(key, message);
+                let expected = key.hmac(message);
                 return signatures.iter().any(|signature| bool::from(signature.ct_eq(&expected)));
             }
             Self::Public(key) => **key,
@@ -165,8 +214,7 @@ impl StandardWebhooks {
             return Err(Reject::TimestampMalformed);
         }
         let signatures = signatures(listed)?;
-        let message = [id.as_bytes(), b".", time.as_bytes(), b".", request.body];
-        let secret = self.matching(&signatures, &message, secrets)?;
+        let secret = self.matching(&signatures, &message(id, time, request.body), secrets)?;
         timestamp.check(time, clock).map(|()| secret)
     }
 
@@ -197,13 +245,14 @@ impl StandardWebhooks {
         }
         let key = Key::all(secret, self.shared)?.into_iter().next().ok_or(SecretError::NoKey)?;
         let time = unsigned.now.to_string();
-        let message = [id.as_bytes(), b".", time.as_bytes(), b".", unsigned.body];
         let signature = match &key {
-            Key::Shared(key) => sha256(key, &message),
-            Key::Signing(key) => key.sign(&message.concat()).to_bytes().to_vec(),
+            Key::Shared(key) => key.sign(id, unsigned.now, unsigned.body),
+            Key::Signing(key) => {
+                let signature = key.sign(&message(id, &time, unsigned.body).concat());
+                format!("v1a,{}", BASE64_STANDARD.encode(signature.to_bytes()))
+            }
             Key::Public(_) => return Err(SignError::PublicKey),
         };
-        let signature = format!("{},{}", key.version(), BASE64_STANDARD.encode(signature));
         let lines = [("id", id.to_owned()), ("timestamp", time), ("signature", signature)];
         Ok(lines.into_iter().map(|(name, value)| (format!("{family}{name}"), value)).collect())
     }
@@ -224,7 +273,49 @@ fn signatures(listed: &str) -> Result<Vec<(&str, Vec<u8>)>, Reject> {
     if signatures.is_empty() { Err(Reject::SignatureMalformed) } else { Ok(signatures) }
 }
 
-fn sha256(key: &[u8], message: &[&[u8]]) -> Vec<u8> {
-    let message: Vec<_> = message.iter().map(|part| Cow::Borrowed(*part)).collect();
-    Hash::Sha256.hmac(key, &message).into_vec()
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Checks signatures against the test vectors of the Standard Webhooks reference libraries.
+    #[test]
+    fn the_published_vectors_come_out() {
+        let vectors = [
+            (
+                "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw",
+                "msg_p5jXN8AQM9LWM0D4loKWxJek",
+                1_614_265_330,
+                r#"{"test": 2432232314}"#,
+                "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=",
+            ),
+            (
+                "whsec_C2FVsBQIhrscChlQIMV+b5sSYspob7oD",
+                "msg_27UH4WbU6Z5A5EzD8u03UvzRbpk",
+                1_649_367_553,
+                r#"{"email":"test@example.com","username":"test_user"}"#,
+                "v1,tZ1I4/hDygAJgO5TYxiSd6Sd0kDW6hPenDe+bTa3Kkw=",
+            ),
+        ];
+        for (secret, id, timestamp, body, expected) in vectors {
+            let signed =
+                |secret: &str| SharedKey::parse(secret.as_bytes()).map(|key| key.sign(id, timestamp, body.as_bytes()));
+            assert_eq!(signed(secret).as_deref(), Ok(expected));
+            assert_eq!(signed(secret.trim_start_matches("whsec_")).as_deref(), Ok(expected));
+        }
+    }
+
+    #[test]
+    fn a_standard_secret_has_the_prefix_the_padding_and_24_to_64_bytes() {
+        let secret = |length| format!("whsec_{}", BASE64_STANDARD.encode(vec![7; length]));
+        let is_standard = |secret: &str| SharedKey::is_standard(secret.as_bytes());
+        assert_eq!(
+            [0, 23, 24, 32, 64, 65].map(|length| is_standard(&secret(length))),
+            [false, false, true, true, true, false]
+        );
+        for other in [secret(32).trim_end_matches('='), secret(32).trim_start_matches("whsec_"), "whsec_not base64!!"] {
+            assert!(!is_standard(other), "{other}");
+        }
+        let is_short = |length| SharedKey::parse(secret(length).as_bytes()).map(|key| key.is_short());
+        assert_eq!([0, 23, 24, 65].map(is_short), [Err(SecretError::NoKey), Ok(true), Ok(false), Ok(false)]);
+    }
 }
