@@ -37,6 +37,7 @@ mod condition;
 pub mod config;
 mod database;
 mod deliver;
+mod destination;
 mod error;
 mod explain;
 mod gateway;

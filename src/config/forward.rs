@@ -1,10 +1,10 @@
-//! `[[forward]]`: a built-in handler that posts received events to a URL, or publishes them to a NATS server.
+//! `[[forward]]`: a built-in handler that sends received events to a destination.
 
 mod auth_header;
-mod nats_settings;
 mod permanent;
 mod reserved;
 mod retry_safety_settings;
+mod rules;
 mod shown;
 mod signing;
 mod transport;
@@ -24,11 +24,11 @@ use super::{HandlerPolicy, Mode, Name, OnFailure, Order, Pattern, Rate, Source, 
 use crate::condition::{Condition, Filter, When};
 pub(super) use auth_header::Auth;
 use auth_header::Basic;
-pub(crate) use nats_settings::NATS_PORT;
 pub use permanent::Permanent;
 pub(crate) use reserved::{is_of_a_hop, is_ours};
 pub(crate) use retry_safety_settings::with_key;
 pub use retry_safety_settings::{Method, Repeats};
+pub(crate) use rules::{AllRules, Rules};
 use signing::Sign;
 pub use signing::Signing;
 use transport::TlsSettings;
@@ -217,40 +217,32 @@ impl ForwardSettings {
             Place::Literal(text) => text.expose_secret().to_owned(),
             _ => complaints.take(keyring.fetch_any(&format!("{prefix}.to"), self.to))?.expose().to_owned(),
         };
-        let is_nats = nats_settings::is_meant(&to);
-        let to = if is_nats { nats_settings::server(&prefix, &to) } else { destination(&prefix, "to", &to) };
-        let (to, is_signed) = (complaints.take(to), self.secret.is_some());
-        let repeats = to.as_ref().and_then(|to| {
-            let wanted = retry_safety_settings::Wanted {
-                prefix: &prefix,
-                to,
-                method: self.method,
-                lookup: self.lookup.as_deref(),
-                lookup_wait: self.lookup_wait,
-                hold: self.hold,
-                hold_for: self.hold_for,
-                idempotent: self.idempotent,
-                key_ttl: self.key_ttl,
-            };
-            complaints.take(wanted.resolve())
-        });
-        // A NATS server authenticates its clients, so messages need no signature.
-        let sign = if is_nats { Sign::None } else { self.sign };
-        let subject = match self.subject {
-            subject if is_nats => Some(complaints.take(nats_settings::subject(&prefix, subject))?),
-            Some(_) => {
-                complaints.push(format!(
-                    "`{prefix}.subject` is for NATS: write nats://host:4222 in `{prefix}.to`, or remove it"
-                ));
-                None
-            }
-            None => None,
+        let rules = Rules::of(&to);
+        let to = complaints.take((rules.address)(&prefix, &to));
+        let of_some_kinds = [
+            ("subject", self.subject.is_some()),
+            ("secret", self.secret.is_some()),
+            ("proxy", self.proxy.is_some()),
+            ("respond", self.respond),
+            ("method", self.method != Method::default()),
+            ("lookup", self.lookup.is_some()),
+            ("hold", self.hold),
+        ];
+        let mut set = of_some_kinds.into_iter().filter(|(_, is_set)| *is_set);
+        complaints.take(set.try_for_each(|(setting, _)| rules.permit(&prefix, setting)));
+        let wanted = retry_safety_settings::Wanted {
+            prefix: &prefix,
+            method: self.method,
+            lookup: self.lookup.as_deref(),
+            lookup_wait: self.lookup_wait,
+            hold: self.hold,
+            hold_for: self.hold_for,
+            idempotent: self.idempotent,
+            key_ttl: self.key_ttl,
         };
-        if let Some(repeats) = repeats.as_ref().filter(|_| is_nats) {
-            let set = [("secret", is_signed), ("proxy", self.proxy.is_some()), ("respond", self.respond)];
-            complaints.take(nats_settings::only_http(&prefix, &set, repeats));
-        }
-        let secret = self.secret.filter(|_| !is_nats);
+        let repeats = complaints.take(wanted.resolve());
+        let (sign, secret) =
+            if rules.takes.contains(&"secret") { (self.sign, self.secret) } else { (Sign::None, None) };
         let wanted = signing::Wanted { prefix: &prefix, from: &self.from, sign, secret };
         let signing = wanted.resolve(sources, keyring, complaints);
         let mut headers = Vec::new();
@@ -265,7 +257,7 @@ impl ForwardSettings {
         }
         let wanted = transport::Wanted {
             prefix: &prefix,
-            secure: to.as_ref().map(|to| matches!(to.scheme(), "https" | "tls")),
+            secure: to.as_ref().map(|to| rules.tls_schemes.contains(&to.scheme())),
             connect_timeout: self.connect_timeout,
             http2: self.http2,
             tls: self.tls,
@@ -290,13 +282,13 @@ impl ForwardSettings {
             complaints.take(Filter::of(&format!("{prefix}.when"), conditions));
         }
         let (attempts, give_up_after) = policy::written(self.attempts, &self.retry, self.give_up_after);
-        Some(Forward {
+        let forward = Forward {
             name: self.name,
             from: self.from,
             events: self.events,
             to: to?,
             to_is_secret,
-            subject,
+            subject: self.subject,
             signing: signing?,
             headers,
             breaker: self.breaker,
@@ -327,11 +319,13 @@ impl ForwardSettings {
                 ordering_key: self.ordering_key,
                 version: self.version,
             },
-        })
+        };
+        complaints.take((rules.check)(&prefix, &forward)).map(|()| forward)
     }
 }
 
-pub(super) fn destination(prefix: &str, setting: &str, text: &str) -> Result<Url, String> {
+/// Parses a setting that holds an HTTP URL.
+pub(crate) fn http_url(prefix: &str, setting: &str, text: &str) -> Result<Url, String> {
     // These errors do not quote the URL, because it may contain credentials.
     let url = Url::parse(text).map_err(|error| {
         format!("`{prefix}.{setting}` is not a URL ({error}): write http://host/path or https://host/path")
@@ -342,7 +336,7 @@ pub(super) fn destination(prefix: &str, setting: &str, text: &str) -> Result<Url
             url.scheme()
         ));
     }
-    if !url.username().is_empty() || url.password().is_some() {
+    if has_credentials(&url) {
         return Err(format!(
             "`{prefix}.{setting}` has credentials in it, which end up in logs: put them in \
              `{prefix}.auth`, as {{ bearer = {{ env = \"VARIABLE\" }} }} or \
@@ -356,10 +350,15 @@ pub(super) fn destination(prefix: &str, setting: &str, text: &str) -> Result<Url
     Ok(url)
 }
 
+/// Whether a URL holds a user name or a password.
+pub(crate) fn has_credentials(url: &Url) -> bool {
+    !url.username().is_empty() || url.password().is_some()
+}
+
 /// Refuses an IPv4 address that is not in dotted decimal form. For example, HTTP clients read `0x7f.1` and `2130706433`
 /// as 127.0.0.1. Such forms hide the real destination from readers, and from tools that check a generated configuration
 /// for private addresses.
-fn written_out(key: &str, text: &str, url: &Url) -> Result<(), String> {
+pub(crate) fn written_out(key: &str, text: &str, url: &Url) -> Result<(), String> {
     let Some(address) = url.host_str().filter(|host| host.parse::<Ipv4Addr>().is_ok()) else {
         return Ok(());
     };

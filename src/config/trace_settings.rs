@@ -4,7 +4,7 @@ use reqwest::Url;
 use serde::{Deserialize, Serialize};
 
 use super::config_error::Complaints;
-use super::forward::{Auth, StaticHeader, as_optional_text, as_shown, destination};
+use super::forward::{Auth, StaticHeader, as_optional_text, as_shown, http_url};
 use super::secret::Keyring;
 
 /// `[traces]`: OpenTelemetry traces of deliveries.
@@ -36,7 +36,7 @@ impl TracesSettings {
             complaints.push(format!("`traces.sample` is {}: write a share from 0 to 1, such as 0.1", self.sample));
         }
         Traces {
-            otlp: self.otlp.and_then(|text| complaints.take(destination("traces", "otlp", &text))),
+            otlp: self.otlp.and_then(|text| complaints.take(http_url("traces", "otlp", &text))),
             auth: self.auth.and_then(|auth| complaints.take(auth.resolve("traces", keyring))),
             sample: self.sample,
         }

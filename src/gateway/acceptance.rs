@@ -8,7 +8,8 @@ use sqlx::postgres::PgConnectOptions;
 use super::Program;
 use crate::Error;
 use crate::config::{Config, IntakeLog, Pattern, Problem, ProcessRole, Severity, events, events_of_handler};
-use crate::handler::{Handler, Kind, forward, pull_handler, refuse_two_answers};
+use crate::destination::{Dialer, forward};
+use crate::handler::{Handler, Kind, pull_handler, refuse_two_answers};
 use crate::outbound::Resolver;
 
 /// A configuration that a gateway can run with.
@@ -63,10 +64,10 @@ impl Program {
     /// same name.
     fn all_handlers(&self, config: &Config, remarks: &mut Vec<Problem>) -> Result<Vec<Handler>, Error> {
         let mut handlers = self.handlers.clone();
-        let resolver = Resolver::of_operators(&config.outbound.allow, self.names.clone());
+        let dialer = Dialer::new(Resolver::of_operators(&config.outbound.allow, self.names.clone()));
         for forward in &config.forwards {
             handlers.push(
-                forward::configured(forward, &resolver)
+                forward::configured(forward, &dialer)
                     .map_err(|error| Error::contradiction(format!("[[forward]] `{}`: {error}", forward.name)))?,
             );
         }

@@ -26,7 +26,7 @@ use crate::steer::erase_actions;
 use crate::steer::replay::bulk;
 use crate::store::{breakers, configuration};
 use crate::telemetry::traces::Tracer;
-use crate::{Error, admin, maintenance, outbox, wake};
+use crate::{Error, admin, destination, maintenance, outbox, wake};
 
 /// Starts all roles that the configuration names.
 pub(super) async fn start(
@@ -151,7 +151,7 @@ pub(super) async fn forget_former_breakers(
 ) -> sqlx::Result<()> {
     let forwards: Vec<&str> = config.forwards.iter().map(|forward| forward.name.as_str()).collect();
     let current: Vec<&str> = handlers.iter().filter_map(|handler| handler.breaker.as_deref()).collect();
-    breakers::forget_former(conn, &forwards, &current).await
+    breakers::forget_former(conn, &forwards, &current, &destination::schemes()).await
 }
 
 /// Extracts the part of a configuration that the database holds.

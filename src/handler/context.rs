@@ -311,7 +311,7 @@ impl Context {
 
     /// Summarizes this job's earlier attempts. If the job was approved, only the attempts since the last approval
     /// count.
-    pub(super) async fn earlier(&self) -> Result<attempts::Earlier, HandlerError> {
+    pub(crate) async fn earlier(&self) -> Result<attempts::Earlier, HandlerError> {
         let Some(pool) = &self.parts.pool else { return Ok(attempts::Earlier::default()) };
         self.patiently(async { attempts::earlier(&mut *single(pool).await?, self.parts.job).await }).await
     }
@@ -322,7 +322,7 @@ impl Context {
         self.patiently(async { holds::is_approved(&mut *single(pool).await?, self.parts.job).await }).await
     }
 
-    pub(super) fn set_sent(&mut self, sent: bool) {
+    pub(crate) fn set_sent(&mut self, sent: bool) {
         self.sent = Some(sent);
     }
 
@@ -344,11 +344,6 @@ impl Context {
     /// Takes the response that the handler set for the sender, if any.
     pub(crate) fn take_answer(&mut self) -> Option<Answer> {
         self.answer.take()
-    }
-
-    /// Returns an `Arc` of the delivery, which can be used without borrowing the context.
-    pub(crate) fn shared_delivery(&self) -> Arc<Delivery> {
-        Arc::clone(&self.parts.delivery)
     }
 
     /// The time left until the attempt times out.

@@ -10,7 +10,7 @@ use crate::database::single;
 use crate::store::decisions::{self, Decided};
 
 /// What a person who looks at a call can do, as the end of the message that holds its job.
-pub(super) const CHOICES: &str = "If it did, say so with `hookgate held confirm ID --result JSON`. If it did not, \
+pub(crate) const CHOICES: &str = "If it did, say so with `hookgate held confirm ID --result JSON`. If it did not, \
      `hookgate held approve ID` makes the call again. `hookgate held list` shows the ID";
 
 /// Returns the decision of a person who was shown this call. `None` if there is none, and always in handler tests,

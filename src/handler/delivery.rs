@@ -183,7 +183,7 @@ impl fmt::Debug for Delivery {
 
 /// A typical delivery, for tests that set only some of its fields.
 #[cfg(test)]
-pub(super) fn sample() -> Delivery {
+pub(crate) fn sample() -> Delivery {
     Delivery {
         id: Uuid::from_u128(0x0190_0000_0000_7000_8000_0000_0000_0001),
         event: 0,

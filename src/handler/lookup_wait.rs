@@ -9,7 +9,7 @@ const SOONEST: Duration = Duration::from_secs(1);
 
 /// The time for which "not found" still proves nothing, or `None` if it can be trusted. `ago` is the number of seconds
 /// between the end of the call and the moment *before* the question was asked.
-pub(super) fn left(wait: Duration, ago: f64) -> Option<Duration> {
+pub(crate) fn left(wait: Duration, ago: f64) -> Option<Duration> {
     wait.checked_sub(seconds(ago)).filter(|left| !left.is_zero())
 }
 

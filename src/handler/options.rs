@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::definition::{Approval, Handler, Kind, OrderSettings};
-use super::forward::Forward;
 use super::function::Function;
 use super::{FromDelivery, HandlerFn, Run};
 use crate::condition::Condition;
@@ -275,12 +274,7 @@ impl Named {
         self.complete(Kind::Rust, Arc::new(Function::<F, E, Via>::new(function)))
     }
 
-    /// Completes the handler with an HTTP forward.
-    pub(crate) fn forward(self, forward: Forward) -> Handler {
-        self.complete(Kind::Forward, Arc::new(forward))
-    }
-
-    pub(super) fn complete(self, kind: Kind, runner: Arc<dyn Run>) -> Handler {
+    pub(crate) fn complete(self, kind: Kind, runner: Arc<dyn Run>) -> Handler {
         let (attempts, give_up_after) = config::bounds(self.attempts, self.give_up_after);
         let mut handler = Handler {
             name: self.name.into(),

@@ -186,18 +186,24 @@ pub(crate) async fn forget_unused(conn: &mut PgConnection, since: Duration) -> s
 }
 
 /// Deletes the breakers of destinations that these forwards no longer use. `current` lists the breakers that are still
-/// in use. A breaker is kept if it has no recorded failures, for example because an operator opened it. Skips locked
-/// rows. If a skipped breaker is open, [`forget_unused`] deletes it later.
-pub(crate) async fn forget_former(conn: &mut PgConnection, forwards: &[&str], current: &[&str]) -> sqlx::Result<()> {
+/// in use, and `schemes` the URL schemes of destinations. A breaker is kept if it has no recorded failures, for example
+/// because an operator opened it. Skips locked rows. If a skipped breaker is open, [`forget_unused`] deletes it later.
+pub(crate) async fn forget_former(
+    conn: &mut PgConnection,
+    forwards: &[&str],
+    current: &[&str],
+    schemes: &[&str],
+) -> sqlx::Result<()> {
     sqlx::query(
         "delete from hookgate.breakers where name in (
              select name from hookgate.breakers
-              where substring(name from '^(?:https?|nats|tls)://[^#]*#(.*)$') = any($1)
+              where substring(name from '^[^#]*#(.*)$') = any($1) and substring(name from '^([^:]*)://') = any($3)
                 and name <> all($2) and failures > 0
                 for update skip locked)",
     )
     .bind(forwards)
     .bind(current)
+    .bind(schemes)
     .execute(conn)
     .await?;
     Ok(())

@@ -5,7 +5,7 @@ use std::time::Duration;
 use reqwest::Url;
 use serde::{Deserialize, Serialize, Serializer};
 
-use super::{destination, duration};
+use super::{duration, http_url};
 
 /// Settings that prevent a retried request from taking effect twice at the destination.
 #[derive(Debug, Clone, Default, Serialize)]
@@ -54,6 +54,15 @@ pub enum Method {
     Put,
 }
 
+impl Method {
+    pub(crate) fn http(self) -> http::Method {
+        match self {
+            Self::Post => http::Method::POST,
+            Self::Put => http::Method::PUT,
+        }
+    }
+}
+
 impl Repeats {
     /// The default of `lookup_wait`, and of a step's `verify_wait`.
     pub(crate) const LOOKUP_WAIT: Duration = Duration::from_secs(60);
@@ -68,10 +77,6 @@ pub(crate) fn with_key(url: &Url, key: &str) -> String {
     url.as_str().replace(ESCAPED, key).replace(KEY, key)
 }
 
-fn has_key(url: &Url) -> bool {
-    with_key(url, "") != url.as_str()
-}
-
 pub(super) fn as_written<S: Serializer>(url: &Option<Url>, out: S) -> Result<S::Ok, S::Error> {
     out.serialize_str(&url.as_ref().map(|url| with_key(url, KEY)).unwrap_or_default())
 }
@@ -79,7 +84,6 @@ pub(super) fn as_written<S: Serializer>(url: &Option<Url>, out: S) -> Result<S::
 /// The forward's retry safety settings, before validation.
 pub(super) struct Wanted<'a> {
     pub(super) prefix: &'a str,
-    pub(super) to: &'a Url,
     pub(super) method: Method,
     pub(super) lookup: Option<&'a str>,
     pub(super) lookup_wait: Option<Duration>,
@@ -91,7 +95,7 @@ pub(super) struct Wanted<'a> {
 
 impl Wanted<'_> {
     pub(super) fn resolve(self) -> Result<Repeats, String> {
-        let Self { prefix, to, method, lookup, lookup_wait, hold, hold_for, idempotent, key_ttl } = self;
+        let Self { prefix, method, lookup, lookup_wait, hold, hold_for, idempotent, key_ttl } = self;
         if key_ttl.is_some() && !idempotent {
             return Err(format!(
                 "`{prefix}.key_ttl` is for a destination that honours Idempotency-Key: add `idempotent = true`, or remove it"
@@ -112,35 +116,7 @@ impl Wanted<'_> {
             }
             _ => {}
         }
-        match (method, has_key(to)) {
-            (Method::Put, false) => {
-                return Err(format!(
-                    "`{prefix}.method` is \"PUT\" and `{prefix}.to` has no {KEY}: write it where the new object's id belongs, as in \
-                     https://api.example.com/charges/{KEY}"
-                ));
-            }
-            (Method::Post, true) => {
-                return Err(format!(
-                    "`{prefix}.to` has {KEY}, which is for `{prefix}.method` = \"PUT\": set that, or remove it"
-                ));
-            }
-            _ => {}
-        }
-        let lookup = lookup.map(|text| destination(prefix, "lookup", text)).transpose()?;
-        if let Some(lookup) = &lookup {
-            if !has_key(lookup) {
-                return Err(format!(
-                    "`{prefix}.lookup` has no {KEY}: write a URL that answers 404 until the request with this key \
-                     has taken effect, such as https://api.example.com/charges/{KEY}"
-                ));
-            }
-            // Requests to `lookup` carry the credentials that are meant for `to`. Another host must not receive them.
-            if lookup.origin() != to.origin() {
-                return Err(format!(
-                    "`{prefix}.lookup` leads to another host than `{prefix}.to`: use the same scheme, host and port"
-                ));
-            }
-        }
+        let lookup = lookup.map(|text| http_url(prefix, "lookup", text)).transpose()?;
         Ok(Repeats { method, lookup, lookup_wait, hold, hold_for, idempotent, key_ttl })
     }
 }
@@ -149,42 +125,10 @@ impl Wanted<'_> {
 mod tests {
     use super::*;
 
-    fn resolved(to: &str, method: Method, lookup: Option<&str>) -> Result<Repeats, String> {
-        let to = Url::parse(to).unwrap();
-        Wanted {
-            prefix: "forward.pay",
-            to: &to,
-            method,
-            lookup,
-            lookup_wait: None,
-            hold: false,
-            hold_for: None,
-            idempotent: false,
-            key_ttl: None,
-        }
-        .resolve()
-    }
-
     #[test]
     fn the_key_goes_where_it_is_written() {
         let url = |text: &str| with_key(&Url::parse(text).unwrap(), "k-1");
         assert_eq!(url("https://a.example/charges/{key}"), "https://a.example/charges/k-1");
         assert_eq!(url("https://a.example/charges?ref={key}&x=1"), "https://a.example/charges?ref=k-1&x=1");
-    }
-
-    #[test]
-    fn a_method_and_a_lookup_that_can_not_work_are_refused_with_what_to_write() {
-        assert!(resolved("https://a.example/c/{key}", Method::Put, None).is_ok());
-        assert!(resolved("https://a.example/c", Method::Post, Some("https://a.example/c?k={key}")).is_ok());
-        for (to, method, lookup, part) in [
-            ("https://a.example/c", Method::Put, None, "has no {key}"),
-            ("https://a.example/c/{key}", Method::Post, None, "\"PUT\""),
-            ("https://a.example/c", Method::Post, Some("https://a.example/c"), "lookup` has no {key}"),
-            ("https://a.example/c", Method::Post, Some("https://b.example/{key}"), "another host"),
-            ("https://a.example/c", Method::Post, Some("ftp://a.example/{key}"), "lookup` has the scheme"),
-        ] {
-            let refused = resolved(to, method, lookup).unwrap_err();
-            assert!(refused.contains(part), "{refused}");
-        }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use base64::Engine as _;
+use hookgate_providers::scheme::SharedKey;
 use hookgate_providers::{Headers, Provider, Secret as Key, SignError, signature_headers};
 use serde::{Deserialize, Serialize};
 
@@ -98,20 +98,14 @@ impl Wanted<'_> {
 
 fn standard_webhooks(prefix: &str, secret: SecretSetting, keyring: &Keyring<'_>) -> Result<Signing, String> {
     let secret = keyring.fetch(&format!("{prefix}.secret"), secret)?;
-    let key = secret
-        .expose()
-        .strip_prefix("whsec_")
-        .and_then(|text| base64::engine::general_purpose::STANDARD.decode(text).ok());
-    // The Standard Webhooks specification requires a key of 24 to 64 bytes:
-    // https://github.com/standard-webhooks/standard-webhooks/blob/main/spec/standard-webhooks.md
-    match key {
-        Some(key) if (24..=64).contains(&key.len()) => Ok(Signing::StandardWebhooks { secret }),
-        _ => Err(format!(
-            "`{prefix}.secret` ({}) is not a Standard Webhooks secret: it is whsec_ and the base64 of 24 to \
-             64 random bytes, as `echo whsec_$(openssl rand -base64 32)` makes",
-            secret.reference()
-        )),
+    if SharedKey::is_standard(secret.expose().as_bytes()) {
+        return Ok(Signing::StandardWebhooks { secret });
     }
+    Err(format!(
+        "`{prefix}.secret` ({}) is not a Standard Webhooks secret: it is whsec_ and the base64 of 24 to 64 random bytes, \
+         as `echo whsec_$(openssl rand -base64 32)` makes",
+        secret.reference()
+    ))
 }
 
 /// Returns the provider that the sources in `taken` share. Fails if `taken` is empty or the providers differ.

@@ -9,7 +9,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use serde::{Deserialize, Serialize};
 
 use super::auth_header::Basic;
-use super::{StaticHeader, written_out};
+use super::{StaticHeader, has_credentials, written_out};
 use crate::config::config_error::Complaints;
 use crate::config::duration;
 use crate::config::secret::{Keyring, Secret, SecretSetting};
@@ -71,7 +71,7 @@ pub(super) struct TlsSettings {
 pub(super) struct Wanted<'a> {
     /// The prefix of setting names in error messages: `forward.NAME`.
     pub(super) prefix: &'a str,
-    /// Whether the destination URL uses TLS (`https://` or `tls://`). `None` if the URL is invalid.
+    /// Whether the destination URL uses TLS. `None` if the URL is invalid.
     pub(super) secure: Option<bool>,
     pub(super) connect_timeout: Duration,
     pub(super) http2: Http2,
@@ -172,7 +172,7 @@ fn proxy(prefix: &str, text: &str) -> Result<Url, String> {
             url.scheme()
         ));
     }
-    if !url.username().is_empty() || url.password().is_some() {
+    if has_credentials(&url) {
         return Err(format!(
             "`{prefix}.proxy` has credentials in it, which end up in logs: put them into `{prefix}.proxy_auth` as \
              {{ user = \"…\", password = {{ env = \"VARIABLE\" }} }}"

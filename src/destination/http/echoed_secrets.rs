@@ -6,7 +6,7 @@ use base64::prelude::BASE64_STANDARD;
 use http::{HeaderMap, HeaderValue};
 use reqwest::Url;
 
-use super::sign::Sign;
+use crate::config::{Forward, Signing};
 use crate::headers::is_sensitive;
 
 /// The minimum length of a secret to mask. Shorter secrets would often match unrelated text.
@@ -20,11 +20,13 @@ pub(super) struct Secrets(Vec<Vec<u8>>);
 
 impl Secrets {
     /// Collects the secrets in a request's URL, its configured headers, and the headers that were actually sent.
-    pub(super) fn of(to: &Url, url_is_secret: bool, configured: &HeaderMap, sent: &HeaderMap, sign: &Sign) -> Self {
-        let configured = configured.values().filter(|value| value.is_sensitive());
-        let sent = sent.iter().filter(|(name, _)| is_sensitive(name.as_str()) || sign.vouches_in(name));
-        let mut secrets: Vec<_> = configured.chain(sent.map(|(_, value)| value)).flat_map(in_header).collect();
-        secrets.extend(in_url(to, url_is_secret));
+    pub(super) fn of(forward: &Forward, sent: &HeaderMap) -> Self {
+        let is_signature = |name: &str| matches!(&forward.signing, Signing::Provider { provider, .. } if provider.vouches_in_header(name));
+        let configured = forward.headers.iter().chain(&forward.auth).map(|header| &header.value);
+        let sent = sent.iter().filter(|(name, _)| is_sensitive(name.as_str()) || is_signature(name.as_str()));
+        let values = configured.filter(|value| value.is_sensitive()).chain(sent.map(|(_, value)| value));
+        let mut secrets: Vec<_> = values.flat_map(in_header).collect();
+        secrets.extend(in_url(&forward.to, forward.to_is_secret));
         secrets.retain(|secret| secret.len() >= SHORTEST);
         secrets.sort_unstable_by_key(|secret| std::cmp::Reverse(secret.len()));
         Self(secrets)
@@ -87,17 +89,21 @@ fn looks_like_secret(part: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::destination::http::tests::{UNSIGNED, settings};
 
     fn masked(to: &str, headers: &[(&'static str, &'static str)], text: &str) -> String {
         let sent = headers.iter().map(|(name, value)| (name.parse().unwrap(), HeaderValue::from_static(value)));
-        let secrets = Secrets::of(&to.parse().unwrap(), false, &HeaderMap::new(), &sent.collect(), &Sign::Not);
+        let secrets = Secrets::of(&settings(to, UNSIGNED), &sent.collect());
         String::from_utf8(secrets.mask(text.as_bytes())).unwrap()
     }
 
     #[test]
     fn a_secret_url_is_masked_even_if_it_looks_like_a_name() {
-        let (to, none) = ("https://example.com/our-alerts".parse().unwrap(), HeaderMap::new());
-        let mask = |is_secret| Secrets::of(&to, is_secret, &none, &none, &Sign::Not).mask(b"POST /our-alerts");
+        let mut forward = settings("https://example.com/our-alerts", UNSIGNED);
+        let mut mask = |is_secret| {
+            forward.to_is_secret = is_secret;
+            Secrets::of(&forward, &HeaderMap::new()).mask(b"POST /our-alerts")
+        };
         assert_eq!((mask(true), mask(false)), (b"POST /***".to_vec(), b"POST /our-alerts".to_vec()));
     }
 

@@ -2,20 +2,18 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
 
-use bytes::Bytes;
-use http::HeaderValue;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
-use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::*;
-use crate::handler::delivery::sample;
-use crate::handler::{ContextParts, Delivery, Journal, State};
+use crate::config::{Config, Mode};
+use crate::destination::forward::Forwarder;
+use crate::handler::{Context, ContextParts, Delivery, Journal, Run, State, sample};
 use crate::job::Outcome;
+use crate::outbound::Resolver;
 use crate::store::{JobKey, Token};
 
 /// Answers every request with `answer`, and sends the raw bytes it received to the returned channel.
@@ -55,30 +53,21 @@ async fn request(connection: &mut tokio::net::TcpStream) -> io::Result<Option<Ve
     }
 }
 
-fn forward_to(address: SocketAddr) -> Forward {
-    let url = format!("http://{address}/hooks?token=s3cret");
-    Forward::new(spec_to(&url)).expect("a good forward")
+pub(super) const UNSIGNED: &str = "sign = 'none'";
+
+/// The settings of a forward from a Telegram source, with the TOML in `more`.
+pub(super) fn settings(to: &str, more: &str) -> Forward {
+    let source = "[source.chat]\nprovider = 'telegram'\nsecrets = ['theirs']";
+    let text = format!("{source}\n[[forward]]\nname = 'billing'\nfrom = 'chat'\nto = '{to}'\n{more}");
+    Config::from_toml(&text, &Default::default(), Mode::Dev).expect("good settings").forwards.remove(0)
 }
 
-fn spec_to(url: &str) -> ForwardSpec {
-    ForwardSpec {
-        url: url.to_owned(),
-        url_is_secret: false,
-        signing: Signing::None,
-        headers: HeaderMap::new(),
-        connection: Connection {
-            connect_timeout: Duration::from_secs(5),
-            http2: config::Http2::Auto,
-            tls: None,
-            proxy: None,
-            proxy_auth: None,
-        },
-        permanent: Permanent::default(),
-        longest_pause: Duration::from_secs(3600),
-        repeats: Default::default(),
-        relays: false,
-        resolver: Resolver::of_operators(&[], None),
-    }
+fn forwarder(settings: &Forward) -> Result<Forwarder, BoxError> {
+    Forwarder::new(settings, &Dialer::new(Resolver::of_operators(&[], None)))
+}
+
+fn forward_to(address: SocketAddr) -> Forwarder {
+    forwarder(&settings(&format!("http://{address}/hooks?token=s3cret"), UNSIGNED)).expect("a good forward")
 }
 
 fn context(delivery: Delivery) -> Context {
@@ -119,6 +108,17 @@ async fn the_bytes_received_are_the_bytes_sent() {
     assert!(head.contains("content-encoding: gzip\r\n") && head.contains("content-length: 10000"), "{head}");
     assert!(head.contains(&format!("webhook-id: {}\r\n", cx.idempotency_key())), "{head}");
     assert!(!head.contains("accept-encoding") && !head.contains("transfer-encoding"), "{head}");
+}
+
+#[tokio::test]
+async fn every_2xx_is_success() {
+    for status in [200, 201, 202, 204, 299] {
+        let answer = format!("HTTP/1.1 {status} Fine\r\ncontent-length: 0\r\n\r\n");
+        let (address, _requests) = destination(answer.leak().as_bytes()).await;
+        let mut cx = context(sample());
+        forward_to(address).run(&mut cx).await.expect("success");
+        assert_eq!(cx.status(), Some(status));
+    }
 }
 
 #[tokio::test]
@@ -167,11 +167,8 @@ async fn after_a_429_nothing_is_sent_for_as_long_as_it_asks() {
 async fn a_credential_that_is_quoted_without_its_scheme_is_not_repeated() {
     let (address, _requests) =
         destination(b"HTTP/1.1 401 No\r\ncontent-length: 30\r\n\r\nno Bearer has the token t0k3n!").await;
-    let mut credential = HeaderValue::from_static("Bearer t0k3n");
-    credential.set_sensitive(true);
-    let headers = HeaderMap::from_iter([(http::header::AUTHORIZATION, credential)]);
-    let spec = ForwardSpec { headers, ..spec_to(&format!("http://{address}/")) };
-    let error = Forward::new(spec).expect("a good forward").run(&mut context(sample())).await.expect_err("401");
+    let settings = settings(&format!("http://{address}/"), "sign = 'none'\nauth = { bearer = 't0k3n' }");
+    let error = forwarder(&settings).expect("a good forward").run(&mut context(sample())).await.expect_err("401");
     assert!(error.describe().ends_with(": no Bearer has the token ***!"), "{error:?}");
 }
 
@@ -179,11 +176,9 @@ async fn a_credential_that_is_quoted_without_its_scheme_is_not_repeated() {
 async fn what_a_destination_repeats_of_its_url_and_of_its_tokens_is_not_shown() {
     let answer = b"HTTP/1.1 404 No\r\ncontent-length: 49\r\n\r\nCannot POST /hooks/T0KEN?key=letters with own-key";
     let (address, _requests) = destination(answer).await;
-    let provider = *hookgate_providers::find("telegram").expect("built in");
-    let key = hookgate_providers::Secret::new("own-key").expect("a secret");
-    let mut forward =
-        Forward::new(spec_to(&format!("http://{address}/hooks/T0KEN?key=letters"))).expect("a good forward");
-    forward.sign = Sign::AsProvider(Box::new(AsProvider { provider, secret: key, method: http::Method::POST }));
+    let settings =
+        settings(&format!("http://{address}/hooks/T0KEN?key=letters"), "sign = 'provider'\nsecret = 'own-key'");
+    let forward = forwarder(&settings).expect("a good forward");
     let error = forward.run(&mut context(sample())).await.expect_err("404");
     assert!(error.describe().ends_with(": Cannot POST /hooks/***?key=*** with ***"), "{error:?}");
 }
@@ -222,15 +217,18 @@ async fn a_kept_connection_that_dies_after_the_request_is_one_failed_attempt() {
 
 #[test]
 fn what_cannot_be_forwarded_to_is_refused_with_what_to_change() {
-    let refused = |url: &str| Forward::new(spec_to(url)).expect_err(url).to_string();
-    assert!(refused("localhost").contains("URL"));
+    let refused = |url: &str| {
+        let mut changed = settings("http://example.com/", UNSIGNED);
+        changed.to = url.parse().expect("a URL");
+        forwarder(&changed).map(|_| ()).expect_err(url).to_string()
+    };
     assert!(refused("ftp://example.com/").contains("http://"));
     assert!(refused("http://me:s3cret@example.com/").contains("password"));
 }
 
 #[tokio::test]
 async fn a_secure_destination_can_be_set_up() {
-    if let Err(error) = Forward::new(spec_to("https://example.com/")) {
+    if let Err(error) = forwarder(&settings("https://example.com/", UNSIGNED)) {
         // On a machine without CA certificates, the error must say that the certificates are missing.
         assert!(error.to_string().contains("CA certificates"), "{error}");
     }

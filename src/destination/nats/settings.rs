@@ -2,23 +2,29 @@
 
 use reqwest::Url;
 
-use super::retry_safety_settings::{Method, Repeats};
-use super::written_out;
+use crate::config::{Rules, has_credentials, written_out};
+
+pub(super) const RULES: Rules = Rules {
+    name: "NATS",
+    noun: "a NATS server",
+    example: "nats://host:4222",
+    schemes: &["nats", "tls"],
+    tls_schemes: &["tls"],
+    // There is no `secret`: a NATS server authenticates its clients, so messages need no signature.
+    takes: &["subject"],
+    address: server,
+    check: |prefix, forward| subject(prefix, forward.subject.as_deref()),
+};
 
 /// The default NATS port, used if the forward's URL has no port.
-pub(crate) const NATS_PORT: u16 = 4222;
-
-/// Whether the destination URL `to` points to a NATS server.
-pub(super) fn is_meant(to: &str) -> bool {
-    to.starts_with("nats://") || to.starts_with("tls://")
-}
+pub(super) const PORT: u16 = 4222;
 
 /// Parses the NATS server's URL, and adds the default port if the URL has none.
-pub(super) fn server(prefix: &str, text: &str) -> Result<Url, String> {
+fn server(prefix: &str, text: &str) -> Result<Url, String> {
     // These errors do not quote the URL, because it may contain credentials.
     let mut url =
         Url::parse(text).map_err(|error| format!("`{prefix}.to` is not a URL ({error}): write nats://host:4222"))?;
-    if !url.username().is_empty() || url.password().is_some() {
+    if has_credentials(&url) {
         return Err(format!(
             "`{prefix}.to` has credentials in it, which end up in logs: put them in `{prefix}.auth`, as {{ bearer = … }} for a \
              token or {{ basic = {{ user = \"…\", password = … }} }}"
@@ -32,13 +38,12 @@ pub(super) fn server(prefix: &str, text: &str) -> Result<Url, String> {
         ));
     }
     if url.port().is_none() {
-        url.set_port(Some(NATS_PORT)).map_err(|()| format!("`{prefix}.to` has no host: write nats://host:4222"))?;
+        url.set_port(Some(PORT)).map_err(|()| format!("`{prefix}.to` has no host: write nats://host:4222"))?;
     }
     Ok(url)
 }
 
-/// Validates the subject and returns it unchanged.
-pub(super) fn subject(prefix: &str, subject: Option<String>) -> Result<String, String> {
+fn subject(prefix: &str, subject: Option<&str>) -> Result<(), String> {
     let subject = subject.ok_or_else(|| {
         format!(
             "`{prefix}.subject` is missing, and `{prefix}.to` is a NATS server: write one such as \"hooks.{{event}}\""
@@ -48,25 +53,13 @@ pub(super) fn subject(prefix: &str, subject: Option<String>) -> Result<String, S
         !token.is_empty() && !token.contains(|c: char| c.is_whitespace() || c.is_control() || "*>".contains(c))
     };
     if subject.split('.').all(is_usable) {
-        Ok(subject)
+        Ok(())
     } else {
         Err(format!(
             "`{prefix}.subject` is \"{}\", and events are published to one subject, without spaces, * and >: write one such as \
              \"hooks.{{event}}\"",
             subject.escape_debug()
         ))
-    }
-}
-
-/// Refuses HTTP-only settings on a forward to NATS. `set` pairs each setting's name with whether it is configured.
-pub(super) fn only_http(prefix: &str, set: &[(&str, bool)], repeats: &Repeats) -> Result<(), String> {
-    let of_repeats =
-        [("method", repeats.method == Method::Put), ("lookup", repeats.lookup.is_some()), ("hold", repeats.hold)];
-    match set.iter().chain(&of_repeats).find(|(_, is_set)| *is_set) {
-        None => Ok(()),
-        Some((setting, _)) => {
-            Err(format!("`{prefix}.{setting}` is for HTTP, and `{prefix}.to` is a NATS server: remove one of the two"))
-        }
     }
 }
 
@@ -86,7 +79,7 @@ mod tests {
 
     #[test]
     fn a_subject_has_no_wildcards() {
-        let is_right = |text: &str| subject("forward.a", Some(text.to_owned())).is_ok();
+        let is_right = |text: &str| subject("forward.a", Some(text)).is_ok();
         assert!(is_right("hooks") && is_right("hooks.{source}.{event}"));
         assert!(!["", ".", "a..b", "a.*", "a.>", "a b"].into_iter().any(is_right));
         assert!(subject("forward.a", None).is_err());

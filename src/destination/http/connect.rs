@@ -1,6 +1,5 @@
 //! Connects a forward to its destination: directly or through a proxy, with TLS or without.
 
-use std::error::Error;
 use std::future::ready;
 use std::io;
 use std::net::SocketAddr;
@@ -22,15 +21,14 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 use tower::Service;
 
-use super::tapped_stream::{Speaks, Wire};
+use super::wire::{Speaks, Wire};
+use crate::destination::BoxError;
 use crate::outbound::Resolver;
 
 /// The interval between TCP keepalive probes on an idle connection, so that firewalls keep the connection open and a
 /// dead peer is noticed.
 const PROBE: Duration = Duration::from_secs(15);
 const PROBES: u32 = 3;
-
-pub(super) type BoxError = Box<dyn Error + Send + Sync>;
 
 /// A connection's byte stream, with or without TLS.
 pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}

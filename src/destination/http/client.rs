@@ -2,7 +2,7 @@
 //!
 //! The client uses hyper directly, because reqwest gives no access to the underlying connections. hookgate needs that
 //! access to report invalid responses, and to read responses that arrive before the request is fully sent. See
-//! `tapped_stream.rs`.
+//! `wire.rs`.
 
 use std::time::Duration;
 
@@ -14,10 +14,9 @@ use http_body_util::Full;
 use hyper_util::client::legacy::{self, ResponseFuture};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 
-use super::client_tls;
-use super::connect::{BoxError, Connector, Via};
+use super::connect::{Connector, Via};
 use crate::config::{Connection, Http2};
-use crate::outbound::Resolver;
+use crate::destination::{BoxError, Dialer};
 
 /// How long an idle connection is kept. If the server closes a connection just as an attempt reuses it, the attempt
 /// fails. So hookgate should close idle connections first. The value is therefore just below the 5 s after which a
@@ -35,7 +34,7 @@ pub(super) struct Client {
 
 impl Client {
     /// Builds a client for the destination `to`. The client has no request timeout, so the caller must enforce one.
-    pub(super) fn new(to: &Uri, connection: &Connection, resolver: &Resolver) -> Result<Self, BoxError> {
+    pub(super) fn new(to: &Uri, connection: &Connection, dialer: &Dialer) -> Result<Self, BoxError> {
         let via = match &connection.proxy {
             Some(proxy) => Some(Via {
                 proxy: proxy.as_str().parse()?,
@@ -46,9 +45,17 @@ impl Client {
         let secure = |uri: &Uri| uri.scheme() == Some(&Scheme::HTTPS);
         let needs_tls = secure(to) || via.as_ref().is_some_and(|via| secure(&via.proxy));
         // Set up TLS only if needed, so that plain HTTP works on systems without CA certificates.
-        let tls = needs_tls.then(|| client_tls::config(connection.tls.as_ref(), connection.http2)).transpose()?;
+        let mut tls = needs_tls.then(|| dialer.tls(connection.tls.as_ref())).transpose()?;
+        if let Some(tls) = &mut tls {
+            let spoken: &[&[u8]] = match connection.http2 {
+                Http2::Auto => &[b"h2", b"http/1.1"],
+                Http2::Never => &[b"http/1.1"],
+                Http2::PriorKnowledge => &[b"h2"],
+            };
+            tls.alpn_protocols = spoken.iter().map(|protocol| protocol.to_vec()).collect();
+        }
         let proxy_auth = via.as_ref().filter(|_| !secure(to)).and_then(|via| via.auth.clone());
-        let connector = Connector::new(resolver.clone(), tls, via, connection.connect_timeout);
+        let connector = Connector::new(dialer.resolver.clone(), tls, via, connection.connect_timeout);
         let http = legacy::Client::builder(TokioExecutor::new())
             .timer(TokioTimer::new())
             .pool_timer(TokioTimer::new())

@@ -8,7 +8,7 @@ use hookgate_providers::SignError;
 
 use super::indexes;
 use super::sign::Sign;
-use crate::config::{is_of_a_hop, is_ours};
+use crate::config::{Forward, is_of_a_hop, is_ours};
 use crate::handler::Delivery;
 use crate::hops;
 use crate::telemetry::traces::TRACEPARENT;
@@ -27,9 +27,13 @@ pub(super) struct Facts<'a> {
     pub(super) sign: &'a Sign,
     /// The value of the `traceparent` header, if tracing is enabled.
     pub(super) traceparent: Option<&'a str>,
-    /// The destination's URL.
-    pub(super) to: &'a str,
     pub(super) configured: &'a HeaderMap,
+}
+
+/// The headers that a forward's settings add to every message.
+pub(super) fn configured(forward: &Forward, with_auth: bool) -> HeaderMap {
+    let auth = forward.auth.iter().filter(|_| with_auth);
+    forward.headers.iter().chain(auth).map(|header| (header.name.clone(), header.value.clone())).collect()
 }
 
 /// Merges the received end-to-end headers, the configured headers and hookgate's own headers, in that order. If names
@@ -51,7 +55,7 @@ pub(super) fn outgoing(delivery: &Delivery, facts: Facts<'_>) -> Result<HeaderMa
         }
     }
     if let Sign::AsProvider(signer) = facts.sign {
-        out = signer.resign(&out, facts.to, &delivery.body, facts.timestamp)?;
+        out = signer.resign(&out, facts.id, &delivery.body, facts.timestamp)?;
     }
     let mut set_header = |name: &'static str, text: &str| {
         if let Some(value) = header_value(text) {
@@ -163,10 +167,9 @@ fn header_value(text: &str) -> Option<HeaderValue> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::handler::delivery::sample;
-    use crate::handler::forward::signature::Key;
+    use crate::handler::sample;
+    use hookgate_providers::scheme::SharedKey;
     use proptest::prelude::*;
-    use secrecy::SecretString;
 
     fn outgoing_of(delivery: &Delivery) -> HeaderMap {
         let facts = Facts {
@@ -175,7 +178,6 @@ mod tests {
             timestamp: 1_700_000_000,
             sign: &Sign::Not,
             traceparent: None,
-            to: "http://127.0.0.1/",
             configured: &HeaderMap::new(),
         };
         outgoing(delivery, facts).expect("nothing to sign")
@@ -220,7 +222,6 @@ mod tests {
             timestamp: 1_700_000_000,
             sign: &Sign::Not,
             traceparent: Some("00-3-4-01"),
-            to: "http://127.0.0.1/",
             configured: &received(&[("baggage", "configured=1")]),
         };
         let out = outgoing(&delivery, facts).expect("nothing to sign");
@@ -289,7 +290,7 @@ mod tests {
 
     #[test]
     fn configured_headers_replace_received_ones_and_the_signature_covers_the_bytes() {
-        let key = Key::parse(&SecretString::from("whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw")).expect("a good secret");
+        let key = SharedKey::parse(b"whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw").expect("a good secret");
         let configured = received(&[("authorization", "Bearer ours")]);
         let delivery = Delivery {
             headers: received(&[("authorization", "Basic theirs")]),
@@ -302,7 +303,6 @@ mod tests {
             timestamp: 1_614_265_330,
             sign: &Sign::StandardWebhooks(key),
             traceparent: None,
-            to: "http://127.0.0.1/",
             configured: &configured,
         };
         let out = outgoing(&delivery, facts).expect("signed");

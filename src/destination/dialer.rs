@@ -1,10 +1,10 @@
-//! TLS for connections to destinations, with support for self-signed server certificates listed in `tls.ca`.
+//! What all forwards share to make connections: the resolver, and the trust for TLS.
 //!
 //! `openssl req -x509` marks a self-signed certificate as a CA. The standard verifier rejects a CA certificate as a
 //! server certificate, even if it is explicitly trusted. This verifier accepts such a certificate if it is listed in
 //! `tls.ca` and its name and dates are valid. All other certificates are verified as usual.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -14,45 +14,61 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 
-use super::connect::BoxError;
-use crate::config::{ForwardTls, Http2};
+use super::BoxError;
+use crate::config::ForwardTls;
+use crate::outbound::Resolver;
 
-/// Builds a forward's TLS configuration. If `ca` is set, it replaces the system's root certificates, so that only the
-/// operator's own CA can vouch for the destination.
-pub(super) fn config(tls: Option<&ForwardTls>, http2: Http2) -> Result<ClientConfig, BoxError> {
-    let provider =
-        CryptoProvider::get_default().cloned().unwrap_or_else(|| Arc::new(rustls::crypto::ring::default_provider()));
-    let verifier: Arc<dyn ServerCertVerifier> = match tls.and_then(|tls| tls.ca.as_ref()) {
-        Some(ca) => Arc::new(Named::new(ca.expose().as_bytes(), &provider)?),
-        None => Arc::new(rustls_platform_verifier::Verifier::new(Arc::clone(&provider))?),
-    };
-    let config = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()?
-        .dangerous()
-        .with_custom_certificate_verifier(verifier);
-    let mut config = match tls.and_then(|tls| tls.client_cert.as_ref().zip(tls.client_key.as_ref())) {
-        Some((certificate, key)) => {
-            let chain = CertificateDer::pem_slice_iter(certificate.expose().as_bytes()).collect::<Result<_, _>>()?;
-            config.with_client_auth_cert(chain, PrivateKeyDer::from_pem_slice(key.expose().as_bytes())?)?
+/// The forwards of one configuration share a dialer. A reload makes a new one, and so reads the system's certificates
+/// again.
+pub(crate) struct Dialer {
+    /// Resolves a destination's name, and refuses addresses that are not allowed.
+    pub(super) resolver: Resolver,
+    provider: Arc<CryptoProvider>,
+    /// Trusts the system's root certificates. They are read on first use, because a system may have none.
+    system: OnceLock<Arc<dyn ServerCertVerifier>>,
+}
+
+impl Dialer {
+    pub(crate) fn new(resolver: Resolver) -> Arc<Self> {
+        let provider = CryptoProvider::get_default().cloned();
+        let provider = provider.unwrap_or_else(|| Arc::new(rustls::crypto::ring::default_provider()));
+        Arc::new(Self { resolver, provider, system: OnceLock::new() })
+    }
+
+    /// Builds a forward's TLS configuration. If `ca` is set, it replaces the system's root certificates, so that only
+    /// the operator's own CA can vouch for the destination.
+    pub(super) fn tls(&self, tls: Option<&ForwardTls>) -> Result<ClientConfig, BoxError> {
+        let verifier = match tls.and_then(|tls| tls.ca.as_ref()) {
+            Some(ca) => Arc::new(OwnAuthority::new(ca.expose().as_bytes(), &self.provider)?),
+            None => self.system()?,
+        };
+        let config = ClientConfig::builder_with_provider(Arc::clone(&self.provider))
+            .with_safe_default_protocol_versions()?
+            .dangerous()
+            .with_custom_certificate_verifier(verifier);
+        let Some((certificate, key)) = tls.and_then(|tls| tls.client_cert.as_ref().zip(tls.client_key.as_ref())) else {
+            return Ok(config.with_no_client_auth());
+        };
+        let chain = CertificateDer::pem_slice_iter(certificate.expose().as_bytes()).collect::<Result<_, _>>()?;
+        Ok(config.with_client_auth_cert(chain, PrivateKeyDer::from_pem_slice(key.expose().as_bytes())?)?)
+    }
+
+    fn system(&self) -> Result<Arc<dyn ServerCertVerifier>, Error> {
+        if let Some(system) = self.system.get() {
+            return Ok(Arc::clone(system));
         }
-        None => config.with_no_client_auth(),
-    };
-    let spoken: &[&[u8]] = match http2 {
-        Http2::Auto => &[b"h2", b"http/1.1"],
-        Http2::Never => &[b"http/1.1"],
-        Http2::PriorKnowledge => &[b"h2"],
-    };
-    config.alpn_protocols = spoken.iter().map(|protocol| protocol.to_vec()).collect();
-    Ok(config)
+        let system = rustls_platform_verifier::Verifier::new(Arc::clone(&self.provider))?;
+        Ok(Arc::clone(self.system.get_or_init(|| Arc::new(system))))
+    }
 }
 
 #[derive(Debug)]
-struct Named {
+struct OwnAuthority {
     usual: Arc<WebPkiServerVerifier>,
     named: Vec<CertificateDer<'static>>,
 }
 
-impl Named {
+impl OwnAuthority {
     fn new(ca: &[u8], provider: &Arc<CryptoProvider>) -> Result<Self, BoxError> {
         let named: Vec<CertificateDer<'static>> = CertificateDer::pem_slice_iter(ca).collect::<Result<_, _>>()?;
         let mut roots = RootCertStore::empty();
@@ -64,7 +80,7 @@ impl Named {
     }
 }
 
-impl ServerCertVerifier for Named {
+impl ServerCertVerifier for OwnAuthority {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,

@@ -7,17 +7,18 @@ use std::io;
 
 use http::Extensions;
 use hyper_util::client::legacy;
+use reqwest::Url;
 use rustls::{AlertDescription, CertificateError};
 
-use super::answer::Excerpt;
 use super::echoed_secrets::Secrets;
-use super::tapped_stream::Heard;
+use super::response::Excerpt;
+use super::wire::Heard;
+use crate::config::Forward;
 use crate::outbound::Unexpected;
 
-/// Builds the error message for an attempt's record. `host` is the destination's host, without path or query.
-/// `anonymous` is true if the forward uses TLS without a client certificate. `secrets` are masked in any text quoted
-/// from the destination.
-pub(super) fn attempt_error(error: &legacy::Error, host: &str, anonymous: bool, secrets: &Secrets) -> String {
+/// Builds the error message for an attempt's record. `secrets` are masked in any text quoted from the destination.
+pub(super) fn attempt_error(error: &legacy::Error, forward: &Forward, secrets: &Secrets) -> String {
+    let host = called(&forward.to, forward.connection.proxy.as_ref());
     let chain: Vec<&(dyn Error + 'static)> =
         std::iter::successors(error.source(), |error: &&(dyn Error + 'static)| (*error).source()).collect();
     if let Some(unexpected) = chain.iter().find_map(|error| error.downcast_ref::<Unexpected>()) {
@@ -54,7 +55,8 @@ pub(super) fn attempt_error(error: &legacy::Error, host: &str, anonymous: bool, 
             // check fails, the client may see the connection close before it reads the server's alert. So a missing
             // certificate can look like a broken connection.
             let hint = "; if it requires a client certificate, set `tls.client_cert` and `tls.client_key`";
-            if anonymous { why + hint } else { why }
+            let is_identified = forward.connection.tls.as_ref().is_some_and(|tls| tls.client_cert.is_some());
+            if forward.to.scheme() == "https" && !is_identified { why + hint } else { why }
         }
     };
     let mut told = why;
@@ -72,6 +74,18 @@ pub(super) fn attempt_error(error: &legacy::Error, host: &str, anonymous: bool, 
 }
 
 const UNKNOWN: &str = "whether the destination handled it is not known";
+
+/// Formats the hosts of the destination and the proxy. Paths and queries are omitted, because they may contain tokens.
+fn called(to: &Url, proxy: Option<&Url>) -> String {
+    let host = |url: &Url| match (url.host_str(), url.port_or_known_default()) {
+        (Some(host), Some(port)) => format!("{host}:{port}"),
+        (host, _) => host.unwrap_or("nobody").to_owned(),
+    };
+    match proxy {
+        Some(proxy) => format!("{} (through the proxy {})", host(to), host(proxy)),
+        None => host(to),
+    }
+}
 
 /// The first bytes that the destination sent instead of a complete answer.
 fn received_bytes(error: &legacy::Error) -> Vec<u8> {

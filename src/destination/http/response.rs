@@ -1,4 +1,4 @@
-//! Classifies a destination's HTTP response as a success, a rate limit or a failure. This module does no I/O.
+//! Classifies and quotes an HTTP response that is no success. This module does no I/O.
 
 use std::ops::ControlFlow;
 use std::time::Duration;
@@ -10,6 +10,7 @@ use reqwest::Url;
 
 use super::echoed_secrets::Secrets;
 use crate::config::Permanent;
+use crate::destination::{Refusal, Retry};
 use crate::hops;
 use crate::telemetry::misleads;
 
@@ -19,25 +20,6 @@ const LONGEST_READ: usize = 64 * 1024;
 
 /// The maximum number of bytes of a response's body that are kept for the operator.
 pub(super) const LONGEST_KEPT: usize = 1024;
-
-/// The outcome of a request, judged by the response's status and headers.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
-    Accepted,
-    Refused {
-        why: String,
-        retry_after: Option<Duration>,
-    },
-    /// The destination is rate limiting requests (status 429), so the event itself is not at fault.
-    Limited {
-        why: String,
-        retry_after: Option<Duration>,
-    },
-    /// Refused with a status that must not be retried, such as one listed in the forward's `permanent` setting.
-    Final {
-        why: String,
-    },
-}
 
 /// The beginning of a response's body.
 #[derive(Default)]
@@ -85,20 +67,19 @@ impl Excerpt {
 /// The 3xx statuses that are redirects (RFC 9110 section 15.4).
 const REDIRECTS: [u16; 5] = [301, 302, 303, 307, 308];
 
-pub(super) fn judge(
+/// Judges a response whose status is not 2xx.
+pub(super) fn refusal(
     status: StatusCode,
     headers: &HeaderMap,
     asked: &Url,
     excerpt: &Excerpt,
     permanent: &Permanent,
     now: DateTime<Utc>,
-) -> Verdict {
-    if status.is_success() {
-        return Verdict::Accepted;
-    }
+) -> Refusal {
+    let refusal = |why, retry| Refusal { status: status.as_u16(), why, retry, proves_no_effect: false };
     if status == StatusCode::LOOP_DETECTED && headers.contains_key(hops::HEADER) {
         let why = "the destination is a gateway that already had this event, so it refuses it (508): check the destinations of both gateways' forwards";
-        return Verdict::Final { why: why.to_owned() };
+        return refusal(why.to_owned(), Retry::Never);
     }
     let mut why = format!("the destination answered {status}");
     if REDIRECTS.contains(&status.as_u16()) {
@@ -110,12 +91,12 @@ pub(super) fn judge(
         why.push_str(&text);
     }
     if permanent.holds(status.as_u16()) {
-        return Verdict::Final { why: format!("{why} (not retried: `permanent` holds {})", status.as_u16()) };
+        return refusal(format!("{why} (not retried: `permanent` holds {})", status.as_u16()), Retry::Never);
     }
     let retry_after = retry_after(headers, now);
     match status {
-        StatusCode::TOO_MANY_REQUESTS => Verdict::Limited { why, retry_after },
-        _ => Verdict::Refused { why, retry_after },
+        StatusCode::TOO_MANY_REQUESTS => refusal(why, Retry::AfterPause(retry_after)),
+        _ => refusal(why, Retry::Later(retry_after)),
     }
 }
 
@@ -151,7 +132,7 @@ mod tests {
 
     const NOW: i64 = 784_111_777; // Sun, 06 Nov 1994 08:49:37 GMT
 
-    fn judged(status: u16, headers: &[(&'static str, &'static str)], body: &[u8]) -> Verdict {
+    fn judged(status: u16, headers: &[(&'static str, &'static str)], body: &[u8]) -> Refusal {
         let status = StatusCode::from_u16(status).expect("a status");
         let headers = headers
             .iter()
@@ -161,7 +142,7 @@ mod tests {
         let _ = excerpt.take(body);
         excerpt.end();
         let asked = Url::parse("https://app.example.com/hooks?token=t").expect("a URL");
-        judge(
+        refusal(
             status,
             &headers,
             &asked,
@@ -171,19 +152,16 @@ mod tests {
         )
     }
 
-    fn refused(verdict: Verdict) -> (String, Option<Duration>) {
-        match verdict {
-            Verdict::Refused { why, retry_after } => (why, retry_after),
-            Verdict::Limited { why, retry_after } if why.contains("429") => (why, retry_after),
-            other => panic!("{other:?} must be refused"),
+    fn refused(refusal: Refusal) -> (String, Option<Duration>) {
+        match refusal.retry {
+            Retry::Later(wait) => (refusal.why, wait),
+            Retry::AfterPause(wait) if refusal.status == 429 => (refusal.why, wait),
+            _ => panic!("{refusal:?} must be retried"),
         }
     }
 
     #[test]
-    fn only_a_2xx_is_success() {
-        for status in [200, 201, 202, 204, 299] {
-            assert_eq!(judged(status, &[], b"whatever"), Verdict::Accepted, "{status}");
-        }
+    fn every_refusal_names_its_status_and_is_retried() {
         for status in [101, 300, 301, 302, 304, 307, 308, 400, 401, 404, 409, 410, 429, 500, 503] {
             let (why, retry_after) = refused(judged(status, &[], b""));
             assert!(why.contains(&status.to_string()), "{why}");
@@ -217,7 +195,7 @@ mod tests {
     fn a_429_is_a_limit_and_names_its_wait() {
         let limited = judged(429, &[("retry-after", "7")], b"slow down");
         let why = "the destination answered 429 Too Many Requests: slow down".to_owned();
-        assert_eq!(limited, Verdict::Limited { why, retry_after: Some(Duration::from_secs(7)) });
+        assert_eq!((limited.why, limited.retry), (why, Retry::AfterPause(Some(Duration::from_secs(7)))));
     }
 
     #[test]

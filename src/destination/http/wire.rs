@@ -3,17 +3,26 @@
 //! A destination may respond before reading the whole request, typically with 413, and then close the connection. The
 //! next write fails, and hyper would give up even though the response has arrived. This wrapper therefore hides write
 //! errors while the read side is open, so that the response decides the outcome.
+//!
+//! A destination may also send without end, `1xx` responses for example. hyper parses those in a loop for as long as
+//! bytes are ready, which can be seconds: `Buffered::parse` in
+//! <https://github.com/hyperium/hyper/blob/master/src/proto/h1/io.rs>. That would delay every sender and every other
+//! forward on the thread, so this wrapper makes it yield.
 
 use std::io;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, ready};
 
+use futures_util::future::BoxFuture;
 use hyper_util::client::legacy::connect::{Connected, Connection};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::answer::LONGEST_KEPT;
 use super::connect::Stream;
+use super::response::LONGEST_KEPT;
+
+/// How many bytes a connection may read in a row, before other tasks get their turn.
+const TURN: usize = 4096;
 
 /// Whether these bytes start with a request line: `METHOD TARGET HTTP/1.1`. hyper sends a request's head in a single
 /// write, so the line is not split.
@@ -64,11 +73,15 @@ pub(super) struct Wire {
     lost: bool,
     /// Whether the read side of this connection has closed.
     ended: bool,
+    /// How many bytes may still be read in this turn.
+    turn: usize,
+    /// Completes when the next turn begins.
+    next_turn: Option<BoxFuture<'static, ()>>,
 }
 
 impl Wire {
     pub(super) fn new(io: Box<dyn Stream>, speaks: Speaks) -> Self {
-        Self { io, speaks, heard: Heard::default(), lost: false, ended: false }
+        Self { io, speaks, heard: Heard::default(), lost: false, ended: false, turn: TURN, next_turn: None }
     }
 
     /// Hides a write error while the read side is open, so that hyper still reads an early response.
@@ -108,11 +121,22 @@ impl Connection for Wire {
 
 impl AsyncRead for Wire {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let before = buffer.filled().len();
-        let read = ready!(Pin::new(&mut self.io).poll_read(cx, buffer));
-        let heard = &buffer.filled()[before..];
-        self.ended |= read.is_err() || heard.is_empty();
-        self.heard.add(heard);
+        if self.turn == 0 {
+            ready!(self.next_turn.get_or_insert_with(|| Box::pin(tokio::task::yield_now())).as_mut().poll(cx));
+            self.next_turn = None;
+            self.turn = TURN;
+        }
+        let room = self.turn.min(buffer.remaining());
+        let mut part = ReadBuf::new(buffer.initialize_unfilled_to(room));
+        let Poll::Ready(read) = Pin::new(&mut self.io).poll_read(cx, &mut part) else {
+            self.turn = TURN;
+            return Poll::Pending;
+        };
+        let count = part.filled().len();
+        self.heard.add(part.filled());
+        self.ended |= read.is_err() || count == 0;
+        self.turn -= count;
+        buffer.advance(count);
         Poll::Ready(read)
     }
 }
@@ -160,6 +184,17 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
+
+    #[tokio::test]
+    async fn a_destination_that_sends_without_a_break_lets_other_tasks_run() {
+        let sent: Vec<u8> = (0..=250).cycle().take(10 * TURN).collect();
+        let mut wire = Wire::new(Box::new(io::Cursor::new(sent.clone())), Speaks::Http1);
+        let mut read = Vec::new();
+        assert!(futures_util::FutureExt::now_or_never(wire.read_to_end(&mut read)).is_none());
+        assert_eq!(read.len(), TURN);
+        wire.read_to_end(&mut read).await.unwrap();
+        assert_eq!(read, sent);
+    }
 
     #[tokio::test]
     async fn each_request_forgets_what_came_before_and_takes_another_connection_after_a_failed_write() {

@@ -1,0 +1,89 @@
+//! What the configuration has to know of a kind of destination. The kinds themselves are in `destination/`.
+
+use reqwest::Url;
+
+use super::Forward;
+
+/// How the settings of a forward to one kind of destination are validated. The functions get the prefix for setting
+/// names in their errors, `forward.NAME`.
+pub(crate) struct Rules {
+    /// For messages: "NATS".
+    pub(crate) name: &'static str,
+    /// For messages: "a NATS server".
+    pub(crate) noun: &'static str,
+    /// For messages: "nats://host:4222".
+    pub(crate) example: &'static str,
+    /// The schemes of `to` that select this kind.
+    pub(crate) schemes: &'static [&'static str],
+    /// The schemes that take the setting `tls`.
+    pub(crate) tls_schemes: &'static [&'static str],
+    /// The settings that not every kind has. A setting that only other kinds list is refused. Messages are signed only
+    /// if `secret` is listed.
+    pub(crate) takes: &'static [&'static str],
+    /// Parses `to`. The URL is shown to operators, so this refuses credentials in it. Errors never quote it.
+    pub(crate) address: fn(&str, &str) -> Result<Url, String>,
+    /// Checks the other settings.
+    pub(crate) check: fn(&str, &Forward) -> Result<(), String>,
+}
+
+/// Lists the rules of all kinds. `destination/` implements this with its table, because it is above `config/` and can't
+/// be imported here.
+pub(crate) trait AllRules {
+    /// The rules for a `to` without a known scheme, whose error says what to write.
+    const DEFAULT: &'static Rules;
+
+    fn all() -> impl Iterator<Item = &'static Rules>;
+}
+
+impl Rules {
+    /// The rules for a forward with this `to`.
+    pub(super) fn of(to: &str) -> &'static Self {
+        let scheme = to.split_once("://").map_or("", |(scheme, _)| scheme);
+        Self::all().find(|rules| rules.schemes.contains(&scheme)).unwrap_or(Self::DEFAULT)
+    }
+
+    /// Refuses a setting that is set, if it is for other kinds only.
+    pub(super) fn permit(&self, prefix: &str, setting: &str) -> Result<(), String> {
+        match Self::all().find(|other| other.takes.contains(&setting) && !self.takes.contains(&setting)) {
+            None => Ok(()),
+            Some(Self { name, example, .. }) if self.name == Self::DEFAULT.name => {
+                Err(format!("`{prefix}.{setting}` is for {name}: write {example} in `{prefix}.to`, or remove it"))
+            }
+            Some(Self { name, .. }) => Err(format!(
+                "`{prefix}.{setting}` is for {name}, and `{prefix}.to` is {}: remove one of the two",
+                self.noun
+            )),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_setting_of_another_kind_is_refused_and_a_common_one_is_not() {
+        let permit = |to, setting| Rules::of(to).permit("f", setting).err();
+        assert_eq!(
+            [permit("http://a", "proxy"), permit("tls://a", "subject"), permit("nats://a", "rate")],
+            [None, None, None]
+        );
+        assert_eq!(
+            permit("https://a", "subject").as_deref(),
+            Some("`f.subject` is for NATS: write nats://host:4222 in `f.to`, or remove it")
+        );
+        assert_eq!(
+            permit("nats://a", "hold").as_deref(),
+            Some("`f.hold` is for HTTP, and `f.to` is a NATS server: remove one of the two")
+        );
+    }
+
+    #[test]
+    fn each_scheme_selects_its_own_kind() {
+        for rules in Rules::all() {
+            for scheme in rules.schemes.iter().chain(rules.tls_schemes) {
+                assert_eq!(Rules::of(&format!("{scheme}://a")).name, rules.name, "{scheme}");
+            }
+        }
+    }
+}

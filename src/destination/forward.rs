@@ -1,0 +1,171 @@
+//! The handler of a `[[forward]]`: one attempt from top to bottom, for every kind of destination.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use chrono::Utc;
+use futures_util::future::BoxFuture;
+use http::HeaderMap;
+use tokio::time::Instant;
+
+use super::pace::Pace;
+use super::sign::Sign;
+use super::{BoxError, Destination, Dialer, Failure, KINDS, Message, Refusal, Retry, headers, retry_safety};
+use crate::breaker::names;
+use crate::config::{self, Forward, Pattern};
+use crate::handler::{Context, Handler, HandlerError, Kind, Named, Run, on};
+
+/// Makes the handler for a `[[forward]]` of the configuration. Opens no connection yet.
+pub(crate) fn configured(forward: &Forward, dialer: &Arc<Dialer>) -> Result<Handler, BoxError> {
+    let patterns: Vec<&str> = forward.events.iter().map(Pattern::as_str).collect();
+    let named = on(forward.from.as_str(), &patterns).name(forward.name.as_str()).policy(&forward.policy);
+    let named = forward.when.iter().cloned().fold(named, Named::when);
+    let named = if forward.respond { named.respond() } else { named };
+    let named = if forward.repeats.hold { named.hold_but_commands(forward.repeats.hold_for) } else { named };
+    let breaker = forward.breaker.then(|| names::of_forward(forward.name.as_str(), &forward.to).into());
+    Ok(Handler { breaker, ..named.complete(Kind::Forward, Arc::new(Forwarder::new(forward, dialer)?)) })
+}
+
+/// A forward at work.
+pub(super) struct Forwarder {
+    pub(super) settings: Arc<Forward>,
+    pub(super) destination: Box<dyn Destination>,
+    /// How long the destination recognises a repeated key, if the forward relies on that.
+    pub(super) key_ttl: Option<Duration>,
+    sign: Sign,
+    /// The headers that the settings add to every message.
+    headers: HeaderMap,
+    pace: Mutex<Pace>,
+}
+
+impl Forwarder {
+    pub(super) fn new(forward: &Forward, dialer: &Arc<Dialer>) -> Result<Self, BoxError> {
+        // A program can change `to` after the configuration was loaded.
+        let kind = KINDS.iter().find(|kind| kind.rules.schemes.contains(&forward.to.scheme()));
+        let kind = kind.ok_or("`to` must begin with http:// or https://")?;
+        if config::has_credentials(&forward.to) {
+            return Err("`to` must not hold a user name or password: send them as a header".into());
+        }
+        let settings = Arc::new(forward.clone());
+        Ok(Self {
+            sign: Sign::of(forward)?,
+            destination: (kind.open)(&settings, dialer)?,
+            key_ttl: forward.repeats.remembers(kind.key_ttl),
+            headers: headers::configured(forward, kind.auth_is_header),
+            pace: Mutex::default(),
+            settings,
+        })
+    }
+
+    async fn attempt(&self, cx: &mut Context) -> Result<(), HandlerError> {
+        self.wait_for_approval(cx).await?;
+        self.wait_for_pause()?;
+        if self.was_done(cx).await? {
+            return Ok(());
+        }
+        let sending = self.destination.send(self.message(cx)?);
+        let sent = if self.holds_repeats(cx) {
+            let late = |_| Err(Failure::TimedOut("no answer came in time".to_owned()));
+            tokio::time::timeout(self.time_limit(cx), sending).await.unwrap_or_else(late)
+        } else {
+            sending.await
+        };
+        match sent {
+            Ok(accepted) => {
+                self.pace().accepted();
+                cx.set_status(accepted.status);
+                if let Some(answer) = accepted.answer {
+                    cx.relay(answer);
+                }
+                Ok(())
+            }
+            Err(failure) => {
+                let is_held = self.holds_repeats(cx) && retry_safety::is_unclear(&failure);
+                let error = self.record(failure, cx);
+                Err(if is_held { retry_safety::held_unanswered(&error, cx) } else { error })
+            }
+        }
+    }
+
+    /// Postpones the job during the pause that follows a 429. Normally the circuit breaker keeps jobs from starting
+    /// then. This check covers forwards without a breaker, and jobs that were about to start when the pause began.
+    fn wait_for_pause(&self) -> Result<(), HandlerError> {
+        let Some(left) = self.pace().left(std::time::Instant::now()) else { return Ok(()) };
+        let why = "not sent: the destination answered 429 to another event, and this forward pauses".to_owned();
+        Err(HandlerError::deferred(left, why))
+    }
+
+    fn message<'a>(&self, cx: &'a Context) -> Result<Message<'a>, HandlerError> {
+        let delivery = cx.delivery();
+        let key = cx.idempotency_key();
+        let traceparent = cx.traceparent();
+        let facts = headers::Facts {
+            id: key,
+            attempt: cx.attempt(),
+            timestamp: Utc::now().timestamp(),
+            sign: &self.sign,
+            traceparent: traceparent.as_deref(),
+            configured: &self.headers,
+        };
+        let headers = headers::outgoing(delivery, facts).map_err(|error| {
+            HandlerError::because(format!("it cannot be signed as its provider would: {error}")).permanent()
+        })?;
+        // The caller of a command fetches the answer as the command's result.
+        let wants_answer = self.settings.respond || delivery.provider.takes_commands();
+        let deadline = Instant::now() + self.time_limit(cx);
+        Ok(Message { delivery, key, headers, body: delivery.body.clone(), wants_answer, deadline })
+    }
+
+    /// Notes for the attempt's record what is known of a failure. Returns the error that decides the job's next state.
+    pub(super) fn record(&self, failure: Failure, cx: &mut Context) -> HandlerError {
+        match failure {
+            Failure::Unsendable(why) => HandlerError::because(why).permanent(),
+            Failure::Unreachable(why) => {
+                cx.set_sent(false);
+                HandlerError::because(why)
+            }
+            Failure::Unanswered(why) => {
+                cx.set_sent(true);
+                HandlerError::because(why)
+            }
+            Failure::TimedOut(why) => HandlerError::because(why),
+            Failure::Refused(Refusal { status, why, retry, proves_no_effect }) => {
+                cx.set_status(status);
+                if proves_no_effect {
+                    cx.set_sent(false);
+                }
+                match retry {
+                    Retry::Later(None) => HandlerError::because(why),
+                    Retry::Later(Some(wait)) => HandlerError::because(why).retry_after(wait),
+                    Retry::AfterPause(asked) => self.pause(&why, asked),
+                    Retry::Never => HandlerError::because(why).permanent(),
+                }
+            }
+        }
+    }
+
+    /// Pauses all requests of this forward after a 429 response. The returned error postpones the job without counting
+    /// a failure.
+    fn pause(&self, why: &str, asked: Option<Duration>) -> HandlerError {
+        let pause = self.pace().limited(asked, self.settings.policy.backoff_cap, std::time::Instant::now());
+        let wait = config::show_duration(pause.wait);
+        if pause.is_news {
+            tracing::warn!(
+                handler = self.settings.name.as_str(),
+                wait,
+                "forward.limited: the destination answers 429, so the forward pauses; this uses up no retries"
+            );
+        }
+        HandlerError::deferred(pause.wait, format!("{why} (no failure: this forward pauses for {wait})"))
+    }
+
+    fn pace(&self) -> MutexGuard<'_, Pace> {
+        self.pace.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Run for Forwarder {
+    fn run<'a>(&'a self, cx: &'a mut Context) -> BoxFuture<'a, Result<(), HandlerError>> {
+        Box::pin(self.attempt(cx))
+    }
+}

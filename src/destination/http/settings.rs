@@ -1,0 +1,69 @@
+//! Validates the settings of a `[[forward]]` to an HTTP endpoint.
+
+use reqwest::Url;
+
+use crate::config::{Forward, Method, Rules, http_url, with_key};
+
+pub(super) const RULES: Rules = Rules {
+    name: "HTTP",
+    noun: "an HTTP endpoint",
+    example: "https://host/path",
+    schemes: &["http", "https"],
+    tls_schemes: &["https"],
+    takes: &["secret", "proxy", "respond", "method", "lookup", "hold"],
+    address: |prefix, text| http_url(prefix, "to", text),
+    check,
+};
+
+fn check(prefix: &str, forward: &Forward) -> Result<(), String> {
+    places_of_key(prefix, &forward.to, forward.repeats.method, forward.repeats.lookup.as_ref())
+}
+
+/// Checks that `{key}` is in the URLs that need it, and in no other.
+fn places_of_key(prefix: &str, to: &Url, method: Method, lookup: Option<&Url>) -> Result<(), String> {
+    let has_key = |url: &Url| with_key(url, "") != url.as_str();
+    match (method, has_key(to), lookup) {
+        (Method::Put, false, _) => Err(format!(
+            "`{prefix}.method` is \"PUT\" and `{prefix}.to` has no {{key}}: write it where the new object's id belongs, as in \
+             https://api.example.com/charges/{{key}}"
+        )),
+        (Method::Post, true, _) => {
+            Err(format!("`{prefix}.to` has {{key}}, which is for `{prefix}.method` = \"PUT\": set that, or remove it"))
+        }
+        (.., Some(lookup)) if !has_key(lookup) => Err(format!(
+            "`{prefix}.lookup` has no {{key}}: write a URL that answers 404 until the request with this key has taken \
+             effect, such as https://api.example.com/charges/{{key}}"
+        )),
+        // Requests to `lookup` carry the credentials that are meant for `to`. Another host must not receive them.
+        (.., Some(lookup)) if lookup.origin() != to.origin() => Err(format!(
+            "`{prefix}.lookup` leads to another host than `{prefix}.to`: use the same scheme, host and port"
+        )),
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn checked(to: &str, method: Method, lookup: Option<&str>) -> Result<(), String> {
+        let lookup = lookup.map(|text| http_url("forward.pay", "lookup", text)).transpose()?;
+        places_of_key("forward.pay", &Url::parse(to).unwrap(), method, lookup.as_ref())
+    }
+
+    #[test]
+    fn a_method_and_a_lookup_that_can_not_work_are_refused_with_what_to_write() {
+        assert!(checked("https://a.example/c/{key}", Method::Put, None).is_ok());
+        assert!(checked("https://a.example/c", Method::Post, Some("https://a.example/c?k={key}")).is_ok());
+        for (to, method, lookup, part) in [
+            ("https://a.example/c", Method::Put, None, "has no {key}"),
+            ("https://a.example/c/{key}", Method::Post, None, "\"PUT\""),
+            ("https://a.example/c", Method::Post, Some("https://a.example/c"), "lookup` has no {key}"),
+            ("https://a.example/c", Method::Post, Some("https://b.example/{key}"), "another host"),
+            ("https://a.example/c", Method::Post, Some("ftp://a.example/{key}"), "lookup` has the scheme"),
+        ] {
+            let refused = checked(to, method, lookup).unwrap_err();
+            assert!(refused.contains(part), "{refused}");
+        }
+    }
+}
