@@ -22,14 +22,3 @@ async fn a_name_that_does_not_resolve_is_tried_again_and_told() {
     assert!(error.starts_with("the name of nowhere.invalid:80 could not be resolved"), "{error}");
     assert!(!error.contains("s3cret") && !error.contains("/hooks"), "{error}");
 }
-
-#[tokio::test]
-async fn a_port_where_nothing_listens_is_tried_again_and_told() {
-    // A socket that is bound but does not listen refuses connections, and no other test can take its port.
-    let closed = tokio::net::TcpSocket::new_v4().expect("a socket");
-    closed.bind("127.0.0.1:0".parse().expect("an address")).expect("a port");
-    let free = closed.local_addr().expect("an address");
-    let error = error_of(&format!("http://{free}/hooks?token=s3cret")).await;
-    assert!(error.starts_with(&format!("nothing listens at {free}")), "{error}");
-    assert!(!error.contains("s3cret") && !error.contains("/hooks"), "{error}");
-}

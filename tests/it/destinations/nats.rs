@@ -8,20 +8,63 @@ use async_nats::Client;
 use hookgate::{Context, Handler, HandlerError, Order, Running, on};
 use serde_json::{Value, json};
 
+use super::line::Line;
+use super::{Fault, Received, SECRET, Server};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, start};
 use crate::support::postgres::{database, fresh_folder};
 use crate::support::skipped::skipped;
 use crate::support::work::{attempts, deaths, execute, number, unfinished};
 
+super::conformance::conformance!(Stream);
+
+/// The stream `EVENTS`, behind a line that can fail.
+struct Stream {
+    nats: Nats,
+    line: Line,
+}
+
+impl Server for Stream {
+    const UNREACHABLE: &str = "no connection to nats://127.0.0.1:";
+    const DEDUPLICATES: bool = true;
+    const KEY_TTL: Duration = Duration::from_secs(120);
+
+    async fn with(fault: Fault) -> Option<Self> {
+        let nats = Nats::start().await?;
+        if fault != Fault::Refusing {
+            nats.stream(Self::KEY_TTL).await;
+        }
+        Some(Self { line: Line::to(([127, 0, 0, 1], nats.port).into(), fault), nats })
+    }
+
+    async fn recover(&mut self) {
+        self.line.open();
+        // Creating a stream again with the same settings changes nothing.
+        self.nats.stream(Self::KEY_TTL).await;
+    }
+
+    fn settings(&self) -> String {
+        let auth = format!("auth.basic = {{ user = 'hookgate', password = '{SECRET}' }}");
+        format!("to = 'nats://{}'\nsubject = 'hooks.{{source}}'\n{auth}", self.line.addr)
+    }
+
+    async fn received(&self) -> Vec<Received> {
+        let mut received = Vec::new();
+        for seq in 1..=self.nats.count().await {
+            received.push(self.nats.message(seq).await.1);
+        }
+        received
+    }
+}
+
 /// A server of the test's own. Killed when dropped.
-struct Server {
+struct Nats {
     child: Child,
     folder: PathBuf,
     port: u16,
 }
 
-impl Server {
+impl Nats {
     /// Returns `None` if `nats-server` is not installed.
     async fn start() -> Option<Self> {
         if Command::new("nats-server").arg("--version").output().is_err() {
@@ -39,18 +82,7 @@ impl Server {
 
     fn run(port: u16, folder: &std::path::Path) -> Child {
         Command::new("nats-server")
-            .args([
-                "-js",
-                "-a",
-                "127.0.0.1",
-                "--user",
-                "hookgate",
-                "--pass",
-                "a secret",
-                "-p",
-                &port.to_string(),
-                "-sd",
-            ])
+            .args(["-js", "-a", "127.0.0.1", "--user", "hookgate", "--pass", SECRET, "-p", &port.to_string(), "-sd"])
             .arg(folder)
             .stderr(Stdio::null())
             .spawn()
@@ -65,9 +97,9 @@ impl Server {
     }
 
     async fn client(&self) -> Client {
-        let options = || async_nats::ConnectOptions::with_user_and_password("hookgate".into(), "a secret".into());
+        let options = || async_nats::ConnectOptions::with_user_and_password("hookgate".into(), SECRET.into());
         for _ in 0..500 {
-            match options().connect(("127.0.0.1", self.port).to_address()).await {
+            match options().connect(format!("nats://127.0.0.1:{}", self.port)).await {
                 Ok(client) => return client,
                 Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
             }
@@ -93,16 +125,18 @@ impl Server {
         self.api("STREAM.INFO.EVENTS", json!({})).await["state"]["messages"].as_u64().expect("a number")
     }
 
-    /// A message: its subject, its headers as text and its payload.
-    async fn message(&self, seq: u64) -> (String, String, Value) {
+    /// A stored message and its subject.
+    async fn message(&self, seq: u64) -> (String, Received) {
         use base64::Engine as _;
         let message = self.api("STREAM.MSG.GET.EVENTS", json!({ "seq": seq })).await["message"].clone();
         let read = |part: &str| {
             let text = message[part].as_str().unwrap_or_else(|| panic!("{message}"));
             String::from_utf8(base64::prelude::BASE64_STANDARD.decode(text).unwrap()).unwrap()
         };
-        let payload = serde_json::from_str(&read("data")).unwrap();
-        (message["subject"].as_str().unwrap().to_owned(), read("hdrs"), payload)
+        let head = read("hdrs");
+        let headers = head.lines().filter_map(|line| line.split_once(": "));
+        let headers = headers.map(|(name, value)| (name.to_lowercase(), value.to_owned())).collect();
+        (message["subject"].as_str().unwrap().to_owned(), Received { headers, body: read("data").into_bytes() })
     }
 
     /// The configuration of a forward of all messages to this server.
@@ -114,7 +148,7 @@ name = "stream"
 from = "@outbox"
 to = "nats://127.0.0.1:{}"
 subject = "hooks.{{event}}"
-auth = {{ basic = {{ user = "hookgate", password = {{ literal = "a secret" }} }} }}
+auth = {{ basic = {{ user = "hookgate", password = {{ literal = "{SECRET}" }} }} }}
 order = "lane"
 retry = {:?}
 "#,
@@ -124,21 +158,11 @@ retry = {:?}
     }
 }
 
-impl Drop for Server {
+impl Drop for Nats {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
         let _ = std::fs::remove_dir_all(&self.folder);
-    }
-}
-
-trait Address {
-    fn to_address(&self) -> String;
-}
-
-impl Address for (&str, u16) {
-    fn to_address(&self) -> String {
-        format!("nats://{}:{}", self.0, self.1)
     }
 }
 
@@ -172,7 +196,7 @@ async fn send_again(gateway: &Running, pool: &sqlx::PgPool) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_dispatcher_publishes_the_same_event_twice() {
-    let Some(server) = Server::start().await else { return };
+    let Some(server) = Nats::start().await else { return };
     server.stream(Duration::from_secs(120)).await;
     let database = database().await;
     let pool = database.pool().await;
@@ -183,42 +207,17 @@ async fn the_dispatcher_publishes_the_same_event_twice() {
     send_again(&gateway, &pool).await;
     assert_eq!(attempts(&pool).await.len(), 3, "the handler's one, and the forward's two");
     assert_eq!(server.count().await, 1, "one message");
-    let (subject, headers, payload) = server.message(1).await;
+    let (subject, Received { headers, body }) = server.message(1).await;
+    let payload: Value = serde_json::from_slice(&body).unwrap();
     assert_eq!((subject.as_str(), payload), ("hooks.order.paid", json!({ "order": "in_1", "event": "evt_1" })));
-    let header = |name: &str| {
-        let mut lines = headers.lines().filter_map(|line| line.split_once(": "));
-        lines.find(|(found, _)| *found == name).map(|(_, value)| value.to_owned())
-    };
-    assert_eq!(header("Nats-Msg-Id"), header("webhook-id"));
-    assert_eq!(header("hookgate-event").as_deref(), Some("order.paid"));
-    gateway.shutdown().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn an_idempotent_forward_does_not_publish_again_after_the_streams_window() {
-    let Some(server) = Server::start().await else { return };
-    server.stream(Duration::from_secs(120)).await;
-    let database = database().await;
-    let pool = database.pool().await;
-    let gateway = start(&database, &format!("{}idempotent = true", server.forward()), announces()).await;
-    deliver(&gateway, "evt_1", "in_1").await;
-    eventually("it is stored", 1, async || server.count().await).await;
-    eventually("it is done", 0, async || unfinished(&pool).await).await;
-    execute(&pool, "update hookgate.attempts set started_at = started_at - interval '2 minutes'").await;
-    let found =
-        sqlx::query_scalar("select id from hookgate.deliveries where event_type = 'order.paid'").fetch_one(&pool);
-    let message: uuid::Uuid = found.await.unwrap();
-    let to = format!("http://{}/api/v1/deliveries/{message}/replay", gateway.operator_addr().unwrap());
-    assert_eq!(client().post(to).json(&json!({ "force": true })).send().await.unwrap().status(), 202);
-    let held = "select count(*) from hookgate.jobs where state = 'held'";
-    eventually("it waits for a person", 1, async || number(&pool, held).await).await;
+    assert_eq!(headers["nats-msg-id"], headers["webhook-id"]);
     gateway.shutdown().await;
 }
 
 /// Consumes a message idempotently, like `examples/consumers`: the side effect and the message id are committed in one
 /// transaction.
-async fn consume(pool: &sqlx::PgPool, headers: &str) {
-    let id = headers.lines().find_map(|line| line.strip_prefix("webhook-id: ")).expect("an id");
+async fn consume(pool: &sqlx::PgPool, message: &Received) {
+    let id = &message.headers["webhook-id"];
     let mut tx = pool.begin().await.unwrap();
     if hookgate_idempotency::inbox::claim(&mut tx, "shipping", id).await.unwrap() {
         sqlx::query("insert into effect (message) values ($1)").bind(id).execute(&mut *tx).await.unwrap();
@@ -228,7 +227,7 @@ async fn consume(pool: &sqlx::PgPool, headers: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn it_republishes_after_the_nats_window_one_effect() {
-    let Some(server) = Server::start().await else { return };
+    let Some(server) = Nats::start().await else { return };
     // This is the shortest deduplication window that the server accepts.
     let window = Duration::from_millis(100);
     server.stream(window).await;
@@ -256,7 +255,7 @@ async fn it_republishes_after_the_nats_window_one_effect() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn events_of_a_key_are_stored_in_order_though_the_server_restarts() {
-    let Some(mut server) = Server::start().await else { return };
+    let Some(mut server) = Nats::start().await else { return };
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start(&database, &format!("{}breaker = false\n", server.forward()), announces()).await;
@@ -279,31 +278,12 @@ async fn events_of_a_key_are_stored_in_order_though_the_server_restarts() {
     assert_eq!(server.count().await, 30, "each once");
     let mut stored = Vec::new();
     for seq in 1..=30 {
-        let (_, _, payload) = server.message(seq).await;
+        let payload: Value = serde_json::from_slice(&server.message(seq).await.1.body).unwrap();
         stored.push((payload["order"].as_str().unwrap().to_owned(), payload["event"].as_str().unwrap().to_owned()));
     }
     for key in ["in_0", "in_1"] {
         let events: Vec<&String> = stored.iter().filter(|(order, _)| order == key).map(|(_, event)| event).collect();
         assert!(events.is_sorted() && events.len() == 15, "{events:?}");
     }
-    gateway.shutdown().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_command_is_published_with_its_query_caller_and_tenant() {
-    let Some(server) = Server::start().await else { return };
-    server.stream(Duration::from_secs(120)).await;
-    let source = "[source.pay]\nprovider = 'api'\ntenant = 'acme'\nsecrets = [{ name = 'bot', literal = 'token-of-the-bot-01' }]\n";
-    let more = format!("{source}{}idempotent = true\n", server.forward().replace("@outbox", "pay"));
-    let gateway = start(&database().await, &more, vec![]).await;
-    let to = format!("http://{}/in/pay/refund?dry_run=true", gateway.ingest_addr().unwrap());
-    let request = client().post(to).bearer_auth("token-of-the-bot-01").header("idempotency-key", "k");
-    assert_eq!(request.header("hookgate-caller", "forged").json(&json!({})).send().await.unwrap().status(), 202);
-    eventually("it is stored", 1, async || server.count().await).await;
-    let (_, headers, _) = server.message(1).await;
-    for line in ["method: POST", "path: /refund", "query: dry_run=true", "caller: bot", "tenant: acme"] {
-        assert!(headers.contains(&format!("hookgate-{line}\r\n")), "{line} in {headers}");
-    }
-    assert!(!headers.contains("forged") && !headers.contains("token-of"), "{headers}");
     gateway.shutdown().await;
 }
