@@ -30,6 +30,7 @@ extern crate self as hookgate;
 #[doc(hidden)]
 pub mod admin;
 mod answers;
+mod api;
 mod attention;
 mod breaker;
 mod cli;
@@ -47,6 +48,7 @@ mod hops;
 mod in_force;
 mod job;
 mod maintenance;
+mod operations;
 mod outbound;
 mod outbox;
 mod plural;
@@ -55,9 +57,9 @@ mod registry;
 mod sealing;
 mod serve;
 mod sqlstate;
-mod steer;
 mod store;
 pub mod telemetry;
+mod terminal;
 pub mod testing;
 mod wake;
 

@@ -10,7 +10,7 @@ use http::{HeaderMap, HeaderName, StatusCode, header};
 use include_dir::{Dir, include_dir};
 use sha2::{Digest, Sha256};
 
-use super::api_error::ApiError;
+use crate::api::error::ApiError;
 
 const PAGE: &str = "index.html";
 

@@ -8,8 +8,9 @@ use metrics::{counter, gauge};
 use sqlx::PgConnection;
 use tokio_util::sync::CancellationToken;
 
-use super::{Operator, attention_routes};
-use crate::store::search::backlog;
+use crate::api::Operator;
+use crate::operations::status;
+use crate::operations::traffic::backlog;
 use crate::store::snapshots::{self, Oldest};
 use crate::store::{breakers, lanes, pauses, unserved, workers};
 use crate::telemetry::{self, outage};
@@ -68,7 +69,7 @@ impl Sampler {
             tracing::warn!(%holder, seconds, "snapshot.held: dead rows pile up until its transaction ends");
         }
         drop(reading);
-        for finding in attention_routes::findings(operator).await? {
+        for finding in status::routes::findings(operator).await? {
             let labels = [("kind", finding.kind), ("about", &finding.about), ("severity", finding.severity)];
             let labels = labels.map(|(name, label)| (name, label.to_owned())).into();
             found.push((Series { metric: telemetry::ATTENTION, labels }, finding.count as f64));

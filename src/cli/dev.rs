@@ -1,9 +1,10 @@
 //! `dev`: runs everything in one process on a developer's machine.
 
-use super::exit::{Exit, Failure};
-use super::{Invocation, Variables, demo, serve};
+use super::{Variables, demo, serve};
 use crate::config::{LoadOptions, LogFormat, Mode, ProcessRole};
 use crate::gateway::Builder;
+use crate::terminal::Invocation;
+use crate::terminal::exit::{Exit, Failure};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\

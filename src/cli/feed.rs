@@ -9,10 +9,10 @@ use chrono::{DateTime, SecondsFormat, TimeDelta, Utc};
 use serde_json::Value;
 use uuid::Uuid;
 
-use super::api_client::Client;
-use super::delivery_commands::text;
-use super::exit::{Exit, Failure};
-use super::serve::print_stderr;
+use crate::terminal::client::Client;
+use crate::terminal::exit::{Exit, Failure};
+use crate::terminal::format::text;
+use crate::terminal::print_stderr;
 
 /// Time between two requests to the API.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);

@@ -1,36 +1,12 @@
 //! `--help`: shows the commands grouped by purpose, examples, and the exit codes.
 
-use super::exit::Exit;
+use crate::terminal::exit::Exit;
 
+/// The group without names gets every command that no other group names.
 const GROUPS: [(&str, &[&str]); 4] = [
     ("Get started", &["dev", "init", "send", "listen"]),
     ("Run and configure", &["serve", "check", "reload", "config", "migrate", "rewrap", "token"]),
-    (
-        "Inspect and operate",
-        &[
-            "status",
-            "failures",
-            "deliveries",
-            "tail",
-            "jobs",
-            "held",
-            "replay",
-            "replays",
-            "erase",
-            "legal-holds",
-            "runs",
-            "refusals",
-            "handlers",
-            "lanes",
-            "pause",
-            "resume",
-            "breakers",
-            "explain",
-            "sources",
-            "audit",
-            "providers",
-        ],
-    ),
+    ("Inspect and operate", &[]),
     ("Test an API and its clients", &["probe", "mock", "openapi"]),
 ];
 
@@ -55,7 +31,9 @@ pub(super) fn grouped(command: clap::Command) -> clap::Command {
     let mut groups = String::new();
     for (title, names) in GROUPS {
         groups += &format!("{title}:\n");
-        for name in names {
+        let all = command.get_subcommands().map(clap::Command::get_name);
+        let others = all.filter(|name| names.is_empty() && !GROUPS.iter().any(|(_, names)| names.contains(name)));
+        for name in others.chain(names.iter().copied()) {
             let about = command.find_subcommand(name).and_then(clap::Command::get_about);
             groups += &format!("  {name:<11} {}\n", about.map(ToString::to_string).unwrap_or_default());
         }

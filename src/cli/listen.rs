@@ -11,15 +11,14 @@ use hookgate_providers::{Headers, Provider, Secret, Unsigned, find, resign};
 use reqwest::Url;
 use serde_json::{Value, json};
 
-use super::Invocation;
-use super::api_client::{self, Api, Client};
-use super::delivery_commands::text;
-use super::exit::{Exit, Failure};
 use super::feed::{Feed, POLL_INTERVAL, Start};
-use super::serve::print_stderr;
 use crate::config::{Name, is_of_a_hop, parse_duration};
 use crate::error::with_causes;
 use crate::handler::envelope::{Envelope, FORM};
+use crate::terminal::client::{self, Api, Client};
+use crate::terminal::exit::{Exit, Failure};
+use crate::terminal::format::text;
+use crate::terminal::{Invocation, print_stderr};
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -56,7 +55,7 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
     let api = Client::connect(invocation, &args.api)?;
     let source = api.get(&format!("sources/{}", args.source), &[]).await?;
     let listener =
-        Listener { api, http: api_client::http()?, to: args.to.clone(), signer: signer(invocation, args, &source)? };
+        Listener { api, http: client::http()?, to: args.to.clone(), signer: signer(invocation, args, &source)? };
     let since = args.since.and_then(|ago| Utc::now().checked_sub_signed(TimeDelta::from_std(ago).ok()?));
     let start = args.after.unwrap_or(Start::At(since.unwrap_or_else(Utc::now)));
     let mut filters = vec![("source", args.source.to_string())];

@@ -2,16 +2,16 @@
 
 use serde_json::json;
 
-use super::Invocation;
-use super::exit::{Exit, Failure};
 use crate::config::Mode;
 use crate::gateway::Builder;
+use crate::terminal::Invocation;
+use crate::terminal::exit::{Exit, Failure};
 
 pub(super) async fn run(invocation: &Invocation, builder: Builder) -> Result<Exit, Failure> {
     let config = invocation.config(Mode::Serve)?;
     let builder = builder.config(config);
     if let Some(warning) = builder.unused_database() {
-        super::serve::print_stderr(warning);
+        crate::terminal::print_stderr(warning);
     }
     builder.migrate().await.map_err(super::serve::refused)?;
     invocation.screen.line("The schema is up to date.");

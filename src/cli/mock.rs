@@ -6,11 +6,11 @@ use std::path::PathBuf;
 use hookgate_probe::{Call, Mock, Routes};
 use serde_json::json;
 
-use super::Invocation;
-use super::exit::{Exit, Failure};
 use super::probe::{read, refused};
 use super::serve::Stop;
-use super::table::sanitize;
+use crate::terminal::Invocation;
+use crate::terminal::exit::{Exit, Failure};
+use crate::terminal::table::sanitize;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "GET /mock/state returns the number of effects and all requests. Press Ctrl-C to stop.")]

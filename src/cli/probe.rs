@@ -6,11 +6,10 @@ use std::path::{Path, PathBuf};
 
 use hookgate_probe::{Finding, Outcome, Refused, Scenario, Surroundings};
 
-use super::Invocation;
-use super::exit::{Exit, Failure};
-use super::serve::print_stderr;
-use super::table::Table;
 use crate::config::from_other_toml;
+use crate::terminal::exit::{Exit, Failure};
+use crate::terminal::table::Table;
+use crate::terminal::{Invocation, print_stderr};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Exits with 0 if every check passed, 1 if one failed, and 2 if the scenario can't be run.")]

@@ -2,10 +2,10 @@
 
 use serde_json::json;
 
-use super::Invocation;
-use super::exit::{Exit, Failure};
 use crate::config::Mode;
 use crate::gateway::Builder;
+use crate::terminal::Invocation;
+use crate::terminal::exit::{Exit, Failure};
 
 #[derive(Debug, clap::Args)]
 #[command(

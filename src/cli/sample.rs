@@ -4,8 +4,8 @@ use hookgate_providers::scheme::{Scheme, Token};
 use hookgate_providers::{Headers, Locate, Provider, Secret, SignError, Unsigned, sign, signature_headers};
 use serde_json::{Value, json};
 
-use super::exit::Failure;
 use super::send::unsignable;
+use crate::terminal::exit::Failure;
 
 /// The parameters for building a sample webhook request.
 #[derive(Debug, Clone, Copy)]

@@ -7,13 +7,14 @@ use std::io::{IsTerminal as _, stderr, stdin};
 use serde_json::json;
 use tokio::signal::unix::SignalKind;
 
-use super::api_client::Client;
-use super::exit::{Exit, Failure};
-use super::{Invocation, Variables, local_url, watch};
+use super::{Variables, watch};
 use crate::config::{Config, ConfigError, LogFormat, ProcessRole, TokenHash};
 use crate::error::with_causes;
 use crate::gateway::{Builder, Running};
 use crate::telemetry;
+use crate::terminal::client::Client;
+use crate::terminal::exit::{Exit, Failure};
+use crate::terminal::{Invocation, local_url, print_stderr};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
@@ -135,12 +136,6 @@ pub(super) fn log(config: &Config) -> Result<(), Failure> {
 pub(super) fn refused(error: crate::Error) -> Failure {
     let exit = if error.is_database() { Exit::Unreachable } else { Exit::No };
     Failure::new(exit, with_causes(&error))
-}
-
-/// Writes a line to standard error. `eprintln!` would panic if the terminal is gone.
-pub(super) fn print_stderr(line: impl std::fmt::Display) {
-    use std::io::Write as _;
-    let _ = writeln!(stderr(), "{line}");
 }
 
 /// The signals that stop a gateway: SIGTERM, ctrl-C, and the SIGHUP that a closing terminal sends.

@@ -2,12 +2,12 @@
 
 use chrono::Utc;
 
-use super::Invocation;
-use super::api_client::{Api, Client};
-use super::exit::{Exit, Failure};
 use super::feed::{Feed, Start};
 use super::watch;
 use crate::config::Name;
+use crate::terminal::Invocation;
+use crate::terminal::client::{Api, Client};
+use crate::terminal::exit::{Exit, Failure};
 
 #[derive(Debug, clap::Args)]
 #[command(

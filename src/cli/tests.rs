@@ -1,8 +1,9 @@
 //! Tests of command-line parsing and of local URLs.
 
 use super::*;
+use crate::terminal::local_url;
 
-fn parsed(line: &str) -> Result<Cli, clap::Error> {
+fn parsed(line: &str) -> Result<(Cli, ArgMatches), clap::Error> {
     parse(line.split_whitespace().map(OsString::from))
 }
 

@@ -5,9 +5,9 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use rand::Rng as _;
 use serde_json::json;
 
-use super::Invocation;
-use super::exit::{Exit, Failure};
 use crate::config::TokenHash;
+use crate::terminal::Invocation;
+use crate::terminal::exit::{Exit, Failure};
 
 pub(super) fn run(invocation: &Invocation) -> Result<Exit, Failure> {
     let mut random = [0; 32];

@@ -9,13 +9,13 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 use serde_json::Value;
 
-use super::api_client::Client;
-use super::delivery_commands::text;
-use super::exit::Failure;
 use super::feed::{Contact, Feed};
-use super::screen::Screen;
-use super::serve::print_stderr;
-use super::{lane_commands, refusal_commands};
+use crate::operations::{lanes, quarantine};
+use crate::terminal::client::Client;
+use crate::terminal::exit::Failure;
+use crate::terminal::format::text;
+use crate::terminal::print_stderr;
+use crate::terminal::screen::Screen;
 
 /// Time between two requests to the API.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
@@ -100,7 +100,7 @@ impl Watch {
         let is_asked = |item: &&Value| self.source.is_none() || item["source"].as_str() == self.source.as_deref();
         let told = items.iter().take(fresh).rev().filter(is_asked).filter(|item| self.is_since_start(item, "at"));
         told.map(|item| {
-            line(item, "at", &format!("refused, {}: {}", text(item, "reason"), refusal_commands::help(item)))
+            line(item, "at", &format!("refused, {}: {}", text(item, "reason"), quarantine::cli::help(item)))
         })
         .collect()
     }
@@ -214,7 +214,7 @@ fn describe_attempt(attempt: &Value, shown: &Value) -> String {
     let next = match job.map(|job| text(job, "state")).as_deref() {
         Some("dead") => format!("; dead: `hookgate replay {}` tries again", text(shown, "id")),
         Some(_) if job.is_some_and(|job| job["stopped"].is_string()) => {
-            format!(". {}", job.and_then(lane_commands::advice).unwrap_or_default())
+            format!(". {}", job.and_then(lanes::cli::advice).unwrap_or_default())
         }
         Some("waiting") => format!("; next try at {}", clock(job.unwrap_or(&Value::Null), "due")),
         _ => String::new(),

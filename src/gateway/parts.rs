@@ -5,11 +5,11 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use tokio::sync::Mutex;
 
-use super::operator_role::Seen;
+use super::operator_role::{self, Seen};
 use super::process_state::{ProcessState, Reloadable};
 use super::reload::Reload;
 use super::running::Running;
-use super::{Database, Listeners, Program, ingest, operator_role, worker};
+use super::{Database, Listeners, Program, ingest, worker};
 use crate::answers::Answers;
 use crate::config::{Config, ProcessRole};
 use crate::database::{self, Pools, begin, single};
@@ -17,16 +17,16 @@ use crate::embedded::Embedded;
 use crate::handler::{Handler, State};
 use crate::in_force::own_process::OwnProcess;
 use crate::in_force::{self, Written};
+use crate::maintenance;
 use crate::maintenance::key_rotation::{self, Unusable};
+use crate::operations::{bulk_replay, erasure};
 use crate::outbound::Resolver;
 use crate::receive::endpoints::Endpoints;
 use crate::receive::keys::Seam;
 use crate::sealing::DataKeys;
-use crate::steer::erase_actions;
-use crate::steer::replay::bulk;
 use crate::store::{breakers, configuration};
 use crate::telemetry::traces::Tracer;
-use crate::{Error, admin, destination, maintenance, outbox, wake};
+use crate::{Error, admin, destination, outbox, wake};
 
 /// Starts all roles that the configuration names.
 pub(super) async fn start(
@@ -93,8 +93,8 @@ pub(super) async fn start(
         operator_role::start(&process, &mut running, listeners.operator, seen, reload)?;
     }
     let ProcessState { config, pools, wake, data_keys, tracer, .. } = process;
-    running.background(bulk::run(pools.operator.clone(), Arc::clone(&data_keys), Arc::clone(&wake)));
-    running.background(erase_actions::run(pools.operator.clone(), Arc::clone(&data_keys)));
+    running.background(bulk_replay::run(pools.operator.clone(), Arc::clone(&data_keys), Arc::clone(&wake)));
+    running.background(erasure::run(pools.operator.clone(), Arc::clone(&data_keys)));
     running.background(outbox::run(pools.operator.clone(), Arc::clone(&data_keys), Arc::clone(&wake), tracer));
     if config.database.listen {
         running.background(wake::announce(pools.operator.clone(), wake));

@@ -9,10 +9,11 @@ use sqlx::PgPool;
 use uuid::Uuid;
 
 use crate::database::{begin, single};
+use crate::operations::legal_hold;
+use crate::operations::legal_hold::sql::HoldCounts;
 use crate::receive::stored_keys;
 use crate::sealing::DataKeys;
 use crate::store::expired::Day;
-use crate::store::legal_holds::{self, HoldCounts};
 
 /// `EXAMINED` is the maximum number of deliveries that one query checks for legal holds. `BATCH` is the maximum number
 /// that one transaction deletes.
@@ -88,7 +89,7 @@ async fn delete_others(pool: &PgPool, day: &Day, mut after: Uuid) -> sqlx::Resul
     let started = Instant::now();
     while started.elapsed() < TIME {
         let mut tx = begin(pool).await?;
-        legal_holds::keep_out(&mut tx).await?;
+        legal_hold::sql::keep_out(&mut tx).await?;
         let next = day.next(&mut tx, after, BATCH).await?;
         let Some((last, _)) = next.last() else { return Ok(None) };
         after = *last;

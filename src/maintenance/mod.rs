@@ -111,7 +111,7 @@ async fn keep_forever(pool: &PgPool, settings: &Settings) {
         round.run("lanes", async { purge_lanes(pool, in_force(pool).await?.receipts).await }).await;
         round.run("breakers", forget_breakers(pool)).await;
         round.run("audit", lane_counters::correct(pool)).await;
-        round.run("retired", crate::steer::sweep(pool)).await;
+        round.run("retired", crate::operations::handlers::retire::sweep(pool)).await;
         round.run("compensations", undo_steps(pool)).await;
         round
             .run("days", async { retention::drop_days(pool, &in_force(pool).await?, &mut kept, &mut held).await })
@@ -138,7 +138,7 @@ async fn expire_forever(pool: &PgPool) {
     let mut tick = tokio::time::interval(EXPIRE);
     loop {
         tick.tick().await;
-        noted("held", crate::steer::approval_actions::expire(pool)).await;
+        noted("held", crate::operations::approval::expire(pool)).await;
     }
 }
 

@@ -14,9 +14,10 @@ use super::kept_days::{Keeper, Kept};
 use super::legal_hold_retention::Held;
 use crate::config::{Retention, RetentionClass};
 use crate::database::{begin, single};
+use crate::operations::legal_hold;
+use crate::operations::legal_hold::sql::HoldCounts;
 use crate::sqlstate::Refusal;
 use crate::store::expired::{self, Day, Hold};
-use crate::store::legal_holds::{self, HoldCounts};
 use crate::store::partitions::{self, first_id_at};
 use crate::store::{calls, guards, receipts};
 
@@ -107,7 +108,7 @@ async fn drop_day(pool: &PgPool, day: &Day, held: &mut Held) -> sqlx::Result<Fat
         if hold == Hold::Attached && is_wanted(pool, day).await? {
             return Ok(Fate::Kept);
         }
-        let standing = legal_holds::standing(&mut *single(pool).await?).await?;
+        let standing = legal_hold::sql::standing(&mut *single(pool).await?).await?;
         if standing.made > standing.released {
             let mut tx = begin(pool).await?;
             partitions::allow_deletes(&mut tx, day.class, day.day).await?;
@@ -148,8 +149,8 @@ async fn drop_day(pool: &PgPool, day: &Day, held: &mut Held) -> sqlx::Result<Fat
 /// Transaction: blocks new legal holds until the partition is dropped.
 async fn drop_unless_held(pool: &PgPool, day: &Day, standing: HoldCounts) -> sqlx::Result<bool> {
     let mut tx = begin(pool).await?;
-    legal_holds::keep_out(&mut tx).await?;
-    if legal_holds::standing(&mut tx).await?.made != standing.made {
+    legal_hold::sql::keep_out(&mut tx).await?;
+    if legal_hold::sql::standing(&mut tx).await?.made != standing.made {
         return Ok(false);
     }
     day.drop(&mut tx, PARENTS[0]).await?;

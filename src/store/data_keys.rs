@@ -35,7 +35,7 @@ pub(crate) async fn cipher(conn: &mut PgConnection, keys: &DataKeys, number: i32
 }
 
 /// Decrypts `text` in place. If decryption fails, replaces the text with the reason. Unencrypted text is unchanged.
-pub(super) async fn open_text(conn: &mut PgConnection, keys: &DataKeys, delivery: Uuid, text: &mut Option<String>) {
+pub(crate) async fn open_text(conn: &mut PgConnection, keys: &DataKeys, delivery: Uuid, text: &mut Option<String>) {
     let Some((number, sealed)) = text.as_deref().and_then(sealed_text) else { return };
     let opened = match cipher(conn, keys, number).await {
         Ok(cipher) => cipher.open_text(delivery, &sealed).map_err(Into::into),

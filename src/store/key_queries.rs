@@ -13,7 +13,7 @@ use uuid::Uuid;
 use super::search::replayable::{Range, oldest_first};
 
 /// SQL condition: the request `d` has the ordering key that the SQL expression `key` gives.
-pub(super) fn has_key(key: &str) -> String {
+pub(crate) fn has_key(key: &str) -> String {
     format!(
         "(d.ordering_key = {key} or d.batch @> jsonb_build_array(jsonb_build_object('key', {key}))
           or jsonb_path_exists(d.handler_keys, '$.*[*] ? (@ == $key)', jsonb_build_object('key', {key})))"

@@ -38,7 +38,7 @@ pub(crate) async fn lock(conn: &mut PgConnection, lane: &LaneKey) -> sqlx::Resul
 ///
 /// Nothing runs in a halted lane, so the job that halted it is the one that ran last. That is the latest job to die,
 /// unless a job that is still queued, or was cancelled since, has run after it.
-pub(super) const DEAD_HEAD: &str = "
+pub(crate) const DEAD_HEAD: &str = "
     select x.* from (select * from hookgate.dead x where l.state = 'halted' and x.lane = l.lane and x.reason <> 'cancelled'
                       order by x.died_at desc limit 1) x
      where not x.erased and x.redriven_to is null

@@ -50,7 +50,7 @@ macro_rules! bound {
             .bind($scope.last)
     };
 }
-pub(super) use bound;
+pub(crate) use bound;
 
 /// How much is known about the request `d` that a filter is compared with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

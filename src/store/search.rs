@@ -3,22 +3,9 @@
 //! The row types are serialised directly as API resources, except that `admin/` first masks headers, bodies and URL
 //! targets. The caller uses a read-only transaction with a statement timeout.
 
-pub(crate) mod approval_queries;
 pub(crate) mod attention_queries;
-pub(crate) mod audit_queries;
-pub(crate) mod backlog;
-pub(crate) mod breaker_queries;
-pub(crate) mod delivery_job_queries;
-pub(crate) mod delivery_queries;
-pub(crate) mod job_queries;
-pub(crate) mod lane_queries;
-pub(crate) mod late_queries;
 pub(crate) mod pairing_queries;
-pub(crate) mod refusal_queries;
-pub(crate) mod registry_listing;
 pub(crate) mod replayable;
-pub(crate) mod run_queries;
-pub(crate) mod traffic_queries;
 
 use std::borrow::Cow;
 
@@ -63,6 +50,16 @@ pub(crate) fn like(pattern: &str) -> String {
     }
     like
 }
+
+/// SQL that computes the state of the delivery `d`; the state is never stored. A parked delivery (stored, but given to
+/// no handler) has the state `conflict` until an operator releases it. From then on, its jobs determine the state.
+pub(crate) const STATE: &str = "case
+    when exists (select from hookgate.dead x where x.delivery = d.id and x.redriven_to is null) then 'dead'
+    when exists (select from hookgate.jobs x where x.delivery = d.id) then 'pending'
+    when exists (select from hookgate.attempts x where x.retention = d.retention and x.delivery = d.id) then 'done'
+    when d.conflict_with is not null then 'conflict'
+    when d.filtered is not null then 'filtered'
+    else 'unhandled' end";
 
 #[cfg(test)]
 mod tests {

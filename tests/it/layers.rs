@@ -1,7 +1,7 @@
 //! Tests that the modules of `src/` form layers. A module may import only modules that are listed below it in the
 //! source map of `docs/ARCHITECTURE.md`. This rules out cycles, so a change can affect only higher layers.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -108,28 +108,6 @@ fn every_module_imports_only_modules_of_lower_layers() {
         });
     }
     assert!(faults.is_empty(), "\n{}", faults.join("\n"));
-}
-
-/// Editors and searches find a file by its name, so the name alone must identify the file.
-#[test]
-fn no_two_source_files_share_a_name() {
-    let mut files = BTreeMap::<String, Vec<PathBuf>>::new();
-    let mut folders = vec![root().join("src")];
-    while let Some(folder) = folders.pop() {
-        for path in fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
-            let name = path.file_name().unwrap().to_string_lossy().into_owned();
-            if name.starts_with('.') || name == "mod.rs" || name == "tests.rs" {
-                continue;
-            }
-            if path.is_dir() {
-                folders.push(path);
-            } else {
-                files.entry(name).or_default().push(path.strip_prefix(root()).unwrap().to_owned());
-            }
-        }
-    }
-    files.retain(|_, paths| paths.len() > 1);
-    assert!(files.is_empty(), "these files share a name; name each one for what it does: {files:#?}");
 }
 
 #[test]

@@ -10,8 +10,8 @@ use base64::engine::general_purpose::STANDARD;
 use hookgate_providers::{Provider, Secret};
 use rand::Rng as _;
 
-use crate::cli::exit::Failure;
 use crate::config::{Config, Mode};
+use crate::terminal::exit::Failure;
 use crate::{Context, Handler, HandlerError, Raw, on};
 
 /// The demo's Postgres data directory, separate from that of `hookgate dev`. The demo's handlers stay registered in the

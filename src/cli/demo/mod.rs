@@ -11,12 +11,12 @@ use std::path::Path;
 
 use serde_json::json;
 
-use super::api_client::Client;
-use super::exit::{Exit, Failure};
-use super::screen::Screen;
 use super::serve::{self, Stop};
-use super::{Invocation, local_url};
 use crate::gateway::{Gateway, Running};
+use crate::terminal::client::Client;
+use crate::terminal::exit::{Exit, Failure};
+use crate::terminal::screen::Screen;
+use crate::terminal::{Invocation, local_url};
 use cast::{Secrets, Sender};
 use story::Story;
 use verdict::{Act, Sent, differences};

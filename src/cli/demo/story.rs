@@ -11,12 +11,12 @@ use uuid::Uuid;
 
 use super::cast::{COPIED, Sender};
 use super::verdict::{Act, Sent};
-use crate::cli::api_client::{self, Client};
-use crate::cli::delivery_commands::text;
-use crate::cli::exit::Failure;
 use crate::cli::sample::{Signed, Wish, signed};
-use crate::cli::screen::Screen;
 use crate::cli::send;
+use crate::terminal::client::{self, Client};
+use crate::terminal::exit::Failure;
+use crate::terminal::format::text;
+use crate::terminal::screen::Screen;
 
 /// How long to wait for the last jobs after everything was sent.
 const DEADLINE: Duration = Duration::from_secs(30);
@@ -39,7 +39,7 @@ pub(super) struct Story {
 
 impl Story {
     pub(super) fn new(screen: Screen, ingest: Url, api: Client) -> Result<Self, Failure> {
-        let http = api_client::http()?;
+        let http = client::http()?;
         Ok(Self { screen, http, ingest, api, begun: Utc::now(), sent: Vec::new(), told: HashSet::new() })
     }
 

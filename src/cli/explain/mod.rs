@@ -11,10 +11,10 @@ use chrono::{DateTime, SecondsFormat, Utc};
 use hookgate_providers::{Request, Secret};
 use serde_json::json;
 
-use super::exit::{Exit, Failure};
-use super::{Invocation, local_url};
 use crate::config::{Config, Mode, Name, Source, fault};
 use crate::explain::{self, Answer, Asked};
+use crate::terminal::exit::{Exit, Failure};
+use crate::terminal::{Invocation, local_url};
 use captured::Captured;
 
 #[derive(Debug, clap::Args)]

@@ -9,8 +9,8 @@ use std::path::Path;
 
 use reqwest::Url;
 
-use crate::cli::exit::Failure;
 use crate::config::env_file;
+use crate::terminal::exit::Failure;
 
 /// The parts of an existing configuration that `init` needs. `init` does not use `Config::load`, which fails if a
 /// secret is not set yet.

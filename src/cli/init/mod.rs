@@ -14,9 +14,10 @@ use hookgate_providers::find;
 use rand::Rng as _;
 use serde_json::json;
 
-use super::exit::{Exit, Failure};
-use super::{Invocation, local_url, providers, send};
+use super::{providers, send};
 use crate::config::Name;
+use crate::terminal::exit::{Exit, Failure};
+use crate::terminal::{Invocation, local_url};
 use files::Existing;
 use guide::{Guide, Origin, guide, tunnels};
 

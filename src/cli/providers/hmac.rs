@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::cli::screen::Screen;
+use crate::terminal::screen::Screen;
 
 /// The options of `[source.NAME.hmac]`, as tuples of name, default value and description.
 const OPTIONS: [(&str, &str, &str); 12] = [

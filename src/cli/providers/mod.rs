@@ -5,9 +5,9 @@ mod properties;
 
 use hookgate_providers::{ALL, Provider, Warning, find};
 
-use super::Invocation;
-use super::exit::{Exit, Failure};
-use super::table::Table;
+use crate::terminal::Invocation;
+use crate::terminal::exit::{Exit, Failure};
+use crate::terminal::table::Table;
 use properties::LONGEST_LABEL;
 
 #[derive(Debug, clap::Subcommand)]

@@ -5,8 +5,8 @@ use hookgate_providers::handshake::{Answer, Handshake, Member, Proof, When};
 use hookgate_providers::{Headers, Locate, Provider, Secret, Unsigned, sign};
 use serde_json::{Value, json};
 
-use crate::cli::exit::Failure;
 use crate::cli::sample::{Signed, put, query};
+use crate::terminal::exit::Failure;
 
 /// The challenge to send. A string of 32 hex digits is a valid challenge for every provider.
 const CHALLENGE: &str = "0123456789abcdef0123456789abcdef";

@@ -11,12 +11,13 @@ use reqwest::{StatusCode, Url};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::exit::{Exit, Failure};
+use super::providers;
 use super::sample::{Signed, Unmade, Wish, signed};
-use super::table::{Table, sanitize};
-use super::{Invocation, api_client, local_url, providers};
 use crate::config::{Config, Mode, Source};
 use crate::error::with_causes;
+use crate::terminal::exit::{Exit, Failure};
+use crate::terminal::table::{Table, sanitize};
+use crate::terminal::{Invocation, client, local_url};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Exits with 0 when every request was accepted; with --tamper, when every one was refused.")]
@@ -112,7 +113,7 @@ struct Plan<'a> {
 
 impl Plan<'_> {
     async fn carry_out(&self, invocation: &Invocation) -> Result<Exit, Failure> {
-        let http = api_client::http()?;
+        let http = client::http()?;
         let (mut shown, mut as_told) = (Vec::new(), true);
         let (mut id, mut request) = self.request()?;
         for n in 0..self.args.times {
@@ -164,7 +165,7 @@ impl Plan<'_> {
     }
 
     async fn shake_hands(&self, invocation: &Invocation) -> Result<Exit, Failure> {
-        let http = api_client::http()?;
+        let http = client::http()?;
         let verify_token = self.source.secrets.iter().find_map(|secret| secret.expose().strip_prefix("verify:"));
         let wish = handshake_requests::Wish {
             provider: &self.source.provider,

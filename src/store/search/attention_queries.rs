@@ -7,8 +7,7 @@ use std::time::Duration;
 use chrono::{DateTime, TimeDelta, Utc};
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
-use super::Stamp;
-use super::delivery_queries::STATE;
+use super::{STATE, Stamp};
 use crate::config::OUTBOX;
 use crate::config::builtin_source::SOURCE;
 use crate::store::incidents::{Heard, are_wanted};

@@ -37,7 +37,7 @@ pub(crate) struct Range {
 }
 
 /// Selects up to $3 rows of a [`Range`] ($1, $2), oldest first. Uses one subquery per retention class, as in
-/// [`super::delivery_queries`].
+/// [`crate::operations::deliveries::sql`].
 pub(in crate::store) fn oldest_first(columns: &str) -> String {
     let arms: Vec<String> = CLASSES
         .iter()

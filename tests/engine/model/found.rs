@@ -16,7 +16,7 @@ use crate::deliver::claim::Claim;
 use crate::deliver::execute::Ran;
 use crate::deliver::settle::{self, Ended};
 use crate::job::{Outcome, Transition};
-use crate::steer::lane_actions::Act;
+use crate::operations::lanes::Act;
 use crate::store::steps::Settled;
 
 /// Regression test: when a job was marked dead as poison, the snoozed jobs in its lane were not woken.

@@ -4,7 +4,7 @@
 //! stays valid when other operations are removed. This makes it possible to shrink a failing history.
 
 use super::reference::Key;
-use crate::steer::lane_actions::Act;
+use crate::operations::lanes::Act;
 
 /// A single step in a randomly generated test case.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -6,10 +6,10 @@ use std::time::Duration;
 use super::operation::{End, Operation, Sending, Takers};
 use super::reference::{self, EventStage, Handler, Held, Key, State, Violation, When, Work};
 use super::world::{Beside, Doing, Message, Seen, World, text};
+use crate::operations::lanes::Act;
 use crate::receive::arrival::Arrival;
 use crate::receive::reply::Status;
 use crate::registry::RoutingTable;
-use crate::steer::lane_actions::Act;
 use crate::store::record::{self, Batch};
 use sqlx::PgConnection;
 

@@ -21,11 +21,11 @@ use super::reference::{
 };
 use super::rows::{self, Rows};
 use super::stage::Stage;
+use crate::operations::lanes::{self, LaneError};
+use crate::operations::replay::{ReplayError, Replayed};
 use crate::receive::arrival::Arrival;
 use crate::receive::recorder::{NotDurable, Recorded};
 use crate::receive::reply::Status;
-use crate::steer::lane_actions::{self, LaneError};
-use crate::steer::replay::{ReplayError, Replayed};
 use crate::store;
 
 /// The timeout for one operation. It is long enough for a very slow machine.
@@ -73,7 +73,7 @@ pub(super) enum Doing {
     Settle { process: usize, slot: usize, end: End },
     Rescue(JoinHandle<sqlx::Result<usize>>),
     Replay { event: usize, plan: Vec<(Handler, Act)>, task: JoinHandle<Result<Replayed, ReplayError>> },
-    Lane { key: Key, act: lane_actions::Act, task: JoinHandle<Result<i64, LaneError>> },
+    Lane { key: Key, act: lanes::Act, task: JoinHandle<Result<i64, LaneError>> },
 }
 
 /// The result of a finished operation.
@@ -83,7 +83,7 @@ pub(super) enum Seen {
     Settled { process: usize, slot: usize, end: End, next: Option<Started> },
     Rescued,
     Replayed { event: usize, plan: Vec<(Handler, Act)>, done: Replayed },
-    Lane { key: Key, act: lane_actions::Act, left: Result<i64, LaneError> },
+    Lane { key: Key, act: lanes::Act, left: Result<i64, LaneError> },
 }
 
 /// Other transactions that ran at the same time as an operation.

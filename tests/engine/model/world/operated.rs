@@ -1,8 +1,8 @@
 //! Executes operators' actions in the model-based test, such as pausing a handler or approving a job.
 
-use super::{Key, LaneError, Operation, Violation, World, lane_actions, text};
-use crate::steer::approval_actions::Decision;
-use crate::steer::{self, approval_actions};
+use super::{Key, LaneError, Operation, Violation, World, lanes, text};
+use crate::operations::approval::{self, Decision};
+use crate::operations::pauses;
 use crate::store::pauses::Scope;
 
 impl World<'_> {
@@ -12,8 +12,8 @@ impl World<'_> {
         }
         let (pool, scope) = (&self.stage.pool, Scope::Handler("ordered"));
         let done = match pauses {
-            true => steer::pause(pool, scope, None, "model").await,
-            false => steer::resume(pool, scope, "model").await,
+            true => pauses::pause(pool, scope, None, "model").await,
+            false => pauses::resume(pool, scope, "model").await,
         };
         if !done.map_err(text)?.changed {
             return Err(format!("pause: nothing changed by {pauses}"));
@@ -31,7 +31,7 @@ impl World<'_> {
     pub(super) fn judge_act(
         &mut self,
         key: Key,
-        act: lane_actions::Act,
+        act: lanes::Act,
         left: Result<i64, LaneError>,
     ) -> Result<(), Violation> {
         let found = match left {
@@ -66,9 +66,7 @@ impl World<'_> {
         .await
         .map_err(text)?;
         let decision = if approves { Decision::Approve } else { Decision::Reject };
-        approval_actions::decide(&self.stage.pool, id, decision, "model", Some("as the history says"))
-            .await
-            .map_err(text)?;
+        approval::decide(&self.stage.pool, id, decision, "model", Some("as the history says")).await.map_err(text)?;
         self.stage.wakes[0].notify();
         if approves {
             self.reference.approve(job)
@@ -83,10 +81,10 @@ impl World<'_> {
         while self.step(&Operation::Decide { job: 0, approves: true }).await? {}
         self.step(&Operation::PauseHandler(false)).await?;
         for key in self.reference.held_up() {
-            self.step(&Operation::Lane(key, lane_actions::Act::Resume)).await?;
+            self.step(&Operation::Lane(key, lanes::Act::Resume)).await?;
             // A resume is refused if the job that halted the lane has escaped from its transaction.
             if self.reference.held_up().contains(&key) {
-                self.step(&Operation::Lane(key, lane_actions::Act::Skip)).await?;
+                self.step(&Operation::Lane(key, lanes::Act::Skip)).await?;
             }
         }
         Ok(())

@@ -4,8 +4,8 @@ use super::{
     Command, Doing, End, EventStage, Handler, Held, JobId, LEASE, Looked, Operation, PLACES, Process, Seen, Slot,
     Started, Violation, Work, World, rescue, text,
 };
+use crate::operations::{lanes, replay};
 use crate::sealing::DataKeys;
-use crate::steer::{lane_actions, replay};
 use crate::store;
 
 impl World<'_> {
@@ -51,7 +51,7 @@ impl World<'_> {
             }),
             Operation::Lane(key, act) => self.reference.lanes.contains_key(key).then(|| {
                 let (pool, lane, key, act) = (self.stage.pool.clone(), self.stage.names.lane(*key), *key, *act);
-                let task = tokio::spawn(async move { lane_actions::act(&pool, &lane, act, "model").await });
+                let task = tokio::spawn(async move { lanes::act(&pool, &lane, act, "model").await });
                 Doing::Lane { key, act, task }
             }),
             _ => None,

@@ -1,0 +1,263 @@
+//! Identifies the caller, checks the caller's role, and refuses requests that a browser was tricked into sending.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use axum::extract::{FromRequestParts, Request, State};
+use axum::middleware::Next;
+use axum::response::Response;
+use http::request::Parts;
+use http::{HeaderMap, Method, Uri, header};
+use secrecy::{ExposeSecret, SecretString};
+use subtle::{Choice, ConstantTimeEq};
+
+use super::error::ApiError;
+use super::{Operator, login};
+use crate::config::TokenHash;
+
+/// The role of a token's holder. Each role includes the ones before it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Role {
+    /// Has read-only access.
+    Read,
+    /// Can read, and can run the jobs of pull handlers.
+    Work,
+    /// Has the rights of `Work`, and can make changes such as replaying, pausing, cancelling, retiring and pairing.
+    Operate,
+    /// Has the rights of `Operate`, and can erase content and release legal holds.
+    Admin,
+}
+
+impl Role {
+    /// The role's name in the configuration.
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Self::Read => "read",
+            Self::Work => "work",
+            Self::Operate => "operate",
+            Self::Admin => "admin",
+        }
+    }
+}
+
+/// A bearer token of the operator listener.
+#[derive(Debug, Clone)]
+pub struct OperatorToken {
+    /// The name that the audit trail shows.
+    pub name: String,
+    /// The holder's role.
+    pub role: Role,
+    /// The token that the holder sends, or its hash: `sha256:` and 64 hexadecimal digits.
+    pub secret: SecretString,
+}
+
+/// The authenticated caller. A route handler declares this argument to get the caller's name and role.
+#[derive(Debug, Clone)]
+pub(crate) struct Caller {
+    pub(crate) name: Arc<str>,
+    pub(crate) role: Role,
+    /// The CSRF token of the caller's browser session. `None` if the caller used a bearer token or if authentication is
+    /// disabled.
+    pub(crate) csrf: Option<String>,
+}
+
+impl Caller {
+    pub(crate) fn of(token: &OperatorToken) -> Self {
+        Self { name: token.name.as_str().into(), role: token.role, csrf: None }
+    }
+}
+
+impl<S: Sync> FromRequestParts<S> for Caller {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
+        parts.extensions.get().cloned().ok_or(ApiError::Unauthorized)
+    }
+}
+
+/// An extractor that succeeds only if the caller has at least the role `operate`. A route handler that needs this role
+/// takes the extractor as an argument. The route table can require a higher role.
+#[derive(Debug)]
+pub(crate) struct MayOperate {
+    /// The caller's name, for the audit trail.
+    pub(crate) name: Arc<str>,
+}
+
+impl<S: Sync> FromRequestParts<S> for MayOperate {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
+        let caller = Caller::from_request_parts(parts, state).await?;
+        match caller.role {
+            Role::Read | Role::Work => Err(ApiError::RoleTooLow("operate")),
+            Role::Operate | Role::Admin => Ok(Self { name: caller.name }),
+        }
+    }
+}
+
+/// An extractor that succeeds only if the caller may run the jobs of pull handlers.
+#[derive(Debug)]
+pub(crate) struct MayWork;
+
+impl<S: Sync> FromRequestParts<S> for MayWork {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
+        let caller = Caller::from_request_parts(parts, state).await?;
+        if caller.role >= Role::Work { Ok(Self) } else { Err(ApiError::RoleTooLow("work")) }
+    }
+}
+
+/// An extractor that succeeds only if the caller is an admin. It guards actions that can't be undone.
+#[derive(Debug)]
+pub(crate) struct MayAdmin {
+    /// The caller's name, for the audit trail.
+    pub(crate) name: Arc<str>,
+}
+
+impl<S: Sync> FromRequestParts<S> for MayAdmin {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
+        let caller = Caller::from_request_parts(parts, state).await?;
+        if caller.role >= Role::Admin { Ok(Self { name: caller.name }) } else { Err(ApiError::RoleTooLow("admin")) }
+    }
+}
+
+/// Middleware that identifies the caller by bearer token or session cookie, and refuses unknown callers. If no tokens
+/// are configured, every caller is an admin named `local`. Roles are checked later, for each route.
+pub(crate) async fn identify(
+    State(operator): State<Arc<Operator>>,
+    mut request: Request,
+    next: Next,
+) -> Result<Response, ApiError> {
+    let settings = operator.settings();
+    let caller = if settings.tokens.is_empty() {
+        Caller { name: "local".into(), role: Role::Admin, csrf: None }
+    } else if request.headers().contains_key(header::AUTHORIZATION) {
+        let token = bearer(request.headers()).and_then(|given| holder(&settings.tokens, given));
+        token.map(Caller::of).ok_or(ApiError::Unauthorized)?
+    } else {
+        login::caller(&settings, request.method(), request.headers())?
+    };
+    request.extensions_mut().insert(caller);
+    Ok(next.run(request).await)
+}
+
+fn bearer(headers: &HeaderMap) -> Option<&[u8]> {
+    let value = headers.get(header::AUTHORIZATION)?.as_bytes();
+    let (scheme, token) = value.split_at_checked("Bearer ".len())?;
+    scheme.eq_ignore_ascii_case(b"Bearer ").then(|| token.trim_ascii())
+}
+
+/// Finds the token whose secret is `given`. The time that this takes must reveal nothing about a secret's bytes or
+/// length. So the function compares hashes, and it compares all tokens, even after a match.
+pub(crate) fn holder<'t>(tokens: &'t [OperatorToken], given: &[u8]) -> Option<&'t OperatorToken> {
+    let given = TokenHash::of(given);
+    let mut found = None;
+    for token in tokens {
+        let secret = token.secret.expose_secret();
+        let known = TokenHash::parse(secret).unwrap_or_else(|| TokenHash::of(secret.as_bytes()));
+        let same = known.0.ct_eq(&given.0);
+        // Never match a token whose secret is empty. Otherwise a caller could authenticate with an empty string.
+        let set = Choice::from(u8::from(!secret.is_empty()));
+        if bool::from(same & set) {
+            found = Some(token);
+        }
+    }
+    found
+}
+
+/// If no tokens are configured, blocks requests that another website makes a browser send. There are three checks:
+///
+/// - `Host` must be a loopback name. This stops DNS rebinding, where an attacker's domain resolves to loopback.
+/// - On a POST, `Origin` and `Sec-Fetch-Site` must not indicate another site.
+/// - A POST must be `application/json`, which another site's HTML form can't send.
+///
+/// With tokens, these checks are not needed: another site has no token, and a session cookie allows changes only
+/// together with the CSRF token.
+pub(crate) async fn refuse_other_sites(
+    State(operator): State<Arc<Operator>>,
+    request: Request,
+    next: Next,
+) -> Result<Response, ApiError> {
+    if operator.settings().tokens.is_empty() {
+        check_local(request.method(), request.uri(), request.headers())?;
+    }
+    Ok(next.run(request).await)
+}
+
+fn check_local(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<(), ApiError> {
+    // An HTTP/2 request may have no `Host` header. Its host name is in the URI instead.
+    let host = match headers.get(header::HOST) {
+        Some(host) => host.to_str().ok().and_then(|host| host.parse().ok()),
+        None => uri.authority().cloned(),
+    };
+    if !host.is_some_and(|host| is_loopback(host.host())) {
+        return Err(ApiError::OtherSite("the Host header does not name this machine's loopback"));
+    }
+    if method.is_safe() {
+        return Ok(());
+    }
+    if headers.get("sec-fetch-site").is_some_and(|site| site != "same-origin" && site != "none") {
+        return Err(ApiError::OtherSite("the request comes from another site"));
+    }
+    if let Some(origin) = headers.get(header::ORIGIN) {
+        let origin = origin.to_str().ok().and_then(|origin| origin.parse::<Uri>().ok());
+        if !origin.is_some_and(|origin| origin.host().is_some_and(is_loopback)) {
+            return Err(ApiError::OtherSite("the Origin is another site"));
+        }
+    }
+    if !is_json(headers) {
+        return Err(ApiError::OtherSite("a change must be sent as application/json"));
+    }
+    Ok(())
+}
+
+pub(crate) fn is_json(headers: &HeaderMap) -> bool {
+    let value = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
+    value.and_then(|value| value.split(';').next()).is_some_and(|media| media.trim() == "application/json")
+}
+
+fn is_loopback(host: &str) -> bool {
+    let bare = host.trim_start_matches('[').trim_end_matches(']');
+    host.eq_ignore_ascii_case("localhost") || bare.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn token(name: &str, secret: &str) -> OperatorToken {
+        OperatorToken { name: name.to_owned(), role: Role::Read, secret: secret.to_owned().into() }
+    }
+
+    #[test]
+    fn only_the_exact_secret_opens() {
+        let tokens = [token("a", "one"), token("b", "two"), token("blank", "")];
+        assert_eq!(holder(&tokens, b"two").map(|token| token.name.as_str()), Some("b"));
+        for given in [&b"tw"[..], b"two ", b"TWO", b""] {
+            assert!(holder(&tokens, given).is_none(), "{given:?}");
+        }
+    }
+
+    #[test]
+    fn a_hash_opens_for_its_token_and_not_for_itself() {
+        let hash = TokenHash::of(b"one").to_string();
+        let tokens = [token("a", &hash)];
+        assert!(holder(&tokens, b"one").is_some());
+        for given in [hash.as_bytes(), &hash.as_bytes()["sha256:".len()..], b"two", b""] {
+            assert!(holder(&tokens, given).is_none());
+        }
+    }
+
+    #[test]
+    fn a_name_that_only_looks_like_loopback_is_not() {
+        for host in ["localhost", "127.0.0.1", "127.8.8.8", "[::1]"] {
+            assert!(is_loopback(host), "{host}");
+        }
+        for host in ["localhost.evil.example", "127.0.0.1.nip.io", "10.0.0.1", "", "[::2]"] {
+            assert!(!is_loopback(host), "{host}");
+        }
+    }
+}

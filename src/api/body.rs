@@ -1,0 +1,98 @@
+//! Parses the JSON bodies of requests. Errors name the member that is wrong.
+
+use axum::body::Bytes;
+use axum::extract::{DefaultBodyLimit, FromRequest, Request};
+use axum::response::IntoResponse;
+use http::StatusCode;
+use schemars::JsonSchema;
+use serde::de::DeserializeOwned;
+
+use super::error::ApiError;
+use super::openapi::{Description, Reads};
+
+/// A type that can be parsed from the JSON body of an API request.
+pub(crate) trait RequestBody: DeserializeOwned + JsonSchema {
+    /// An example of a valid body, shown in errors and in `/openapi.json`.
+    const EXAMPLE: &'static str;
+    /// Whether an empty body means `{}`.
+    const IS_OPTIONAL: bool = false;
+    /// The maximum size of the body, in bytes.
+    const LARGEST: usize = super::LARGEST_BODY;
+
+    fn read(body: &[u8]) -> Result<Self, ApiError> {
+        let body = match body.trim_ascii() {
+            [] if Self::IS_OPTIONAL => b"{}",
+            body => body,
+        };
+        let mut json = serde_json::Deserializer::from_slice(body);
+        let read =
+            serde_path_to_error::deserialize(&mut json).map_err(|error| match error.path().to_string().as_str() {
+                "." => error.inner().to_string(),
+                path => format!("{path}: {}", error.inner()),
+            });
+        let read = read.and_then(|read| json.end().map(|()| read).map_err(|error| error.to_string()));
+        read.map_err(|error| ApiError::Invalid(format!("the body must be JSON such as {}: {error}", Self::EXAMPLE)))
+    }
+}
+
+/// Extracts the request body as `T`. This extractor must be the route handler's last argument.
+#[derive(Debug)]
+pub(crate) struct Body<T>(pub(crate) T);
+
+impl<S: Send + Sync, T: RequestBody> FromRequest<S> for Body<T> {
+    type Rejection = ApiError;
+
+    async fn from_request(mut request: Request, state: &S) -> Result<Self, ApiError> {
+        DefaultBodyLimit::max(T::LARGEST).apply(&mut request);
+        let body =
+            Bytes::from_request(request, state).await.map_err(|refused| match refused.into_response().status() {
+                StatusCode::PAYLOAD_TOO_LARGE => ApiError::TooLarge,
+                _ => ApiError::Invalid("the request body is incomplete".to_owned()),
+            })?;
+        T::read(&body).map(Self)
+    }
+}
+
+impl<T: RequestBody> Reads for Body<T> {
+    fn describe(route: &mut Description<'_>) {
+        debug_assert!(T::read(T::EXAMPLE.as_bytes()).is_ok(), "the example is refused: {}", T::EXAMPLE);
+        route.reads::<T>(T::EXAMPLE, T::IS_OPTIONAL);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde::Deserialize;
+
+    use super::*;
+
+    #[derive(Debug, Deserialize, JsonSchema)]
+    #[serde(deny_unknown_fields)]
+    struct Asked {
+        filter: Filter,
+    }
+
+    #[derive(Debug, Deserialize, JsonSchema)]
+    struct Filter {
+        ids: Vec<u8>,
+    }
+
+    impl RequestBody for Asked {
+        const EXAMPLE: &'static str = r#"{"filter": {"ids": [1]}}"#;
+    }
+
+    #[test]
+    fn an_error_names_the_member() {
+        assert_eq!(Asked::read(Asked::EXAMPLE.as_bytes()).unwrap().filter.ids, [1]);
+        for (body, part) in [
+            (r#"{"filter": {"ids": [1, "x"]}}"#, "filter.ids[1]: invalid type"),
+            (r#"{"filter": {}}"#, "filter: missing field `ids`"),
+            (r#"{"fitler": {}}"#, "unknown field `fitler`"),
+            ("", "EOF"),
+            (r#"{"filter": {"ids": []}} x"#, "trailing"),
+        ] {
+            let error = Asked::read(body.as_bytes()).unwrap_err().to_string();
+            assert!(error.contains(part) && error.contains(Asked::EXAMPLE), "{body}: {error}");
+        }
+    }
+}

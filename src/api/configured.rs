@@ -1,0 +1,96 @@
+//! Holds what the API shows of this process's own sources and forwards.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use hookgate_providers::Provider;
+use reqwest::Url;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::breaker::names;
+use crate::config::{self, Config};
+use crate::receive::secret_usage::usage_id_of;
+use crate::sealing::SealingKeys;
+
+/// The parts of this process's configuration that the API needs: the sources, the encryption keys, and each forward's
+/// destination and circuit breaker.
+#[derive(Debug, Default)]
+pub struct Configured {
+    pub(crate) sources: BTreeMap<String, ConfiguredSource>,
+    pub(crate) sealing: SealingKeys,
+    /// The names of the circuit breakers that the configured forwards use.
+    pub(crate) breakers: BTreeSet<String>,
+    /// Maps each configured forward's name to its destination URL, with credentials and the query string removed.
+    pub(crate) destinations: BTreeMap<String, String>,
+}
+
+#[derive(Debug)]
+pub(crate) struct ConfiguredSource {
+    /// The name and id of each secret. The database uses the id to record when the secret was last used.
+    pub(crate) secrets: Vec<(Option<String>, i32)>,
+    pub(crate) provider: Provider,
+    pub(crate) address: Address,
+    /// How long the source's payloads are kept.
+    pub(crate) kept: Duration,
+}
+
+/// Where providers send their webhooks.
+#[derive(Debug, Clone, Serialize, JsonSchema)]
+pub(crate) struct Address {
+    /// The source's public URL. Null if neither the source nor the server has a `public_url`.
+    url: Option<String>,
+    /// The path of the source's URL, with any `url_key` masked.
+    path: String,
+}
+
+impl Address {
+    fn of(source: &config::Source, server: &config::Server) -> Self {
+        let key = if source.url_key.is_some() { "/***" } else { "" };
+        let path = format!("/in/{}{key}", source.name);
+        let base = source.public_url.as_ref().or(server.public_url.as_ref());
+        Self { url: base.map(|base| format!("{}{path}", base.trim_end_matches('/'))), path }
+    }
+}
+
+impl Configured {
+    /// The provider that this process has for a source, with the source's own settings applied.
+    pub(crate) fn provider_of(&self, source: &str) -> Option<Provider> {
+        self.sources.get(source).map(|source| source.provider)
+    }
+
+    pub(crate) fn of(config: &Config) -> Self {
+        let sources = config.sources.iter().map(|(name, source)| {
+            let names = source.secrets.iter().map(|secret| secret.name().map(ToString::to_string));
+            let secrets = names.zip(source.keys.iter().map(usage_id_of)).collect();
+            (
+                name.to_string(),
+                ConfiguredSource {
+                    secrets,
+                    provider: source.provider,
+                    address: Address::of(source, &config.server),
+                    kept: config.retention.of(source.retention),
+                },
+            )
+        });
+        let destinations = config.forwards.iter().map(|forward| (forward.name.to_string(), plain(&forward.shown_to())));
+        let guarded = config.forwards.iter().filter(|forward| forward.breaker);
+        let breakers = guarded.map(|forward| names::of_forward(forward.name.as_str(), &forward.to)).collect();
+        let sealing = config.secrets.keys.clone();
+        Self { sources: sources.collect(), sealing, breakers, destinations: destinations.collect() }
+    }
+
+    /// Returns the provider's rules. If `source` is configured in this process, the rules include that source's
+    /// overrides.
+    pub(crate) fn provider(&self, source: &str, provider: &str) -> Option<Provider> {
+        let here = self.sources.get(source).map(|source| source.provider);
+        here.or_else(|| hookgate_providers::find(provider).copied())
+    }
+}
+
+/// Returns only the scheme, host, port and path of a URL, because the rest may hold credentials.
+fn plain(url: &Url) -> String {
+    let host = url.host_str().unwrap_or_default();
+    let port = url.port().map(|port| format!(":{port}")).unwrap_or_default();
+    format!("{}://{host}{port}{}", url.scheme(), url.path())
+}

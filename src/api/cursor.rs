@@ -1,0 +1,98 @@
+//! Encodes and decodes the cursors of paginated lists. A cursor is opaque to clients, and holds the key after which the
+//! next page starts.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use schemars::JsonSchema;
+use serde::Serialize;
+use uuid::Uuid;
+
+use super::error::ApiError;
+use super::parameters::Parameters;
+use crate::store::{JobKey, LaneKey};
+
+/// A page of a list. If `next` is set there may be more rows, even if this page is short or empty.
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(inline)]
+pub(crate) struct Page<T> {
+    pub(crate) items: Vec<T>,
+    pub(crate) next: Option<String>,
+}
+
+pub(crate) fn of_delivery(id: Uuid) -> String {
+    URL_SAFE_NO_PAD.encode(id.as_bytes())
+}
+
+pub(crate) fn delivery(cursor: &str) -> Result<Uuid, ApiError> {
+    Ok(Uuid::from_bytes(bytes(cursor)?))
+}
+
+pub(crate) fn of_lane(lane: &[u8]) -> String {
+    URL_SAFE_NO_PAD.encode(lane)
+}
+
+pub(crate) fn lane(cursor: &str) -> Result<LaneKey, ApiError> {
+    bytes(cursor)
+}
+
+pub(crate) fn of_job(key: JobKey) -> String {
+    let mut bytes = [0; 28];
+    bytes[..16].copy_from_slice(key.delivery.as_bytes());
+    for (place, n) in bytes[16..].chunks_exact_mut(4).zip([key.event, key.subscription, key.run]) {
+        place.copy_from_slice(&n.to_be_bytes());
+    }
+    URL_SAFE_NO_PAD.encode(bytes)
+}
+
+pub(crate) fn job(cursor: &str) -> Result<JobKey, ApiError> {
+    let bytes: [u8; 28] = bytes(cursor)?;
+    let number = |at: usize| i32::from_be_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]]);
+    let mut delivery = [0; 16];
+    delivery.copy_from_slice(&bytes[..16]);
+    Ok(JobKey { delivery: Uuid::from_bytes(delivery), event: number(16), subscription: number(20), run: number(24) })
+}
+
+pub(crate) fn of_number(id: i64) -> String {
+    URL_SAFE_NO_PAD.encode(id.to_be_bytes())
+}
+
+pub(crate) fn number(cursor: &str) -> Result<i64, ApiError> {
+    Ok(i64::from_be_bytes(bytes(cursor)?))
+}
+
+fn bytes<const N: usize>(cursor: &str) -> Result<[u8; N], ApiError> {
+    let decoded = URL_SAFE_NO_PAD.decode(cursor).ok().and_then(|bytes| bytes.try_into().ok());
+    decoded.ok_or_else(|| {
+        ApiError::Invalid("cursor is not valid for this list; use the 'next' of the previous page".to_owned())
+    })
+}
+
+/// Builds a page from up to `limit` + 1 rows. The extra row only shows that there is a next page.
+pub(crate) fn page<T>(mut items: Vec<T>, limit: i64, id: impl Fn(&T) -> i64) -> Page<T> {
+    let more = items.len() as i64 > limit;
+    items.truncate(limit as usize);
+    let next = items.last().filter(|_| more).map(|last| id(last).to_string());
+    Page { items, next }
+}
+
+/// Reads `limit` and `cursor` for a list whose rows have numeric ids.
+pub(crate) fn limits(parameters: &Parameters) -> Result<(i64, i64), ApiError> {
+    let below = parameters.get("cursor").map(str::parse).transpose().map_err(|_| {
+        ApiError::Invalid("cursor is not valid for this list; use the 'next' of the previous page".to_owned())
+    })?;
+    Ok((parameters.limit()?, below.unwrap_or(i64::MAX)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cursor_leads_back_to_its_key_and_no_other_text_does() {
+        let key = JobKey { delivery: Uuid::from_u128(7), event: -1, subscription: 2, run: i32::MAX };
+        assert_eq!(job(&of_job(key)).unwrap(), key);
+        assert_eq!(delivery(&of_delivery(key.delivery)).unwrap(), key.delivery);
+        assert!(delivery(&of_job(key)).is_err());
+        assert!(delivery("?").is_err());
+    }
+}

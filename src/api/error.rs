@@ -1,0 +1,338 @@
+//! Defines the API's errors, and renders them as RFC 9457 problem details. Internal error texts are not shown to
+//! clients.
+
+use axum::Json;
+use axum::response::{IntoResponse, Response};
+use chrono::{DateTime, SecondsFormat, Utc};
+use http::{HeaderValue, StatusCode, header};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::database::without_rows;
+use crate::sealing::missing_key;
+use crate::sqlstate::Refusal;
+
+/// Why a request to the API failed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ApiError {
+    #[error("no known token was given")]
+    Unauthorized,
+    #[error("the token's role is too low: {0}")]
+    RoleTooLow(&'static str),
+    #[error("refused as cross-site: {0}")]
+    OtherSite(&'static str),
+    #[error("the session's CSRF token is missing or wrong")]
+    NoCsrfToken,
+    #[error("not found: {0}")]
+    NotFound(&'static str),
+    #[error("not found: {0}")]
+    Unknown(String),
+    /// The content of a delivery was erased at this time.
+    #[error("erased at {0}")]
+    Erased(DateTime<Utc>),
+    #[error("wrong method")]
+    WrongMethod,
+    #[error("bad request: {0}")]
+    Invalid(String),
+    #[error("the body is too large")]
+    TooLarge,
+    #[error("conflicts with the current state: {0}")]
+    Conflict(String),
+    /// A reload was refused. Holds the errors that `hookgate check` would print, one per line.
+    #[error("the configuration was not reloaded: {0}")]
+    NotReloaded(String),
+    #[error("the database failed")]
+    Database(#[source] sqlx::Error),
+}
+
+/// The possible values of a problem's `type` field.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
+#[schemars(rename = "ProblemType")]
+enum Kind {
+    /// The token is missing or unknown.
+    #[serde(rename = "urn:hookgate:problem:unauthorized")]
+    Unauthorized,
+    /// The request needs a higher role.
+    #[serde(rename = "urn:hookgate:problem:role-too-low")]
+    RoleTooLow,
+    /// The gateway has no tokens, so it accepts only local clients, and this client is not local.
+    #[serde(rename = "urn:hookgate:problem:other-site")]
+    OtherSite,
+    /// A state-changing request has a session cookie, but no valid `hookgate-csrf` header.
+    #[serde(rename = "urn:hookgate:problem:csrf-token-missing")]
+    CsrfTokenMissing,
+    /// The path or the resource does not exist.
+    #[serde(rename = "urn:hookgate:problem:not-found")]
+    NotFound,
+    /// The delivery's content was erased.
+    #[serde(rename = "urn:hookgate:problem:erased")]
+    Erased,
+    /// The path does not support this HTTP method. The `Allow` header lists the supported methods.
+    #[serde(rename = "urn:hookgate:problem:method-not-allowed")]
+    MethodNotAllowed,
+    /// A parameter, cursor, id or member of the body is wrong; `detail` names it.
+    #[serde(rename = "urn:hookgate:problem:invalid-request")]
+    InvalidRequest,
+    /// The body is larger than 64 kB.
+    #[serde(rename = "urn:hookgate:problem:body-too-large")]
+    BodyTooLarge,
+    /// The request conflicts with the current state; `detail` says how.
+    #[serde(rename = "urn:hookgate:problem:conflict")]
+    Conflict,
+    /// The configuration could not be reloaded; `problems` has each reason.
+    #[serde(rename = "urn:hookgate:problem:configuration-refused")]
+    ConfigurationRefused,
+    /// This gateway lacks the key that decrypts the payload; `detail` names the key.
+    #[serde(rename = "urn:hookgate:problem:sealed")]
+    Sealed,
+    /// The search was stopped after 5 s.
+    #[serde(rename = "urn:hookgate:problem:search-too-long")]
+    SearchTooLong,
+    /// A bug in hookgate; its log has the cause.
+    #[serde(rename = "urn:hookgate:problem:internal-error")]
+    InternalError,
+    /// The database did not answer; see `/readyz` and the log.
+    #[serde(rename = "urn:hookgate:problem:database-unavailable")]
+    DatabaseUnavailable,
+}
+
+impl Kind {
+    /// Returns the problem type without the `urn:hookgate:problem:` prefix, for logging.
+    fn name(self) -> String {
+        let name = serde_json::to_value(self).unwrap_or_default();
+        name.as_str().and_then(|name| name.rsplit(':').next()).unwrap_or_default().to_owned()
+    }
+}
+
+/// The body of an error response. It says what is wrong and what to do.
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(rename = "Problem")]
+pub(crate) struct ProblemShown {
+    r#type: Kind,
+    title: &'static str,
+    status: u16,
+    /// A description of the problem. Parameters and fields are named as in the client's request.
+    detail: String,
+    /// Advice on how to solve the problem.
+    action: &'static str,
+    /// Each reason why a configuration was refused, as in `hookgate check --json`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    problems: Option<Vec<Reason>>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(rename = "ConfigurationProblem")]
+struct Reason {
+    severity: &'static str,
+    sentence: String,
+}
+
+/// A problem and the HTTP status of its response.
+struct Problem {
+    kind: Kind,
+    title: &'static str,
+    status: StatusCode,
+    detail: String,
+    action: &'static str,
+}
+
+impl Problem {
+    fn not_found(what: &str) -> Self {
+        Self {
+            kind: Kind::NotFound,
+            title: "Not found",
+            status: StatusCode::NOT_FOUND,
+            detail: sentence(what),
+            action: "Check the path and the names in the request; GET / lists the paths.",
+        }
+    }
+}
+
+impl ApiError {
+    fn problem(&self) -> Problem {
+        match self {
+            Self::Unauthorized => Problem {
+                kind: Kind::Unauthorized,
+                title: "A token is needed",
+                status: StatusCode::UNAUTHORIZED,
+                detail: "The request carries no token this gateway knows.".to_owned(),
+                action: "Send 'Authorization: Bearer <token>' with the secret of an [[operator.token]].",
+            },
+            Self::RoleTooLow(needed) => Problem {
+                kind: Kind::RoleTooLow,
+                title: "This token may not do that",
+                status: StatusCode::FORBIDDEN,
+                detail: format!("This needs the role '{needed}'."),
+                action: "Use a token with at least that role, or raise this token's role in the configuration.",
+            },
+            Self::OtherSite(what) => Problem {
+                kind: Kind::OtherSite,
+                title: "Refused as a request from another site",
+                status: StatusCode::FORBIDDEN,
+                detail: format!("Without tokens the API answers local clients only; {what}."),
+                action: "Call it as http://127.0.0.1 or http://localhost, and send changes with \
+                         'Content-Type: application/json'; or configure an [[operator.token]].",
+            },
+            Self::NoCsrfToken => Problem {
+                kind: Kind::CsrfTokenMissing,
+                title: "Refused as a request from another page",
+                status: StatusCode::FORBIDDEN,
+                detail: "A change made with a session cookie needs the session's CSRF token.".to_owned(),
+                action: "Send the 'csrf' of GET /api/v1/session as the header 'hookgate-csrf'.",
+            },
+            Self::NotFound(what) => Problem::not_found(what),
+            Self::Unknown(what) => Problem::not_found(what),
+            Self::Erased(at) => Problem {
+                kind: Kind::Erased,
+                title: "The content was erased",
+                status: StatusCode::GONE,
+                detail: format!(
+                    "An operator erased the content of this delivery at {}. Without it, no handler can run.",
+                    at.to_rfc3339_opts(SecondsFormat::Secs, true)
+                ),
+                action: "Have the provider send the event with a new id, if a handler must run again.",
+            },
+            Self::WrongMethod => Problem {
+                kind: Kind::MethodNotAllowed,
+                title: "This path does not take that method",
+                status: StatusCode::METHOD_NOT_ALLOWED,
+                detail: "The path exists but not for this method.".to_owned(),
+                action: "Use a method that the Allow header names.",
+            },
+            Self::Invalid(detail) => Problem {
+                kind: Kind::InvalidRequest,
+                title: "The request can't be understood",
+                status: StatusCode::BAD_REQUEST,
+                detail: sentence(detail),
+                action: "Fix the error in 'detail' and retry; GET /openapi.json lists every parameter.",
+            },
+            Self::TooLarge => Problem {
+                kind: Kind::BodyTooLarge,
+                title: "The body is too large",
+                status: StatusCode::PAYLOAD_TOO_LARGE,
+                detail: "The request's body is larger than 64 kB.".to_owned(),
+                action: "Send less at once, for example fewer ids.",
+            },
+            Self::Conflict(detail) => Problem {
+                kind: Kind::Conflict,
+                title: "Conflicts with the current state",
+                status: StatusCode::CONFLICT,
+                detail: sentence(detail),
+                action: "Read the current state with GET, and resolve the conflict in 'detail' before you retry.",
+            },
+            Self::NotReloaded(sentences) => Problem {
+                kind: Kind::ConfigurationRefused,
+                title: "The configuration was not reloaded",
+                status: StatusCode::CONFLICT,
+                detail: sentences.clone(),
+                action: "Nothing has changed. Correct the configuration on the gateway's machine, and reload again.",
+            },
+            Self::Database(error) if let Some(why) = missing_key(error) => Problem {
+                kind: Kind::Sealed,
+                title: "This gateway lacks the decryption key",
+                status: StatusCode::SERVICE_UNAVAILABLE,
+                detail: sentence(&format!("the payload can't be read: {why}")),
+                action: "Give this gateway the key that the detail names, and restart it.",
+            },
+            Self::Database(error) if is_timeout(error) => Problem {
+                kind: Kind::SearchTooLong,
+                title: "The search took too long",
+                status: StatusCode::SERVICE_UNAVAILABLE,
+                detail: "The search was stopped after 5 s so that it does not slow down ingest.".to_owned(),
+                action: "Narrow the search with after and before, or retry when the database is less busy.",
+            },
+            Self::Database(error) if is_our_mistake(error) => Problem {
+                kind: Kind::InternalError,
+                title: "Internal error in hookgate",
+                status: StatusCode::INTERNAL_SERVER_ERROR,
+                detail: "The request was understood but could not be answered.".to_owned(),
+                action: "The log has the cause; please report it with the version and the request's path.",
+            },
+            Self::Database(_) => Problem {
+                kind: Kind::DatabaseUnavailable,
+                title: "The database did not answer",
+                status: StatusCode::SERVICE_UNAVAILABLE,
+                detail: "The database did not answer.".to_owned(),
+                action: "Retry in a few seconds. GET /readyz shows which check fails, and the log has the cause.",
+            },
+        }
+    }
+}
+
+impl From<sqlx::Error> for ApiError {
+    fn from(error: sqlx::Error) -> Self {
+        match Refusal::of(&error) {
+            Some(Refusal::Character) => Self::Invalid(
+                "the filter contains a NUL character, which hookgate stores as ␀: search for ␀ instead".to_owned(),
+            ),
+            _ => Self::Database(error),
+        }
+    }
+}
+
+fn is_timeout(error: &sqlx::Error) -> bool {
+    Refusal::of(error) == Some(Refusal::Canceled)
+}
+
+/// Whether the error indicates a bug in hookgate: Postgres refused the SQL or returned an unexpected result. A retry
+/// would fail in the same way.
+fn is_our_mistake(error: &sqlx::Error) -> bool {
+    use sqlx::Error::{ColumnDecode, ColumnNotFound, Decode, Encode, RowNotFound};
+    matches!(error, ColumnDecode { .. } | ColumnNotFound(_) | Decode(_) | Encode(_) | RowNotFound)
+        || Refusal::of(error).is_some_and(Refusal::is_final)
+}
+
+/// Capitalizes `text` and adds a full stop. A leading field name (`filter.source: …`, `rate must …`) stays lowercase.
+fn sentence(text: &str) -> String {
+    let (word, rest) = text.split_once(' ').unwrap_or_default();
+    if word.contains(['.', '_', ':']) || rest.starts_with("must ") {
+        return format!("{}.", text.trim_end_matches('.'));
+    }
+    let mut chars = text.chars();
+    let first = chars.next().map(|c| c.to_uppercase().to_string()).unwrap_or_default();
+    format!("{first}{}.", chars.as_str().trim_end_matches('.'))
+}
+
+impl IntoResponse for ApiError {
+    fn into_response(self) -> Response {
+        let Problem { kind, title, status, detail, action } = self.problem();
+        if let Self::Database(error) = &self {
+            tracing::error!(error = without_rows(error), problem = kind.name(), "api.query_failed");
+        }
+        let problems = match &self {
+            Self::NotReloaded(sentences) => Some(sentences.lines()),
+            _ => None,
+        };
+        let reason = |sentence: &str| Reason { severity: "error", sentence: sentence.to_owned() };
+        let problems = problems.map(|sentences| sentences.map(reason).collect());
+        let shown = ProblemShown { r#type: kind, title, status: status.as_u16(), detail, action, problems };
+        let mut response = (status, Json(shown)).into_response();
+        let headers = response.headers_mut();
+        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/problem+json"));
+        match status {
+            StatusCode::UNAUTHORIZED => {
+                headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer realm=\"hookgate\""));
+            }
+            StatusCode::SERVICE_UNAVAILABLE => {
+                headers.insert(header::RETRY_AFTER, HeaderValue::from_static("5"));
+            }
+            _ => {}
+        }
+        response
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_the_database_said_is_not_shown() {
+        let inside = sqlx::Error::Protocol("password of role hookgate".to_owned());
+        let problem = ApiError::from(inside).problem();
+        assert_eq!(problem.status, StatusCode::SERVICE_UNAVAILABLE);
+        let mistake = ApiError::from(sqlx::Error::RowNotFound).problem();
+        assert_eq!(mistake.status, StatusCode::INTERNAL_SERVER_ERROR, "asking again would not help");
+        assert!(!format!("{} {}", problem.detail, problem.action).contains("password"));
+    }
+}

@@ -1,0 +1,139 @@
+//! Builds the operator listener's routes from `route_table.rs`, and checks each request's role and query parameters
+//! against that table.
+
+use std::fmt::Write;
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::Request;
+use axum::handler::Handler;
+use axum::middleware::{Next, from_fn};
+use axum::response::Response;
+use axum::routing::{self, MethodRouter};
+
+use super::auth::{Caller, Role};
+use super::error::ApiError;
+use super::openapi::{Description, Typed};
+use super::parameters::{Parameter, Parameters};
+use super::{Operator, idempotent_requests};
+
+/// The path prefix of all API routes.
+pub(crate) const API: &str = "/api/v1";
+
+/// An entry of the route table (`route_table.rs`).
+#[derive(Debug, Clone)]
+pub(crate) struct Route {
+    pub(crate) method: &'static str,
+    pub(crate) path: String,
+    /// A one-sentence summary of the route, shown on the index page (`/`) and in `/openapi.json`.
+    pub(crate) says: &'static str,
+    /// The lowest role that may call the route, or `None` if no token is needed.
+    pub(crate) role: Option<Role>,
+    pub(crate) parameters: &'static [Parameter],
+    /// Builds the route's OpenAPI description from its handler's types.
+    pub(crate) describe: fn(&mut Description<'_>),
+}
+
+/// The routes added so far.
+#[derive(Debug, Default)]
+pub(crate) struct Routes {
+    pub(crate) router: Router<Arc<Operator>>,
+    pub(crate) all: Vec<Route>,
+}
+
+impl Routes {
+    /// Adds a read-only API route. Any valid token may call it.
+    pub(crate) fn get<T: 'static, H: Handler<T, Arc<Operator>> + Typed<T>>(
+        self,
+        path: &str,
+        says: &'static str,
+        parameters: &'static [Parameter],
+        handler: H,
+    ) -> Self {
+        let route = Route {
+            method: "GET",
+            path: format!("{API}{path}"),
+            says,
+            role: Some(Role::Read),
+            parameters,
+            describe: H::describe,
+        };
+        self.guarded(path, route, routing::get(handler))
+    }
+
+    /// Adds an API route that modifies data. Callers need at least `role`.
+    pub(crate) fn post<T: 'static, H: Handler<T, Arc<Operator>> + Typed<T>>(
+        self,
+        role: Role,
+        path: &str,
+        says: &'static str,
+        handler: H,
+    ) -> Self {
+        let route = Route {
+            method: "POST",
+            path: format!("{API}{path}"),
+            says,
+            role: Some(role),
+            parameters: &[],
+            describe: H::describe,
+        };
+        let mut handler = routing::post(handler);
+        if idempotent_requests::covers(&route) {
+            handler = handler.route_layer(from_fn(idempotent_requests::once));
+        }
+        self.guarded(path, route, handler)
+    }
+
+    fn guarded(self, path: &str, route: Route, handler: MethodRouter<Arc<Operator>>) -> Self {
+        let (role, parameters) = (route.role, route.parameters);
+        let admitted = from_fn(move |request: Request, next: Next| admit(role, parameters, request, next));
+        self.add(path, route, handler.route_layer(admitted))
+    }
+
+    /// Adds a route outside `/api/v1`. The route ignores query parameters instead of refusing them, because monitoring
+    /// tools and browsers may add their own.
+    pub(crate) fn beside<T: 'static, H: Handler<T, Arc<Operator>> + Typed<T>>(
+        self,
+        method: &'static str,
+        path: &str,
+        role: Option<Role>,
+        says: &'static str,
+        handler: H,
+    ) -> Self {
+        let route = Route { method, path: path.to_owned(), says, role, parameters: &[], describe: H::describe };
+        let handler = if method == "GET" { routing::get(handler) } else { routing::post(handler) };
+        self.add(path, route, handler)
+    }
+
+    fn add(mut self, path: &str, route: Route, handler: MethodRouter<Arc<Operator>>) -> Self {
+        self.all.push(route);
+        Self { router: self.router.route(path, handler), ..self }
+    }
+}
+
+/// Refuses the request if the caller's role is too low or a query parameter is unknown. The role is checked first.
+async fn admit(
+    role: Option<Role>,
+    known: &'static [Parameter],
+    mut request: Request,
+    next: Next,
+) -> Result<Response, ApiError> {
+    let caller = request.extensions().get::<Caller>().ok_or(ApiError::Unauthorized)?;
+    if let Some(role) = role.filter(|role| caller.role < *role) {
+        return Err(ApiError::RoleTooLow(role.as_str()));
+    }
+    let parameters = Parameters::of(request.uri(), known)?;
+    request.extensions_mut().insert(parameters);
+    Ok(next.run(request).await)
+}
+
+/// Formats the routes as text, one per line.
+pub(crate) fn index(routes: &[Route]) -> String {
+    routes.iter().fold(String::new(), |mut text, Route { method, path, says, parameters, .. }| {
+        let parameters: String = parameters.iter().map(|parameter| format!(" {}=", parameter.name)).collect();
+        let parameters = if parameters.is_empty() { parameters } else { format!(" ?{}", parameters.trim_start()) };
+        // Writing to a `String` can't fail.
+        let _ = writeln!(text, "{method:<4} {path:<34} {says}{parameters}");
+        text
+    })
+}

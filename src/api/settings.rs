@@ -1,0 +1,32 @@
+//! Holds the part of the configuration that the API uses. A reload replaces these settings as a whole.
+
+use secrecy::SecretString;
+
+use super::auth::{OperatorToken, Role};
+use super::configured::Configured;
+use crate::config::{Config, TokenRole};
+
+/// The tokens that are accepted, and the sources and forwards that this process is configured with.
+#[derive(Debug, Default)]
+pub struct Settings {
+    /// If there are no tokens, every caller is admin; the configuration allows this on loopback only.
+    pub tokens: Vec<OperatorToken>,
+    /// The sources and forwards.
+    pub configured: Configured,
+}
+
+impl Settings {
+    pub(crate) fn of(config: &Config) -> Self {
+        let tokens = config.operator.tokens.iter().map(|token| OperatorToken {
+            name: token.name.to_string(),
+            role: match token.role {
+                TokenRole::Read => Role::Read,
+                TokenRole::Work => Role::Work,
+                TokenRole::Operate => Role::Operate,
+                TokenRole::Admin => Role::Admin,
+            },
+            secret: SecretString::from(token.secret.expose()),
+        });
+        Self { tokens: tokens.collect(), configured: Configured::of(config) }
+    }
+}

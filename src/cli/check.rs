@@ -1,0 +1,97 @@
+//! `check`: prints the effective configuration and reports settings that conflict.
+
+use serde_json::json;
+
+use super::Variables;
+use crate::config::{LoadOptions, Mode, Problem, ProcessRole, Severity};
+use crate::gateway::Builder;
+use crate::terminal::Invocation;
+use crate::terminal::exit::{Exit, Failure};
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Exits with 0 when the gateway would start, and with 1 when it would refuse to.")]
+pub(super) struct Args {
+    /// Treat warnings as errors
+    #[arg(long)]
+    strict: bool,
+    /// Accept secrets that are written in the file, as `hookgate dev` does
+    #[arg(long)]
+    dev: bool,
+    /// Check for a process with these roles, as `hookgate serve --roles` starts it
+    #[arg(long, value_delimiter = ',', value_name = "ingest,worker,operator", conflicts_with = "dev")]
+    roles: Vec<ProcessRole>,
+    #[command(flatten)]
+    variables: Variables,
+}
+
+pub(super) fn run(invocation: &Invocation, builder: Builder, args: &Args) -> Result<Exit, Failure> {
+    let screen = invocation.screen;
+    let mode = if args.dev { Mode::Dev } else { Mode::Serve };
+    let mut config = match args.variables.load(LoadOptions { mode, ..invocation.options.clone() }) {
+        Ok(config) => config,
+        Err(error) if screen.json => {
+            let problems: Vec<_> =
+                error.sentences().map(|sentence| json!({"severity": "error", "sentence": sentence})).collect();
+            screen.value(&json!({"ok": false, "problems": problems, "config": null}));
+            return Ok(Exit::No);
+        }
+        Err(error) => return Err(error.into()),
+    };
+    if args.dev {
+        config.server.roles = ProcessRole::ALL.into();
+    } else if !args.roles.is_empty() {
+        config.server.roles = args.roles.iter().copied().collect();
+    }
+    let problems =
+        builder.environment(&args.variables.add_to(invocation.options.clone())?).config(config.clone()).check();
+    let exit = verdict(&problems, args.strict);
+    screen.line(config.to_toml().trim_end());
+    screen.line("");
+    for problem in &problems {
+        screen.line(problem.to_string());
+    }
+    screen.line(match exit {
+        Exit::Done => format!("This configuration is accepted (fingerprint {}).", config.fingerprint()),
+        _ => "This configuration is refused.".to_owned(),
+    });
+    screen.value(&json!({
+        "ok": exit == Exit::Done,
+        "problems": problems.iter().map(shown).collect::<Vec<_>>(),
+        "fingerprint": config.fingerprint(),
+        "config": config.to_json(),
+    }));
+    Ok(exit)
+}
+
+fn verdict(problems: &[Problem], strict: bool) -> Exit {
+    let bearable = if strict { Severity::Note } else { Severity::Warning };
+    if problems.iter().all(|problem| problem.severity <= bearable) { Exit::Done } else { Exit::No }
+}
+
+fn shown(problem: &Problem) -> serde_json::Value {
+    let severity = match problem.severity {
+        Severity::Note => "note",
+        Severity::Warning => "warning",
+        Severity::Error => "error",
+    };
+    json!({"severity": severity, "sentence": problem.sentence})
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn warnings_are_refused_only_when_asked_and_notes_never() {
+        let of = |severity| [Problem { severity, sentence: String::new() }];
+        let table = [
+            (Severity::Note, Exit::Done, Exit::Done),
+            (Severity::Warning, Exit::Done, Exit::No),
+            (Severity::Error, Exit::No, Exit::No),
+        ];
+        for (severity, usual, strict) in table {
+            assert_eq!(verdict(&of(severity), false), usual, "{severity:?}");
+            assert_eq!(verdict(&of(severity), true), strict, "{severity:?} --strict");
+        }
+    }
+}

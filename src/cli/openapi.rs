@@ -1,0 +1,12 @@
+//! `openapi`: prints the description of the operator API.
+
+use crate::admin::openapi;
+use crate::terminal::Invocation;
+use crate::terminal::exit::{Exit, Failure};
+
+pub(super) fn run(invocation: &Invocation) -> Result<Exit, Failure> {
+    // The output is JSON even without `--json`.
+    let text = format!("{:#}\n", openapi());
+    let written = invocation.screen.bytes(text.as_bytes());
+    written.map(|()| Exit::Done).map_err(|error| Failure::no(format!("the description can't be written: {error}")))
+}

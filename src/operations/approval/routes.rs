@@ -1,0 +1,132 @@
+//! `/held`: jobs that wait for a person to approve or reject them. `operations/approval/mod.rs` applies the decisions.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
+
+use super::sql::{self, HoldRow, STATES};
+use super::{CONFIRMED, Decision, HeldError};
+use crate::api::Operator;
+use crate::api::auth::{MayOperate, Role};
+use crate::api::body::{Body, RequestBody};
+use crate::api::confirmation::reason;
+use crate::api::cursor::{self, Page};
+use crate::api::error::ApiError;
+use crate::api::parameters::{CURSOR, HANDLER, LIMIT, Parameter, Parameters};
+use crate::api::path::{Acted, Number, Segment};
+use crate::api::routes::Routes;
+use crate::handler::pull_handler;
+
+#[rustfmt::skip]
+pub(super) fn table(routes: Routes) -> Routes {
+    routes
+        .get("/held", "Lists jobs that wait for approval, newest first", SEARCH, list)
+        .post(Role::Operate, "/held/{id}/{act}", "Approves or rejects a held job, or confirms that its call did happen", decide)
+}
+
+pub(crate) const SEARCH: &[Parameter] =
+    &[Parameter::word("state", &STATES, "Held jobs in this state; `waiting` by default"), HANDLER, LIMIT, CURSOR];
+
+pub(crate) async fn list(
+    State(operator): State<Arc<Operator>>,
+    parameters: Parameters,
+) -> Result<Json<Page<HoldRow>>, ApiError> {
+    let limit = parameters.limit()?;
+    let state = parameters.word("state")?.unwrap_or(STATES[0]);
+    let below = parameters.get("cursor").map(cursor::number).transpose()?.unwrap_or(i64::MAX);
+    let mut reading = operator.read().await?;
+    let handler = parameters.get("handler");
+    let mut items = sql::list(&mut reading, &operator.data_keys, state, handler, below, limit + 1).await?;
+    let more = items.len() as i64 > limit;
+    items.truncate(limit as usize);
+    let next = items.last().filter(|_| more).map(|last| cursor::of_number(last.id));
+    Ok(Json(Page { items, next }))
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct DecisionRequest {
+    /// The reason to store with the decision, at most 500 characters.
+    reason: String,
+    /// Only for `confirm`: the result of the call that did happen, as any JSON value. A durable step returns it to its
+    /// handler. For a forward, it takes the place of the destination's response.
+    #[schemars(with = "Option<Value>")]
+    result: Option<Box<RawValue>>,
+}
+
+impl RequestBody for DecisionRequest {
+    const EXAMPLE: &'static str = r#"{"reason": "agreed by phone"}"#;
+}
+
+/// What a person says about a held job.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Verb {
+    Decide(Decision),
+    /// The call that the job is held for did happen.
+    Confirm,
+}
+
+impl Segment for Verb {
+    fn schema() -> Value {
+        json!({"type": "string", "enum": ["approve", "confirm", "reject"]})
+    }
+
+    fn read(text: &str) -> Result<Self, ApiError> {
+        match text {
+            "approve" => Ok(Self::Decide(Decision::Approve)),
+            "confirm" => Ok(Self::Confirm),
+            "reject" => Ok(Self::Decide(Decision::Reject)),
+            _ => Err(ApiError::NotFound("the action on a held job must be approve, confirm or reject")),
+        }
+    }
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(rename = "DecisionMade")]
+pub(crate) struct Answer {
+    id: i64,
+    state: &'static str,
+}
+
+pub(crate) async fn decide(
+    State(operator): State<Arc<Operator>>,
+    caller: MayOperate,
+    Acted(Number(id), verb): Acted<Number, Verb>,
+    Body(asked): Body<DecisionRequest>,
+) -> Result<Json<Answer>, ApiError> {
+    let Some(reason) = reason(Some(&asked.reason))? else {
+        return Err(ApiError::Invalid("the reason is empty: explain the decision for other operators".to_owned()));
+    };
+    let (pool, actor) = (&operator.pool, &caller.name);
+    let state = match (verb, asked.result) {
+        (Verb::Decide(_), Some(_)) => {
+            return Err(ApiError::Invalid("only confirm takes a result: use it if the call did happen".to_owned()));
+        }
+        (Verb::Decide(decision), None) => {
+            super::decide(pool, id, decision, actor, Some(reason)).await.map_err(explain)?;
+            decision.as_str()
+        }
+        (Verb::Confirm, result) => {
+            let result = result.map(|result| pull_handler::result(&result)).transpose();
+            let result = result.map_err(|_| ApiError::Invalid("the result may have at most 256 kB".to_owned()))?;
+            let keys = &operator.data_keys;
+            super::confirm(pool, keys, id, result.as_ref(), actor, reason).await.map_err(explain)?;
+            CONFIRMED
+        }
+    };
+    (operator.work_queued)();
+    Ok(Json(Answer { id, state }))
+}
+
+fn explain(error: HeldError) -> ApiError {
+    match error {
+        HeldError::NotFound => ApiError::NotFound("there is no held job with this id"),
+        HeldError::Decided { .. } | HeldError::Gone | HeldError::NoCall => ApiError::Conflict(error.to_string()),
+        HeldError::Database(error) => ApiError::Database(error),
+    }
+}

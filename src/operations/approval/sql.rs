@@ -1,0 +1,108 @@
+//! Lists jobs that await approval, and past approval decisions.
+
+use schemars::JsonSchema;
+use serde::Serialize;
+use sqlx::{FromRow, PgConnection};
+use uuid::Uuid;
+
+use crate::sealing::DataKeys;
+use crate::store::data_keys;
+use crate::store::search::Stamp;
+
+/// The hold states that a list can be filtered by. `waiting` means that there is no decision yet.
+pub(crate) const STATES: [&str; 5] = ["waiting", "approved", "confirmed", "rejected", "expired"];
+
+#[derive(Debug, Clone, PartialEq, Serialize, FromRow, JsonSchema)]
+pub(crate) struct HoldRow {
+    pub(crate) id: i64,
+    pub(crate) delivery: Uuid,
+    pub(crate) event: i32,
+    /// The run number: 0 for the original job, and higher for a rerun by a replay.
+    pub(crate) run: i32,
+    pub(crate) source: String,
+    pub(crate) handler: String,
+    pub(crate) event_type: Option<String>,
+    /// The event's id at its provider.
+    pub(crate) provider_id: Option<String>,
+    pub(crate) state: String,
+    pub(crate) held_at: Stamp,
+    pub(crate) expires_at: Option<Stamp>,
+    /// Why the job needs approval after an attempt that may have taken effect. Null if the job is waiting for approval
+    /// of its first run.
+    pub(crate) why: Option<String>,
+    /// The name of the durable step whose call may have taken effect. A decision applies to that call alone.
+    pub(crate) step: Option<String>,
+    pub(crate) decided_at: Option<Stamp>,
+    pub(crate) decided_by: Option<String>,
+    pub(crate) reason: Option<String>,
+}
+
+/// Lists the holds that are in `state` and have ids less than `below`, newest first.
+pub(crate) async fn list(
+    conn: &mut PgConnection,
+    keys: &DataKeys,
+    state: &str,
+    handler: Option<&str>,
+    below: i64,
+    limit: i64,
+) -> sqlx::Result<Vec<HoldRow>> {
+    let mut rows: Vec<HoldRow> = sqlx::query_as(
+        "select o.id, o.delivery, o.event, o.run, o.source, o.handler, coalesce(d.element ->> 'type', d.event_type) as event_type,
+                coalesce(d.element ->> 'id', d.provider_id) as provider_id, coalesce(o.decision, 'waiting') as state, o.held_at,
+                o.expires_at, o.why, o.decided_at, o.decided_by, o.reason,
+                (select name from hookgate.durable_steps where key = o.step) as step
+           from (select o.*, h.name as handler, s.name as source
+                   from hookgate.holds o
+                   join hookgate.subscriptions u on u.id = o.subscription
+                   join hookgate.handlers h on h.id = u.handler
+                   join hookgate.sources s on s.id = u.source
+                  where o.id < $1 and o.decision is not distinct from nullif($2, 'waiting') and ($3::text is null or h.name = $3)
+                    -- Hide an undecided hold if its job is no longer held, for example because the job was cancelled.
+                    and (o.decision is not null
+                         or exists (select from hookgate.jobs j
+                                     where (j.delivery, j.event, j.subscription, j.run) = (o.delivery, o.event, o.subscription, o.run)
+                                       and j.state = 'held'))
+                  order by o.id desc limit $4) o
+           left join lateral (select event_type, provider_id, batch -> o.event as element
+                                from hookgate.deliveries where id = o.delivery limit 1) d on true
+          order by o.id desc",
+    )
+    .bind(below)
+    .bind(state)
+    .bind(handler)
+    .bind(limit)
+    .fetch_all(&mut *conn)
+    .await?;
+    for row in &mut rows {
+        data_keys::open_text(&mut *conn, keys, row.delivery, &mut row.why).await;
+    }
+    Ok(rows)
+}
+
+/// An approval request and its decision, as shown in a delivery's history.
+#[derive(Debug, Clone, PartialEq, FromRow)]
+pub(crate) struct DecisionRow {
+    pub(crate) handler: String,
+    pub(crate) event: i32,
+    pub(crate) run: i32,
+    pub(crate) held_at: Stamp,
+    pub(crate) decision: Option<String>,
+    pub(crate) decided_at: Option<Stamp>,
+    pub(crate) decided_by: Option<String>,
+    pub(crate) reason: Option<String>,
+}
+
+/// Returns the first `limit` approval requests for a delivery's jobs.
+pub(crate) async fn of(conn: &mut PgConnection, delivery: Uuid, limit: i64) -> sqlx::Result<Vec<DecisionRow>> {
+    sqlx::query_as(
+        "select h.name as handler, o.event, o.run, o.held_at, o.decision, o.decided_at, o.decided_by, o.reason
+           from hookgate.holds o
+           join hookgate.subscriptions u on u.id = o.subscription
+           join hookgate.handlers h on h.id = u.handler
+          where o.delivery = $1 order by o.id limit $2",
+    )
+    .bind(delivery)
+    .bind(limit)
+    .fetch_all(conn)
+    .await
+}

@@ -1,0 +1,111 @@
+//! `audit`: shows what operators changed.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use crate::config::parse_duration;
+use crate::terminal::client::{Api, Client};
+use crate::terminal::exit::{Exit, Failure};
+use crate::terminal::format::{ago, at_least_one, text, time};
+use crate::terminal::table::Table;
+use crate::terminal::{Invocation, Run};
+
+/// See what operators changed
+#[derive(Debug, clap::Parser)]
+#[command(name = "audit")]
+pub(crate) struct Args {
+    /// Only changes made by the token with this name; * matches any characters
+    #[arg(long, value_name = "NAME")]
+    by: Option<String>,
+    /// Only changes of this kind, such as "lane.*"
+    #[arg(long)]
+    action: Option<String>,
+    /// Only changes to objects whose name matches this pattern, such as "*billing*"
+    #[arg(long)]
+    object: Option<String>,
+    /// Only changes within this period before now, such as 30m, 1h or 2d
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, conflicts_with = "after")]
+    since: Option<Duration>,
+    /// Only changes from this time on (2026-01-31T12:00:00Z)
+    #[arg(long, value_name = "TIME")]
+    after: Option<String>,
+    /// Only changes before this time
+    #[arg(long, value_name = "TIME")]
+    before: Option<String>,
+    /// How many changes to show
+    #[arg(long, value_name = "N", default_value_t = 50, value_parser = at_least_one)]
+    limit: usize,
+    #[command(flatten)]
+    api: Api,
+}
+
+impl Run for Args {
+    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
+        let client = Client::connect(invocation, &self.api)?;
+        let after = self.since.and_then(ago).or_else(|| self.after.clone());
+        let filters = [
+            ("actor", &self.by),
+            ("action", &self.action),
+            ("object", &self.object),
+            ("after", &after),
+            ("before", &self.before),
+        ];
+        let filters: Vec<_> = filters.into_iter().filter_map(|(name, value)| Some((name, value.clone()?))).collect();
+        let (items, next) = client.list("audit", &filters, self.limit).await?;
+        if items.is_empty() {
+            invocation.screen.line("No audit entries match.");
+        } else {
+            invocation.screen.table(&table(&items));
+        }
+        if next.is_some() {
+            invocation.screen.line(format!("\nThere may be more than these {}: --limit N shows them.", items.len()));
+        }
+        invocation.screen.value(&json!({"items": items, "more": next.is_some()}));
+        Ok(Exit::Done)
+    }
+}
+
+fn table(items: &[Value]) -> Table {
+    let mut table = Table::new(["WHEN", "WHO", "WHAT", "ON", "BEFORE", "AFTER", "MORE"]);
+    for item in items {
+        let detail = &item["detail"];
+        table.row([
+            time(item, "at"),
+            text(item, "actor"),
+            text(item, "action"),
+            text(item, "object"),
+            text(detail, "before"),
+            text(detail, "after"),
+            more(detail),
+        ]);
+    }
+    table
+}
+
+/// Formats an audit entry's `detail` for the table's column MORE. Leaves out `before` and `after`, which have their own
+/// columns, and `was`, which repeats the state in `before`. Also leaves out members that are null or false.
+fn more(detail: &Value) -> String {
+    let members = detail.as_object().into_iter().flatten();
+    let others = members.filter(|(name, value)| {
+        !["before", "after", "was"].contains(&name.as_str()) && !value.is_null() && **value != json!(false)
+    });
+    let shown = others.map(|(name, value)| match value.as_str() {
+        Some(text) => format!("{name}: {text}"),
+        None => format!("{name}: {value}"),
+    });
+    shown.collect::<Vec<_>>().join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_tells_who_changed_what_from_what_to_what() {
+        let pause = json!({"at": "2026-01-31T12:00:00.000001Z", "actor": "anna", "action": "pause", "object": "handler mail",
+            "detail": {"reason": "a migration", "before": "running", "after": "paused", "was": "x", "force": false}});
+        let line = &table(&[pause]).lines(None)[1];
+        assert!(line.ends_with("anna  pause  handler mail  running  paused  reason: a migration"), "{line}");
+    }
+}

@@ -1,0 +1,63 @@
+//! `/audit`: lists the changes that operators made.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+
+use super::sql::{self, AuditRow, Filter};
+use crate::api::Operator;
+use crate::api::cursor::{self, Page};
+use crate::api::error::ApiError;
+use crate::api::parameters::{CURSOR, LIMIT, Parameter, Parameters};
+use crate::api::routes::Routes;
+use crate::store::search::like;
+
+#[rustfmt::skip]
+pub(super) fn table(routes: Routes) -> Routes {
+    routes
+        .get("/audit", "Lists what operators changed, newest first", SEARCH, list)
+}
+
+/// The most audit entries that a filtered search scans for one page.
+const EXAMINED: i64 = 10_000;
+
+pub(crate) const SEARCH: &[Parameter] = &[
+    Parameter::text("actor", "The name of a token, or `local`; `*` matches any characters"),
+    Parameter::text("action", "The action, such as `lane.*`"),
+    Parameter::text("object", "The changed object, such as `handler billing`; `*` matches any characters"),
+    Parameter::time("after", "Changes from this time on"),
+    Parameter::time("before", "Changes before this time"),
+    LIMIT,
+    CURSOR,
+];
+
+pub(crate) async fn list(
+    State(operator): State<Arc<Operator>>,
+    parameters: Parameters,
+) -> Result<Json<Page<AuditRow>>, ApiError> {
+    let limit = parameters.limit()?;
+    let below = parameters.get("cursor").map(cursor::number).transpose()?.unwrap_or(i64::MAX);
+    let filter = Filter {
+        actor: parameters.get("actor").map(like),
+        action: parameters.get("action").map(like),
+        object: parameters.get("object").map(like),
+        after: parameters.time("after")?,
+        before: parameters.time("before")?,
+    };
+    let mut reading = operator.read().await?;
+    // A filtered search scans at most `EXAMINED` rows. If the page is not full, the next page starts where the scan
+    // ended.
+    let (end, examined) = match filter.is_open() {
+        true => (None, limit + 1),
+        false => (sql::nth(&mut reading, below, EXAMINED).await?, EXAMINED),
+    };
+    let mut items = sql::list(&mut reading, below, examined, &filter, limit + 1).await?;
+    let more = items.len() as i64 > limit;
+    items.truncate(limit as usize);
+    // The scan runs from newest to oldest. Once it reaches entries older than `filter.after`, no further entry can
+    // match, so there is no next page.
+    let end = end.filter(|(_, at)| filter.after.is_none_or(|after| *at >= after)).map(|(id, _)| id);
+    let last = if more { items.last().map(|last| last.id) } else { end };
+    Ok(Json(Page { items, next: last.map(cursor::of_number) }))
+}

@@ -1,0 +1,148 @@
+//! `/breakers`: lists the circuit breakers of destinations and dependencies, and lets an operator open or close them.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::State;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::Order;
+use super::sql::{self, BreakerRow};
+use crate::api::Operator;
+use crate::api::auth::{MayOperate, Role};
+use crate::api::body::{Body, RequestBody};
+use crate::api::cursor::Page;
+use crate::api::error::ApiError;
+use crate::api::routes::Routes;
+use crate::api::settings::Settings;
+use crate::breaker::names::{self, Meant};
+use crate::config::parse_duration;
+use crate::store::search::Stamp;
+
+#[rustfmt::skip]
+pub(super) fn table(routes: Routes) -> Routes {
+    routes
+        .get("/breakers", "Lists destinations and dependencies that ever failed, with their circuit breakers", &[], list)
+        .post(Role::Operate, "/breakers/open", "Opens a breaker, even an unlisted one, to suspend its calls", open)
+        .post(Role::Operate, "/breakers/close", "Closes a breaker: its destination is called again", close)
+}
+
+/// How long a breaker stays open if the request specifies no duration.
+const OPEN: Duration = Duration::from_secs(600);
+const SHORTEST: Duration = Duration::from_secs(1);
+const LONGEST: Duration = Duration::from_secs(30 * 86_400);
+
+pub(crate) async fn list(State(operator): State<Arc<Operator>>) -> Result<Json<Page<BreakerRow>>, ApiError> {
+    let items = sql::all(&mut *operator.read().await?).await?;
+    Ok(Json(Page { items, next: None }))
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct BreakerRequest {
+    /// A name from GET /api/v1/breakers, or an origin (scheme, host and port) to select all forwards to that origin.
+    name: String,
+    /// How long the breaker stays open: 1s to 30d, 10m by default. Omit it when closing a breaker.
+    r#for: Option<String>,
+}
+
+impl RequestBody for BreakerRequest {
+    const EXAMPLE: &'static str = r#"{"name": "https://app.example.com:443"}"#;
+}
+
+impl BreakerRequest {
+    /// Returns the breakers that the request selects, and the unparsed duration from its `for` field.
+    fn meant(self) -> Result<(Meant, Option<String>), ApiError> {
+        let meant = Meant::by(self.name);
+        if meant.name().is_empty() || meant.name().len() > names::LONGEST || meant.name().contains('\0') {
+            return Err(ApiError::Invalid("a breaker's `name` must be 1 to 255 bytes, without NUL".to_owned()));
+        }
+        Ok((meant, self.r#for))
+    }
+}
+
+impl Settings {
+    fn order<'a>(&'a self, meant: &'a Meant, caller: &'a MayOperate) -> Order<'a> {
+        Order { meant, forwards: &self.configured.breakers, actor: &caller.name }
+    }
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(rename = "BreakerChange")]
+pub(crate) struct Answer {
+    name: String,
+    state: &'static str,
+    open_until: Option<Stamp>,
+    /// Every breaker that was opened or closed. One host can have several.
+    breakers: BTreeSet<String>,
+}
+
+/// Opens a circuit breaker, which stops calls to its destination for the requested duration.
+pub(crate) async fn open(
+    State(operator): State<Arc<Operator>>,
+    caller: MayOperate,
+    Body(asked): Body<BreakerRequest>,
+) -> Result<Json<Answer>, ApiError> {
+    let (meant, asked_for) = asked.meant()?;
+    let length = length(asked_for.as_deref())?;
+    let opened = super::open(&operator.pool, operator.settings().order(&meant, &caller), length).await?;
+    let (name, open_until) = (meant.name().to_owned(), opened.until.map(Stamp));
+    Ok(Json(Answer { name, state: "open", open_until, breakers: opened.names }))
+}
+
+/// Closes a breaker: its destination is called again.
+pub(crate) async fn close(
+    State(operator): State<Arc<Operator>>,
+    caller: MayOperate,
+    Body(asked): Body<BreakerRequest>,
+) -> Result<Json<Answer>, ApiError> {
+    let (meant, asked_for) = asked.meant()?;
+    if asked_for.is_some() {
+        return Err(ApiError::Invalid(
+            "a closed breaker stays closed until something fails: leave `for` out".to_owned(),
+        ));
+    }
+    let breakers = super::close(&operator.pool, operator.settings().order(&meant, &caller)).await?;
+    if breakers.is_empty() {
+        return Err(ApiError::NotFound("there is no such breaker; GET /api/v1/breakers lists them"));
+    }
+    (operator.work_queued)();
+    Ok(Json(Answer { name: meant.name().to_owned(), state: "closed", open_until: None, breakers }))
+}
+
+fn length(text: Option<&str>) -> Result<Duration, ApiError> {
+    let length = text.map_or(Ok(OPEN), parse_duration).map_err(ApiError::Invalid)?;
+    if (SHORTEST..=LONGEST).contains(&length) {
+        return Ok(length);
+    }
+    let given = text.unwrap_or_default();
+    Err(ApiError::Invalid(format!("a breaker can be opened for 1s to 30d; `{given}` is outside this range")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_breaker_is_opened_for_a_while_and_by_a_name() {
+        let parse = |body: &[u8]| BreakerRequest::read(body).and_then(BreakerRequest::meant);
+        assert_eq!(length(None).ok(), Some(OPEN));
+        assert_eq!(length(Some("90s")).ok(), Some(Duration::from_secs(90)));
+        for bad in ["0s", "31d", "soon"] {
+            assert!(length(Some(bad)).is_err(), "{bad}");
+        }
+        assert!(parse(br#"{"name": "ledger", "for": "5m"}"#).is_ok());
+        for written in ["http://app:80", "http://app", "HTTP://App/hooks?a=b"] {
+            let (meant, _) = parse(format!(r#"{{"name": "{written}"}}"#).as_bytes()).expect("a name");
+            assert_eq!(meant.name(), "http://app:80");
+        }
+        assert_eq!(parse(br#"{"name": "redis://cache"}"#).expect("a name").0.name(), "redis://cache");
+        for bad in [r#"{}"#, r#"{"name": ""}"#, r#"{"name": "a", "until": "1h"}"#, "ledger", r#"{"name": "a\u0000b"}"#]
+        {
+            assert!(parse(bad.as_bytes()).is_err(), "{bad}");
+        }
+    }
+}

@@ -1,0 +1,176 @@
+//! Searches deliveries by a value in their JSON body or by operation id. Bodies are read in batches of limited size,
+//! and each page has a time limit.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use hookgate_providers::{Provider, Request, document, element, elements, find};
+use uuid::Uuid;
+
+use super::routes::EXAMINED;
+use super::sql::{self, Filter, Range, Summary};
+use crate::api::Operator;
+use crate::api::cursor::{self, Page};
+use crate::api::error::ApiError;
+use crate::api::parameters::Parameters;
+use crate::config::OUTBOX;
+use crate::headers;
+use crate::store::deliveries::{self, Stored};
+
+/// The time limit for one page. When it expires, the matches so far are returned and the next page resumes the search.
+const TIME: Duration = Duration::from_secs(2);
+/// The most deliveries whose bodies are read at once.
+const BATCH: i64 = 200;
+/// The most bytes of bodies that are read at once. A larger body is read alone.
+const BYTES: i64 = 8 << 20;
+
+/// A search condition on a delivery's JSON body: a pointer and, optionally, the value that it must have.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Wanted {
+    pointer: String,
+    /// If this is `None`, any value matches.
+    equals: Option<String>,
+}
+
+impl Wanted {
+    /// Parses the query parameters `pointer` and `equals`. The query must also have a start time (`after`). Without
+    /// one, the search would read every stored body.
+    pub(crate) fn of(parameters: &Parameters) -> Result<Option<Self>, ApiError> {
+        let invalid = |text: &str| Err(ApiError::Invalid(text.to_owned()));
+        let equals = parameters.get("equals").map(str::to_owned);
+        match parameters.get("pointer") {
+            None if equals.is_some() => {
+                invalid("equals needs the location of the value: add pointer, such as pointer=/data/object/id")
+            }
+            None => Ok(None),
+            Some(pointer) if !pointer.starts_with('/') => {
+                invalid("pointer must be a JSON pointer (RFC 6901), such as /data/object/id")
+            }
+            Some(_) if parameters.get("id").is_some() => {
+                invalid("id can't be combined with pointer: leave pointer out")
+            }
+            Some(_) if parameters.get("after").is_none() => invalid(
+                "a search with pointer reads every body in its time range: set the start time with after, such as \
+                 after=2026-01-31T12:00:00Z",
+            ),
+            Some(pointer) => Ok(Some(Self { pointer: pointer.to_owned(), equals })),
+        }
+    }
+
+    /// Whether any event of the delivery has the wanted value. If the body holds several events, the pointer is
+    /// relative to each event.
+    pub(crate) fn is_in(&self, stored: &Stored) -> bool {
+        let headers = headers::decode(&stored.headers);
+        let provider = find(&stored.provider).unwrap_or(&Provider::DEFAULT);
+        let document = document(provider, &Request { method: "POST", url: "", headers: &headers, body: &stored.body });
+        let first = stored.batch.as_ref().and_then(|batch| batch.get(0)?.get("pointer")?.as_str());
+        match first.and_then(|pointer| pointer.rsplit_once('/')) {
+            None => self.is_at(&document),
+            Some((array, _)) => {
+                elements(&document, array).into_iter().flatten().any(|element| self.is_at(element.as_bytes()))
+            }
+        }
+    }
+
+    /// Whether `json` has the wanted value at the pointer. Strings are compared unquoted, other values as JSON text.
+    fn is_at(&self, json: &[u8]) -> bool {
+        let (Some(value), wanted) = (element(json, &self.pointer), &self.equals) else { return false };
+        let text = || serde_json::from_str::<String>(value).ok();
+        wanted.as_ref().is_none_or(|wanted| value == wanted || text().as_ref() == Some(wanted))
+    }
+}
+
+/// Whether `operation` is the operation id that the delivery's handlers receive. Keep this logic consistent with
+/// `Delivery::operation`.
+pub(crate) fn belongs_to(stored: &Stored, operation: &str) -> bool {
+    if stored.source == OUTBOX {
+        headers::decode(&stored.headers).single(headers::OPERATION).ok().flatten() == Some(operation.as_bytes())
+    } else if find(&stored.provider).is_some_and(Provider::takes_commands) {
+        stored.provider_id.as_deref() == Some(operation)
+    } else {
+        stored.id.to_string() == operation
+    }
+}
+
+/// Returns the newest `limit` matches in the range, or fewer if the time limit expires first.
+pub(crate) async fn page(
+    operator: &Operator,
+    mut range: Range,
+    filter: &Filter,
+    wanted: impl Fn(&Stored) -> bool + Send + Sync + 'static,
+    limit: i64,
+) -> Result<Page<Summary>, ApiError> {
+    let (began, wanted, mut found) = (Instant::now(), Arc::new(wanted), Vec::new());
+    let until = |id: Uuid| Some(cursor::of_delivery(id));
+    loop {
+        let mut reading = operator.read().await?;
+        let end = sql::nth_newest(&mut reading, range, EXAMINED).await?;
+        let part = Range { from: end.unwrap_or(range.from), ..range };
+        let candidates = sql::list(&mut reading, part, EXAMINED, filter, BATCH).await?;
+        let more = candidates.len() as i64 == BATCH;
+        for batch in batches(candidates) {
+            let ids: Vec<Uuid> = batch.iter().map(|summary| summary.id).collect();
+            let stored = deliveries::load_many(&mut reading, &operator.data_keys, &ids).await?;
+            let wanted = Arc::clone(&wanted);
+            let matching =
+                move || stored.iter().filter(|stored| wanted(stored)).map(|stored| stored.id).collect::<Vec<_>>();
+            // Use a blocking thread, because parsing megabytes of JSON would delay other requests on this runtime
+            // thread.
+            let matching = tokio::task::spawn_blocking(matching).await.unwrap_or_default();
+            for summary in batch {
+                range.below = summary.id;
+                if matching.contains(&summary.id) {
+                    found.push(summary);
+                }
+                if found.len() as i64 == limit {
+                    return Ok(Page { items: found, next: until(range.below) });
+                }
+            }
+            if began.elapsed() >= TIME {
+                return Ok(Page { items: found, next: until(range.below) });
+            }
+        }
+        match end {
+            _ if more => {}
+            None => return Ok(Page { items: found, next: None }),
+            Some(end) => range.below = end,
+        }
+        if began.elapsed() >= TIME {
+            return Ok(Page { items: found, next: until(range.below) });
+        }
+    }
+}
+
+/// Splits the deliveries into batches whose bodies fit into memory.
+fn batches(candidates: Vec<Summary>) -> Vec<Vec<Summary>> {
+    let (mut batches, mut bytes) = (Vec::<Vec<Summary>>::new(), 0);
+    for summary in candidates {
+        bytes += i64::from(summary.body_size);
+        match batches.last_mut() {
+            Some(last) if bytes <= BYTES => last.push(summary),
+            _ => {
+                bytes = summary.body_size.into();
+                batches.push(vec![summary]);
+            }
+        }
+    }
+    batches
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_value_is_compared_as_people_write_it() {
+        let json = br#"{"a": {"id": "cus_1", "n": 5, "b": true, "z": null, "t": "5"}}"#;
+        let is = |pointer: &str, equals: Option<&str>| {
+            Wanted { pointer: pointer.to_owned(), equals: equals.map(str::to_owned) }.is_at(json)
+        };
+        assert!(
+            is("/a/id", Some("cus_1")) && is("/a/n", Some("5")) && is("/a/t", Some("5")) && is("/a/b", Some("true"))
+        );
+        assert!(is("/a/z", None) && is("/a/z", Some("null")) && is("/a", None));
+        assert!(!is("/a/id", Some("cus_2")) && !is("/a/x", None) && !is("/a/id", Some("cus")));
+    }
+}

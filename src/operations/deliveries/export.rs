@@ -1,0 +1,82 @@
+//! `deliveries export`: writes deliveries in full, one JSON value per line.
+
+use std::path::PathBuf;
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use futures_util::stream::{self, StreamExt as _};
+use serde_json::{Value, json};
+
+use super::cli::Filters;
+use crate::plural::counted;
+use crate::terminal::client::{Api, Client};
+use crate::terminal::exit::{Exit, Failure};
+use crate::terminal::format::text;
+use crate::terminal::{Invocation, print_stderr};
+
+/// How many deliveries are read at once.
+const TOGETHER: usize = 4;
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Each line is a delivery as `deliveries show --json` prints it, newest first, with its \
+                  whole body as `body.base64`. \
+                  Credentials and signatures are left out. An erased delivery has `erased_at` and no `body.base64`.")]
+pub(crate) struct Export {
+    #[command(flatten)]
+    filters: Filters,
+    /// The file to write to, instead of standard output
+    #[arg(short, long, value_name = "FILE")]
+    output: Option<PathBuf>,
+    #[command(flatten)]
+    api: Api,
+}
+
+pub(crate) async fn run(invocation: &Invocation, wanted: &Export) -> Result<Exit, Failure> {
+    let client = Client::connect(invocation, &wanted.api)?;
+    let unwritten = |error: std::io::Error| Failure::no(format!("the deliveries cannot be written: {error}"));
+    let mut out: Box<dyn std::io::Write + Send> = match &wanted.output {
+        Some(file) => Box::new(std::io::BufWriter::new(std::fs::File::create(file).map_err(unwritten)?)),
+        None => Box::new(std::io::stdout()),
+    };
+    // Build the filters once, because `--since` is relative to the current time. If they were rebuilt for each page,
+    // the start of the time range would move forward, and the export would miss the oldest deliveries.
+    let filters = wanted.filters.query();
+    let (mut cursor, mut count) = (None, 0);
+    loop {
+        let mut query = filters.clone();
+        query.push(("limit", "200".to_owned()));
+        query.extend(cursor.take().map(|cursor: String| ("cursor", cursor)));
+        let page = client.get("deliveries", &query).await?;
+        let ids: Vec<String> = page["items"].as_array().into_iter().flatten().map(|item| text(item, "id")).collect();
+        let mut whole = stream::iter(ids).map(|id| whole(&client, id)).buffered(TOGETHER);
+        while let Some(delivery) = whole.next().await {
+            writeln!(out, "{}", delivery?).map_err(unwritten)?;
+            count += 1;
+        }
+        cursor = page["next"].as_str().map(str::to_owned);
+        if cursor.is_none() {
+            break;
+        }
+    }
+    out.flush().map_err(unwritten)?;
+    if let Some(file) = &wanted.output {
+        print_stderr(format!("{} in {}", counted(count, "delivery is", "deliveries are"), file.display()));
+    }
+    Ok(Exit::Done)
+}
+
+/// Fetches a delivery and replaces its body preview with the complete body.
+async fn whole(client: &Client, id: String) -> Result<Value, Failure> {
+    let mut delivery = client.get(&format!("deliveries/{id}"), &[]).await?;
+    if delivery["erased_at"].is_string() {
+        return Ok(delivery);
+    }
+    let body = client.bytes(&format!("deliveries/{id}/body")).await?;
+    if let Some(shown) = delivery["body"].as_object_mut() {
+        for key in ["preview", "encoding", "truncated"] {
+            shown.remove(key);
+        }
+        shown.insert("base64".to_owned(), json!(BASE64_STANDARD.encode(body)));
+    }
+    Ok(delivery)
+}

@@ -1,0 +1,316 @@
+//! Lists deliveries by filter, newest first, and shows one in full.
+//!
+//! To keep ingest fast, the only index on `deliveries` is the primary key (retention, id). A search therefore scans a
+//! limited number of rows in descending id order. The caller resumes from the last scanned id.
+
+use schemars::JsonSchema;
+use serde::Serialize;
+use sqlx::{AssertSqlSafe, FromRow, PgConnection};
+use uuid::Uuid;
+
+use crate::config::OUTBOX;
+use crate::store::key_queries::has_key;
+use crate::store::partitions::CLASSES;
+use crate::store::search::{STATE, Stamp, like};
+
+/// The summary of a delivery, as shown in lists.
+#[derive(Debug, Clone, PartialEq, Serialize, FromRow, JsonSchema)]
+#[schemars(rename = "DeliverySummary")]
+pub(crate) struct Summary {
+    pub(crate) id: Uuid,
+    pub(crate) source: String,
+    pub(crate) provider: String,
+    pub(crate) tenant: Option<String>,
+    /// The delivery's state: `dead`, `pending`, `done`, `conflict`, `filtered` or `unhandled`. If several apply, the
+    /// first in this list is used.
+    pub(crate) state: String,
+    /// Whether an unfinished job has had a failed attempt. `false` if the jobs are only waiting to start.
+    pub(crate) retrying: bool,
+    /// `halted` or `paused` if one of the delivery's jobs is in a lane with that state. The job does not run until the
+    /// lane is resumed.
+    pub(crate) stopped: Option<String>,
+    /// Whether any of the delivery's jobs awaits approval.
+    pub(crate) held: bool,
+    pub(crate) received_at: Stamp,
+    /// When the delivery was written to the database. This can be much later than `received_at` if the delivery was
+    /// buffered in an intake log. Null for deliveries stored by an older release.
+    pub(crate) recorded_at: Option<Stamp>,
+    pub(crate) event_type: Option<String>,
+    pub(crate) provider_id: Option<String>,
+    pub(crate) ordering_key: Option<String>,
+    pub(crate) version: Option<i64>,
+    pub(crate) events: i32,
+    /// The number of duplicates received for the delivery's events.
+    pub(crate) copies: i64,
+    pub(crate) body_size: i32,
+    pub(crate) content_type: Option<String>,
+    pub(crate) retention: String,
+    /// The earlier delivery that had the same event id but a different body.
+    pub(crate) conflict_with: Option<Uuid>,
+    /// The delivery that had the same signed content under another id.
+    pub(crate) repeats: Option<Uuid>,
+    /// When an operator erased the delivery's content.
+    pub(crate) erased_at: Option<Stamp>,
+}
+
+/// Selects the deliveries to list.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Filter {
+    pub(crate) source: Option<String>,
+    /// A LIKE pattern for the event type.
+    pub(crate) event: Option<String>,
+    pub(crate) state: Option<&'static str>,
+    pub(crate) provider_id: Option<String>,
+    /// An ordering key in its stored form.
+    pub(crate) key: Option<String>,
+    /// Text to search for. It can match the provider's event id, the ordering key, part of the event type, or part of
+    /// the body.
+    pub(crate) search: Option<String>,
+    /// Selects deliveries that may have this operation id. The filter lets all outbox messages through: their operation
+    /// id is in their headers, which may be encrypted, so SQL can't check it.
+    pub(crate) operation: Option<String>,
+    pub(crate) conflicts_only: bool,
+    pub(crate) retrying: Option<bool>,
+    pub(crate) held: Option<bool>,
+}
+
+impl Filter {
+    /// Whether no filter is set. A search scans a limited number of deliveries, so with a filter, any page may have
+    /// fewer results than requested. Without a filter, this happens only on the last page.
+    pub(crate) fn is_open(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// A range of ids: `from` included, `below` excluded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Range {
+    pub(crate) from: Uuid,
+    pub(crate) below: Uuid,
+}
+
+/// SQL condition: a job of the delivery `d` has failed and will be retried.
+const RETRYING: &str = "exists (select from hookgate.jobs x where x.delivery = d.id and x.failures > 0)";
+
+/// SQL condition: a job of the delivery `d` awaits approval.
+const HELD: &str = "exists (select from hookgate.jobs x where x.delivery = d.id and x.state = 'held')";
+
+/// SQL condition: an event type of the delivery `d` matches the pattern $5. `event_type` holds only the first event's
+/// type, so `batch` is searched too.
+const EVENT_LIKE: &str = "(d.event_type like $5
+    or exists (select from jsonb_array_elements(d.batch) e where e ->> 'type' like $5))";
+
+/// SQL condition for free-text search. `$11` is the search text, and `$12` is that text as a lower-case LIKE pattern.
+/// Bodies are checked last, because searching them is the most expensive.
+const SEARCHED: &str = "($11 = d.provider_id or lower(d.event_type) like $12
+    or exists (select from jsonb_array_elements(d.batch) e
+                where $11 = e ->> 'id' or lower(e ->> 'type') like $12)
+    or (d.data_key is null and octet_length(d.body) <= 65536 and position(convert_to($11, 'UTF8') in d.body) > 0))";
+
+/// The SQL columns of a `Summary`. The body size is cheap to get, because `octet_length` reads it from the TOAST
+/// pointer. An encrypted body is stored with 40 extra bytes, for the nonce and tag.
+const SUMMARY: &str =
+    "d.id, s.name as source, s.provider, s.tenant, v.state, v.retrying, v.held, d.received_at, d.recorded_at, d.event_type,
+    d.provider_id, d.ordering_key, d.version, d.events,
+    (select count(*) from hookgate.copies c where c.retention = d.retention and c.delivery = d.id) as copies,
+    (select min((select l.state from hookgate.lanes l where l.lane = x.lane and l.state in ('halted', 'paused')))
+       from hookgate.jobs x where x.delivery = d.id) as stopped,
+    octet_length(d.body) - case when d.data_key is null then 0 else 40 end as body_size, d.content_type, d.retention, d.conflict_with,
+    d.repeats, d.erased_at";
+
+/// Selects rows with ids $1 ≤ id < $2, newest first, at most $3.
+///
+/// The query is a union with one subquery per retention class, because the primary key yields ids in order only for a
+/// fixed `retention`. Postgres can then merge backward index scans and stop early, however many partitions there are.
+fn newest_first(columns: &str) -> String {
+    let arms: Vec<String> = CLASSES
+        .iter()
+        .map(|class| {
+            format!(
+                "(select {columns} from hookgate.deliveries
+                   where retention = '{class}' and id >= $1 and id < $2 order by id desc limit $3)"
+            )
+        })
+        .collect();
+    format!("{} order by id desc limit $3", arms.join(" union all "))
+}
+
+/// The id of the `rows`-th newest delivery of the range, or `None` if there are fewer.
+pub(crate) async fn nth_newest(conn: &mut PgConnection, range: Range, rows: i64) -> sqlx::Result<Option<Uuid>> {
+    let sql = format!("select id from ({}) w offset $3 - 1", newest_first("id"));
+    sqlx::query_scalar(AssertSqlSafe(sql)).bind(range.from).bind(range.below).bind(rows).fetch_optional(conn).await
+}
+
+/// Scans the newest `examined` deliveries in the range, and returns up to `limit` that match the filter, newest first.
+pub(crate) async fn list(
+    conn: &mut PgConnection,
+    range: Range,
+    examined: i64,
+    filter: &Filter,
+    limit: i64,
+) -> sqlx::Result<Vec<Summary>> {
+    let sql = format!(
+        "select {SUMMARY}
+           from ({}) d
+           join hookgate.sources s on s.id = d.source
+          cross join lateral (select {STATE} as state, {RETRYING} as retrying, {HELD} as held) v
+          where ($4::text is null or s.name = $4)
+            and ($5::text is null or {EVENT_LIKE})
+            and ($6::text is null or d.provider_id = $6
+                 or d.batch @> jsonb_build_array(jsonb_build_object('id', $6)))
+            and (not $7 or d.conflict_with is not null)
+            and ($8::text is null or v.state = $8)
+            and ($10::bool is null or v.retrying = $10)
+            and ($11::text is null or {} or {SEARCHED})
+            and ($15::text is null or {})
+            and ($13::bool is null or v.held = $13)
+            and ($14::text is null or s.name = '{OUTBOX}' or $14 in (d.id::text, d.provider_id))
+          order by d.id desc
+          limit $9",
+        newest_first("*"),
+        has_key("$11"),
+        has_key("$15")
+    );
+    sqlx::query_as(AssertSqlSafe(sql))
+        .bind(range.from)
+        .bind(range.below)
+        .bind(examined)
+        .bind(&filter.source)
+        .bind(&filter.event)
+        .bind(&filter.provider_id)
+        .bind(filter.conflicts_only)
+        .bind(filter.state)
+        .bind(limit)
+        .bind(filter.retrying)
+        .bind(&filter.search)
+        .bind(filter.search.as_ref().map(|text| format!("%{}%", like(&text.to_lowercase()))))
+        .bind(filter.held)
+        .bind(&filter.operation)
+        .bind(&filter.key)
+        .fetch_all(conn)
+        .await
+}
+
+/// Returns the deliveries in `ids` that match the filter, newest first.
+pub(crate) async fn among(
+    conn: &mut PgConnection,
+    ids: &[Uuid],
+    range: Range,
+    filter: &Filter,
+    limit: i64,
+) -> sqlx::Result<Vec<Summary>> {
+    let sql = format!(
+        "select {SUMMARY}
+           from hookgate.deliveries d
+           join hookgate.sources s on s.id = d.source
+          cross join lateral (select {STATE} as state, {RETRYING} as retrying, {HELD} as held) v
+          where d.id = any($1) and d.id >= $2 and d.id < $3
+            and ($4::text is null or s.name = $4)
+            and ($5::text is null or {EVENT_LIKE})
+            and (not $6 or d.conflict_with is not null)
+            and ($7::text is null or v.state = $7)
+            and ($9::bool is null or v.retrying = $9)
+            and ($10::bool is null or v.held = $10)
+          order by d.id desc
+          limit $8"
+    );
+    sqlx::query_as(AssertSqlSafe(sql))
+        .bind(ids)
+        .bind(range.from)
+        .bind(range.below)
+        .bind(&filter.source)
+        .bind(&filter.event)
+        .bind(filter.conflicts_only)
+        .bind(filter.state)
+        .bind(limit)
+        .bind(filter.retrying)
+        .bind(filter.held)
+        .fetch_all(conn)
+        .await
+}
+
+/// Finds deliveries by an id that may be either a hookgate delivery id or a provider's event id. `own` is the id parsed
+/// as a delivery id. `key` is the id hashed as a dedup key. Each source's receipts and conflicts are searched for that
+/// hash, using their primary key indexes.
+pub(crate) async fn meant_by(conn: &mut PgConnection, own: Option<Uuid>, key: &[u8; 16]) -> sqlx::Result<Vec<Uuid>> {
+    sqlx::query_scalar(
+        "select id from hookgate.deliveries where id = $1
+          union
+         select r.delivery from hookgate.sources s
+           join hookgate.receipts r on r.source = s.id and r.key = $2
+          union
+         select c.delivery from hookgate.sources s
+           join hookgate.conflicts c on c.source = s.id and c.key = $2",
+    )
+    .bind(own)
+    .bind(key.as_slice())
+    .fetch_all(conn)
+    .await
+}
+
+/// A delivery's data without its payload.
+#[derive(Debug, Clone, PartialEq, FromRow)]
+pub(crate) struct Detail {
+    #[sqlx(flatten)]
+    pub(crate) summary: Summary,
+    pub(crate) method: String,
+    pub(crate) secret: i16,
+    pub(crate) deduplicated: bool,
+}
+
+/// Returns a delivery's metadata, or `None` if the delivery is unknown or was purged.
+pub(crate) async fn detail(conn: &mut PgConnection, id: Uuid) -> sqlx::Result<Option<Detail>> {
+    let sql = format!(
+        "select {SUMMARY}, d.method, d.secret, not d.no_dedup as deduplicated
+           from hookgate.deliveries d
+           join hookgate.sources s on s.id = d.source
+          cross join lateral (select {STATE} as state, {RETRYING} as retrying, {HELD} as held) v
+          where d.id = $1"
+    );
+    sqlx::query_as(AssertSqlSafe(sql)).bind(id).fetch_optional(conn).await
+}
+
+/// Whether the delivery is stored.
+pub(crate) async fn exists(conn: &mut PgConnection, id: Uuid) -> sqlx::Result<bool> {
+    sqlx::query_scalar("select exists (select from hookgate.deliveries where id = $1)").bind(id).fetch_one(conn).await
+}
+
+/// A record that a duplicate of one of the delivery's events was received.
+#[derive(Debug, Clone, PartialEq, Serialize, FromRow, JsonSchema)]
+#[schemars(rename = "Copy")]
+pub(crate) struct CopyRow {
+    pub(crate) event: i32,
+    pub(crate) received_at: Stamp,
+    pub(crate) act: String,
+    pub(crate) gateway: Option<Uuid>,
+}
+
+/// Returns the newest `limit` duplicates of this delivery's events.
+pub(crate) async fn copies(conn: &mut PgConnection, id: Uuid, limit: i64) -> sqlx::Result<Vec<CopyRow>> {
+    sqlx::query_as(
+        "select event, received_at, act, gateway from hookgate.copies
+          where delivery = $1 order by received_at desc limit $2",
+    )
+    .bind(id)
+    .bind(limit)
+    .fetch_all(conn)
+    .await
+}
+
+/// Returns the deliveries that have the same provider id as the delivery `id`, but a different body. `key` is that
+/// delivery's dedup key. Costs two primary key lookups.
+pub(crate) async fn conflicts(conn: &mut PgConnection, id: Uuid, key: &[u8; 16]) -> sqlx::Result<Vec<Uuid>> {
+    sqlx::query_scalar(
+        "select distinct c.delivery
+           from hookgate.deliveries d
+           join hookgate.receipts r on r.source = d.source and r.key = $2 and r.delivery = d.id
+           join hookgate.conflicts c on c.source = r.source and c.key = r.key
+          where d.id = $1 and c.delivery <> d.id
+          order by c.delivery
+          limit 100",
+    )
+    .bind(id)
+    .bind(key.as_slice())
+    .fetch_all(conn)
+    .await
+}

@@ -1,0 +1,7 @@
+//! Lists the events whose handlers fail.
+
+pub(crate) mod cli;
+
+use super::{Command, Feature};
+
+pub(super) const FEATURE: Feature = Feature { routes: std::convert::identity, commands: &[Command::of::<cli::Args>()] };

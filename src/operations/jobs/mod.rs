@@ -1,0 +1,162 @@
+//! Cancels unfinished jobs. Cancelled jobs are kept as dead jobs, so an operator can requeue them.
+
+pub(crate) mod cli;
+pub(crate) mod dead;
+pub(crate) mod routes;
+pub(crate) mod sql;
+
+use serde_json::{Value, json};
+use sqlx::PgPool;
+use uuid::Uuid;
+
+use super::{ActionError, BATCH, BATCHES, Command, Feature, must_exist};
+use crate::database::{begin, single};
+use crate::store::audit::audit;
+use crate::store::cancel::{self as store, Epitaph, FIRST, Picked, Selection};
+use crate::store::{JobKey, registry_queries, session};
+use crate::telemetry;
+
+pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Command>()] };
+
+/// Selects the jobs to cancel: those of a delivery, or all queued jobs of a handler, a source, or a handler on a
+/// source.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Chosen {
+    pub(crate) delivery: Option<Uuid>,
+    pub(crate) event: Option<i32>,
+    pub(crate) run: Option<i32>,
+    pub(crate) handler: Option<String>,
+    pub(crate) source: Option<String>,
+    /// Whether to cancel running jobs too. Any result that they later report is discarded.
+    pub(crate) running: bool,
+}
+
+impl Chosen {
+    fn describe(&self) -> Value {
+        let Self { delivery, event, run, handler, source, running } = self;
+        json!({ "delivery": delivery, "event": event, "run": run, "handler": handler, "source": source, "running": running })
+    }
+}
+
+/// The actor and the reason of a cancellation.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Order<'a> {
+    /// The explanation that is stored with each cancelled job.
+    pub(crate) text: &'a str,
+    pub(crate) actor: &'a str,
+    /// The operator's request, for the audit trail.
+    pub(crate) asked: &'a Value,
+    /// The retired handler whose jobs are being cancelled, if any. If that handler is reactivated, cancellation stops
+    /// and its remaining jobs are kept.
+    pub(crate) retired: Option<&'a str>,
+}
+
+/// The result of a cancellation.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Cancelled {
+    /// The number of cancelled jobs. On a dry run, the number that would be cancelled.
+    pub(crate) cancelled: i64,
+    /// The number of selected jobs that are running and were left alone.
+    pub(crate) running: i64,
+    /// Whether this call reached its limit, so that more jobs may remain to be cancelled.
+    pub(crate) more: bool,
+}
+
+/// Cancels the chosen jobs, or counts them on a dry run. Transaction: each batch commits together with its audit
+/// record.
+///
+/// By default, running jobs are counted but not cancelled. If `chosen.running` is set, their claims are revoked and
+/// their writes through `cx.tx()` are rolled back. Other side effects are not undone.
+pub(crate) async fn cancel(
+    pool: &PgPool,
+    chosen: &Chosen,
+    reason: Option<&str>,
+    actor: &str,
+    dry_run: bool,
+) -> Result<Cancelled, ActionError> {
+    if dry_run {
+        return count_cancellable(pool, chosen).await;
+    }
+    let wanted = select(pool, chosen).await?;
+    let text = match reason {
+        Some(reason) => format!("cancelled by {actor}: {reason}"),
+        None => format!("cancelled by {actor}"),
+    };
+    let order = Order { text: &text, actor, asked: &chosen.describe(), retired: None };
+    let mut done = end(pool, &wanted, order).await?;
+    if !chosen.running {
+        done.running = store::count(&mut *single(pool).await?, &wanted).await?.1;
+    }
+    Ok(done)
+}
+
+/// Counts the jobs that [`cancel`] would cancel, and the running ones that it would leave alone.
+pub(crate) async fn count_cancellable(pool: &PgPool, chosen: &Chosen) -> Result<Cancelled, ActionError> {
+    let wanted = select(pool, chosen).await?;
+    let (cancelled, running) = store::count(&mut *single(pool).await?, &wanted).await?;
+    Ok(Cancelled { cancelled, running: if chosen.running { 0 } else { running }, more: false })
+}
+
+async fn select(pool: &PgPool, chosen: &Chosen) -> Result<Selection, ActionError> {
+    let (handler, source) = (chosen.handler.as_deref(), chosen.source.as_deref());
+    let mut conn = single(pool).await?;
+    must_exist(&mut conn, handler, source).await?;
+    let subscriptions = match (handler, source) {
+        (None, None) => None,
+        _ => Some(
+            registry_queries::places(&mut conn, handler, source)
+                .await?
+                .iter()
+                .map(|place| place.subscription)
+                .collect(),
+        ),
+    };
+    let Chosen { delivery, event, run, running, .. } = *chosen;
+    Ok(Selection { subscriptions, delivery, event, run, running })
+}
+
+/// Selects the next jobs to cancel, without locking them. A transaction is needed only to keep the planner settings
+/// local to this query.
+async fn pick(pool: &PgPool, wanted: &Selection, after: JobKey) -> sqlx::Result<Vec<Picked>> {
+    let mut tx = begin(pool).await?;
+    session::plan_by_index(&mut tx).await?;
+    store::pick(&mut tx, wanted, after, BATCH).await
+}
+
+/// Cancels the selected jobs in batches. Transaction: each batch commits together with its audit record.
+pub(crate) async fn end(pool: &PgPool, wanted: &Selection, order: Order<'_>) -> sqlx::Result<Cancelled> {
+    let Order { text, actor, asked, retired } = order;
+    let mut done = Cancelled::default();
+    let mut after = FIRST;
+    for _ in 0..BATCHES {
+        let picked = pick(pool, wanted, after).await?;
+        let Some(last) = picked.last() else {
+            return Ok(done);
+        };
+        after = last.key();
+        let mut tx = begin(pool).await?;
+        if let Some(handler) = retired {
+            registry_queries::lock_shared(&mut tx).await?;
+            if !registry_queries::is_retired(&mut tx, handler).await? {
+                return Ok(done);
+            }
+        }
+        let keys: Vec<_> = picked.iter().map(|job| job.key()).collect();
+        let lanes: Vec<&[u8]> = picked.iter().filter_map(|job| job.lane.as_deref()).collect();
+        store::lock(&mut tx, &lanes).await?;
+        let epitaph = Epitaph { text, redriven_to: None };
+        let ended = store::cancel(&mut tx, &keys, &lanes, wanted.running, epitaph).await?.len() as i64;
+        if ended > 0 {
+            let detail = json!({ "asked": asked, "cancelled": ended, "text": text });
+            audit(&mut tx, actor, "jobs.cancel", "jobs", &detail).await?;
+        }
+        tx.commit().await?;
+        metrics::counter!(telemetry::CANCELLED).increment(ended.unsigned_abs());
+        done.cancelled += ended;
+        if (picked.len() as i64) < BATCH {
+            return Ok(done);
+        }
+    }
+    done.more = true;
+    Ok(done)
+}

@@ -1,0 +1,202 @@
+//! Executes operators' commands on a lane: pause, resume, skip the first job, or cancel all queued jobs.
+//!
+//! Promise: no job is lost or interrupted. A running job finishes normally. Skipped and cancelled jobs move to the
+//! table `dead`, and a redrive restores their position in the lane. Only an operator can resume a stopped lane. Each
+//! command is written to the audit trail.
+
+pub(crate) mod cli;
+pub(crate) mod routes;
+pub(crate) mod sql;
+
+use serde_json::json;
+use sqlx::{PgConnection, PgPool, Postgres, Transaction};
+use uuid::Uuid;
+
+use super::{Command, Feature};
+use crate::database::begin;
+use crate::store::audit::audit;
+use crate::store::dead::{self, Requester};
+use crate::store::lane_acts::{self, DeadHead, LockedLane};
+use crate::store::{LaneKey, deliveries, key_queries, lanes};
+
+pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Command>()] };
+
+/// A command for a lane.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Act {
+    /// Start no more jobs of this lane.
+    Pause,
+    /// Continue after a pause or a halt. The job that halted the lane runs first, even if it is dead.
+    Resume,
+    /// Move the first job to `dead`. If that job halted the lane, resume the lane.
+    Skip,
+    /// Move all queued jobs to `dead`.
+    Cancel,
+}
+
+impl Act {
+    /// The command's name in the audit trail and the API.
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Self::Pause => "pause",
+            Self::Resume => "resume",
+            Self::Skip => "skip",
+            Self::Cancel => "cancel",
+        }
+    }
+}
+
+/// The change that a command causes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Step {
+    /// The lane is in the wanted state already.
+    Nothing,
+    Pause,
+    /// A worker has claimed the lane. Pause the lane once that claim ends.
+    PauseLater,
+    PauseNotAfterAll,
+    Resume,
+    BuryHead {
+        resumes: bool,
+    },
+    BuryAll,
+}
+
+/// Why a command for a lane failed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum LaneError {
+    #[error("there is no such lane; idle lanes are deleted after a while")]
+    NotFound,
+    #[error("the lane is halted, so none of its jobs can start: resume it, or skip its first job")]
+    Halted,
+    #[error("the lane's head is running: wait until it ends, or pause the lane and skip it then")]
+    Running,
+    #[error(
+        "the job that halted the lane was cancelled, erased or requeued, so there is none to skip: resume the lane"
+    )]
+    HeadIsDead,
+    #[error(
+        "the job that halted the lane ended its transaction itself, so running it again may repeat its writes: check \
+         them, then run `hookgate replay {0}` and resume the lane, or skip the job"
+    )]
+    Escaped(Uuid),
+    #[error("nothing is queued in the lane")]
+    Empty,
+    #[error("the database did not answer")]
+    Database(#[from] sqlx::Error),
+}
+
+/// Decides what a command does, given the lane's current state.
+fn decide(act: Act, standing: &LockedLane) -> Result<Step, LaneError> {
+    let state = standing.state.as_str();
+    Ok(match (act, state) {
+        (Act::Pause, "halted") => return Err(LaneError::Halted),
+        (Act::Pause, "claimed") => Step::PauseLater,
+        (Act::Pause, "paused") => Step::Nothing,
+        (Act::Pause, _) => Step::Pause,
+        (Act::Resume, "halted" | "paused") => Step::Resume,
+        (Act::Resume, "claimed") if standing.pausing => Step::PauseNotAfterAll,
+        (Act::Resume, _) => Step::Nothing,
+        (Act::Skip, "claimed") => return Err(LaneError::Running),
+        (Act::Skip, _) => Step::BuryHead { resumes: state == "halted" },
+        (Act::Cancel, _) => Step::BuryAll,
+    })
+}
+
+/// Executes an operator's command on a lane, and returns how many jobs were removed from the lane. Transaction: the
+/// changes to the lane and its jobs commit together with the audit record.
+pub(crate) async fn act(pool: &PgPool, lane: &LaneKey, act: Act, actor: &str) -> Result<i64, LaneError> {
+    let (mut tx, standing, dead_head) = lock(pool, lane, act).await?;
+    let step = match (act, dead_head) {
+        (Act::Resume, Some(DeadHead { job, has_escaped: true })) => return Err(LaneError::Escaped(job.delivery)),
+        (Act::Resume, Some(DeadHead { job, .. })) => {
+            let (events, subscriptions) = ([job.event], [job.subscription]);
+            dead::redrive(&mut tx, &[job.delivery], Some(&events), Some(&subscriptions), Requester::Operator).await?;
+            Step::Resume
+        }
+        // The job to skip is dead already.
+        (Act::Skip, Some(_)) => Step::Resume,
+        _ => decide(act, &standing)?,
+    };
+    let left = carry_out(&mut tx, lane, step, standing.latest).await?;
+    let name: String = lane.iter().map(|byte| format!("{byte:02x}")).collect();
+    let after = lane_acts::lock(&mut tx, lane).await?.ok_or(LaneError::NotFound)?;
+    let detail = json!({ "was": standing.state, "left": left, "before": standing.as_text(), "after": after.as_text() });
+    audit(&mut tx, actor, &format!("lane.{}", act.as_str()), &name, &detail).await?;
+    tx.commit().await?;
+    Ok(left)
+}
+
+/// Begins a transaction that has locked the lane, and returns the dead job that halted the lane, if any. A resume
+/// requeues that job, so for a resume the job is locked too. The lock order puts it before the lane.
+async fn lock(
+    pool: &PgPool,
+    lane: &LaneKey,
+    act: Act,
+) -> Result<(Transaction<'static, Postgres>, LockedLane, Option<DeadHead>), LaneError> {
+    let mut known: Option<DeadHead> = None;
+    loop {
+        let mut tx = begin(pool).await?;
+        if let Some(DeadHead { job, .. }) = known {
+            deliveries::lock(&mut tx, &[job.delivery]).await?;
+            lanes::lock(&mut tx, &[(job.delivery, job.event)], &[]).await?;
+        }
+        let standing = lane_acts::lock(&mut tx, lane).await?.ok_or(LaneError::NotFound)?;
+        if standing.state != "halted" {
+            return Ok((tx, standing, None));
+        }
+        key_queries::without_jit(&mut tx).await?;
+        let head = lane_acts::dead_head(&mut tx, lane).await?;
+        if act != Act::Resume || head.is_none() || head == known {
+            return Ok((tx, standing, head));
+        }
+        tx.rollback().await?;
+        known = head;
+    }
+}
+
+async fn carry_out(tx: &mut PgConnection, lane: &LaneKey, step: Step, latest: bool) -> Result<i64, LaneError> {
+    match step {
+        Step::Nothing => {}
+        Step::Pause => lane_acts::pause(tx, lane).await?,
+        Step::PauseLater => lane_acts::set_pausing(tx, lane, true).await?,
+        Step::PauseNotAfterAll => lane_acts::set_pausing(tx, lane, false).await?,
+        Step::Resume => lane_acts::resume(tx, lane).await?,
+        Step::BuryHead { resumes } => {
+            let (head, has_failed) = lane_acts::head(&mut *tx, lane, latest).await?.ok_or(LaneError::Empty)?;
+            if resumes && !has_failed {
+                return Err(LaneError::HeadIsDead);
+            }
+            let left = lane_acts::bury(&mut *tx, lane, Some(head), "skipped by an operator").await?;
+            if resumes {
+                lane_acts::resume(tx, lane).await?;
+            }
+            return Ok(left);
+        }
+        Step::BuryAll => return Ok(lane_acts::bury(tx, lane, None, "cancelled by an operator").await?),
+    }
+    Ok(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn step_for(act: Act, state: &str, pausing: bool) -> Option<Step> {
+        decide(act, &LockedLane { state: state.to_owned(), pausing, latest: false }).ok()
+    }
+
+    #[test]
+    fn every_act_in_every_state() {
+        const STATES: [&str; 5] = ["idle", "ready", "claimed", "halted", "paused"];
+        let of = |act| STATES.map(|state| step_for(act, state, false));
+        let (nothing, resume) = (Some(Step::Nothing), Some(Step::Resume));
+        let pause = Some(Step::Pause);
+        assert_eq!(of(Act::Pause), [pause, pause, Some(Step::PauseLater), None, nothing]);
+        assert_eq!(of(Act::Resume), [nothing, nothing, nothing, resume, resume]);
+        assert_eq!(step_for(Act::Resume, "claimed", true), Some(Step::PauseNotAfterAll));
+        let (skip, skip_and_resume) = (Some(Step::BuryHead { resumes: false }), Some(Step::BuryHead { resumes: true }));
+        assert_eq!(of(Act::Skip), [skip, skip, None, skip_and_resume, skip]);
+        assert_eq!(of(Act::Cancel), [Some(Step::BuryAll); 5]);
+    }
+}

@@ -1,0 +1,187 @@
+//! Lists lanes for operators. Shows how long a lane has been blocked, whether it has dead jobs, and whether one of
+//! those jobs has a newer event than any that the lane has processed.
+//!
+//! These searches have no extra indexes, which would slow down ingest. Each search scans a limited number of lanes, and
+//! the caller resumes from the last scanned key.
+
+use sqlx::{AssertSqlSafe, FromRow, PgConnection};
+use uuid::Uuid;
+
+use crate::sealing::DataKeys;
+use crate::store::lane_acts::DEAD_HEAD;
+use crate::store::search::Stamp;
+use crate::store::{LaneKey, data_keys, key_queries};
+
+/// A lane and its next job.
+#[derive(Debug, Clone, PartialEq, FromRow)]
+pub(crate) struct LaneRow {
+    pub(crate) lane: Vec<u8>,
+    pub(crate) key: String,
+    pub(crate) handler: String,
+    pub(crate) source: String,
+    pub(crate) order: String,
+    pub(crate) state: String,
+    pub(crate) pausing: bool,
+    pub(crate) pending: i32,
+    pub(crate) due: Stamp,
+    pub(crate) version: Option<i64>,
+    pub(crate) delivery: Option<Uuid>,
+    pub(crate) event: Option<i32>,
+    pub(crate) run: Option<i32>,
+    pub(crate) attempt: Option<i32>,
+    pub(crate) failures: Option<i32>,
+    pub(crate) next_try: Option<Stamp>,
+    pub(crate) failing_since: Option<Stamp>,
+    pub(crate) blocked_seconds: Option<f64>,
+    /// The error message of the last attempt of the lane's next job. The stored text may be encrypted.
+    pub(crate) error: Option<String>,
+    /// Why the job is dead, if it halted the lane by dying. The fields above then describe that job.
+    pub(crate) dead: Option<String>,
+    /// The number of dead jobs from this lane.
+    pub(crate) gaps: i64,
+    /// The number of jobs that were moved out of the lane to be retried separately.
+    pub(crate) outside: i64,
+    /// The delivery id of a dead job whose event is newer than any that the lane has processed. If set, the handler has
+    /// not applied the newest version of the object that the lane's events describe.
+    pub(crate) unapplied: Option<Uuid>,
+}
+
+/// Selects lanes.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Filter {
+    pub(crate) state: Option<&'static str>,
+    pub(crate) handler: Option<String>,
+    pub(crate) source: Option<String>,
+    pub(crate) key: Option<String>,
+}
+
+/// The states by which lanes can be filtered. `blocked` and `unapplied` are computed by the query rather than stored.
+pub(crate) const STATES: [&str; 7] = ["ready", "blocked", "claimed", "halted", "paused", "idle", "unapplied"];
+
+/// Returns SQL that selects up to $2 candidate lanes for the filter's state, in key order after the key $1.
+fn examined(filter: &Filter) -> String {
+    match filter.state {
+        // Halted and paused lanes have an index of their own.
+        Some(state @ ("halted" | "paused")) => format!(
+            "select * from hookgate.lanes
+              where state in ('halted', 'paused') and state = '{state}' and lane > $1 order by lane limit $2"
+        ),
+        Some("unapplied") => "select l.* from (select distinct lane from hookgate.dead
+                                                where lane > $1 order by lane limit $2) d
+                                join hookgate.lanes l using (lane)"
+            .to_owned(),
+        _ => "select * from hookgate.lanes where lane > $1 order by lane limit $2".to_owned(),
+    }
+}
+
+/// The SQL select list for a `LaneRow`. `l` is the alias of the table `lanes`.
+const SELECT: &str = "
+    select l.lane, l.label as key, h.name as handler, s.name as source, u.ordering as \"order\", v.state, l.pausing,
+           l.pending, l.due, l.version, coalesce(x.delivery, j.delivery) as delivery, coalesce(x.event, j.event) as event,
+           coalesce(x.run, j.run) as run, coalesce(x.attempt, j.attempt) as attempt,
+           case when x.delivery is null then j.failures else 1 end as failures,
+           case when x.delivery is null and j.state <> 'running' then greatest(j.due, j.snoozed_until, l.due) end as next_try,
+           coalesce(x.died_at, j.failing_since) as failing_since,
+           extract(epoch from clock_timestamp() - coalesce(x.died_at, j.failing_since))::float8 as blocked_seconds,
+           case when x.delivery is not null then x.error
+                else (select a.error from hookgate.attempts a
+                       where (j.failures > 0 or l.state = 'halted') and a.retention = j.retention
+                         and (a.delivery, a.event, a.subscription, a.run) = (j.delivery, j.event, j.subscription, j.run)
+                       order by a.attempt desc limit 1) end as error,
+           x.reason as dead,
+           (select count(*) from hookgate.dead d where d.lane = l.lane) as gaps,
+           (select count(*) from hookgate.jobs o where o.home = l.lane) as outside,
+           n.delivery as unapplied";
+
+const FROM: &str = "
+      join hookgate.subscriptions u on u.id = l.subscription
+      join hookgate.handlers h on h.id = u.handler
+      join hookgate.sources s on s.id = u.source
+      left join lateral (
+            (select f.* from hookgate.jobs f
+              where u.ordering <> 'latest' and f.lane = l.lane
+                and (f.snoozed_until is null or f.snoozed_until <= clock_timestamp())
+              order by f.seq, f.run limit 1)
+             union all
+            (select f.* from hookgate.jobs f
+              where u.ordering = 'latest' and f.lane = l.lane
+              order by f.state = 'running' desc, f.version desc nulls last, f.seq desc limit 1)) j on true
+      left join lateral (
+            select d.delivery from hookgate.dead d
+             where u.ordering = 'latest' and d.lane = l.lane
+               and (l.mark_seq is null
+                    or case when d.version is not null and l.version is not null
+                            then (d.version, d.seq) > (l.version, l.mark_seq) else d.seq > l.mark_seq end)
+             order by d.version desc nulls last, d.seq desc limit 1) n on true
+     cross join lateral (
+            select case when l.state = 'ready' and l.due > clock_timestamp() and j.failing_since is not null
+                        then 'blocked' else l.state end as state) v";
+
+/// Scans up to `examine` lanes in key order, starting after the key `after`. Returns up to `limit` matches.
+pub(crate) async fn list(
+    conn: &mut PgConnection,
+    keys: &DataKeys,
+    after: &[u8],
+    examine: i64,
+    filter: &Filter,
+    limit: i64,
+) -> sqlx::Result<Vec<LaneRow>> {
+    let sql = format!(
+        "{SELECT} from ({}) l {FROM} left join lateral ({DEAD_HEAD}) x on true
+          where ($3::text is null or h.name = $3)
+            and ($4::text is null or s.name = $4)
+            and ($5::text is null or l.label = $5)
+            and case $6::text when 'unapplied' then n.delivery is not null
+                              -- If no state is requested, hide idle lanes unless they have a dead job.
+                              else coalesce(v.state = $6, l.state <> 'idle'
+                                            or exists (select from hookgate.dead d where d.lane = l.lane)) end
+          order by l.lane limit $7",
+        examined(filter)
+    );
+    key_queries::without_jit(&mut *conn).await?;
+    let mut rows: Vec<LaneRow> = sqlx::query_as(AssertSqlSafe(sql))
+        .bind(after)
+        .bind(examine)
+        .bind(&filter.handler)
+        .bind(&filter.source)
+        .bind(&filter.key)
+        .bind(filter.state)
+        .bind(limit)
+        .fetch_all(&mut *conn)
+        .await?;
+    for row in &mut rows {
+        open(conn, keys, row).await;
+    }
+    Ok(rows)
+}
+
+/// Returns the key at which a scan of `examine` lanes after `after` stops, or `None` if fewer lanes remain.
+pub(crate) async fn nth(
+    conn: &mut PgConnection,
+    after: &[u8],
+    examine: i64,
+    filter: &Filter,
+) -> sqlx::Result<Option<Vec<u8>>> {
+    let sql = format!("select lane from ({}) l order by lane offset $2 - 1", examined(filter));
+    sqlx::query_scalar(AssertSqlSafe(sql)).bind(after).bind(examine).fetch_optional(conn).await
+}
+
+/// Reads the lane with this key.
+pub(crate) async fn one(conn: &mut PgConnection, keys: &DataKeys, lane: &LaneKey) -> sqlx::Result<Option<LaneRow>> {
+    let sql =
+        format!("{SELECT} from hookgate.lanes l {FROM} left join lateral ({DEAD_HEAD}) x on true where l.lane = $1");
+    key_queries::without_jit(&mut *conn).await?;
+    let lane = sqlx::query_as(AssertSqlSafe(sql)).bind(lane.as_slice());
+    let mut row: Option<LaneRow> = lane.fetch_optional(&mut *conn).await?;
+    if let Some(row) = &mut row {
+        open(conn, keys, row).await;
+    }
+    Ok(row)
+}
+
+/// Decrypts the error message of the lane's next job, if the message is encrypted.
+async fn open(conn: &mut PgConnection, keys: &DataKeys, row: &mut LaneRow) {
+    if let Some(delivery) = row.delivery {
+        data_keys::open_text(conn, keys, delivery, &mut row.error).await;
+    }
+}

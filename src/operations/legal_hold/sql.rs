@@ -1,0 +1,98 @@
+//! Queries for the table `legal_holds`. An operator creates a legal hold to protect deliveries from expiry and erasure.
+
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::Value;
+use sqlx::{AssertSqlSafe, FromRow, PgConnection};
+use uuid::Uuid;
+
+use crate::store::scope::{Scope, bound};
+use crate::store::search::Stamp;
+
+/// A legal hold as the API shows it.
+#[derive(Debug, Clone, PartialEq, Serialize, FromRow, JsonSchema)]
+pub(crate) struct LegalHold {
+    pub(crate) id: i64,
+    pub(crate) made_at: Stamp,
+    pub(crate) made_by: String,
+    pub(crate) reason: String,
+    pub(crate) filter: Value,
+    pub(crate) released_at: Option<Stamp>,
+    pub(crate) released_by: Option<String>,
+}
+
+const COLUMNS: &str = "id, made_at, made_by, reason, filter, released_at, released_by";
+
+/// How many legal holds were ever created, and how many were released. If neither count has changed between two reads,
+/// the set of active holds has not changed either.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, FromRow)]
+pub(crate) struct HoldCounts {
+    pub(crate) made: i64,
+    pub(crate) released: i64,
+}
+
+/// Takes a lock that blocks new legal holds until the transaction ends. A transaction that deletes content must take
+/// this lock before checking for holds. So once a hold has been created, no transaction can delete the content that it
+/// protects.
+pub(crate) async fn keep_out(conn: &mut PgConnection) -> sqlx::Result<()> {
+    sqlx::query("select pg_advisory_xact_lock_shared(hashtext('hookgate.legal_holds'))").execute(conn).await?;
+    Ok(())
+}
+
+/// Creates a legal hold. Waits for transactions that called [`keep_out`].
+pub(crate) async fn insert(
+    conn: &mut PgConnection,
+    scope: &Scope,
+    (made_by, reason, filter): (&str, &str, &Value),
+) -> sqlx::Result<LegalHold> {
+    sqlx::query("select pg_advisory_xact_lock(hashtext('hookgate.legal_holds'))").execute(&mut *conn).await?;
+    let sql = format!(
+        "insert into hookgate.legal_holds
+                (source, event, ordering_key, ids, after, last, made_by, reason, filter)
+         values ($1, $2, $3, $4, $5, $6, $7, $8, $9) returning {COLUMNS}"
+    );
+    bound!(sqlx::query_as(AssertSqlSafe(sql)), scope).bind(made_by).bind(reason).bind(filter).fetch_one(conn).await
+}
+
+/// Returns the first id in `ids` for which no delivery exists.
+pub(crate) async fn missing(conn: &mut PgConnection, ids: &[Uuid]) -> sqlx::Result<Option<Uuid>> {
+    sqlx::query_scalar(
+        "select n.id from unnest($1::uuid[]) as n(id)
+          where n.id <> all(array(select id from hookgate.deliveries where id = any($1))) limit 1",
+    )
+    .bind(ids)
+    .fetch_optional(conn)
+    .await
+}
+
+/// Releases a legal hold. Returns `false` if no active hold has this id.
+pub(crate) async fn release(conn: &mut PgConnection, id: i64, released_by: &str) -> sqlx::Result<bool> {
+    let done = sqlx::query(
+        "update hookgate.legal_holds set released_at = clock_timestamp(), released_by = $2
+          where id = $1 and released_at is null",
+    )
+    .bind(id)
+    .bind(released_by)
+    .execute(conn)
+    .await?;
+    Ok(done.rows_affected() == 1)
+}
+
+/// Reads the legal hold with this id.
+pub(crate) async fn one(conn: &mut PgConnection, id: i64) -> sqlx::Result<Option<LegalHold>> {
+    let sql = format!("select {COLUMNS} from hookgate.legal_holds where id = $1");
+    sqlx::query_as(AssertSqlSafe(sql)).bind(id).fetch_optional(conn).await
+}
+
+/// Returns up to `limit` legal holds with ids less than `below`, newest first.
+pub(crate) async fn list(conn: &mut PgConnection, below: i64, limit: i64) -> sqlx::Result<Vec<LegalHold>> {
+    let sql = format!("select {COLUMNS} from hookgate.legal_holds where id < $1 order by id desc limit $2");
+    sqlx::query_as(AssertSqlSafe(sql)).bind(below).bind(limit).fetch_all(conn).await
+}
+
+/// Counts the legal holds that were ever made, and those that were released.
+pub(crate) async fn standing(conn: &mut PgConnection) -> sqlx::Result<HoldCounts> {
+    sqlx::query_as("select count(*) as made, count(released_at) as released from hookgate.legal_holds")
+        .fetch_one(conn)
+        .await
+}

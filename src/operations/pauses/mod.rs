@@ -1,0 +1,75 @@
+//! Pauses and resumes the processing of jobs. A paused handler starts no jobs, but its events are still recorded.
+//!
+//! A pause covers everything, a source, a handler, or a handler on one source. The transaction that stores a pause also
+//! recomputes `subscriptions.paused`. Workers check that column when they claim jobs, so no gateway claims a paused job
+//! after the commit. Running jobs finish. A worker that has already claimed a lane stops starting its jobs once the
+//! worker sees the pause.
+
+pub(crate) mod cli;
+pub(crate) mod routes;
+
+use serde_json::json;
+use sqlx::PgPool;
+
+use super::{ActionError, Command, Feature, must_exist};
+use crate::database::begin;
+use crate::store::audit::audit;
+use crate::store::pauses::{self, PauseRow, Scope};
+
+pub(super) const FEATURE: Feature =
+    Feature { routes: routes::table, commands: &[Command::of::<cli::Pause>(), Command::of::<cli::Resume>()] };
+
+/// The result of a pause or resume.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct Paused {
+    /// Whether this command changed anything: `false` if exactly this scope was paused or resumed already.
+    pub(crate) changed: bool,
+    /// All pauses in force now.
+    pub(crate) pauses: Vec<PauseRow>,
+}
+
+/// Pauses a scope. Transaction: the pause, the updated subscriptions and the audit record commit together.
+pub(crate) async fn pause(
+    pool: &PgPool,
+    scope: Scope<'_>,
+    reason: Option<&str>,
+    actor: &str,
+) -> Result<Paused, ActionError> {
+    set_paused(pool, scope, Some(reason), actor).await
+}
+
+/// Removes the pause with exactly this scope. Other pauses still apply, even if their scopes overlap it. Transaction:
+/// the same as in [`pause`].
+pub(crate) async fn resume(pool: &PgPool, scope: Scope<'_>, actor: &str) -> Result<Paused, ActionError> {
+    set_paused(pool, scope, None, actor).await
+}
+
+async fn set_paused(
+    pool: &PgPool,
+    scope: Scope<'_>,
+    pausing: Option<Option<&str>>,
+    actor: &str,
+) -> Result<Paused, ActionError> {
+    let mut tx = begin(pool).await?;
+    must_exist(&mut tx, scope.handler(), scope.source()).await?;
+    pauses::raise(&mut tx).await?;
+    let (changed, action) = match pausing {
+        Some(reason) => (pauses::set(&mut tx, scope, actor, reason).await?, "pause"),
+        None => (pauses::lift(&mut tx, scope).await?, "resume"),
+    };
+    pauses::resolve(&mut tx).await?;
+    let pauses = pauses::list(&mut tx).await?;
+    if changed {
+        let object = match (scope.handler(), scope.source()) {
+            (Some(handler), Some(source)) => format!("handler {handler} on source {source}"),
+            (Some(handler), None) => format!("handler {handler}"),
+            (None, Some(source)) => format!("source {source}"),
+            (None, None) => "all".to_owned(),
+        };
+        let (before, after) = if pausing.is_some() { ("running", "paused") } else { ("paused", "running") };
+        let detail = json!({ "reason": pausing.flatten(), "before": before, "after": after });
+        audit(&mut tx, actor, action, &object, &detail).await?;
+    }
+    tx.commit().await?;
+    Ok(Paused { changed, pauses })
+}

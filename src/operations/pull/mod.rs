@@ -1,0 +1,7 @@
+//! Gives jobs to external workers, and takes their results.
+
+pub(crate) mod routes;
+
+use super::Feature;
+
+pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[] };

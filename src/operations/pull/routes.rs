@@ -1,0 +1,342 @@
+//! `/pull/{name}/…`: external workers claim the jobs of a pull handler and report the results. `crate::deliver`
+//! implements these operations.
+
+mod reported_text;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::{FromRequestParts, State};
+use base64::Engine as _;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use hookgate_idempotency::contract::preferred_wait;
+use http::request::Parts;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use uuid::Uuid;
+
+use crate::api::auth::{MayWork, Role};
+use crate::api::body::{Body, RequestBody};
+use crate::api::error::ApiError;
+use crate::api::openapi::Reads;
+use crate::api::path::Path;
+use crate::api::routes::Routes;
+use crate::api::{Operator, masking};
+use crate::config::parse_duration;
+use crate::deliver::{Refused, Ticket, Verdict, Worker};
+use crate::handler::envelope::Envelope;
+use crate::handler::{Pulled, pull_handler};
+use crate::job::Outcome;
+use crate::serve::Line;
+use crate::store::JobKey;
+use crate::store::search::Stamp;
+use reported_text::Reason;
+
+#[rustfmt::skip]
+pub(super) fn table(routes: Routes) -> Routes {
+    routes
+        .post(Role::Work, "/pull/{name}/claim", "Claims jobs of a pull handler for a worker", claim)
+        .post(Role::Work, "/pull/{name}/ack", "Reports that a claimed job is done", ack)
+        .post(Role::Work, "/pull/{name}/nack", "Reports that a claimed job failed", nack)
+        .post(Role::Work, "/pull/{name}/extend", "Extends the lease of a claim", extend)
+}
+
+/// The most jobs that a worker can claim in one request.
+const MOST: usize = 100;
+/// The longest time that a claim waits for a job.
+const LONGEST_WAIT: Duration = Duration::from_secs(60);
+/// The longest lease extension, and the longest retry delay, that a worker can request.
+const LONGEST_LEASE: Duration = Duration::from_secs(86_400);
+/// The longest id of a claim, in bytes.
+const LONGEST_ID: usize = 200;
+/// The largest body of `ack` and `nack`, in bytes. It far exceeds what is stored, because a refused report leaves its job
+/// claimed, and the job then runs again.
+const LARGEST_REPORT: usize = 8 << 20;
+
+/// How long a claim may wait for a job, and the connection on which it waits.
+pub(crate) struct Wait(Duration, Line);
+
+impl<S: Sync> FromRequestParts<S> for Wait {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
+        Ok(Self(preferred_wait(&parts.headers).min(LONGEST_WAIT), parts.extensions.remove().unwrap_or_default()))
+    }
+}
+
+impl Reads for Wait {}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "ClaimRequest")]
+pub(crate) struct Claim {
+    /// An id that you choose for this claim. Repeating the request with the same id returns the same jobs.
+    claim: String,
+    /// The most jobs to claim, from 1 to 100.
+    #[serde(default = "one")]
+    max: usize,
+}
+
+impl RequestBody for Claim {
+    const EXAMPLE: &'static str = r#"{"claim": "an id of your own", "max": 10}"#;
+}
+
+fn one() -> usize {
+    1
+}
+
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "ClaimedJobs")]
+pub(crate) struct Claimed {
+    /// When the lease on the claimed jobs expires. Null if no jobs were claimed.
+    until: Option<Stamp>,
+    jobs: Vec<Job>,
+}
+
+/// A job that an external worker has claimed.
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "ClaimedJob")]
+struct Job {
+    /// The id to send back when you report on this job.
+    job: String,
+    /// The number of this attempt, from 1.
+    attempt: i32,
+    idempotency_key: Uuid,
+    delivery: Uuid,
+    source: String,
+    event_id: Option<String>,
+    event_type: Option<String>,
+    ordering_key: Option<String>,
+    received_at: Stamp,
+    replay: bool,
+    #[serde(flatten)]
+    envelope: Envelope,
+    /// The sender's headers, without credentials and signatures. The values of a repeated header are joined by `, `.
+    headers: BTreeMap<String, String>,
+    content_type: Option<String>,
+    /// The event's bytes as text, or in base64.
+    body: String,
+    /// The encoding of `body`: `utf-8` or `base64`.
+    encoding: &'static str,
+}
+
+impl Job {
+    fn of(operator: &Operator, ticket: Ticket, Pulled { delivery, idempotency_key, body }: Pulled) -> Self {
+        let provider = operator.settings().configured.provider(&delivery.source, delivery.provider.name);
+        let (encoding, body) = match std::str::from_utf8(&body) {
+            Ok(text) => ("utf-8", text.to_owned()),
+            Err(_) => ("base64", STANDARD.encode(&body)),
+        };
+        Self {
+            job: encode_ticket(ticket),
+            attempt: ticket.attempt,
+            idempotency_key,
+            delivery: delivery.id,
+            source: delivery.source,
+            event_id: delivery.event_id,
+            event_type: delivery.event_type,
+            ordering_key: delivery.ordering_key,
+            received_at: Stamp(delivery.received_at),
+            replay: delivery.replay,
+            envelope: delivery.envelope,
+            headers: masking::for_workers(&delivery.headers, provider.as_ref()),
+            content_type: delivery.content_type,
+            body,
+            encoding,
+        }
+    }
+}
+
+pub(crate) async fn claim(
+    State(operator): State<Arc<Operator>>,
+    _: MayWork,
+    Path(name): Path<String>,
+    Wait(wait, line): Wait,
+    Body(Claim { claim, max }): Body<Claim>,
+) -> Result<Json<Claimed>, ApiError> {
+    if claim.is_empty() || claim.len() > LONGEST_ID || claim.chars().any(char::is_control) {
+        return Err(ApiError::Invalid(format!(
+            "claim must be an id that this worker chose for this one claim, of at most {LONGEST_ID} bytes, such as a UUID"
+        )));
+    }
+    if !(1..=MOST).contains(&max) {
+        return Err(ApiError::Invalid(format!("max must be a whole number from 1 to {MOST}")));
+    }
+    let given = worker(&operator)?.lend(&name, &claim, max, wait, || line.has_hung_up()).await?;
+    let jobs = given.jobs.into_iter().map(|(ticket, event)| Job::of(&operator, ticket, event)).collect();
+    Ok(Json(Claimed { until: given.until.map(Stamp), jobs }))
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "JobDone")]
+pub(crate) struct Done {
+    claim: String,
+    job: String,
+    /// The job's result, as any JSON value. If the job belongs to a command, the command's caller receives this result.
+    #[schemars(with = "Option<serde_json::Value>")]
+    result: Option<Box<RawValue>>,
+}
+
+impl RequestBody for Done {
+    const EXAMPLE: &'static str = r#"{"claim": "id", "job": "id"}"#;
+    const LARGEST: usize = LARGEST_REPORT;
+}
+
+pub(crate) async fn ack(
+    State(operator): State<Arc<Operator>>,
+    _: MayWork,
+    Path(name): Path<String>,
+    Body(Done { claim, job, result }): Body<Done>,
+) -> Result<Json<Reported>, ApiError> {
+    // The job is done even if its result can't be stored. The attempt then says why there is no result.
+    let (result, reason) = match result.map(|result| pull_handler::result(&result)).transpose() {
+        Ok(result) => (result, None),
+        Err(error) => (None, Some(format!("its result was dropped: {}", error.describe().trim_start_matches("cx.")))),
+    };
+    let verdict = Verdict { outcome: Outcome::Ok, reason, result };
+    worker(&operator)?.report(&name, &claim, read(&job)?, verdict).await?;
+    Ok(Json(Reported {}))
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "JobFailed")]
+pub(crate) struct Failed {
+    claim: String,
+    job: String,
+    delay: Option<String>,
+    /// Why the job failed. Of a long text, the beginning and the end are kept.
+    #[schemars(with = "Option<String>")]
+    reason: Option<Reason>,
+    /// Whether the failure is permanent, so that the job must not be retried.
+    #[serde(default)]
+    permanent: bool,
+}
+
+impl RequestBody for Failed {
+    const EXAMPLE: &'static str = r#"{"claim": "id", "job": "id", "delay": "5m", "reason": "text"}"#;
+    const LARGEST: usize = LARGEST_REPORT;
+}
+
+/// Confirms that the job's result is stored, by this request or by an earlier one.
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "JobReported")]
+pub(crate) struct Reported {}
+
+pub(crate) async fn nack(
+    State(operator): State<Arc<Operator>>,
+    _: MayWork,
+    Path(name): Path<String>,
+    Body(Failed { claim, job, delay, reason: why, permanent }): Body<Failed>,
+) -> Result<Json<Reported>, ApiError> {
+    let retry_after = delay.as_deref().map(|text| length("delay", text)).transpose()?;
+    if permanent && retry_after.is_some() {
+        return Err(ApiError::Invalid(
+            "a permanent failure is not retried: set either delay or permanent, not both".into(),
+        ));
+    }
+    let outcome = if permanent { Outcome::Permanent } else { Outcome::Failed { retry_after } };
+    let reason = why.and_then(Reason::into_text).unwrap_or_else(|| "its worker gave no reason".to_owned());
+    let verdict = Verdict { outcome, reason: Some(reason), result: None };
+    worker(&operator)?.report(&name, &claim, read(&job)?, verdict).await?;
+    Ok(Json(Reported {}))
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "LeaseRequest")]
+pub(crate) struct Longer {
+    claim: String,
+    #[serde(rename = "for")]
+    length: Option<String>,
+}
+
+impl RequestBody for Longer {
+    const EXAMPLE: &'static str = r#"{"claim": "id", "for": "10m"}"#;
+}
+
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "LeaseExtended")]
+pub(crate) struct Extended {
+    until: Stamp,
+}
+
+pub(crate) async fn extend(
+    State(operator): State<Arc<Operator>>,
+    _: MayWork,
+    Path(name): Path<String>,
+    Body(Longer { claim, length: text }): Body<Longer>,
+) -> Result<Json<Extended>, ApiError> {
+    let length = text.as_deref().map(|text| length("for", text)).transpose()?;
+    let until = worker(&operator)?.extend(&name, &claim, length).await?;
+    Ok(Json(Extended { until: Stamp(until) }))
+}
+
+fn worker(operator: &Operator) -> Result<&Worker, ApiError> {
+    let none = || ApiError::Conflict("this process has no worker: ask a gateway with the role worker".to_owned());
+    operator.pulls.0.as_deref().ok_or_else(none)
+}
+
+fn length(name: &str, text: &str) -> Result<Duration, ApiError> {
+    let length = parse_duration(text).ok().filter(|length| !length.is_zero() && *length <= LONGEST_LEASE);
+    length.ok_or_else(|| ApiError::Invalid(format!("{name} must be a duration of at most a day, such as \"10m\"")))
+}
+
+impl From<Refused> for ApiError {
+    fn from(refused: Refused) -> Self {
+        match refused {
+            Refused::NoHandler => {
+                Self::NotFound("this gateway has no [[pull]] of this name; GET /api/v1/handlers lists all handlers")
+            }
+            Refused::Over => Self::Conflict(
+                "the jobs of this claim have ended or were lost: choose a new id for each claim, and send the same id again only after \
+                 a lost answer"
+                    .to_owned(),
+            ),
+            Refused::Lost => Self::Conflict(
+                "the lease of this job is lost, and another worker may have it: nothing was changed, so drop the job and claim others"
+                    .to_owned(),
+            ),
+            Refused::Database(error) => error.into(),
+        }
+    }
+}
+
+/// Builds the job id that external workers receive: the ticket's 40 bytes in base64. A ticket identifies one attempt of
+/// a job.
+fn encode_ticket(Ticket { key, attempt, n }: Ticket) -> String {
+    let numbers = [key.event, key.subscription, key.run, attempt].map(i32::to_be_bytes).concat();
+    URL_SAFE_NO_PAD.encode([key.delivery.as_bytes().as_slice(), &numbers, &n.to_be_bytes()].concat())
+}
+
+fn read(job: &str) -> Result<Ticket, ApiError> {
+    let read = || {
+        let bytes = URL_SAFE_NO_PAD.decode(job).ok()?;
+        let (delivery, rest) = bytes.split_first_chunk::<16>()?;
+        let (numbers, n) = rest.split_first_chunk::<16>()?;
+        let [event, subscription, run, attempt] = [0, 4, 8, 12]
+            .map(|at| i32::from_be_bytes([numbers[at], numbers[at + 1], numbers[at + 2], numbers[at + 3]]));
+        let key = JobKey { delivery: Uuid::from_bytes(*delivery), event, subscription, run };
+        Some(Ticket { key, attempt, n: i64::from_be_bytes(n.try_into().ok()?) })
+    };
+    read().ok_or_else(|| ApiError::Invalid("job must be the \"job\" of a claim's answer".to_owned()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_ticket_is_read_as_it_was_written() {
+        let key = JobKey { delivery: Uuid::from_u128(7), event: 1, subscription: 2, run: -3 };
+        let ticket = Ticket { key, attempt: 4, n: i64::MIN };
+        assert_eq!(read(&encode_ticket(ticket)).expect("a ticket"), ticket);
+        for wrong in ["", "AAAA", "not base64!", &encode_ticket(ticket)[1..]] {
+            assert!(read(wrong).is_err(), "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,302 @@
+//! Replays one delivery: runs its unfinished and dead jobs again, and its finished jobs only with `force`.
+//!
+//! Promise: without `force`, no job that succeeded runs again. An unfinished or dead job is requeued as the same job. A
+//! handler that never received the event gets a new job. A finished job runs again only with `force`, and that run is
+//! recorded as a replay.
+//!
+//! If a handler has already received a command (`provider = "api"`), other handlers get that command only if the replay
+//! request names them.
+
+pub(crate) mod apply;
+pub(crate) mod cli;
+pub(crate) mod routes;
+
+use std::collections::HashMap;
+
+use chrono::{DateTime, Utc};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use sqlx::{PgConnection, PgPool};
+use uuid::Uuid;
+
+use super::{Command, Feature};
+use crate::config::Pattern;
+use crate::database::begin;
+use crate::receive::arrival::{JobOptions, storable_key};
+use crate::receive::stored_keys;
+use crate::registry::Received;
+use crate::sealing::DataKeys;
+use crate::store::audit::audit;
+use crate::store::deliveries::{self, Locked, Stored};
+use crate::store::record::NewJob;
+use crate::store::registry_queries::{self, SubscriptionRow};
+use crate::store::replays::{self, Standing};
+use crate::store::{commands, session};
+use crate::telemetry;
+
+pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Args>()] };
+
+/// The options of an operator's request to replay a delivery.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Request {
+    /// The handlers to run. `None` selects all of the source's handlers that subscribe to the event.
+    pub(crate) handlers: Option<Vec<String>>,
+    /// Also run finished jobs again.
+    pub(crate) force: bool,
+}
+
+/// Selects which kinds of job a bulk replay runs.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Only {
+    /// Dead jobs are queued again.
+    Failed,
+    /// Dead jobs are queued again, and waiting jobs become due.
+    Unfinished,
+    /// Jobs are created for handlers that never received the event.
+    Unhandled,
+    /// Combines `failed`, `unfinished` and `unhandled`.
+    #[default]
+    All,
+}
+
+/// The result of a replay: handler names, grouped by the action taken.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+pub(crate) struct Replayed {
+    /// The replay's run number. It is set only if finished jobs run again.
+    pub(crate) run: Option<i32>,
+    /// The handlers that got a new job, either for a first run or for a forced rerun.
+    pub(crate) queued: Vec<String>,
+    /// The handlers whose dead jobs were requeued.
+    pub(crate) redriven: Vec<String>,
+    /// The handlers whose waiting jobs can now run immediately.
+    pub(crate) hastened: Vec<String>,
+    /// The handlers that the replay skipped, each with the reason.
+    pub(crate) skipped: Vec<(String, &'static str)>,
+}
+
+/// Why a delivery could not be replayed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ReplayError {
+    #[error("there is no such delivery; its payload may be past its retention")]
+    NotFound,
+    #[error("the content of this delivery was erased at {0}")]
+    Erased(DateTime<Utc>),
+    #[error("no handler named {0:?} is subscribed to this delivery's source")]
+    UnknownHandler(String),
+    #[error("the database did not answer")]
+    Database(#[from] sqlx::Error),
+}
+
+/// The reason shown when a replay skips a handler whose condition filtered the event out. Such a handler runs only with
+/// `force`, or if the request names the handler.
+const FILTERED: &str = "filtered: its condition did not match; name the handler to run it anyway";
+
+/// The reason shown when a replay skips a handler because another handler already received the command. The skipped
+/// handler may be that same handler under a new name, so running it could execute the command twice.
+const TAKEN: &str = "another handler had this command; name this handler only if the command had no effect there";
+
+/// The reason shown when a replay skips a handler that may be the new name of a handler with an undecided call.
+const UNDECIDED: &str = "a call of a handler that no longer runs may have had its effect (see `hookgate held list`); name \
+                         this handler with --handler only if it can't repeat that effect";
+
+/// A handler's work on one event, or on several events of a delivery if they share a job.
+struct Part<'a> {
+    subscription: &'a SubscriptionRow,
+    standing: Option<&'a Standing>,
+    job: NewJob,
+}
+
+/// Replays a delivery. Transaction: jobs, the replay's record and the audit record commit together.
+pub(crate) async fn replay_delivery(
+    pool: &PgPool,
+    keys: &DataKeys,
+    delivery: Uuid,
+    request: &Request,
+    actor: &str,
+) -> Result<Replayed, ReplayError> {
+    let mut tx = begin(pool).await?;
+    let done = replay_in_transaction(&mut tx, keys, &[delivery], request, None, actor).await?;
+    let detail = json!({ "force": request.force, "result": &done });
+    audit(&mut tx, actor, "delivery.replay", &delivery.to_string(), &detail).await?;
+    tx.commit().await?;
+    done.count();
+    Ok(done)
+}
+
+/// Replays deliveries within the caller's transaction, oldest first. In a bulk replay (`bulk` is set), requeued dead
+/// jobs run in the share of the handler's concurrency that is set aside for replays. A bulk replay also skips missing
+/// deliveries and handlers, instead of returning an error.
+pub(crate) async fn replay_in_transaction(
+    tx: &mut PgConnection,
+    keys: &DataKeys,
+    ids: &[Uuid],
+    request: &Request,
+    bulk: Option<Only>,
+    actor: &str,
+) -> Result<Replayed, ReplayError> {
+    // This lock makes a concurrent handler retirement wait, so that the retirement also cancels the jobs queued here.
+    registry_queries::lock_shared(&mut *tx).await?;
+    session::plan_by_index(&mut *tx).await?;
+    // This lock serializes concurrent replays of a delivery, so the second replay sees the jobs that the first created.
+    let locked = deliveries::lock(&mut *tx, ids).await?;
+    if bulk.is_none()
+        && let Some(at) = locked.first().ok_or(ReplayError::NotFound)?.erased_at
+    {
+        return Err(ReplayError::Erased(at));
+    }
+    stored_keys::read_locked(&mut *tx, keys, ids).await?;
+    let snapshot = registry_queries::snapshot(&mut *tx).await?;
+    let standings = replays::standings(&mut *tx, ids).await?;
+
+    let (mut done, mut all) = (Replayed::default(), Vec::new());
+    for locked in locked.iter().filter(|locked| locked.erased_at.is_none()) {
+        let standings: Vec<_> = standings.iter().filter(|standing| standing.delivery == locked.id).collect();
+        // A handler that has left the source, as after a rename of the source, still has the deliveries that it got.
+        // It gets another one only if the replay of that one delivery names it.
+        let is_named = bulk.is_none() && request.handlers.is_some();
+        let takes_part = |s: &&SubscriptionRow| {
+            s.active || is_named || standings.iter().any(|standing| standing.subscription == s.id)
+        };
+        let on_source: Vec<_> =
+            snapshot.subscriptions.iter().filter(|s| s.source == locked.source).filter(takes_part).collect();
+        let chosen = choose(&on_source, request, bulk.is_some())?;
+
+        // If a handler sets its own `ordering_key` or `version`, the values must be read from the stored request.
+        let looked_into = chosen.iter().any(|subscription| subscription.routing.placement().is_some());
+        let stored = if looked_into {
+            deliveries::load(&mut *tx, keys, locked.id, Some(&locked.retention)).await?
+        } else {
+            None
+        };
+
+        let mut parts = select_parts(locked, stored.as_ref(), &chosen, &standings, request, &mut done);
+        if request.handlers.is_none() && !standings.is_empty() && parts.iter().any(|part| part.standing.is_none()) {
+            let why = if commands::come_from(&mut *tx, locked.source).await? {
+                Some(TAKEN)
+            } else {
+                replays::has_orphaned_call(&mut *tx, locked.id).await?.then_some(UNDECIDED)
+            };
+            if let Some(why) = why {
+                let new = parts.extract_if(.., |part| part.standing.is_none());
+                done.skipped.extend(new.map(|part| (part.subscription.handler.clone(), why)));
+            }
+        }
+        all.extend(parts);
+    }
+    apply::apply(tx, &all, request, bulk, actor, &mut done).await?;
+    Ok(done)
+}
+
+impl Replayed {
+    /// Updates the metrics. Called after the commit.
+    pub(crate) fn count(&self) {
+        for (how, handlers) in [("queued", &self.queued), ("redriven", &self.redriven), ("hastened", &self.hastened)] {
+            metrics::counter!(telemetry::REPLAYED, "how" => how).increment(handlers.len() as u64);
+        }
+    }
+}
+
+/// Builds a `Part` for each handler and each event of this delivery. Some handlers process a whole request in one job.
+/// Such a handler gets one `Part` for each of its existing jobs, and one more for all events that it never received.
+fn select_parts<'a>(
+    locked: &Locked,
+    stored: Option<&Stored>,
+    chosen: &[&'a SubscriptionRow],
+    standings: &[&'a Standing],
+    request: &Request,
+    done: &mut Replayed,
+) -> Vec<Part<'a>> {
+    let asks_for_filtered = request.force || request.handlers.is_some();
+    let by_place: HashMap<_, _> = standings.iter().map(|s| ((s.event, s.subscription), *s)).collect();
+    let mut parts: Vec<Part<'a>> = Vec::new();
+    for event in 0..locked.events {
+        let is_own = locked.own.as_ref().is_none_or(|own| own.contains(&event));
+        let (event_type, ..) = facts(locked, event);
+        for &subscription in chosen {
+            if !is_own {
+                done.skipped.push((subscription.handler.clone(), "this event is a duplicate from an earlier delivery"));
+                continue;
+            }
+            if !wants(subscription, event_type.as_deref()) {
+                done.skipped.push((subscription.handler.clone(), "does not take this event type"));
+                continue;
+            }
+            let standing = by_place.get(&(event, subscription.id)).copied();
+            // Use the filter result stored when the event arrived. A changed condition applies to new events only.
+            if standing.is_none() && !asks_for_filtered && is_filtered(locked, event, subscription.id) {
+                done.skipped.push((subscription.handler.clone(), FILTERED));
+                continue;
+            }
+            let whole = subscription.whole && locked.events > 1;
+            let named = standing.map(|standing| standing.job);
+            let is_mine = |part: &&mut Part<'_>| {
+                part.subscription.id == subscription.id && part.standing.map(|standing| standing.job) == named
+            };
+            if whole && let Some(part) = parts.iter_mut().find(is_mine) {
+                part.job.elements.get_or_insert_default().push(event);
+                continue;
+            }
+            let job = job(stored, locked, event, subscription);
+            parts.push(Part { subscription, standing, job: NewJob { event: named.unwrap_or(event), ..job } });
+        }
+    }
+    parts
+}
+
+fn choose<'a>(
+    on_source: &[&'a SubscriptionRow],
+    request: &Request,
+    is_bulk: bool,
+) -> Result<Vec<&'a SubscriptionRow>, ReplayError> {
+    let Some(names) = &request.handlers else {
+        return Ok(on_source.to_vec());
+    };
+    if !is_bulk && let Some(unknown) = names.iter().find(|name| !on_source.iter().any(|s| s.handler == **name)) {
+        return Err(ReplayError::UnknownHandler(unknown.clone()));
+    }
+    Ok(on_source.iter().copied().filter(|s| names.contains(&s.handler)).collect())
+}
+
+/// Returns the type, ordering key and version of one event in a delivery.
+pub(crate) fn facts(locked: &Locked, event: i32) -> (Option<String>, Option<String>, Option<i64>) {
+    let Some(element) = locked.batch.as_ref().and_then(|batch| batch.get(event as usize)) else {
+        return (locked.event_type.clone(), locked.ordering_key.clone(), locked.version);
+    };
+    let text = |name: &str| element.get(name)?.as_str().map(str::to_owned);
+    (text("type"), text("key"), element.get("version").and_then(serde_json::Value::as_i64))
+}
+
+/// Builds the job that runs a subscription's handler on an event of a stored delivery. The ordering key and version are
+/// extracted in the same way as when the event first arrived.
+pub(crate) fn job(stored: Option<&Stored>, locked: &Locked, event: i32, subscription: &SubscriptionRow) -> NewJob {
+    let (_, key, version) = facts(locked, event);
+    let placed = stored.zip(subscription.routing.placement()).map(|(stored, placement)| {
+        let element = locked.batch.as_ref().and_then(|batch| batch.get(event as usize)?.get("pointer")?.as_str());
+        let received =
+            Received { method: &stored.method, target: &stored.target, headers: &stored.headers, body: &stored.body };
+        received.place_one(&stored.provider, element, &placement)
+    });
+    let placed = placed.unwrap_or_default();
+    let key = placed.ordering_key.map(|key| storable_key(&key)).or(key);
+    let place = (key.as_deref(), placed.version.or(version));
+    JobOptions::from(subscription).job((locked.id, event), locked.events > 1, &locked.retention, place)
+}
+
+/// Whether a condition filtered the event out for this subscription when it arrived.
+fn is_filtered(locked: &Locked, event: i32, subscription: i32) -> bool {
+    let Some(kept_from) = &locked.filtered else { return false };
+    match locked.batch.as_ref().and_then(|batch| batch.get(event as usize)) {
+        None => kept_from.contains(&subscription),
+        Some(element) => element["filtered"].as_array().into_iter().flatten().any(|id| *id == subscription),
+    }
+}
+
+pub(crate) fn wants(subscription: &SubscriptionRow, event_type: Option<&str>) -> bool {
+    subscription
+        .patterns
+        .iter()
+        .filter_map(|pattern| pattern.parse::<Pattern>().ok())
+        .any(|pattern| pattern.matches(event_type.unwrap_or_default()))
+}

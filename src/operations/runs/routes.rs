@@ -1,0 +1,37 @@
+//! `/runs/{task}`: lists the calls that services and agents made for one task. A caller names its task in the header
+//! `Hookgate-Task`.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+use uuid::Uuid;
+
+use super::sql::{self, CallRow};
+use crate::api::Operator;
+use crate::api::cursor::{self, Page};
+use crate::api::error::ApiError;
+use crate::api::parameters::{CURSOR, LIMIT, Parameters};
+use crate::api::path::Path;
+use crate::api::routes::Routes;
+
+#[rustfmt::skip]
+pub(super) fn table(routes: Routes) -> Routes {
+    routes
+        .get("/runs/{task}", "Lists your services' calls for a task, oldest first", &[LIMIT, CURSOR], show)
+}
+
+pub(crate) async fn show(
+    State(operator): State<Arc<Operator>>,
+    Path(task): Path<String>,
+    parameters: Parameters,
+) -> Result<Json<Page<CallRow>>, ApiError> {
+    let limit = parameters.limit()?;
+    let after = parameters.get("cursor").map(cursor::delivery).transpose()?.unwrap_or(Uuid::nil());
+    let mut reading = operator.read().await?;
+    let mut items = sql::calls(&mut reading, &task, after, limit + 1).await?;
+    let more = items.len() as i64 > limit;
+    items.truncate(limit as usize);
+    let next = items.last().filter(|_| more).map(|last| cursor::of_delivery(last.id));
+    Ok(Json(Page { items, next }))
+}

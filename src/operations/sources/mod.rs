@@ -1,0 +1,9 @@
+//! Shows sources, and pairs them with providers that send the secret themselves.
+
+pub(crate) mod cli;
+pub(crate) mod provider;
+pub(crate) mod routes;
+
+use super::{Command, Feature};
+
+pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Command>()] };

@@ -1,0 +1,283 @@
+//! `/sources`: shows sources and manages pairing, the handshake in which a provider sends its secret. Operators can
+//! list paired secrets, forget them, and allow pairing for a limited time.
+//!
+//! No response contains a secret, not even an encrypted one.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::State;
+use hookgate_providers::{Coverage, MAX_SECRETS};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::provider::Facts;
+use crate::api::Operator;
+use crate::api::auth::{MayOperate, Role};
+use crate::api::body::{Body, RequestBody};
+use crate::api::configured::{Address, Configured};
+use crate::api::cursor::Page;
+use crate::api::error::ApiError;
+use crate::api::path::Path;
+use crate::api::routes::Routes;
+use crate::config::{RetentionClass, parse_duration};
+use crate::operations::handlers;
+use crate::operations::handlers::sql::SourceRow;
+use crate::receive::pairing_window;
+use crate::store::configuration::{self, Limits};
+use crate::store::search::Stamp;
+use crate::store::search::pairing_queries::{self, SecretRow, WindowRow};
+use crate::store::secret_uses::{self, UseRow};
+
+#[rustfmt::skip]
+pub(super) fn table(routes: Routes) -> Routes {
+    routes
+        .get("/sources", "Lists the sources", &[], list)
+        .get("/sources/{name}", "Shows a source with its pairing window and paired secrets, never a secret itself", &[], show)
+        .post(Role::Operate, "/sources/{name}/pair", "Lets a source accept one secret from its provider's handshake", pair)
+        .post(Role::Operate, "/sources/{name}/forget", "Wipes a paired secret", forget)
+}
+
+/// How long a pairing window stays open if the request specifies no duration.
+const WINDOW: Duration = Duration::from_secs(600);
+const SHORTEST: Duration = Duration::from_secs(1);
+const LONGEST: Duration = Duration::from_secs(86_400);
+
+const NO_SOURCE: ApiError = ApiError::NotFound("there is no such source");
+
+/// A source in an API response.
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(rename = "Source")]
+pub(crate) struct Shown {
+    #[serde(flatten)]
+    row: SourceRow,
+    /// The number of secrets that are configured for the source. Null if this process does not configure the source.
+    configured_secrets: Option<usize>,
+    /// The address to which the provider sends webhooks. Null if the source is not configured in this process.
+    address: Option<Address>,
+    /// How long payloads are kept. Null if this process does not configure the source.
+    retention_seconds: Option<u64>,
+    /// Whether the provider sends the secret in a handshake.
+    offers_secrets: bool,
+    /// The parts of a request that the signature protects. Null for a provider that this release does not know.
+    signed: Option<Signed>,
+    /// When each active secret last verified a request. Secrets from this process's configuration come first, then
+    /// paired secrets.
+    secret_uses: Vec<SecretUse>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+struct SecretUse {
+    /// The secret's number, as shown on deliveries. Configured secrets are numbered by position from 0, and paired
+    /// secrets from 100.
+    secret_index: i32,
+    /// The secret's name in the configuration.
+    name: Option<String>,
+    /// When the secret last verified a request. Null if no use has been recorded.
+    last_used_at: Option<Stamp>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+struct Signed {
+    body: bool,
+    id: bool,
+    event_type: bool,
+    time: bool,
+}
+
+impl From<Coverage> for Signed {
+    fn from(covers: Coverage) -> Self {
+        let Coverage { body, id, event_type, time } = covers;
+        Self { body, id, event_type, time }
+    }
+}
+
+/// A source with its paired secrets. Forgotten secrets are listed too, because stored deliveries refer to them.
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(rename = "SourceDetail")]
+pub(crate) struct Detail {
+    #[serde(flatten)]
+    source: Shown,
+    /// Details about the source's provider. Null if this release does not know the provider.
+    provider_facts: Option<Facts>,
+    window: Option<WindowRow>,
+    secrets: Vec<ShownSecret>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(rename = "PairedSecret")]
+struct ShownSecret {
+    #[serde(flatten)]
+    row: SecretRow,
+    /// Which of this process's sealing keys encrypted the secret: `current`, `old` or `unknown`.
+    sealed_with: &'static str,
+}
+
+pub(crate) async fn list(State(operator): State<Arc<Operator>>) -> Result<Json<Page<Shown>>, ApiError> {
+    let mut reading = operator.read().await?;
+    let rows = handlers::sql::sources(&mut reading).await?;
+    let uses = secret_uses::all(&mut reading).await?;
+    let (settings, limits) = (operator.settings(), configuration::limits(&mut reading).await?);
+    let items = rows.into_iter().map(|row| shown(&settings.configured, row, &uses, &limits)).collect();
+    Ok(Json(Page { items, next: None }))
+}
+
+pub(crate) async fn show(
+    State(operator): State<Arc<Operator>>,
+    Path(name): Path<String>,
+) -> Result<Json<Detail>, ApiError> {
+    let mut reading = operator.read().await?;
+    let row = handlers::sql::sources(&mut reading).await?.into_iter().find(|row| row.name == name).ok_or(NO_SOURCE)?;
+    let window = pairing_queries::window(&mut reading, &name).await?;
+    let rows = pairing_queries::secrets(&mut reading, &name).await?;
+    let uses = secret_uses::all(&mut reading).await?;
+    let (settings, limits) = (operator.settings(), configuration::limits(&mut reading).await?);
+    let secrets = rows.into_iter().map(|row| {
+        let sealed_with = settings.configured.sealing.standing(&row.key_id);
+        ShownSecret { row, sealed_with }
+    });
+    let secrets = secrets.collect();
+    let provider_facts = settings.configured.provider(&row.name, &row.provider).map(Facts::from);
+    Ok(Json(Detail { source: shown(&settings.configured, row, &uses, &limits), provider_facts, window, secrets }))
+}
+
+fn shown(configured: &Configured, row: SourceRow, uses: &[UseRow], limits: &Limits) -> Shown {
+    let class = RetentionClass::ALL.into_iter().find(|class| class.as_str() == row.retention);
+    let kept = class.filter(|_| limits.are_set()).map(|class| limits.retention().of(class));
+    let provider = configured.provider(&row.name, &row.provider);
+    let here = configured.sources.get(&row.name);
+    let uses: Vec<&UseRow> = uses.iter().filter(|one| one.source == row.name).collect();
+    let last = |usage_id: i32| uses.iter().find(|one| one.usage_id == usage_id).and_then(|one| one.used_at);
+    let own = here.iter().flat_map(|source| (0..).zip(&source.secrets));
+    let own = own.map(|(secret_index, (name, usage_id))| SecretUse {
+        secret_index,
+        name: name.clone(),
+        last_used_at: last(*usage_id),
+    });
+    let paired = uses.iter().filter(|one| one.usage_id <= i16::MAX.into());
+    let paired = paired.map(|one| SecretUse { secret_index: one.usage_id, name: None, last_used_at: one.used_at });
+    Shown {
+        secret_uses: own.chain(paired).collect(),
+        configured_secrets: here.map(|source| source.secrets.len()),
+        retention_seconds: here.map(|source| kept.unwrap_or(source.kept).as_secs()),
+        address: here.map(|source| source.address.clone()),
+        offers_secrets: provider.is_some_and(|provider| provider.offers_secrets()),
+        signed: provider.map(|provider| provider.covers.into()),
+        row,
+    }
+}
+
+#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct PairRequest {
+    /// How long the pairing window stays open: 1s to 1d, 10m by default.
+    r#for: Option<String>,
+}
+
+impl RequestBody for PairRequest {
+    const EXAMPLE: &'static str = r#"{"for": "10m"}"#;
+    const IS_OPTIONAL: bool = true;
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(rename = "PairingOpened")]
+pub(crate) struct Opened {
+    source: String,
+    closes_at: Stamp,
+}
+
+/// Opens a pairing window: a limited time during which the provider can send the source one signing secret in a
+/// handshake.
+pub(crate) async fn pair(
+    State(operator): State<Arc<Operator>>,
+    caller: MayOperate,
+    Path(name): Path<String>,
+    Body(asked): Body<PairRequest>,
+) -> Result<Json<Opened>, ApiError> {
+    let length = length(asked)?;
+    let row = {
+        let rows = handlers::sql::sources(&mut *operator.read().await?).await?;
+        rows.into_iter().find(|row| row.name == name).ok_or(NO_SOURCE)?
+    };
+    let settings = operator.settings();
+    let configured = &settings.configured;
+    if !configured.provider(&name, &row.provider).is_some_and(|provider| provider.offers_secrets()) {
+        return Err(ApiError::Invalid(format!(
+            "provider \"{}\" sends no secret in a handshake: set the source's `secrets` to the value it shows",
+            row.provider
+        )));
+    }
+    if !configured.sealing.can_seal() {
+        return Err(ApiError::Invalid(
+            "`secrets.sealing_key` is not set, so a secret could not be kept: make a key with `openssl rand -base64 32`, refer \
+             to it as { env = \"HOOKGATE_SEALING_KEY\" } there, and start every gateway with it"
+                .to_owned(),
+        ));
+    }
+    let live = configured.sources.get(&name).map_or(0, |source| source.secrets.len()) as i64 + row.paired_secrets;
+    if live >= MAX_SECRETS as i64 {
+        return Err(ApiError::Invalid(format!(
+            "the source has {live} live secrets and at most {MAX_SECRETS} are tried: forget the oldest first"
+        )));
+    }
+    let closes_at = pairing_window::open(&operator.pool, &name, length, &caller.name).await?.ok_or(NO_SOURCE)?;
+    Ok(Json(Opened { source: name, closes_at: Stamp(closes_at) }))
+}
+
+fn length(asked: PairRequest) -> Result<Duration, ApiError> {
+    let Some(text) = asked.r#for else { return Ok(WINDOW) };
+    let length = parse_duration(&text).map_err(ApiError::Invalid)?;
+    if (SHORTEST..=LONGEST).contains(&length) {
+        return Ok(length);
+    }
+    Err(ApiError::Invalid(format!("a pairing window must last between 1s and 1d; `{text}` is outside this range")))
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "ForgetRequest")]
+pub(crate) struct Named {
+    /// The number that identifies the paired secret. Numbering starts at 100.
+    secret: i16,
+}
+
+impl RequestBody for Named {
+    const EXAMPLE: &'static str = r#"{"secret": 100}"#;
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(rename = "SecretForgotten")]
+pub(crate) struct Forgotten {
+    source: String,
+    secret: i16,
+}
+
+/// Erases a secret that the provider sent during pairing.
+pub(crate) async fn forget(
+    State(operator): State<Arc<Operator>>,
+    caller: MayOperate,
+    Path(name): Path<String>,
+    Body(asked): Body<Named>,
+) -> Result<Json<Forgotten>, ApiError> {
+    let Named { secret } = asked;
+    if !pairing_window::forget(&operator.pool, &name, secret, &caller.name).await? {
+        return Err(ApiError::NotFound("the source has no paired secret of this number, or it is forgotten already"));
+    }
+    Ok(Json(Forgotten { source: name, secret }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_window_is_neither_endless_nor_over_at_once() {
+        let length = |body: &[u8]| PairRequest::read(body).and_then(length);
+        assert_eq!(length(b"").ok(), Some(WINDOW));
+        assert_eq!(length(br#"{"for": "90s"}"#).ok(), Some(Duration::from_secs(90)));
+        for bad in [r#"{"for": "0s"}"#, r#"{"for": "2d"}"#, r#"{"for": "soon"}"#, r#"{"until": "1h"}"#, "1h"] {
+            assert!(length(bad.as_bytes()).is_err(), "{bad}");
+        }
+    }
+}

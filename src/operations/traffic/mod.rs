@@ -1,0 +1,9 @@
+//! Counts deliveries, attempts and unfinished jobs.
+
+pub(crate) mod backlog;
+pub(crate) mod routes;
+pub(crate) mod sql;
+
+use super::Feature;
+
+pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[] };

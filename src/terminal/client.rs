@@ -1,0 +1,237 @@
+//! The HTTP client that CLI commands use to call the operator API. Each call returns JSON or a [`Failure`].
+
+use reqwest::{Method, RequestBuilder, Response, StatusCode, Url};
+use serde_json::Value;
+
+use super::Invocation;
+use super::exit::{Exit, Failure};
+use crate::config::{Config, fault};
+use crate::error::with_causes;
+
+/// The default environment variable for the bearer token. `--token-env` overrides this name.
+const TOKEN: &str = "HOOKGATE_TOKEN";
+
+/// The API's maximum page size.
+const PAGE: usize = 200;
+
+/// How a command finds the operator API.
+#[derive(Debug, Clone, clap::Args)]
+#[command(next_help_heading = "Operator API")]
+pub(crate) struct Api {
+    /// The URL of the gateway's operator listener [default: the configuration's server.operator]
+    #[arg(long, value_name = "URL")]
+    pub(crate) api: Option<Url>,
+    /// The environment variable that holds the bearer token [default: HOOKGATE_TOKEN]
+    #[arg(long, value_name = "VARIABLE")]
+    pub(crate) token_env: Option<String>,
+}
+
+/// A client of one gateway's operator API.
+#[derive(Clone)]
+pub(crate) struct Client {
+    http: reqwest::Client,
+    base: Url,
+    token: Option<String>,
+}
+
+impl Client {
+    pub(crate) fn new(base: Url, token: Option<String>) -> Result<Self, Failure> {
+        Ok(Self { http: http()?, base, token })
+    }
+
+    /// Builds the client from the command line, the environment and the configuration.
+    pub(crate) fn connect(invocation: &Invocation, api: &Api) -> Result<Self, Failure> {
+        let base = match &api.api {
+            Some(url) => url.clone(),
+            None => {
+                let address = Config::operator_address(&invocation.options).map_err(|refused| {
+                    Failure::from(refused).advise("correct it, or give the gateway's address with --api URL")
+                })?;
+                super::local_url(address)
+            }
+        };
+        let token = match &api.token_env {
+            None => invocation.variable(TOKEN).map(str::to_owned),
+            Some(name) => Some(
+                invocation
+                    .variable(name)
+                    .map(str::to_owned)
+                    .ok_or_else(|| Failure::usage(format!("--token-env names {name}, which is not set")))?,
+            ),
+        };
+        let variable = api.token_env.as_deref().unwrap_or(TOKEN);
+        if let Some(fault) = token.as_deref().and_then(|token| fault(token, Some(variable))) {
+            return Err(Failure::usage(format!("{variable} {fault}")));
+        }
+        Self::new(base, token)
+    }
+
+    pub(crate) async fn get(&self, path: &str, query: &[(&str, String)]) -> Result<Value, Failure> {
+        json(self.send(self.request(Method::GET, path)?, query).await?).await
+    }
+
+    /// Fetches up to `most` items of a paginated list. Returns the items and, if more may exist, the next page's
+    /// cursor.
+    pub(crate) async fn list(
+        &self,
+        path: &str,
+        filters: &[(&str, String)],
+        most: usize,
+    ) -> Result<(Vec<Value>, Option<String>), Failure> {
+        self.list_while(path, filters, most, || true).await
+    }
+
+    /// Like [`Client::list`], but reads no further page once `goes_on` returns false.
+    pub(crate) async fn list_while(
+        &self,
+        path: &str,
+        filters: &[(&str, String)],
+        most: usize,
+        goes_on: impl Fn() -> bool,
+    ) -> Result<(Vec<Value>, Option<String>), Failure> {
+        let (mut items, mut next) = (Vec::new(), None);
+        // A short or empty page need not be the last one. The list ends only at a page without `next`.
+        loop {
+            let mut query = filters.to_vec();
+            query.push(("limit", PAGE.min(most - items.len()).to_string()));
+            query.extend(next.take().map(|cursor: String| ("cursor", cursor)));
+            let page = self.get(path, &query).await?;
+            items.extend(page["items"].as_array().cloned().unwrap_or_default());
+            next = page["next"].as_str().map(str::to_owned);
+            if next.is_none() || items.len() >= most || !goes_on() {
+                return Ok((items, next));
+            }
+        }
+    }
+
+    pub(crate) async fn post(&self, path: &str, body: &impl serde::Serialize) -> Result<Value, Failure> {
+        json(self.send(self.request(Method::POST, path)?.json(body), &[]).await?).await
+    }
+
+    pub(crate) async fn bytes(&self, path: &str) -> Result<Vec<u8>, Failure> {
+        let response = self.send(self.request(Method::GET, path)?, &[]).await?;
+        response.bytes().await.map(|bytes| bytes.to_vec()).map_err(broken)
+    }
+
+    /// Builds a request to the operator API. `path` is relative to `/api/v1/`.
+    fn request(&self, method: Method, path: &str) -> Result<RequestBuilder, Failure> {
+        let url = self.base.join("/api/v1/").and_then(|root| root.join(path));
+        let url = url.map_err(|error| Failure::usage(format!("{} is not a valid API base URL: {error}", self.base)))?;
+        let request = self.http.request(method, url);
+        Ok(match &self.token {
+            Some(token) => request.bearer_auth(token),
+            None => request,
+        })
+    }
+
+    async fn send(&self, request: RequestBuilder, query: &[(&str, String)]) -> Result<Response, Failure> {
+        let mut request = request.build().map_err(broken)?;
+        if !query.is_empty() {
+            request.url_mut().query_pairs_mut().extend_pairs(query);
+        }
+        let response = self.http.execute(request).await.map_err(|error| {
+            Failure::new(
+                Exit::Unreachable,
+                format!("no gateway answers at {}: {}", self.base, with_causes(&error.without_url())),
+            )
+            .advise("start one with `hookgate dev` or `hookgate serve`, or name another with --api URL")
+        })?;
+        match response.status() {
+            status if status.is_success() => Ok(response),
+            status => Err(refused(status, response.json().await.unwrap_or_default())),
+        }
+    }
+}
+
+/// Percent-encodes a name as one URL path segment.
+pub(crate) fn segment(name: &str) -> String {
+    let mut url = Url::parse("http://a/").ok();
+    if let Some(mut segments) = url.as_mut().and_then(|url| url.path_segments_mut().ok()) {
+        segments.pop_if_empty().push(name);
+    }
+    url.map(|url| url.path().trim_start_matches('/').to_owned()).unwrap_or_default()
+}
+
+/// An HTTP client that follows no redirects, so that a token reaches only the gateway it was meant for.
+pub(crate) fn http() -> Result<reqwest::Client, Failure> {
+    reqwest::Client::builder()
+        .redirect(reqwest::redirect::Policy::none())
+        .no_proxy()
+        .timeout(std::time::Duration::from_secs(60))
+        .build()
+        .map_err(|error| Failure::no(format!("the HTTP client can't be created: {}", with_causes(&error))))
+}
+
+/// Turns a problem document (RFC 9457) into a failure.
+fn refused(status: StatusCode, problem: Value) -> Failure {
+    let said = |key: &str| problem.get(key).and_then(Value::as_str).map(str::to_owned);
+    let sentence = said("detail").or_else(|| said("title")).unwrap_or_else(|| format!("the gateway answered {status}"));
+    match status {
+        StatusCode::UNAUTHORIZED => Failure::new(Exit::NotAllowed, sentence)
+            .advise(format!("put an operator token into {TOKEN}, or name its variable with --token-env")),
+        StatusCode::FORBIDDEN => Failure::new(Exit::NotAllowed, sentence)
+            .advise("use a token with a higher role: read can only view; operate and admin can also make changes"),
+        status => {
+            let exit = match status {
+                StatusCode::NOT_FOUND => Exit::NotFound,
+                StatusCode::SERVICE_UNAVAILABLE => Exit::Unreachable,
+                _ => Exit::No,
+            };
+            let failure = Failure::new(exit, sentence);
+            match said("action") {
+                Some(action) => failure.advise(action),
+                None => failure,
+            }
+        }
+    }
+}
+
+async fn json(response: Response) -> Result<Value, Failure> {
+    response.json().await.map_err(broken)
+}
+
+fn broken(error: reqwest::Error) -> Failure {
+    Failure::new(
+        Exit::Unreachable,
+        format!("the gateway's answer cannot be read: {}", with_causes(&error.without_url())),
+    )
+    .advise("check that --api is the operator listener of a hookgate, not its ingest listener")
+}
+
+/// Fails if the source does not exist. Commands call this when they find nothing, because the user may have misspelt
+/// `--source`.
+pub(crate) async fn refuse_unknown_source(client: &Client, source: Option<&str>) -> Result<(), Failure> {
+    match source {
+        Some(source) => client.get(&format!("sources/{}", segment(source)), &[]).await.map(|_| ()),
+        None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn each_refusal_has_its_exit_code() {
+        let exits = [
+            (StatusCode::UNAUTHORIZED, Exit::NotAllowed),
+            (StatusCode::FORBIDDEN, Exit::NotAllowed),
+            (StatusCode::NOT_FOUND, Exit::NotFound),
+            (StatusCode::SERVICE_UNAVAILABLE, Exit::Unreachable),
+            (StatusCode::CONFLICT, Exit::No),
+            (StatusCode::UNPROCESSABLE_ENTITY, Exit::No),
+        ];
+        for (status, exit) in exits {
+            assert_eq!(refused(status, Value::Null).exit, exit, "{status}");
+        }
+    }
+
+    #[test]
+    fn a_problem_is_told_in_the_gateway_s_own_words() {
+        let problem = json!({"title": "Not found", "detail": "no delivery has the id x"});
+        let failure = refused(StatusCode::NOT_FOUND, problem);
+        assert_eq!(failure.to_string(), "error: no delivery has the id x");
+    }
+}

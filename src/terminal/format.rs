@@ -1,0 +1,39 @@
+//! Formats and parses the values that several commands print or take.
+
+use std::time::Duration;
+
+use serde_json::Value;
+
+use super::table::sanitize;
+
+/// The current time minus `length`, in RFC 3339 for the API.
+pub(crate) fn ago(length: Duration) -> Option<String> {
+    let moment = chrono::Utc::now().checked_sub_signed(chrono::TimeDelta::from_std(length).ok()?)?;
+    Some(moment.to_rfc3339_opts(chrono::SecondsFormat::Millis, true))
+}
+
+pub(crate) fn at_least_one(text: &str) -> Result<usize, String> {
+    text.parse().ok().filter(|n| *n > 0).ok_or_else(|| "give a number of at least 1, or use --all".to_owned())
+}
+
+/// Formats `value[key]` as text that is safe for a terminal. The text is empty if the field is null or missing.
+pub(crate) fn text(value: &Value, key: &str) -> String {
+    word(&value[key])
+}
+
+pub(crate) fn word(value: &Value) -> String {
+    match value {
+        Value::Null => String::new(),
+        Value::String(text) => sanitize(text),
+        other => other.to_string(),
+    }
+}
+
+/// Formats `value[key]` as a UTC time with milliseconds.
+pub(crate) fn time(value: &Value, key: &str) -> String {
+    let text = text(value, key);
+    match chrono::DateTime::parse_from_rfc3339(&text) {
+        Ok(time) => time.to_utc().format("%Y-%m-%d %H:%M:%S%.3fZ").to_string(),
+        Err(_) => text,
+    }
+}

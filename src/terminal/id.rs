@@ -1,0 +1,75 @@
+//! Resolves id arguments. Commands accept either hookgate's id of a delivery or the provider's id of an event.
+
+use serde_json::Value;
+use uuid::Uuid;
+
+use super::client::Client;
+use super::exit::{Exit, Failure};
+use super::table::sanitize;
+
+/// A delivery id or a provider's event id, as given on the command line.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Id(String);
+
+impl std::str::FromStr for Id {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        if text.trim().is_empty() || text.chars().any(char::is_control) {
+            return Err("write the id of a delivery, or the provider's id of an event".to_owned());
+        }
+        Ok(Self(text.to_owned()))
+    }
+}
+
+impl Id {
+    /// Resolves this id to a delivery's UUID. Unlike the user's input, the UUID is safe to put into a URL path.
+    pub(crate) async fn delivery(&self, client: &Client) -> Result<Uuid, Failure> {
+        let (found, _) = client.list("deliveries", &[("id", self.0.clone())], 5).await?;
+        one(&self.0, &found)
+    }
+}
+
+/// Picks the delivery that `asked` identifies, and fails if the id is ambiguous. Deliveries can share a provider's
+/// event id if they belong to different sources, or if the id arrived again with a different body (a conflict).
+fn one(asked: &str, found: &[Value]) -> Result<Uuid, Failure> {
+    let ids: Vec<Uuid> = found.iter().filter_map(|item| item["id"].as_str()?.parse().ok()).collect();
+    let own = Uuid::parse_str(asked).ok();
+    match (own, ids.as_slice()) {
+        (Some(own), ids) if ids.contains(&own) => Ok(own),
+        (_, [only]) => Ok(*only),
+        (Some(own), []) => Ok(own),
+        (None, []) => Err(Failure::new(Exit::NotFound, format!("no delivery has the id {}", sanitize(asked)))
+            .advise("`hookgate deliveries list` shows both ids of each delivery")),
+        (_, several) => {
+            let several: Vec<String> = several.iter().map(Uuid::to_string).collect();
+            Err(Failure::usage(format!("several deliveries have the provider's id {}", sanitize(asked)))
+                .advise(format!("name one by its own id: {}", several.join(", "))))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn an_id_means_one_delivery_or_is_refused() {
+        let (first, second) = ("01998f6e-7a11-7c3e-9d0b-2f4c1a7be502", "01998f6e-7a11-7c3e-9d0b-2f4c1a7be503");
+        let items = |ids: &[&str]| -> Vec<Value> { ids.iter().map(|id| json!({"id": id})).collect() };
+        let id = |text: &str| text.parse::<Uuid>().expect("a UUID");
+        assert_eq!(one("evt_1", &items(&[first])), Ok(id(first)));
+        assert_eq!(one(first, &items(&[second, first])), Ok(id(first)), "its own id comes first");
+        assert_eq!(one(second, &items(&[first])), Ok(id(first)), "a provider's id may be a UUID, too");
+        assert_eq!(one(first, &[]), Ok(id(first)), "the gateway then says that there is none");
+        assert!(one("../sources", &[]).is_err_and(|failure| failure.exit == Exit::NotFound));
+        assert!(one("evt_1", &items(&[first, second])).is_err_and(|failure| failure.to_string().contains(second)));
+    }
+
+    #[test]
+    fn a_blank_id_is_refused() {
+        assert!("".parse::<Id>().is_err() && " ".parse::<Id>().is_err() && "a\nb".parse::<Id>().is_err());
+    }
+}

@@ -1,0 +1,69 @@
+//! What every command of the command line uses: its output, its exit codes, and the client of the operator API.
+//!
+//! Standard output carries only the command's result; with `--json`, the result is one JSON value. Standard error
+//! carries one sentence about what went wrong and what to do. The exit code is one of [`exit::Exit`].
+
+pub(crate) mod client;
+pub(crate) mod exit;
+pub(crate) mod format;
+pub(crate) mod id;
+pub(crate) mod job_count;
+pub(crate) mod screen;
+pub(crate) mod table;
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::PathBuf;
+
+use reqwest::Url;
+
+use crate::config::{Config, LoadOptions, Mode};
+use exit::{Exit, Failure};
+use screen::Screen;
+
+/// A subcommand. Its name, its help and its arguments come from `#[derive(clap::Parser)]`.
+pub(crate) trait Run: clap::Parser {
+    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure>;
+}
+
+/// The context that every command gets: the configuration's location, the environment variables, and where to print
+/// output.
+pub(crate) struct Invocation {
+    pub(crate) options: LoadOptions,
+    pub(crate) screen: Screen,
+}
+
+impl Invocation {
+    pub(crate) fn new(config: Option<PathBuf>, json: bool) -> Self {
+        let options = LoadOptions::of_process(config, Mode::Serve);
+        let screen = Screen::new(json, options.env.get("COLUMNS").map(String::as_str));
+        Self { options, screen }
+    }
+
+    pub(crate) fn config(&self, mode: Mode) -> Result<Config, Failure> {
+        Ok(Config::load(&LoadOptions { mode, ..self.options.clone() })?)
+    }
+
+    pub(crate) fn variable(&self, name: &str) -> Option<&str> {
+        self.options.env.get(name).map(String::as_str)
+    }
+}
+
+/// The URL at which this machine reaches a listener. A wildcard address (`0.0.0.0` or `::`) is replaced by loopback.
+pub(crate) fn local_url(listener: SocketAddr) -> Url {
+    let ip = match listener.ip() {
+        IpAddr::V4(ip) if ip.is_unspecified() => Ipv4Addr::LOCALHOST.into(),
+        IpAddr::V6(ip) if ip.is_unspecified() => Ipv6Addr::LOCALHOST.into(),
+        ip => ip,
+    };
+    let address = SocketAddr::new(ip, listener.port());
+    match Url::parse(&format!("http://{address}")) {
+        Ok(url) => url,
+        Err(error) => unreachable!("an address and a port make a URL: {error}"),
+    }
+}
+
+/// Writes a line to standard error. `eprintln!` would panic if the terminal is gone.
+pub(crate) fn print_stderr(line: impl std::fmt::Display) {
+    use std::io::Write as _;
+    let _ = writeln!(std::io::stderr(), "{line}");
+}

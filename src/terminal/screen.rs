@@ -1,0 +1,58 @@
+//! Writes a command's answer: lines and tables for people, or one JSON value for programs.
+
+use std::io::{self, IsTerminal, Write};
+
+use serde_json::Value;
+
+use super::table::Table;
+
+/// Writes to standard output. Errors from printing text or JSON are ignored, so that the command does not fail if it is
+/// piped into a program that stops reading early, such as `head`.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Screen {
+    pub(crate) json: bool,
+    width: Option<usize>,
+}
+
+impl Screen {
+    /// Creates the output writer. `columns` is the terminal's width, from the variable `COLUMNS`. Tables are truncated
+    /// to that width only if standard output is a terminal.
+    pub(crate) fn new(json: bool, columns: Option<&str>) -> Self {
+        let told = columns.and_then(|columns| columns.parse().ok());
+        let width = io::stdout().is_terminal().then_some(told).flatten();
+        Self { json, width }
+    }
+
+    /// Prints a line for people. With `--json` it prints nothing.
+    pub(crate) fn line(&self, line: impl AsRef<str>) {
+        if !self.json {
+            let _ = writeln!(io::stdout(), "{}", line.as_ref());
+        }
+    }
+
+    /// Prints a table for people. With `--json` it prints nothing.
+    pub(crate) fn table(&self, table: &Table) {
+        table.lines(self.width).iter().for_each(|line| self.line(line));
+    }
+
+    /// Prints the command's result as JSON if `--json` was given. Called at most once per command.
+    pub(crate) fn value(&self, value: &Value) {
+        if self.json {
+            let _ = writeln!(io::stdout(), "{value:#}");
+        }
+    }
+
+    /// Prints one record of a stream as a line of JSON. Prints nothing without `--json`.
+    pub(crate) fn record(&self, value: &Value) {
+        if self.json {
+            let _ = writeln!(io::stdout(), "{value}");
+        }
+    }
+
+    /// Writes bytes unchanged, with and without `--json`.
+    pub(crate) fn bytes(&self, bytes: &[u8]) -> io::Result<()> {
+        let mut out = io::stdout().lock();
+        out.write_all(bytes)?;
+        out.flush()
+    }
+}
