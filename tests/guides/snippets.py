@@ -1,0 +1,102 @@
+"""Checks what needs no running gateway: configuration, code, and the commands that the text mentions."""
+
+import base64
+import itertools
+import re
+import sys
+import tomllib
+from pathlib import Path
+
+from pages import FENCE, ROOT, all_blocks, guides
+from programs import Failure, at, environment, run
+
+KEY = base64.b64encode(bytes(range(32))).decode()
+# The providers of the sources that blocks refer to without defining them.
+SOURCES = {"stripe": "stripe", "twilio": "twilio", "shop": "standard-webhooks"}
+
+
+def value_of(variable: str) -> str:
+    """A plausible value, chosen by how the variable's name ends."""
+    values = {
+        "DATABASE_URL": "postgres://hookgate@127.0.0.1/hookgate",
+        "SEALING_KEY": KEY,
+        "_URL": "https://hooks.example.com/secret",
+        "_SECRET": f"whsec_{KEY}",
+    }
+    return next((value for end, value in values.items() if variable.endswith(end)), "0123456789abcdef" * 2)
+
+
+def check_toml(hookgate: Path, folder: Path) -> int:
+    """`hookgate check --strict` accepts each block, once the sources, variables and files that it names exist."""
+    certificate = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=localhost"
+    run([*certificate.split(), "-keyout", "key", "-out", "certificate"], folder, environment())
+
+    def stand_in(reference: re.Match[str]) -> str:
+        name = Path(reference[1]).name
+        if "." in name:
+            return 'file = "key"' if "key" in name else 'file = "certificate"'
+        (folder / name).write_text(f"whsec_{name}_0123456789abcdef")
+        return f'file = "{name}"'
+
+    found = all_blocks("toml")
+    for block in found:
+        with at(block.place):
+            settings = tomllib.loads(block.text)
+            if "dependencies" in settings:
+                check_dependencies(settings["dependencies"])
+                continue
+            text = re.sub(r'file = "([^"]+)"', stand_in, block.text).replace("sha256:…", "sha256:" + "ab" * 32)
+            used = {handler["from"] for handler in settings.get("forward", []) + settings.get("pull", [])}
+            for name in sorted(used & SOURCES.keys() - settings.get("source", {}).keys()):
+                text += f'[source.{name}]\nprovider = "{SOURCES[name]}"\nsecrets = [{{ env = "SOURCE_SECRET" }}]\n'
+                text += 'public_url = "https://hooks.example.com"\n'
+            (folder / "hookgate.toml").write_text(text)
+            variables = {name: value_of(name) for name in re.findall(r'env = "(\w+)"', text)}
+            run([hookgate, "check", "--strict"], folder, environment(**variables))
+    return len(found)
+
+
+def check_dependencies(dependencies: dict[str, str | dict[str, object]]) -> None:
+    """A page's Cargo.toml names the versions that hookgate itself is built with."""
+    locked = tomllib.loads((ROOT / "Cargo.lock").read_text())["package"]
+    for name, dependency in dependencies.items():
+        version = dependency if isinstance(dependency, str) else dependency.get("version")
+        start = "" if version is None else f"{version}."
+        if not any(package["name"] == name and package["version"].startswith(start) for package in locked):
+            raise Failure(f"Cargo.lock has no {name} {version}")
+
+
+def check_code(_hookgate: Path, folder: Path) -> int:
+    """Each Rust block is a part of an example or doc test, which cargo compiles. Scripts have valid syntax."""
+    examples = [file.read_text() for file in ROOT.glob("examples/**/*.rs")]
+    comments = [re.findall(r"^ *//[/!](.*)", file.read_text(), re.MULTILINE) for file in ROOT.glob("src/**/*.rs")]
+    compiled = " ".join(" ".join(examples + [line for lines in comments for line in lines]).split())
+    rust = all_blocks("rust")
+    for block in rust:
+        if " ".join(block.text.split()) not in compiled:
+            raise Failure(f"{block.place}: no example or doc test has this code; copy it from one")
+    checkers = {"js": ["node", "--check", "block.mjs"], "python": [sys.executable, "-m", "py_compile", "block.py"]}
+    scripts = [block for language in checkers for block in all_blocks(language)]
+    for block in scripts:
+        checker = checkers[block.language]
+        (folder / checker[-1]).write_text(block.text)
+        with at(block.place):
+            run(checker, folder, environment())
+    return len(rust) + len(scripts)
+
+
+def check_inline_commands(hookgate: Path, folder: Path) -> int:
+    """Commands such as `hookgate lanes list` in a sentence have only subcommands and flags that exist."""
+    mentions = {
+        mention: page
+        for page in guides()
+        for mention in re.findall(r"`hookgate\s+([^`]+)`", FENCE.sub("", page.read_text()))
+    }
+    for mention, page in mentions.items():
+        with at(f"{page.relative_to(ROOT)}: hookgate {mention}"):
+            words = mention.split()
+            command = itertools.takewhile(lambda word: re.fullmatch(r"[a-z][\w.-]*", word), words)
+            known = re.findall(r"--[\w-]+", run([hookgate, *command, "--help"], folder, environment()))
+            if unknown := [word for word in words if word.startswith("--") and word not in known]:
+                raise Failure(f"there is no flag {unknown[0]}")
+    return len(mentions)

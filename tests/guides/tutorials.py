@@ -1,0 +1,115 @@
+"""Follows a tutorial from top to bottom, in an empty folder.
+
+- A block whose first line is a comment with a file's name is appended to that file.
+- An `sh` block is run. If its last command is a server, that command keeps running, as in a terminal of its own.
+- The lines of a `text` block must have been printed since the previous such block. `…` stands for any text.
+"""
+
+import contextlib
+import re
+from pathlib import Path
+
+from pages import ROOT, blocks
+from programs import Failure, at, environment, eventually, free_address, listed, run, running, wait_until_listening
+
+INGEST = "127.0.0.1:8080"
+OPERATOR = "127.0.0.1:8081"
+APP = "127.0.0.1:3000"
+
+
+class Reader:
+    def __init__(self, hookgate: Path, folder: Path, servers: contextlib.ExitStack) -> None:
+        self.folder = folder
+        self.servers = servers
+        self.programs = {"hookgate": hookgate, "cargo run --": hookgate.parent / "examples/quickstart"}
+        self.addresses = {address: free_address() for address in (INGEST, OPERATOR, APP)}
+        self.new_terminal = environment(
+            HOOKGATE__SERVER__INGEST=self.addresses[INGEST], HOOKGATE__SERVER__OPERATOR=self.addresses[OPERATOR]
+        )
+        self.terminal = self.new_terminal
+        self.gateway_runs = False
+        self.log = folder / "terminals.log"
+        self.log.touch()
+        self.compared = 0
+
+    def follow(self, language: str, text: str) -> None:
+        for shown, used in self.addresses.items():
+            text = re.sub(rf"\b{shown.split(':')[1]}\b", used.split(":")[1], text)
+        if file := re.match(r"(?:#|//) ([\w.]+)\n", text):
+            with (self.folder / file[1]).open("a") as output:
+                output.write(text)
+        elif language == "sh":
+            for line in text.splitlines():
+                self.type_in(line)
+        elif language == "text":
+            self.compare(text)
+
+    def type_in(self, line: str) -> None:
+        for shown, program in self.programs.items():
+            if line.startswith(f"{shown} "):
+                line = f"'{program}'{line.removeprefix(shown)}"
+        if " dev " in line:
+            self.start(line, OPERATOR)
+            self.gateway_runs = True
+        elif line.startswith(("node ", "python3 ")):
+            self.start(line, APP)
+        else:
+            printed = run(["bash", "-ec", f"{line}\nenv -0 > terminal.env"], self.folder, self.terminal)
+            variables = (self.folder / "terminal.env").read_text().split("\0")[:-1]
+            self.terminal = dict(variable.split("=", 1) for variable in variables)
+            with self.log.open("a") as output:
+                output.write(printed)
+        if self.gateway_runs:
+            # A person types more slowly than the gateway works.
+            eventually("the gateway to be idle", self.idle)
+
+    def start(self, line: str, address: str) -> None:
+        process = self.servers.enter_context(
+            running(["bash", "-c", f"exec {line}"], self.folder, self.new_terminal, self.log)
+        )
+        wait_until_listening(self.addresses[address], process, self.log)
+
+    def idle(self) -> bool:
+        backlog = listed(self.addresses[OPERATOR], "backlog")
+        return not any(handler["jobs"].get(state) for handler in backlog for state in ("ready", "running"))
+
+    def compare(self, text: str) -> None:
+        lines = [".*".join(map(re.escape, " ".join(line.split()).split("…"))) for line in text.splitlines()]
+        expected = re.compile("(?s:.*)".join(lines))
+        try:
+            eventually("", lambda: expected.search(re.sub(" +", " ", self.log.read_text()[self.compared :])))
+        except Failure:
+            raise Failure(f"the page shows\n{text}but the output is\n{self.log.read_text()[self.compared :]}") from None
+        self.compared = len(self.log.read_text())
+
+
+def follow(page: str, hookgate: Path, folder: Path, without: str | None = None) -> int:
+    """Skips the blocks that mention `without`, and returns the number of the others."""
+    steps = [block for block in blocks(ROOT / "docs/tutorials" / page) if not (without and without in block.text)]
+    with contextlib.ExitStack() as servers:
+        reader = Reader(hookgate, folder, servers)
+        for block in steps:
+            with at(block.place):
+                reader.follow(block.language, block.text)
+    return len(steps)
+
+
+def first_webhook(hookgate: Path, folder: Path, without: str) -> int:
+    steps = follow("first-webhook.md", hookgate, folder, without)
+    handled = re.findall(r"^handled invoice.paid (.*)", (folder / "terminals.log").read_text(), re.MULTILINE)
+    if handled != ["evt_1", "evt_2"]:
+        raise Failure(f"the application should get evt_1 and evt_2 once each, but got {handled}")
+    return steps
+
+
+def with_node(hookgate: Path, folder: Path) -> int:
+    return first_webhook(hookgate, folder, without="app.py")
+
+
+def with_python(hookgate: Path, folder: Path) -> int:
+    return first_webhook(hookgate, folder, without="app.mjs")
+
+
+def with_rust(hookgate: Path, folder: Path) -> int:
+    """The page's program is examples/quickstart.rs, so the built example stands in for `cargo run`."""
+    return follow("rust.md", hookgate, folder)
