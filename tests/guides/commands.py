@@ -11,7 +11,7 @@ from pages import all_blocks
 from programs import Failure, at, eventually, free_address, request, run, running, wait_until_listening
 from seeded import Gateway
 
-# How to make the thing that a word in capitals stands for. The first entry whose words all occur in the command applies.
+# Makes what a word in capitals stands for. The first entry whose words all occur in the command applies.
 PLACEHOLDERS: dict[str, Callable[[Gateway], str]] = {
     "held confirm ID": Gateway.held_call,
     "held ID": Gateway.held_job,
