@@ -57,6 +57,7 @@ mod registry;
 mod sealing;
 mod serve;
 mod sqlstate;
+mod states;
 mod store;
 pub mod telemetry;
 mod terminal;

@@ -4,7 +4,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::error::ApiError;
@@ -12,7 +12,7 @@ use super::parameters::Parameters;
 use crate::store::{JobKey, LaneKey};
 
 /// A page of a list. If `next` is set there may be more rows, even if this page is short or empty.
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[schemars(inline)]
 pub(crate) struct Page<T> {
     pub(crate) items: Vec<T>,

@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use crate::terminal::client::Client;
 use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::format::text;
+use crate::terminal::format::text_of;
 use crate::terminal::print_stderr;
 
 /// Time between two requests to the API.
@@ -123,7 +123,7 @@ impl Feed {
     /// The deliveries that are new since the last call, oldest first.
     pub(super) async fn next(&mut self, api: &Client) -> Result<Vec<Value>, Failure> {
         if !self.behind.is_nil() && self.behind_recorded.is_none() {
-            let shown = or_nothing(api.get(&format!("deliveries/{}", self.behind), &[]).await)?;
+            let shown = or_nothing(api.get_json(&format!("deliveries/{}", self.behind), &[]).await)?;
             self.late_from = time(&shown, "recorded_at").unwrap_or(self.late_from);
             self.behind_recorded = Some(self.late_from);
         }
@@ -148,7 +148,7 @@ impl Feed {
     ) -> Result<Vec<Value>, Failure> {
         let mut query = self.filters.clone();
         query.push((bound, from.to_rfc3339_opts(SecondsFormat::Millis, true)));
-        Ok(api.list(path, &query, usize::MAX).await?.0)
+        Ok(api.list_json(path, &query, usize::MAX).await?.0)
     }
 
     /// Returns the unseen deliveries of `found`, oldest first. `found` must be sorted newest first. The next search
@@ -173,7 +173,7 @@ impl Feed {
 }
 
 fn id(delivery: &Value) -> Uuid {
-    text(delivery, "id").parse().unwrap_or_default()
+    text_of(delivery, "id").parse().unwrap_or_default()
 }
 
 fn time(delivery: &Value, member: &str) -> Option<DateTime<Utc>> {

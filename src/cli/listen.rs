@@ -17,7 +17,7 @@ use crate::error::with_causes;
 use crate::handler::envelope::{Envelope, FORM};
 use crate::terminal::client::{self, Api, Client};
 use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::format::text;
+use crate::terminal::format::text_of;
 use crate::terminal::{Invocation, print_stderr};
 
 #[derive(Debug, clap::Args)]
@@ -53,7 +53,7 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
         return Err(Failure::usage(format!("--to {} is not an HTTP URL such as http://localhost:3000", args.to)));
     }
     let api = Client::connect(invocation, &args.api)?;
-    let source = api.get(&format!("sources/{}", args.source), &[]).await?;
+    let source = api.get_json(&format!("sources/{}", args.source), &[]).await?;
     let listener =
         Listener { api, http: client::http()?, to: args.to.clone(), signer: signer(invocation, args, &source)? };
     let since = args.since.and_then(|ago| Utc::now().checked_sub_signed(TimeDelta::from_std(ago).ok()?));
@@ -69,14 +69,15 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
         for delivery in new.iter().filter(|delivery| delivery["state"] != "conflict" && delivery["erased_at"].is_null())
         {
             let (status, took) = listener.pass_on(delivery).await?;
-            let at =
-                DateTime::parse_from_rfc3339(&text(delivery, "received_at")).map(|at| at.to_utc()).unwrap_or_default();
+            let at = DateTime::parse_from_rfc3339(&text_of(delivery, "received_at"))
+                .map(|at| at.to_utc())
+                .unwrap_or_default();
             let answer = status.map_or_else(|| "no answer".to_owned(), |status| status.to_string());
             invocation.screen.line(format!(
                 "{}  {:<28} {answer}  {took:.0} ms  (delivery {})",
                 at.format("%H:%M:%SZ"),
-                text(delivery, "event_type"),
-                text(delivery, "id")
+                text_of(delivery, "event_type"),
+                text_of(delivery, "id")
             ));
             if invocation.screen.json {
                 let shown = json!({"delivery": delivery["id"], "event_type": delivery["event_type"], "status": status, "ms": took});
@@ -93,7 +94,7 @@ fn signer(invocation: &Invocation, args: &Args, source: &Value) -> Result<Option
     let secret = invocation
         .variable(variable)
         .ok_or_else(|| Failure::usage(format!("--secret-env names {variable}, which is not set")))?;
-    let name = text(source, "provider");
+    let name = text_of(source, "provider");
     let provider = find(&name).ok_or_else(|| {
         Failure::usage(format!("requests of provider {name} can't be signed here: leave --secret-env out"))
     })?;
@@ -114,8 +115,8 @@ impl Listener {
     /// Posts a delivery to the local program, waiting until the program accepts connections. Returns the response
     /// status and the duration in milliseconds. The status is `None` if the program closed the connection or timed out.
     async fn pass_on(&self, delivery: &Value) -> Result<(Option<u16>, f64), Failure> {
-        let id = text(delivery, "id");
-        let shown = self.api.get(&format!("deliveries/{id}"), &[]).await?;
+        let id = text_of(delivery, "id");
+        let shown = self.api.get_json(&format!("deliveries/{id}"), &[]).await?;
         let body = self.api.bytes(&format!("deliveries/{id}/body")).await?;
         let mut headers = received(&shown, self.signer.as_ref().map(|(provider, _)| provider));
         let body = add_envelope(&shown, &mut headers, &body).map_or(body, Into::into);
@@ -159,7 +160,7 @@ impl Listener {
 fn add_envelope(shown: &Value, headers: &mut Headers, body: &[u8]) -> Option<String> {
     let envelope: Envelope = serde::Deserialize::deserialize(shown).ok()?;
     headers.extend(envelope.headers());
-    let form = envelope.form(find(&text(shown, "provider")).unwrap_or(&Provider::DEFAULT), body)?;
+    let form = envelope.form(find(&text_of(shown, "provider")).unwrap_or(&Provider::DEFAULT), body)?;
     let others = headers.iter().filter(|(name, _)| !matches!(*name, "content-type" | "content-encoding"));
     *headers = others.chain([("content-type", FORM.as_bytes())]).collect();
     Some(form)

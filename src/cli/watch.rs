@@ -13,7 +13,7 @@ use super::feed::{Contact, Feed};
 use crate::operations::{lanes, quarantine};
 use crate::terminal::client::Client;
 use crate::terminal::exit::Failure;
-use crate::terminal::format::text;
+use crate::terminal::format::text_of;
 use crate::terminal::print_stderr;
 use crate::terminal::screen::Screen;
 
@@ -72,8 +72,8 @@ impl Watch {
     async fn poll_events(&mut self, api: &Client, late: &mut Feed) -> Result<Vec<String>, Failure> {
         let mut query = vec![("limit", SEEN.to_string())];
         query.extend(self.source.iter().map(|source| ("source", source.clone())));
-        let page = api.get("deliveries", &query).await?;
-        let refused = api.get("refusals", &[("limit", SEEN.to_string())]).await?;
+        let page = api.get_json("deliveries", &query).await?;
+        let refused = api.get_json("refusals", &[("limit", SEEN.to_string())]).await?;
         let mut newest = page["items"].as_array().cloned().unwrap_or_default();
         let mut older = late.next(api).await?;
         older.retain(|delivery| newest.iter().all(|listed| listed["id"] != delivery["id"]));
@@ -82,7 +82,7 @@ impl Watch {
         lines.extend(self.received(&newest));
         for _ in 0..self.open.len().min(FOLLOWED) {
             let Some(id) = self.open.pop_front() else { break };
-            let Ok(shown) = api.get(&format!("deliveries/{id}"), &[]).await else { continue };
+            let Ok(shown) = api.get_json(&format!("deliveries/{id}"), &[]).await else { continue };
             lines.extend(self.attempted(&shown));
             if shown["state"] == "pending" {
                 self.open.push_back(id);
@@ -100,7 +100,7 @@ impl Watch {
         let is_asked = |item: &&Value| self.source.is_none() || item["source"].as_str() == self.source.as_deref();
         let told = items.iter().take(fresh).rev().filter(is_asked).filter(|item| self.is_since_start(item, "at"));
         told.map(|item| {
-            line(item, "at", &format!("refused, {}: {}", text(item, "reason"), quarantine::cli::help(item)))
+            line(item, "at", &format!("refused, {}: {}", text_of(item, "reason"), quarantine::cli::help(item)))
         })
         .collect()
     }
@@ -111,7 +111,7 @@ impl Watch {
         let mut lines = Vec::new();
         let mut known = HashMap::new();
         for delivery in newest.iter().rev() {
-            let (id, copies) = (text(delivery, "id"), delivery["copies"].as_i64().unwrap_or_default());
+            let (id, copies) = (text_of(delivery, "id"), delivery["copies"].as_i64().unwrap_or_default());
             let before = self.deliveries.get(&id).copied();
             if before.is_none() && ["received_at", "recorded_at"].iter().any(|at| self.is_since_start(delivery, at)) {
                 lines.push(line(delivery, "received_at", &format!("received{}", no_jobs_reason(delivery))));
@@ -121,7 +121,7 @@ impl Watch {
             }
             // A delivery can arrive and finish between two polls, and is then never seen as `pending`. Queue such a
             // delivery too, so that its attempts are printed.
-            let state = text(delivery, "state");
+            let state = text_of(delivery, "state");
             let has_run = before.is_none() && matches!(state.as_str(), "done" | "dead");
             if (state == "pending" || has_run) && !self.open.contains(&id) {
                 self.open.push_back(id.clone());
@@ -133,23 +133,23 @@ impl Watch {
     }
 
     fn is_since_start(&self, item: &Value, key: &str) -> bool {
-        DateTime::parse_from_rfc3339(&text(item, key)).is_ok_and(|at| at.to_utc() >= self.begun)
+        DateTime::parse_from_rfc3339(&text_of(item, key)).is_ok_and(|at| at.to_utc() >= self.begun)
     }
 
     /// Returns output lines for the attempts of a delivery that were not printed yet.
     fn attempted(&mut self, shown: &Value) -> Vec<String> {
         let mut attempts: Vec<&Value> = shown["attempts"].as_array().into_iter().flatten().collect();
-        attempts.sort_by_key(|attempt| text(attempt, "ended_at"));
+        attempts.sort_by_key(|attempt| text_of(attempt, "ended_at"));
         let mut lines = Vec::new();
         for attempt in attempts {
-            let member = |key| text(attempt, key);
-            let key = [text(shown, "id"), member("handler"), member("event"), member("run"), member("attempt")];
+            let member = |key| text_of(attempt, key);
+            let key = [text_of(shown, "id"), member("handler"), member("event"), member("run"), member("attempt")];
             if self.attempts.insert(key) && self.is_since_start(attempt, "ended_at") {
                 let happened = describe_attempt(attempt, shown);
                 lines.push(format!(
                     "{}  {:<16} {:<28} {happened}",
                     clock(attempt, "ended_at"),
-                    text(shown, "source"),
+                    text_of(shown, "source"),
                     event(shown)
                 ));
             }
@@ -159,29 +159,29 @@ impl Watch {
 }
 
 fn line(item: &Value, at: &str, what: &str) -> String {
-    let id = text(item, "id");
+    let id = text_of(item, "id");
     let which = if id.is_empty() { String::new() } else { format!(" (delivery {id})") };
-    format!("{}  {:<16} {:<28} {what}{which}", clock(item, at), text(item, "source"), event(item))
+    format!("{}  {:<16} {:<28} {what}{which}", clock(item, at), text_of(item, "source"), event(item))
 }
 
 fn event(item: &Value) -> String {
-    text(item, "event_type")
+    text_of(item, "event_type")
 }
 
 /// Formats `item[key]` as a UTC time of day. Uses the current time if the field is missing or invalid.
 fn clock(item: &Value, key: &str) -> String {
-    let at = DateTime::parse_from_rfc3339(&text(item, key)).map_or_else(|_| Utc::now(), |at| at.to_utc());
+    let at = DateTime::parse_from_rfc3339(&text_of(item, key)).map_or_else(|_| Utc::now(), |at| at.to_utc());
     at.format("%H:%M:%SZ").to_string()
 }
 
 /// Explains why a delivery created no jobs. For a conflict, the text includes the replay command. Returns an empty
 /// string if the delivery has jobs.
 fn no_jobs_reason(delivery: &Value) -> String {
-    match text(delivery, "state").as_str() {
+    match text_of(delivery, "state").as_str() {
         "unhandled" => "; no handler takes this event".to_owned(),
         "filtered" => "; filtered out by the handlers' conditions".to_owned(),
         "conflict" => {
-            format!("; parked, since {}: `hookgate replay {}` runs it", why_parked(delivery), text(delivery, "id"))
+            format!("; parked, since {}: `hookgate replay {}` runs it", why_parked(delivery), text_of(delivery, "id"))
         }
         _ => String::new(),
     }
@@ -204,22 +204,22 @@ fn why_parked(delivery: &Value) -> &'static str {
 
 /// Describes an attempt's outcome and, after a failure, what happens to the job next.
 fn describe_attempt(attempt: &Value, shown: &Value) -> String {
-    let (handler, number) = (text(attempt, "handler"), text(attempt, "attempt"));
-    let outcome = text(attempt, "outcome");
+    let (handler, number) = (text_of(attempt, "handler"), text_of(attempt, "attempt"));
+    let outcome = text_of(attempt, "outcome");
     if outcome == "ok" {
         return format!("{handler}: handled (attempt {number})");
     }
     let same = |job: &&Value| ["handler", "event", "run", "attempt"].iter().all(|key| job[key] == attempt[key]);
     let job = shown["jobs"].as_array().into_iter().flatten().find(same);
-    let next = match job.map(|job| text(job, "state")).as_deref() {
-        Some("dead") => format!("; dead: `hookgate replay {}` tries again", text(shown, "id")),
+    let next = match job.map(|job| text_of(job, "state")).as_deref() {
+        Some("dead") => format!("; dead: `hookgate replay {}` tries again", text_of(shown, "id")),
         Some(_) if job.is_some_and(|job| job["stopped"].is_string()) => {
             format!(". {}", job.and_then(lanes::cli::advice).unwrap_or_default())
         }
         Some("waiting") => format!("; next try at {}", clock(job.unwrap_or(&Value::Null), "due")),
         _ => String::new(),
     };
-    format!("{handler}: attempt {number} {outcome}: {}{next}", text(attempt, "error"))
+    format!("{handler}: attempt {number} {outcome}: {}{next}", text_of(attempt, "error"))
 }
 
 #[cfg(test)]

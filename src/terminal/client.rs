@@ -1,10 +1,16 @@
-//! The HTTP client that CLI commands use to call the operator API. Each call returns JSON or a [`Failure`].
+//! The HTTP client that CLI commands use to call the operator API. Each call returns the type that its route sends, or a [`Failure`].
+
+use std::ops::Deref;
 
 use reqwest::{Method, RequestBuilder, Response, StatusCode, Url};
+use serde::de::{DeserializeOwned, Error as _, IgnoredAny};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
 
 use super::Invocation;
 use super::exit::{Exit, Failure};
+use super::table::sanitize;
+use crate::api::cursor::Page;
 use crate::config::{Config, fault};
 use crate::error::with_causes;
 
@@ -24,6 +30,35 @@ pub(crate) struct Api {
     /// The environment variable that holds the bearer token [default: HOOKGATE_TOKEN]
     #[arg(long, value_name = "VARIABLE")]
     pub(crate) token_env: Option<String>,
+}
+
+/// An answer of the operator API, read as `T`. It serializes as the JSON that was received, so `--json` also prints
+/// members that only a newer gateway knows.
+#[derive(Debug, Clone)]
+pub(crate) struct Answer<T> {
+    typed: T,
+    json: Value,
+}
+
+impl<T> Deref for Answer<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.typed
+    }
+}
+
+impl<T> Serialize for Answer<T> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.json.serialize(serializer)
+    }
+}
+
+impl<'de, T: DeserializeOwned> Deserialize<'de> for Answer<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let json = Value::deserialize(deserializer)?;
+        Ok(Self { typed: serde_json::from_value(json.clone()).map_err(D::Error::custom)?, json })
+    }
 }
 
 /// A client of one gateway's operator API.
@@ -66,23 +101,73 @@ impl Client {
         Self::new(base, token)
     }
 
-    pub(crate) async fn get(&self, path: &str, query: &[(&str, String)]) -> Result<Value, Failure> {
+    pub(crate) async fn get<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        query: &[(&str, String)],
+    ) -> Result<Answer<T>, Failure> {
         json(self.send(self.request(Method::GET, path)?, query).await?).await
     }
 
     /// Fetches up to `most` items of a paginated list. Returns the items and, if more may exist, the next page's
     /// cursor.
-    pub(crate) async fn list(
+    pub(crate) async fn list<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        filters: &[(&str, String)],
+        most: usize,
+    ) -> Result<(Vec<Answer<T>>, Option<String>), Failure> {
+        self.list_while(path, filters, most, || true).await
+    }
+
+    /// Like [`Client::list`], but reads no further page once `goes_on` returns false.
+    pub(crate) async fn list_while<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        filters: &[(&str, String)],
+        most: usize,
+        goes_on: impl Fn() -> bool,
+    ) -> Result<(Vec<Answer<T>>, Option<String>), Failure> {
+        let (mut items, mut next) = (Vec::new(), None);
+        // A short or empty page need not be the last one. The list ends only at a page without `next`.
+        loop {
+            let mut query = filters.to_vec();
+            query.push(("limit", PAGE.min(most - items.len()).to_string()));
+            query.extend(next.take().map(|cursor: String| ("cursor", cursor)));
+            let page: Page<Answer<T>> = json(self.send(self.request(Method::GET, path)?, &query).await?).await?;
+            items.extend(page.items);
+            next = page.next;
+            if next.is_none() || items.len() >= most || !goes_on() {
+                return Ok((items, next));
+            }
+        }
+    }
+
+    pub(crate) async fn post<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        body: &impl Serialize,
+    ) -> Result<Answer<T>, Failure> {
+        json(self.send(self.request(Method::POST, path)?.json(body), &[]).await?).await
+    }
+
+    pub(crate) async fn get_json(&self, path: &str, query: &[(&str, String)]) -> Result<Value, Failure> {
+        json(self.send(self.request(Method::GET, path)?, query).await?).await
+    }
+
+    /// Fetches up to `most` items of a paginated list. Returns the items and, if more may exist, the next page's
+    /// cursor.
+    pub(crate) async fn list_json(
         &self,
         path: &str,
         filters: &[(&str, String)],
         most: usize,
     ) -> Result<(Vec<Value>, Option<String>), Failure> {
-        self.list_while(path, filters, most, || true).await
+        self.list_while_json(path, filters, most, || true).await
     }
 
-    /// Like [`Client::list`], but reads no further page once `goes_on` returns false.
-    pub(crate) async fn list_while(
+    /// Like [`Client::list_json`], but reads no further page once `goes_on` returns false.
+    pub(crate) async fn list_while_json(
         &self,
         path: &str,
         filters: &[(&str, String)],
@@ -95,7 +180,7 @@ impl Client {
             let mut query = filters.to_vec();
             query.push(("limit", PAGE.min(most - items.len()).to_string()));
             query.extend(next.take().map(|cursor: String| ("cursor", cursor)));
-            let page = self.get(path, &query).await?;
+            let page = self.get_json(path, &query).await?;
             items.extend(page["items"].as_array().cloned().unwrap_or_default());
             next = page["next"].as_str().map(str::to_owned);
             if next.is_none() || items.len() >= most || !goes_on() {
@@ -104,7 +189,7 @@ impl Client {
         }
     }
 
-    pub(crate) async fn post(&self, path: &str, body: &impl serde::Serialize) -> Result<Value, Failure> {
+    pub(crate) async fn post_json(&self, path: &str, body: &impl serde::Serialize) -> Result<Value, Failure> {
         json(self.send(self.request(Method::POST, path)?.json(body), &[]).await?).await
     }
 
@@ -186,8 +271,15 @@ fn refused(status: StatusCode, problem: Value) -> Failure {
     }
 }
 
-async fn json(response: Response) -> Result<Value, Failure> {
-    response.json().await.map_err(broken)
+async fn json<T: DeserializeOwned>(response: Response) -> Result<T, Failure> {
+    let value: Value = response.json().await.map_err(broken)?;
+    serde_json::from_value(value).map_err(|error| {
+        Failure::new(
+            Exit::Unreachable,
+            format!("the gateway's answer cannot be read: {}", sanitize(&error.to_string())),
+        )
+        .advise("check that --api is the operator listener of a hookgate, of the same release as this program")
+    })
 }
 
 fn broken(error: reqwest::Error) -> Failure {
@@ -202,7 +294,7 @@ fn broken(error: reqwest::Error) -> Failure {
 /// `--source`.
 pub(crate) async fn refuse_unknown_source(client: &Client, source: Option<&str>) -> Result<(), Failure> {
     match source {
-        Some(source) => client.get(&format!("sources/{}", segment(source)), &[]).await.map(|_| ()),
+        Some(source) => client.get::<IgnoredAny>(&format!("sources/{}", segment(source)), &[]).await.map(|_| ()),
         None => Ok(()),
     }
 }

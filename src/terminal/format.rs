@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
+use serde::Serialize;
 use serde_json::Value;
 
 use super::table::sanitize;
+use crate::store::search::Stamp;
 
 /// The current time minus `length`, in RFC 3339 for the API.
 pub(crate) fn ago(length: Duration) -> Option<String> {
@@ -17,7 +19,7 @@ pub(crate) fn at_least_one(text: &str) -> Result<usize, String> {
 }
 
 /// Formats `value[key]` as text that is safe for a terminal. The text is empty if the field is null or missing.
-pub(crate) fn text(value: &Value, key: &str) -> String {
+pub(crate) fn text_of(value: &Value, key: &str) -> String {
     word(&value[key])
 }
 
@@ -30,10 +32,20 @@ pub(crate) fn word(value: &Value) -> String {
 }
 
 /// Formats `value[key]` as a UTC time with milliseconds.
-pub(crate) fn time(value: &Value, key: &str) -> String {
-    let text = text(value, key);
+pub(crate) fn time_of(value: &Value, key: &str) -> String {
+    let text = text_of(value, key);
     match chrono::DateTime::parse_from_rfc3339(&text) {
         Ok(time) => time.to_utc().format("%Y-%m-%d %H:%M:%S%.3fZ").to_string(),
         Err(_) => text,
     }
+}
+
+/// Formats a value as text that is safe for a terminal. `None` is the empty text.
+pub(crate) fn text(value: &impl Serialize) -> String {
+    word(&serde_json::to_value(value).unwrap_or_default())
+}
+
+/// Formats a time in UTC with milliseconds. `None` is the empty text.
+pub(crate) fn time(time: impl Into<Option<Stamp>>) -> String {
+    time.into().map(|time| time.0.format("%Y-%m-%d %H:%M:%S%.3fZ").to_string()).unwrap_or_default()
 }

@@ -25,7 +25,7 @@ impl std::str::FromStr for Id {
 impl Id {
     /// Resolves this id to a delivery's UUID. Unlike the user's input, the UUID is safe to put into a URL path.
     pub(crate) async fn delivery(&self, client: &Client) -> Result<Uuid, Failure> {
-        let (found, _) = client.list("deliveries", &[("id", self.0.clone())], 5).await?;
+        let (found, _) = client.list_json("deliveries", &[("id", self.0.clone())], 5).await?;
         one(&self.0, &found)
     }
 }

@@ -2,7 +2,8 @@
 
 use std::io::{self, IsTerminal, Write};
 
-use serde_json::Value;
+use serde::Serialize;
+use serde_json::json;
 
 use super::table::Table;
 
@@ -36,16 +37,16 @@ impl Screen {
     }
 
     /// Prints the command's result as JSON if `--json` was given. Called at most once per command.
-    pub(crate) fn value(&self, value: &Value) {
+    pub(crate) fn value(&self, value: &impl Serialize) {
         if self.json {
-            let _ = writeln!(io::stdout(), "{value:#}");
+            let _ = writeln!(io::stdout(), "{:#}", json!(value));
         }
     }
 
     /// Prints one record of a stream as a line of JSON. Prints nothing without `--json`.
-    pub(crate) fn record(&self, value: &Value) {
+    pub(crate) fn record(&self, value: &impl Serialize) {
         if self.json {
-            let _ = writeln!(io::stdout(), "{value}");
+            let _ = writeln!(io::stdout(), "{}", json!(value));
         }
     }
 

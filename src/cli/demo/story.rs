@@ -15,7 +15,7 @@ use crate::cli::sample::{Signed, Wish, signed};
 use crate::cli::send;
 use crate::terminal::client::{self, Client};
 use crate::terminal::exit::Failure;
-use crate::terminal::format::text;
+use crate::terminal::format::text_of;
 use crate::terminal::screen::Screen;
 
 /// How long to wait for the last jobs after everything was sent.
@@ -56,7 +56,7 @@ impl Story {
             self.poll_until_done(PAUSE).await?;
         }
         self.poll_until_done(DEADLINE).await?;
-        let refusals = self.api.get("refusals", &[]).await?;
+        let refusals = self.api.get_json("refusals", &[]).await?;
         let refusals = refusals["items"].as_array().map_or(0, Vec::len);
         Ok((self.sent, refusals))
     }
@@ -117,12 +117,12 @@ impl Story {
         let mut news = Vec::new();
         for sent in self.sent.iter_mut().filter(|sent| sent.act == Act::Deliver && sent.state() != "done") {
             let Some(id) = &sent.delivery else { continue };
-            sent.shown = self.api.get(&format!("deliveries/{id}"), &[]).await?;
+            sent.shown = self.api.get_json(&format!("deliveries/{id}"), &[]).await?;
             for attempt in sent.attempts() {
                 let number = attempt["attempt"].as_i64().unwrap_or_default();
-                if self.told.insert((id.clone(), text(attempt, "handler"), number)) {
+                if self.told.insert((id.clone(), text_of(attempt, "handler"), number)) {
                     news.push((
-                        text(attempt, "ended_at"),
+                        text_of(attempt, "ended_at"),
                         sent.source.clone(),
                         sent.event.clone(),
                         describe_attempt(attempt),
@@ -151,10 +151,10 @@ impl Story {
 
 /// Describes an attempt's outcome in one line.
 fn describe_attempt(attempt: &Value) -> String {
-    let (handler, number) = (text(attempt, "handler"), text(attempt, "attempt"));
-    match text(attempt, "outcome").as_str() {
+    let (handler, number) = (text_of(attempt, "handler"), text_of(attempt, "attempt"));
+    match text_of(attempt, "outcome").as_str() {
         "ok" => format!("{handler}: attempt {number} ok"),
-        outcome => format!("{handler}: attempt {number} {outcome}: {}", text(attempt, "error")),
+        outcome => format!("{handler}: attempt {number} {outcome}: {}", text_of(attempt, "error")),
     }
 }
 

@@ -294,7 +294,7 @@ fn list(invocation: &Invocation, args: &Args) -> Result<Exit, Failure> {
     if !provider.handshake.is_empty() {
         invocation.screen.line(format!("\nIts handshake: `hookgate send {} --handshake`.", provider.name));
     }
-    invocation.screen.value(&provider.samples.iter().map(|sample| sample.event).collect());
+    invocation.screen.value(&provider.samples.iter().map(|sample| sample.event).collect::<Value>());
     Ok(Exit::Done)
 }
 

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use crate::config::Name;
 use crate::terminal::client::{Api, Client};
 use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::format::text;
+use crate::terminal::format::text_of;
 use crate::terminal::table::Table;
 use crate::terminal::{Invocation, Run};
 
@@ -83,7 +83,7 @@ impl Run for Command {
             Command::Reject(decision) => ("reject", "is rejected", decision, None),
         };
         let client = Client::connect(invocation, api)?;
-        let done = client.post(&format!("held/{id}/{verb}"), &Said { reason, result }).await?;
+        let done = client.post_json(&format!("held/{id}/{verb}"), &Said { reason, result }).await?;
         invocation.screen.line(format!("Job {id} {told}."));
         invocation.screen.value(&done);
         Ok(Exit::Done)
@@ -94,11 +94,11 @@ async fn list(invocation: &Invocation, wanted: &List) -> Result<Exit, Failure> {
     let client = Client::connect(invocation, &wanted.api)?;
     let mut filters = vec![("state", wanted.state.clone())];
     filters.extend(wanted.handler.as_ref().map(|name| ("handler", name.as_str().to_owned())));
-    let (items, next) = client.list("held", &filters, wanted.limit as usize).await?;
+    let (items, next) = client.list_json("held", &filters, wanted.limit as usize).await?;
     invocation.screen.table(&table(&items));
     // The table cuts long cells short, and a person must see all of a call before deciding on it.
     for job in items.iter().filter(|job| job["state"] == "waiting" && job["why"].is_string()) {
-        invocation.screen.line(format!("\nJob {}: {}", text(job, "id"), text(job, "why")));
+        invocation.screen.line(format!("\nJob {}: {}", text_of(job, "id"), text_of(job, "why")));
     }
     invocation.screen.value(&json!({"items": items, "more": next.is_some()}));
     Ok(Exit::Done)
@@ -107,15 +107,15 @@ async fn list(invocation: &Invocation, wanted: &List) -> Result<Exit, Failure> {
 fn table(items: &[Value]) -> Table {
     let mut table = Table::new(["ID", "HELD AT", "HANDLER", "EVENT", "DELIVERY", "STATE", "BY", "WHY"]);
     for job in items {
-        let why = if job["reason"].is_null() { text(job, "why") } else { text(job, "reason") };
+        let why = if job["reason"].is_null() { text_of(job, "why") } else { text_of(job, "reason") };
         table.row([
-            text(job, "id"),
-            text(job, "held_at"),
-            text(job, "handler"),
-            text(job, "event_type"),
-            text(job, "delivery"),
-            text(job, "state"),
-            text(job, "decided_by"),
+            text_of(job, "id"),
+            text_of(job, "held_at"),
+            text_of(job, "handler"),
+            text_of(job, "event_type"),
+            text_of(job, "delivery"),
+            text_of(job, "state"),
+            text_of(job, "decided_by"),
             why,
         ]);
     }

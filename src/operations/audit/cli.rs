@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::config::parse_duration;
 use crate::terminal::client::{Api, Client};
 use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::format::{ago, at_least_one, text, time};
+use crate::terminal::format::{ago, at_least_one, text_of, time_of};
 use crate::terminal::table::Table;
 use crate::terminal::{Invocation, Run};
 
@@ -52,7 +52,7 @@ impl Run for Args {
             ("before", &self.before),
         ];
         let filters: Vec<_> = filters.into_iter().filter_map(|(name, value)| Some((name, value.clone()?))).collect();
-        let (items, next) = client.list("audit", &filters, self.limit).await?;
+        let (items, next) = client.list_json("audit", &filters, self.limit).await?;
         if items.is_empty() {
             invocation.screen.line("No audit entries match.");
         } else {
@@ -71,12 +71,12 @@ fn table(items: &[Value]) -> Table {
     for item in items {
         let detail = &item["detail"];
         table.row([
-            time(item, "at"),
-            text(item, "actor"),
-            text(item, "action"),
-            text(item, "object"),
-            text(detail, "before"),
-            text(detail, "after"),
+            time_of(item, "at"),
+            text_of(item, "actor"),
+            text_of(item, "action"),
+            text_of(item, "object"),
+            text_of(detail, "before"),
+            text_of(detail, "after"),
             more(detail),
         ]);
     }

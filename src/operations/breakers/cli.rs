@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::config::{parse_duration, show_duration};
 use crate::terminal::client::{Api, Client};
 use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::format::text;
+use crate::terminal::format::text_of;
 use crate::terminal::screen::Screen;
 use crate::terminal::table::Table;
 use crate::terminal::{Invocation, Run};
@@ -47,13 +47,14 @@ impl Run for Command {
         let screen = invocation.screen;
         let done = match self {
             Command::List { api } => {
-                let page = Client::connect(invocation, api)?.get("breakers", &[]).await?;
+                let page = Client::connect(invocation, api)?.get_json("breakers", &[]).await?;
                 let items = page["items"].as_array().cloned().unwrap_or_default();
                 screen.table(&table(&items));
                 json!({ "items": items })
             }
             Command::Close { name, api } => {
-                let done = Client::connect(invocation, api)?.post("breakers/close", &json!({ "name": name })).await?;
+                let done =
+                    Client::connect(invocation, api)?.post_json("breakers/close", &json!({ "name": name })).await?;
                 screen.line(format!("{name} is called again. Every gateway applies this within a second."));
                 list(screen, &done);
                 done
@@ -61,10 +62,12 @@ impl Run for Command {
             Command::Open { name, length, api } => {
                 let asked = json!({ "name": name, "for": show_duration(*length) });
                 let client = Client::connect(invocation, api)?;
-                let before = client.get("breakers", &[]).await?;
-                let done = client.post("breakers/open", &asked).await?;
-                screen
-                    .line(format!("{name} gets no calls until {}; then one job tries it.", text(&done, "open_until")));
+                let before = client.get_json("breakers", &[]).await?;
+                let done = client.post_json("breakers/open", &asked).await?;
+                screen.line(format!(
+                    "{name} gets no calls until {}; then one job tries it.",
+                    text_of(&done, "open_until")
+                ));
                 list(screen, &done);
                 let is_known = |known: &Value| known["name"] == name.as_str();
                 if done["breakers"] == json!([name]) && !before["items"].as_array().into_iter().flatten().any(is_known)
@@ -94,11 +97,11 @@ fn table(items: &[Value]) -> Table {
     let mut table = Table::new(["BREAKER", "STATE", "FAILURES", "OPENED", "UNTIL"]);
     for breaker in items {
         let is_closed = breaker["state"] == "closed";
-        let while_open = |key: &str| if is_closed { String::new() } else { text(breaker, key) };
+        let while_open = |key: &str| if is_closed { String::new() } else { text_of(breaker, key) };
         table.row([
-            text(breaker, "name"),
-            text(breaker, "state"),
-            text(breaker, "failures"),
+            text_of(breaker, "name"),
+            text_of(breaker, "state"),
+            text_of(breaker, "failures"),
             while_open("opened_at"),
             while_open("open_until"),
         ]);

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use crate::terminal::client::{Api, Client};
 use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::format::text;
+use crate::terminal::format::text_of;
 use crate::terminal::table::Table;
 use crate::terminal::{Invocation, Run};
 
@@ -42,7 +42,7 @@ impl Run for Command {
             Command::Cancel(one) => (one, "cancel"),
         };
         let client = Client::connect(invocation, &one.api)?;
-        let replay = client.post(&format!("replays/{}/{act}", one.number), &Value::Null).await?;
+        let replay = client.post_json(&format!("replays/{}/{act}", one.number), &Value::Null).await?;
         invocation.screen.table(&table(std::slice::from_ref(&replay)));
         invocation.screen.value(&replay);
         Ok(Exit::Done)
@@ -50,7 +50,7 @@ impl Run for Command {
 }
 
 async fn list(invocation: &Invocation, api: &Api) -> Result<Exit, Failure> {
-    let page = Client::connect(invocation, api)?.get("replays", &[]).await?;
+    let page = Client::connect(invocation, api)?.get_json("replays", &[]).await?;
     invocation.screen.table(&table(page["items"].as_array().map(Vec::as_slice).unwrap_or_default()));
     invocation.screen.value(&page);
     Ok(Exit::Done)
@@ -61,13 +61,13 @@ fn table(items: &[Value]) -> Table {
     for replay in items {
         table.row([
             replay["id"].to_string(),
-            text(replay, "state"),
+            text_of(replay, "state"),
             replay["replayed"].to_string(),
             replay["expected"].to_string(),
             replay["rate"].to_string(),
-            text(replay, "asked_at"),
-            text(replay, "asked_by"),
-            text(replay, "reason"),
+            text_of(replay, "asked_at"),
+            text_of(replay, "asked_by"),
+            text_of(replay, "reason"),
         ]);
     }
     table

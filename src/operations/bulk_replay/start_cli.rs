@@ -92,7 +92,7 @@ pub(crate) async fn run(
     handlers: &[String],
     force: bool,
 ) -> Result<Exit, Failure> {
-    let answer = client.post("replays", &many.request(handlers, force, Utc::now())).await?;
+    let answer = client.post_json("replays", &many.request(handlers, force, Utc::now())).await?;
     if many.plan {
         invocation.screen.table(&table(&answer));
         invocation.screen.line(summary(&answer, force));
@@ -115,7 +115,7 @@ async fn watch(invocation: &Invocation, client: &Client, mut replay: Value) -> R
             let _ = write!(io::stderr(), "\r{}", bar(&replay));
         }
         tokio::time::sleep(TICK).await;
-        replay = client.get(&path, &[]).await?;
+        replay = client.get_json(&path, &[]).await?;
     }
     if draws {
         let _ = writeln!(io::stderr(), "\r{}", bar(&replay));

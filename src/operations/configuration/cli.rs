@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::config::{show_duration, show_size};
 use crate::terminal::client::{Api, Client};
 use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::format::text;
+use crate::terminal::format::text_of;
 use crate::terminal::screen::Screen;
 use crate::terminal::table::Table;
 use crate::terminal::{Invocation, Run};
@@ -35,13 +35,14 @@ impl Run for Command {
         let screen = invocation.screen;
         let answer = match self {
             Command::Show { api } => {
-                let shown = Client::connect(invocation, api)?.get("configuration", &[]).await?;
+                let shown = Client::connect(invocation, api)?.get_json("configuration", &[]).await?;
                 show(screen, &shown);
                 shown
             }
             Command::Confirm { code, api } => {
-                let done =
-                    Client::connect(invocation, api)?.post("configuration/confirm", &json!({"code": code})).await?;
+                let done = Client::connect(invocation, api)?
+                    .post_json("configuration/confirm", &json!({"code": code}))
+                    .await?;
                 screen.table(&changes(&done));
                 screen.line("These limits are in force. What is past them is being deleted.");
                 done
@@ -54,7 +55,11 @@ impl Run for Command {
 
 fn show(screen: Screen, shown: &Value) {
     if !shown["fingerprint"].is_null() {
-        screen.line(format!("Release {} is in force (fingerprint {}).", shown["release"], text(shown, "fingerprint")));
+        screen.line(format!(
+            "Release {} is in force (fingerprint {}).",
+            shown["release"],
+            text_of(shown, "fingerprint")
+        ));
     }
     let kept = &shown["retention"];
     if kept.is_null() {
@@ -73,7 +78,8 @@ fn show(screen: Screen, shown: &Value) {
         let roles: Vec<&str> = items(&process["roles"]).filter_map(Value::as_str).collect();
         let is_in_force = items(&process["differences"]).next().is_none() && process["asks_for_less"] != true;
         let file = if is_in_force { "in force" } else { "not in force" };
-        let [host, pid, release, fingerprint] = ["host", "pid", "release", "fingerprint"].map(|key| text(process, key));
+        let [host, pid, release, fingerprint] =
+            ["host", "pid", "release", "fingerprint"].map(|key| text_of(process, key));
         processes.row([host, pid, roles.join(","), release, fingerprint, file.to_owned()]);
     }
     screen.line("");
@@ -91,7 +97,7 @@ fn show(screen: Screen, shown: &Value) {
 fn changes(announcement: &Value) -> Table {
     let mut table = Table::new(["SETTING", "FROM", "TO"]);
     for change in items(&announcement["changes"]) {
-        table.row(["setting", "from", "to"].map(|key| text(change, key)));
+        table.row(["setting", "from", "to"].map(|key| text_of(change, key)));
     }
     table
 }

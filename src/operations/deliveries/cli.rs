@@ -12,7 +12,7 @@ use crate::operations::lanes;
 use crate::operations::sources::cli::secret_name;
 use crate::terminal::client::{Api, Client, refuse_unknown_source};
 use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::format::{ago, at_least_one, text, time, word};
+use crate::terminal::format::{ago, at_least_one, text_of, time_of, word};
 use crate::terminal::id::Id;
 use crate::terminal::table::Table;
 use crate::terminal::{Invocation, Run};
@@ -136,7 +136,7 @@ async fn list(invocation: &Invocation, wanted: &List) -> Result<Exit, Failure> {
     let began = Instant::now();
     let is_slow = wanted.filters.pointer.is_some() || wanted.filters.operation.is_some();
     let goes_on = || !is_slow || wanted.all || began.elapsed() < TIME_LIMIT;
-    let (mut items, next) = client.list_while("deliveries", &wanted.filters.query(), most, goes_on).await?;
+    let (mut items, next) = client.list_while_json("deliveries", &wanted.filters.query(), most, goes_on).await?;
     if items.is_empty() {
         refuse_unknown_source(&client, wanted.filters.source.as_deref()).await?;
     }
@@ -191,14 +191,14 @@ fn table(items: &[Value]) -> Table {
     let mut table = Table::new(["DELIVERY", "RECEIVED", "SOURCE", "EVENT", "STATE", "COPIES", "BYTES", "PROVIDER ID"]);
     for item in items {
         table.row([
-            text(item, "id"),
-            time(item, "received_at"),
-            text(item, "source"),
-            text(item, "event_type"),
+            text_of(item, "id"),
+            time_of(item, "received_at"),
+            text_of(item, "source"),
+            text_of(item, "event_type"),
             state(item),
-            text(item, "copies"),
-            text(item, "body_size"),
-            text(item, "provider_id"),
+            text_of(item, "copies"),
+            text_of(item, "body_size"),
+            text_of(item, "provider_id"),
         ]);
     }
     table
@@ -206,7 +206,7 @@ fn table(items: &[Value]) -> Table {
 
 async fn show(invocation: &Invocation, client: &Client, id: &Id) -> Result<Exit, Failure> {
     let id = id.delivery(client).await?;
-    let delivery = client.get(&format!("deliveries/{id}"), &[]).await?;
+    let delivery = client.get_json(&format!("deliveries/{id}"), &[]).await?;
     let screen = invocation.screen;
     let for_people = state(&delivery);
     for (label, pointer) in [
@@ -251,13 +251,13 @@ fn jobs(delivery: &Value) -> Table {
     for job in delivery["jobs"].as_array().into_iter().flatten() {
         let is_stopped = job["stopped"].is_string();
         table.row([
-            text(job, "handler"),
-            text(job, "run"),
-            text(job, if is_stopped { "stopped" } else { "state" }),
-            text(job, "attempt"),
-            if is_stopped { String::new() } else { time(job, "due") },
-            text(job, "lane"),
-            text(job, "error"),
+            text_of(job, "handler"),
+            text_of(job, "run"),
+            text_of(job, if is_stopped { "stopped" } else { "state" }),
+            text_of(job, "attempt"),
+            if is_stopped { String::new() } else { time_of(job, "due") },
+            text_of(job, "lane"),
+            text_of(job, "error"),
         ]);
     }
     table
@@ -267,13 +267,13 @@ fn attempts(delivery: &Value) -> Table {
     let mut table = Table::new(["HANDLER", "RUN", "ATTEMPT", "OUTCOME", "STARTED", "STATUS", "ERROR"]);
     for attempt in delivery["attempts"].as_array().into_iter().flatten() {
         table.row([
-            text(attempt, "handler"),
-            text(attempt, "run"),
-            text(attempt, "attempt"),
-            text(attempt, "outcome"),
-            time(attempt, "started_at"),
-            text(attempt, "status"),
-            text(attempt, "error"),
+            text_of(attempt, "handler"),
+            text_of(attempt, "run"),
+            text_of(attempt, "attempt"),
+            text_of(attempt, "outcome"),
+            time_of(attempt, "started_at"),
+            text_of(attempt, "status"),
+            text_of(attempt, "error"),
         ]);
     }
     table
@@ -282,25 +282,26 @@ fn attempts(delivery: &Value) -> Table {
 fn timeline(delivery: &Value) -> Table {
     let mut table = Table::new(["AT", "WHAT", "WHO", "DETAILS"]);
     for moment in delivery["timeline"].as_array().into_iter().flatten() {
-        let what = text(moment, "what").replace('_', " ");
-        let who = ["handler", "by", "source"].map(|key| text(moment, key)).into_iter().find(|who| !who.is_empty());
+        let what = text_of(moment, "what").replace('_', " ");
+        let who = ["handler", "by", "source"].map(|key| text_of(moment, key)).into_iter().find(|who| !who.is_empty());
         let members = ["event", "act", "run", "attempt", "outcome", "status", "decision", "reason", "error"];
-        let details = [("secret", secret_name(moment))].into_iter().chain(members.map(|key| (key, text(moment, key))));
+        let details =
+            [("secret", secret_name(moment))].into_iter().chain(members.map(|key| (key, text_of(moment, key))));
         let details = details.filter(|(_, value)| !value.is_empty());
         let details: Vec<String> = details.map(|(key, value)| format!("{key} {value}")).collect();
-        table.row([time(moment, "at"), what, who.unwrap_or_default(), details.join(", ")]);
+        table.row([time_of(moment, "at"), what, who.unwrap_or_default(), details.join(", ")]);
     }
     table
 }
 
 /// The state to display. `pending` is replaced by `held`, `halted`, `paused` or `retrying` where one of these applies.
 fn state(item: &Value) -> String {
-    let state = text(item, "state");
+    let state = text_of(item, "state");
     if state == "pending" && item["held"] == true {
         return "held".to_owned();
     }
     if state == "pending" && item["stopped"].is_string() {
-        return text(item, "stopped");
+        return text_of(item, "stopped");
     }
     if state == "pending" && item["retrying"] == true { "retrying".to_owned() } else { state }
 }

@@ -11,7 +11,7 @@ use super::cli::Filters;
 use crate::plural::counted;
 use crate::terminal::client::{Api, Client};
 use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::format::text;
+use crate::terminal::format::text_of;
 use crate::terminal::{Invocation, print_stderr};
 
 /// How many deliveries are read at once.
@@ -46,8 +46,8 @@ pub(crate) async fn run(invocation: &Invocation, wanted: &Export) -> Result<Exit
         let mut query = filters.clone();
         query.push(("limit", "200".to_owned()));
         query.extend(cursor.take().map(|cursor: String| ("cursor", cursor)));
-        let page = client.get("deliveries", &query).await?;
-        let ids: Vec<String> = page["items"].as_array().into_iter().flatten().map(|item| text(item, "id")).collect();
+        let page = client.get_json("deliveries", &query).await?;
+        let ids: Vec<String> = page["items"].as_array().into_iter().flatten().map(|item| text_of(item, "id")).collect();
         let mut whole = stream::iter(ids).map(|id| whole(&client, id)).buffered(TOGETHER);
         while let Some(delivery) = whole.next().await {
             writeln!(out, "{}", delivery?).map_err(unwritten)?;
@@ -67,7 +67,7 @@ pub(crate) async fn run(invocation: &Invocation, wanted: &Export) -> Result<Exit
 
 /// Fetches a delivery and replaces its body preview with the complete body.
 async fn whole(client: &Client, id: String) -> Result<Value, Failure> {
-    let mut delivery = client.get(&format!("deliveries/{id}"), &[]).await?;
+    let mut delivery = client.get_json(&format!("deliveries/{id}"), &[]).await?;
     if delivery["erased_at"].is_string() {
         return Ok(delivery);
     }

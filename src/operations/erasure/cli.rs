@@ -9,7 +9,7 @@ use crate::config::parse_duration;
 use crate::plural::counted;
 use crate::terminal::client::{Api, Client};
 use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::format::{ago, text, time};
+use crate::terminal::format::{ago, text_of, time_of};
 use crate::terminal::table::Table;
 use crate::terminal::{Invocation, Run};
 
@@ -108,14 +108,14 @@ impl Run for Args {
         match &self.command {
             None => {}
             Some(Command::List { api }) => {
-                let page = Client::connect(invocation, api)?.get("erasures", &[]).await?;
+                let page = Client::connect(invocation, api)?.get_json("erasures", &[]).await?;
                 screen.table(&table(page["items"].as_array().map(Vec::as_slice).unwrap_or_default()));
                 screen.value(&page);
                 return Ok(Exit::Done);
             }
             Some(Command::Cancel { number, api }) => {
                 let client = Client::connect(invocation, api)?;
-                let erasure = client.post(&format!("erasures/{number}/cancel"), &Value::Null).await?;
+                let erasure = client.post_json(&format!("erasures/{number}/cancel"), &Value::Null).await?;
                 screen.table(&table(std::slice::from_ref(&erasure)));
                 screen.value(&erasure);
                 return Ok(Exit::Done);
@@ -126,7 +126,7 @@ impl Run for Args {
             "filter": self.which.filter(), "unfinished": self.unfinished, "reason": self.reason, "plan": self.plan,
             "count": self.count,
         });
-        let answer = client.post("erasures", &asked).await?;
+        let answer = client.post_json("erasures", &asked).await?;
         if self.plan {
             screen.line(summary(&answer, self.unfinished));
             screen.value(&answer);
@@ -144,7 +144,7 @@ async fn watch(invocation: &Invocation, client: &Client, mut erasure: Value) -> 
     invocation.screen.line(format!("Erasure {} continues in the gateway if this command exits.", erasure["id"]));
     while erasure["state"] == "running" {
         tokio::time::sleep(TICK).await;
-        erasure = client.get(&path, &[]).await?;
+        erasure = client.get_json(&path, &[]).await?;
     }
     invocation.screen.line(result(&erasure));
     Ok(erasure)
@@ -159,7 +159,7 @@ fn result(erasure: &Value) -> String {
     let mut said = format!(
         "Erasure {} is {}: {} and {} are erased.",
         erasure["id"],
-        text(erasure, "state"),
+        text_of(erasure, "state"),
         counted(&erasure["erased"], "delivery", "deliveries"),
         counted(&erasure["refusals"], "refused request", "refused requests")
     );
@@ -194,7 +194,7 @@ fn summary(plan: &Value, unfinished: bool) -> String {
     let count = |key: &str| plan[key].as_i64().unwrap_or_default();
     let mut erased = Vec::new();
     if count("deliveries") > 0 {
-        let (oldest, newest) = (time(plan, "oldest"), time(plan, "newest"));
+        let (oldest, newest) = (time_of(plan, "oldest"), time_of(plan, "newest"));
         let deliveries = counted(count("deliveries"), "delivery", "deliveries");
         erased.push(format!("{deliveries}, received from {oldest} to {newest}"));
     }
@@ -234,15 +234,15 @@ fn table(items: &[Value]) -> Table {
     let mut table = Table::new(["ERASURE", "STATE", "ERASED", "OF", "UNFINISHED", "HELD", "ASKED AT", "BY", "REASON"]);
     for erasure in items {
         table.row([
-            text(erasure, "id"),
-            text(erasure, "state"),
-            text(erasure, "erased"),
-            text(erasure, "expected"),
-            text(erasure, "left_unfinished"),
-            text(erasure, "left_held"),
-            time(erasure, "asked_at"),
-            text(erasure, "asked_by"),
-            text(erasure, "reason"),
+            text_of(erasure, "id"),
+            text_of(erasure, "state"),
+            text_of(erasure, "erased"),
+            text_of(erasure, "expected"),
+            text_of(erasure, "left_unfinished"),
+            text_of(erasure, "left_held"),
+            time_of(erasure, "asked_at"),
+            text_of(erasure, "asked_by"),
+            text_of(erasure, "reason"),
         ]);
     }
     table

@@ -10,7 +10,7 @@ use crate::config::parse_duration;
 use crate::operations::lanes;
 use crate::terminal::client::{Api, Client, refuse_unknown_source};
 use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::format::{ago, text, time};
+use crate::terminal::format::{ago, text_of, time_of};
 use crate::terminal::table::Table;
 use crate::terminal::{Invocation, Run};
 
@@ -49,7 +49,7 @@ impl Run for Args {
                 [("source", self.source.clone()), ("event", self.event.clone()), ("after", self.since.and_then(ago))];
             let mut query: Vec<_> = filters.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
             query.push((key, value.to_owned()));
-            let (items, next) = client.list("deliveries", &query, self.limit as usize).await?;
+            let (items, next) = client.list_json("deliveries", &query, self.limit as usize).await?;
             found.extend(items);
             more |= next.is_some();
         }
@@ -58,14 +58,14 @@ impl Run for Args {
         }
         // Ids begin with the arrival time, so a descending sort puts the newest first. A delivery with one retrying job and
         // one dead job can be in `found` twice, so remove duplicates.
-        let mut ids: Vec<String> = found.iter().map(|delivery| text(delivery, "id")).collect();
+        let mut ids: Vec<String> = found.iter().map(|delivery| text_of(delivery, "id")).collect();
         ids.sort_unstable_by(|one, other| other.cmp(one));
         ids.dedup();
         more |= ids.len() > self.limit as usize;
         ids.truncate(self.limit as usize);
         let read = |id: String| {
             let client = &client;
-            async move { client.get(&format!("deliveries/{id}"), &[]).await }
+            async move { client.get_json(&format!("deliveries/{id}"), &[]).await }
         };
         let found: Vec<Value> = stream::iter(ids).map(read).buffered(TOGETHER).try_collect().await?;
         let items: Vec<Value> = found.iter().flat_map(failures).collect();
@@ -110,14 +110,14 @@ fn table(items: &[Value]) -> Table {
     let mut table = Table::new(["DELIVERY", "SOURCE", "EVENT", "HANDLER", "STATE", "ATTEMPTS", "NEXT TRY", "ERROR"]);
     for item in items {
         table.row([
-            text(item, "delivery"),
-            text(item, "source"),
-            text(item, "event_type"),
-            text(item, "handler"),
-            text(item, "state"),
-            text(item, "attempts"),
-            time(item, "next_try"),
-            text(item, "error"),
+            text_of(item, "delivery"),
+            text_of(item, "source"),
+            text_of(item, "event_type"),
+            text_of(item, "handler"),
+            text_of(item, "state"),
+            text_of(item, "attempts"),
+            time_of(item, "next_try"),
+            text_of(item, "error"),
         ]);
     }
     table
@@ -135,7 +135,7 @@ mod tests {
         };
         let jobs = [job("a", "waiting", 2), job("b", "done", 1), job("c", "ready", 0), job("d", "dead", 9)];
         let found = failures(&json!({"id": "i", "source": "s", "event_type": "e", "jobs": jobs}));
-        let found: Vec<_> = found.iter().map(|item| (text(item, "handler"), text(item, "state"))).collect();
+        let found: Vec<_> = found.iter().map(|item| (text_of(item, "handler"), text_of(item, "state"))).collect();
         assert_eq!(found, [("a".to_owned(), "retrying".to_owned()), ("d".to_owned(), "dead".to_owned())]);
     }
 }

@@ -6,7 +6,7 @@ use crate::config::Name;
 use crate::plural::counted;
 use crate::terminal::client::{Api, Client};
 use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::format::text;
+use crate::terminal::format::text_of;
 use crate::terminal::job_count::JobCount;
 use crate::terminal::table::Table;
 use crate::terminal::{Invocation, Run};
@@ -58,7 +58,7 @@ impl Run for Command {
         let screen = invocation.screen;
         match self {
             Command::List { api } => {
-                let page = Client::connect(invocation, api)?.get("handlers", &[]).await?;
+                let page = Client::connect(invocation, api)?.get_json("handlers", &[]).await?;
                 let items = page["items"].as_array().cloned().unwrap_or_default();
                 screen.table(&table(&items));
                 screen.value(&json!({ "items": items }));
@@ -90,7 +90,7 @@ impl Run for Command {
 }
 
 async fn is_served(client: &Client, name: &Name) -> Result<bool, Failure> {
-    let page = client.get("handlers", &[]).await?;
+    let page = client.get_json("handlers", &[]).await?;
     let mut handlers = page["items"].as_array().into_iter().flatten();
     Ok(handlers.any(|handler| handler["name"] == name.as_str() && handler["live_workers"].as_i64() > Some(0)))
 }
@@ -104,9 +104,9 @@ async fn until_done(
     expected: &JobCount,
     counts: &[&str],
 ) -> Result<Value, Failure> {
-    let mut done = client.post(path, &expected.added_to(asked)).await?;
+    let mut done = client.post_json(path, &expected.added_to(asked)).await?;
     while done["more"] == true {
-        let next = client.post(path, asked).await?;
+        let next = client.post_json(path, asked).await?;
         let sums: Vec<i64> =
             counts.iter().map(|key| done[key].as_i64().unwrap_or(0) + next[key].as_i64().unwrap_or(0)).collect();
         let changed = done["changed"].take();
@@ -122,7 +122,7 @@ async fn until_done(
 }
 
 fn moved(done: &Value) -> String {
-    let (from, to) = (text(done, "from"), text(done, "to"));
+    let (from, to) = (text_of(done, "from"), text_of(done, "to"));
     let jobs = counted(&done["moved"], "job", "jobs");
     if done["dry_run"] == true {
         return format!("{jobs} of {from} would be examined and handed over to {to}.");
@@ -146,9 +146,9 @@ fn table(items: &[Value]) -> Table {
     let mut table = Table::new(["HANDLER", "KIND", "ORDER", "WORKERS", "STATE", "SOURCES"]);
     for handler in items {
         table.row([
-            text(handler, "name"),
-            text(handler, "kind"),
-            text(handler, "order"),
+            text_of(handler, "name"),
+            text_of(handler, "kind"),
+            text_of(handler, "order"),
             handler["live_workers"].to_string(),
             state(handler),
             list(&handler["sources"]).join(" "),
@@ -164,7 +164,11 @@ fn state(handler: &Value) -> String {
     if let Some(at) = handler["retired_at"].as_str() {
         format!("retired {at}")
     } else if !unserved.is_null() {
-        format!("unserved since {}: {}", text(unserved, "since"), counted(&unserved["jobs"], "job waits", "jobs wait"))
+        format!(
+            "unserved since {}: {}",
+            text_of(unserved, "since"),
+            counted(&unserved["jobs"], "job waits", "jobs wait")
+        )
     } else if paused.is_empty() {
         "live".to_owned()
     } else if paused.len() == sources.len() {

@@ -6,7 +6,7 @@ use crate::config::Name;
 use crate::plural::counted;
 use crate::terminal::client::{Api, Client};
 use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::format::text;
+use crate::terminal::format::text_of;
 use crate::terminal::id::Id;
 use crate::terminal::job_count::JobCount;
 use crate::terminal::table::Table;
@@ -104,7 +104,7 @@ impl Run for Command {
 
 async fn list(invocation: &Invocation, wanted: &List) -> Result<Exit, Failure> {
     let client = Client::connect(invocation, &wanted.api)?;
-    let (items, next) = client.list("jobs", &wanted.filters(), wanted.limit as usize).await?;
+    let (items, next) = client.list_json("jobs", &wanted.filters(), wanted.limit as usize).await?;
     invocation.screen.table(&table(&items));
     if next.is_some() {
         invocation.screen.line(format!("\nThere may be more than these {}: --limit N shows them.", items.len()));
@@ -140,7 +140,7 @@ async fn cancel(invocation: &Invocation, wanted: &Cancel) -> Result<Exit, Failur
         "event": wanted.event, "run": wanted.run, "running": wanted.running, "reason": wanted.reason,
         "dry_run": !wanted.yes,
     });
-    let mut done = client.post("jobs/cancel", &wanted.count.added_to(&asked)).await?;
+    let mut done = client.post_json("jobs/cancel", &wanted.count.added_to(&asked)).await?;
     if !wanted.yes {
         let count = &done["cancelled"];
         if !wanted.dry_run {
@@ -153,7 +153,7 @@ async fn cancel(invocation: &Invocation, wanted: &Cancel) -> Result<Exit, Failur
     }
     let mut cancelled = done["cancelled"].as_i64().unwrap_or(0);
     while done["more"] == true {
-        done = client.post("jobs/cancel", &asked).await?;
+        done = client.post_json("jobs/cancel", &asked).await?;
         cancelled += done["cancelled"].as_i64().unwrap_or(0);
     }
     done["cancelled"] = json!(cancelled);
@@ -178,19 +178,19 @@ fn table(items: &[Value]) -> Table {
     let mut table = Table::new(["DELIVERY", "EVENT", "RUN", "SOURCE", "HANDLER", "STATE", "DUE", "FAILURES", "LANE"]);
     for job in items {
         let state = match job["paused"] == true && job["state"] != "running" {
-            true => format!("{} (paused)", text(job, "state")),
-            false => text(job, "state"),
+            true => format!("{} (paused)", text_of(job, "state")),
+            false => text_of(job, "state"),
         };
         table.row([
-            text(job, "delivery"),
+            text_of(job, "delivery"),
             job["event"].to_string(),
             job["run"].to_string(),
-            text(job, "source"),
-            text(job, "handler"),
+            text_of(job, "source"),
+            text_of(job, "handler"),
             state,
-            text(job, "due"),
+            text_of(job, "due"),
             job["failures"].to_string(),
-            text(job, "lane"),
+            text_of(job, "lane"),
         ]);
     }
     table

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use crate::plural::counted;
 use crate::terminal::client::{Api, Client};
 use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::format::text;
+use crate::terminal::format::text_of;
 use crate::terminal::job_count::JobCount;
 use crate::terminal::table::Table;
 use crate::terminal::{Invocation, Run};
@@ -88,7 +88,7 @@ impl Run for Command {
         let (verb, one, request) = match self {
             Command::List(wanted) => return list(invocation, wanted).await,
             Command::Show(One { id, api }) => {
-                let lane = Client::connect(invocation, api)?.get(&format!("lanes/{}", id.0), &[]).await?;
+                let lane = Client::connect(invocation, api)?.get_json(&format!("lanes/{}", id.0), &[]).await?;
                 details(&lane).iter().for_each(|line| screen.line(line));
                 screen.value(&lane);
                 return Ok(Exit::Done);
@@ -98,7 +98,8 @@ impl Run for Command {
             Command::Skip(one) => ("skip", one, json!({})),
             Command::Cancel { one, count } => ("cancel", one, count.added_to(&json!({}))),
         };
-        let done = Client::connect(invocation, &one.api)?.post(&format!("lanes/{}/{verb}", one.id.0), &request).await?;
+        let done =
+            Client::connect(invocation, &one.api)?.post_json(&format!("lanes/{}/{verb}", one.id.0), &request).await?;
         screen.line(result_line(verb, &done));
         screen.value(&done);
         Ok(Exit::Done)
@@ -111,7 +112,7 @@ async fn list(invocation: &Invocation, wanted: &List) -> Result<Exit, Failure> {
         [("state", &wanted.state), ("handler", &wanted.handler), ("source", &wanted.source), ("key", &wanted.key)];
     let filters: Vec<(&str, String)> =
         filters.into_iter().filter_map(|(name, value)| Some((name, value.clone()?))).collect();
-    let (items, cursor) = client.list("lanes", &filters, wanted.limit.into()).await?;
+    let (items, cursor) = client.list_json("lanes", &filters, wanted.limit.into()).await?;
     invocation.screen.table(&table(&items));
     invocation.screen.value(&json!({ "items": items, "next": cursor }));
     Ok(Exit::Done)
@@ -120,7 +121,7 @@ async fn list(invocation: &Invocation, wanted: &List) -> Result<Exit, Failure> {
 /// If the job's lane is halted or paused, returns a message with the commands that unblock the lane.
 pub(crate) fn advice(job: &Value) -> Option<String> {
     let state = job["stopped"].as_str()?;
-    let (key, handler, id) = (text(job, "lane"), text(job, "handler"), text(job, "lane_id"));
+    let (key, handler, id) = (text_of(job, "lane"), text_of(job, "handler"), text_of(job, "lane_id"));
     let mut line =
         format!("Lane {key} of {handler} is {state}: nothing in it runs until `hookgate lanes resume {id}`.");
     // `skip` refuses a first job that has not failed, such as a dead one that was queued again.
@@ -132,19 +133,19 @@ pub(crate) fn advice(job: &Value) -> Option<String> {
 
 fn result_line(verb: &str, done: &Value) -> String {
     let (lane, left) = (&done["lane"], &done["left"]);
-    let name = format!("{} of {}", text(lane, "key"), text(lane, "handler"));
+    let name = format!("{} of {}", text_of(lane, "key"), text_of(lane, "handler"));
     match verb {
         "pause" if lane["pausing"] == true => format!("{name} will be paused when its running job ends."),
         "skip" if *left == 0 => {
-            format!("{name}: the job that halted it stays dead. The lane is {}.", text(lane, "state"))
+            format!("{name}: the job that halted it stays dead. The lane is {}.", text_of(lane, "state"))
         }
-        "skip" => format!("{name}: its first job is now marked dead. The lane is {}.", text(lane, "state")),
+        "skip" => format!("{name}: its first job is now marked dead. The lane is {}.", text_of(lane, "state")),
         "cancel" => format!(
             "{name}: {} now marked dead. The lane is {}.",
             counted(left, "job is", "jobs are"),
-            text(lane, "state")
+            text_of(lane, "state")
         ),
-        _ => format!("{name} is {}.", text(lane, "state")),
+        _ => format!("{name} is {}.", text_of(lane, "state")),
     }
 }
 
@@ -155,22 +156,22 @@ fn table(items: &[Value]) -> Table {
         let head = &lane["head"];
         let failures = head["failures"].as_u64().map(|n| n.to_string()).unwrap_or_default();
         table.row([
-            text(lane, "id"),
-            text(lane, "handler"),
-            text(lane, "source"),
+            text_of(lane, "id"),
+            text_of(lane, "handler"),
+            text_of(lane, "source"),
             state(lane),
             lane["pending"].to_string(),
             failures,
-            text(head, "next_try"),
+            text_of(head, "next_try"),
             lane["gaps"].to_string(),
-            text(lane, "key"),
+            text_of(lane, "key"),
         ]);
     }
     table
 }
 
 fn state(lane: &Value) -> String {
-    let state = text(lane, "state");
+    let state = text_of(lane, "state");
     match (lane["pausing"] == true, lane["unapplied"].is_null()) {
         (true, _) => format!("{state}, pausing"),
         (false, false) => format!("{state}, unapplied"),
@@ -181,15 +182,20 @@ fn state(lane: &Value) -> String {
 fn details(lane: &Value) -> Vec<String> {
     let head = &lane["head"];
     let mut lines = vec![
-        format!("lane       {}", text(lane, "id")),
-        format!("key        {}", text(lane, "key").escape_debug()),
-        format!("handler    {} on {}, order {}", text(lane, "handler"), text(lane, "source"), text(lane, "order")),
+        format!("lane       {}", text_of(lane, "id")),
+        format!("key        {}", text_of(lane, "key").escape_debug()),
+        format!(
+            "handler    {} on {}, order {}",
+            text_of(lane, "handler"),
+            text_of(lane, "source"),
+            text_of(lane, "order")
+        ),
         format!("state      {}, {} pending", state(lane), lane["pending"]),
     ];
     if !head.is_null() {
         lines.push(format!(
             "head       {}  attempt {}, {} failures",
-            text(head, "delivery"),
+            text_of(head, "delivery"),
             head["attempt"],
             head["failures"]
         ));
@@ -201,13 +207,13 @@ fn details(lane: &Value) -> Vec<String> {
         lines.push(format!("halted     by this job, which is dead ({reason}): resume to try it again, or skip it"));
     } else if head["blocked_seconds"].is_number() {
         let seconds = head["blocked_seconds"].as_f64().unwrap_or_default();
-        lines.push(format!("failing    for {seconds:.0} s, next try {}", text(head, "next_try")));
+        lines.push(format!("failing    for {seconds:.0} s, next try {}", text_of(head, "next_try")));
     }
     if lane["gaps"] != 0 || lane["outside"] != 0 {
         lines.push(format!("missing    {} dead, {} retrying outside", lane["gaps"], lane["outside"]));
     }
     if !lane["unapplied"].is_null() {
-        let delivery = text(lane, "unapplied");
+        let delivery = text_of(lane, "unapplied");
         lines.push(format!("unapplied  the newest event's job is dead: hookgate replay {delivery}"));
     }
     lines

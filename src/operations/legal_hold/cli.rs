@@ -6,7 +6,7 @@ use crate::operations::erasure::cli::{FILTERS, Which};
 use crate::plural::counted;
 use crate::terminal::client::{Api, Client};
 use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::format::{text, time};
+use crate::terminal::format::{text_of, time_of};
 use crate::terminal::table::Table;
 use crate::terminal::{Invocation, Run};
 
@@ -47,14 +47,16 @@ impl Run for Command {
         let answer = match self {
             Command::Add(add) => {
                 let asked = json!({"filter": add.which.filter(), "reason": add.reason});
-                Client::connect(invocation, &add.api)?.post("legal-holds", &asked).await?
+                Client::connect(invocation, &add.api)?.post_json("legal-holds", &asked).await?
             }
             Command::List { api } => {
-                let (items, next) = Client::connect(invocation, api)?.list("legal-holds", &[], usize::MAX).await?;
+                let (items, next) = Client::connect(invocation, api)?.list_json("legal-holds", &[], usize::MAX).await?;
                 json!({"items": items, "next": next})
             }
             Command::Release { number, api } => {
-                Client::connect(invocation, api)?.post(&format!("legal-holds/{number}/release"), &Value::Null).await?
+                Client::connect(invocation, api)?
+                    .post_json(&format!("legal-holds/{number}/release"), &Value::Null)
+                    .await?
             }
         };
         invocation
@@ -86,14 +88,15 @@ fn table(items: &[Value]) -> Table {
     let mut table = Table::new(["HOLD", "FILTER", "MADE AT", "BY", "RELEASED AT", "REASON"]);
     for hold in items {
         let filter = hold["filter"].as_object().into_iter().flatten().filter(|(_, value)| !value.is_null());
-        let filter: Vec<String> = filter.map(|(name, _)| format!("{name} {}", text(&hold["filter"], name))).collect();
+        let filter: Vec<String> =
+            filter.map(|(name, _)| format!("{name} {}", text_of(&hold["filter"], name))).collect();
         table.row([
-            text(hold, "id"),
+            text_of(hold, "id"),
             filter.join(", "),
-            time(hold, "made_at"),
-            text(hold, "made_by"),
-            time(hold, "released_at"),
-            text(hold, "reason"),
+            time_of(hold, "made_at"),
+            text_of(hold, "made_by"),
+            time_of(hold, "released_at"),
+            text_of(hold, "reason"),
         ]);
     }
     table

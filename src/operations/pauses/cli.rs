@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use crate::config::Name;
 use crate::terminal::client::{Api, Client};
 use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::format::text;
+use crate::terminal::format::text_of;
 use crate::terminal::table::Table;
 use crate::terminal::{Invocation, Run};
 
@@ -78,7 +78,7 @@ impl Run for Pause {
     async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
         let mut asked = self.what.asked();
         asked["reason"] = json!(self.reason);
-        let done = Client::connect(invocation, &self.api)?.post("pause", &asked).await?;
+        let done = Client::connect(invocation, &self.api)?.post_json("pause", &asked).await?;
         let what = match done["changed"] == true {
             true => "is paused",
             false => "was paused already",
@@ -90,7 +90,7 @@ impl Run for Pause {
 
 impl Run for Resume {
     async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
-        let done = Client::connect(invocation, &self.api)?.post("resume", &self.what.asked()).await?;
+        let done = Client::connect(invocation, &self.api)?.post_json("resume", &self.what.asked()).await?;
         let what = match done["changed"] == true {
             true => "is resumed",
             false => "was not paused",
@@ -117,14 +117,14 @@ fn print_result(invocation: &Invocation, sentence: &str, done: &Value) {
 fn table(pauses: &[Value]) -> Table {
     let mut table = Table::new(["WHAT", "SINCE", "BY", "REASON"]);
     for pause in pauses {
-        let (source, handler) = (text(pause, "source"), text(pause, "handler"));
-        let what = match text(pause, "scope").as_str() {
+        let (source, handler) = (text_of(pause, "source"), text_of(pause, "handler"));
+        let what = match text_of(pause, "scope").as_str() {
             "source" => format!("source {source}"),
             "handler" => format!("handler {handler}"),
             "subscription" => format!("handler {handler} on source {source}"),
             _ => "everything".to_owned(),
         };
-        table.row([what, text(pause, "paused_at"), text(pause, "paused_by"), text(pause, "reason")]);
+        table.row([what, text_of(pause, "paused_at"), text_of(pause, "paused_by"), text_of(pause, "reason")]);
     }
     table
 }

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::terminal::client::{Api, Client};
 use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::format::{text, time};
+use crate::terminal::format::{text_of, time_of};
 use crate::terminal::table::Table;
 use crate::terminal::{Invocation, Run};
 
@@ -35,7 +35,7 @@ impl Run for Args {
             return kept::run(invocation, command).await;
         }
         let client = Client::connect(invocation, &self.api)?;
-        let answer = client.get("refusals", &[("limit", self.limit.to_string())]).await?;
+        let answer = client.get_json("refusals", &[("limit", self.limit.to_string())]).await?;
         let screen = invocation.screen;
         let items = answer["items"].as_array().cloned().unwrap_or_default();
         if items.is_empty() {
@@ -45,7 +45,7 @@ impl Run for Args {
             screen.line("");
             let mut told = Vec::new();
             for item in &items {
-                let (reason, help) = (text(item, "reason"), help(item));
+                let (reason, help) = (text_of(item, "reason"), help(item));
                 if !told.contains(&help) {
                     screen.line(format!("{reason}: {help}"));
                     told.push(help);
@@ -61,11 +61,11 @@ fn table(items: &[Value]) -> Table {
     let mut table = Table::new(["REFUSED", "SOURCE", "REASON", "SENDER", "BYTES"]);
     for item in items {
         table.row([
-            time(item, "at"),
-            text(item, "source"),
-            text(item, "reason"),
-            text(item, "peer"),
-            text(item, "size"),
+            time_of(item, "at"),
+            text_of(item, "source"),
+            text_of(item, "reason"),
+            text_of(item, "peer"),
+            text_of(item, "size"),
         ]);
     }
     table
@@ -74,8 +74,8 @@ fn table(items: &[Value]) -> Table {
 /// Returns advice on how to fix the cause of a refusal. For signature errors, the most common cause, the advice is to
 /// run `hookgate explain` on a captured request.
 pub(crate) fn help(refusal: &Value) -> String {
-    let source = text(refusal, "source");
-    match text(refusal, "reason").as_str() {
+    let source = text_of(refusal, "source");
+    match text_of(refusal, "reason").as_str() {
         "unknown_source" | "unknown_path" => {
             "no source has this path; `hookgate sources list` lists the sources".to_owned()
         }

@@ -30,7 +30,7 @@ impl Run for Args {
         // Send only the flags that are set, because a gateway of an earlier release refuses members that it does not know.
         let flags = [("force", self.force), ("yes", self.yes)].into_iter().filter(|(_, is_set)| *is_set);
         let asked = Value::Object(flags.map(|(flag, _)| (flag.to_owned(), json!(true))).collect());
-        let done = Client::connect(invocation, &self.api)?.post("reload", &asked).await?;
+        let done = Client::connect(invocation, &self.api)?.post_json("reload", &asked).await?;
         let changes: Vec<&str> = done["changes"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
         if changes.is_empty() {
             invocation.screen.line(if self.force { "The file had not changed." } else { "Nothing had changed." });

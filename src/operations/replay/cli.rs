@@ -9,7 +9,7 @@ use crate::operations::bulk_replay::start_cli::{self, FILTERS, Many};
 use crate::operations::lanes;
 use crate::terminal::client::{Api, Client};
 use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::format::text;
+use crate::terminal::format::text_of;
 use crate::terminal::id::Id;
 use crate::terminal::table::Table;
 use crate::terminal::{Invocation, Run};
@@ -49,7 +49,7 @@ impl Run for Args {
             wanted["handlers"] = json!(self.handlers);
         }
         let id = id.delivery(&client).await?;
-        let mut done = client.post(&format!("deliveries/{id}/replay"), &wanted).await?;
+        let mut done = client.post_json(&format!("deliveries/{id}/replay"), &wanted).await?;
         invocation.screen.line(format!("delivery {id}"));
         if is_empty(&done) {
             invocation.screen.line(NOBODY);
@@ -86,17 +86,17 @@ async fn blockers(client: &Client, id: Uuid, done: &Value) -> Result<Vec<String>
         .collect();
     // Look for halted or paused lanes among all of the delivery's jobs, not only those in `queued`. A job that was
     // queued before this replay can be blocked too.
-    let jobs = client.get(&format!("deliveries/{id}/jobs"), &[]).await?;
+    let jobs = client.get_json(&format!("deliveries/{id}/jobs"), &[]).await?;
     let stopped: BTreeSet<String> =
         jobs["items"].as_array().into_iter().flatten().filter_map(lanes::cli::advice).collect();
     let mut reasons: Vec<String> = stopped.into_iter().collect();
     if queued.is_empty() {
         return Ok(reasons);
     }
-    let found = client.get("deliveries", &[("id", id.to_string())]).await?;
-    let source = text(&found["items"][0], "source");
+    let found = client.get_json("deliveries", &[("id", id.to_string())]).await?;
+    let source = text_of(&found["items"][0], "source");
     let list = async |path: &str| {
-        Ok::<_, Failure>(client.get(path, &[]).await?["items"].as_array().cloned().unwrap_or_default())
+        Ok::<_, Failure>(client.get_json(path, &[]).await?["items"].as_array().cloned().unwrap_or_default())
     };
     let (pauses, breakers, handlers) = (list("pauses").await?, list("breakers").await?, list("handlers").await?);
     reasons.extend(pauses.iter().filter_map(|pause| paused(pause, &source, &queued)));
@@ -126,12 +126,12 @@ fn breaker_warning(breaker: &Value, queued: &[&str]) -> Option<String> {
     let name = breaker["name"].as_str()?;
     let (_, forward) = name.rsplit_once('#')?;
     (breaker["state"] != "closed" && queued.contains(&forward)).then(|| {
-        let name = text(breaker, "name");
+        let name = text_of(breaker, "name");
         format!(
             "The job can't start yet: the destination of {forward} is failing and gets no calls until \
              {}. `hookgate breakers close \
              '{name}'` tries it at once.",
-            text(breaker, "open_until")
+            text_of(breaker, "open_until")
         )
     })
 }
@@ -152,7 +152,7 @@ fn table(done: &Value) -> Table {
         }
     }
     for skipped in done["skipped"].as_array().into_iter().flatten() {
-        table.row([text(skipped, "handler"), format!("left alone: {}", text(skipped, "why"))]);
+        table.row([text_of(skipped, "handler"), format!("left alone: {}", text_of(skipped, "why"))]);
     }
     table
 }

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use crate::terminal::client::{Api, Client, segment};
 use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::format::{text, time};
+use crate::terminal::format::{text_of, time_of};
 use crate::terminal::table::Table;
 use crate::terminal::{Invocation, Run};
 
@@ -26,7 +26,7 @@ impl Run for Args {
     async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
         let client = Client::connect(invocation, &self.api)?;
         let path = format!("runs/{}", segment(&self.task));
-        let (items, _) = client.list(&path, &[], usize::MAX).await?;
+        let (items, _) = client.list_json(&path, &[], usize::MAX).await?;
         if items.is_empty() {
             invocation.screen.line("No calls were recorded for this task.");
         } else {
@@ -41,13 +41,13 @@ fn table(items: &[Value]) -> Table {
     let mut table = Table::new(["CALLED", "STEP", "CALLER", "OPERATION", "OUTCOME", "DELIVERY", "STATE"]);
     for item in items {
         table.row([
-            time(item, "called_at"),
-            text(item, "step"),
-            text(item, "tenant"),
-            format!("{}/{}", text(item, "source"), text(item, "operation")),
-            text(item, "outcome"),
-            text(item, "delivery"),
-            text(item, "state"),
+            time_of(item, "called_at"),
+            text_of(item, "step"),
+            text_of(item, "tenant"),
+            format!("{}/{}", text_of(item, "source"), text_of(item, "operation")),
+            text_of(item, "outcome"),
+            text_of(item, "delivery"),
+            text_of(item, "state"),
         ]);
     }
     table

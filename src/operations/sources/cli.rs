@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::config::{Name, parse_duration, show_duration};
 use crate::terminal::client::{Api, Client};
 use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::format::text;
+use crate::terminal::format::text_of;
 use crate::terminal::table::Table;
 use crate::terminal::{Invocation, Run};
 
@@ -67,14 +67,14 @@ impl Run for Command {
         let screen = invocation.screen;
         match self {
             Command::List { api } => {
-                let page = Client::connect(invocation, api)?.get("sources", &[]).await?;
+                let page = Client::connect(invocation, api)?.get_json("sources", &[]).await?;
                 let items = page["items"].as_array().cloned().unwrap_or_default();
                 screen.table(&table(&items));
                 screen.value(&json!({ "items": items }));
                 Ok(Exit::Done)
             }
             Command::Show { name, api } => {
-                let source = Client::connect(invocation, api)?.get(&format!("sources/{name}"), &[]).await?;
+                let source = Client::connect(invocation, api)?.get_json(&format!("sources/{name}"), &[]).await?;
                 details(&source).iter().for_each(|line| screen.line(line));
                 screen.value(&source);
                 Ok(Exit::Done)
@@ -82,7 +82,7 @@ impl Run for Command {
             Command::Pair(wanted) => pair(invocation, wanted).await,
             Command::Forget { name, secret, api } => {
                 let client = Client::connect(invocation, api)?;
-                let done = client.post(&format!("sources/{name}/forget"), &json!({ "secret": secret })).await?;
+                let done = client.post_json(&format!("sources/{name}/forget"), &json!({ "secret": secret })).await?;
                 screen.line(format!(
                     "Secret {secret} of {name} is wiped. Every gateway stops accepting it within seconds."
                 ));
@@ -97,17 +97,17 @@ async fn pair(invocation: &Invocation, wanted: &Pair) -> Result<Exit, Failure> {
     let (screen, name) = (invocation.screen, &wanted.name);
     let client = Client::connect(invocation, &wanted.api)?;
     let length = show_duration(wanted.length);
-    let opened = client.post(&format!("sources/{name}/pair"), &json!({ "for": length })).await?;
+    let opened = client.post_json(&format!("sources/{name}/pair"), &json!({ "for": length })).await?;
     screen.line(format!(
         "{name} takes one secret until {}. Create the webhook at the provider now.",
-        text(&opened, "closes_at")
+        text_of(&opened, "closes_at")
     ));
     if !wanted.wait {
         screen.value(&opened);
         return Ok(Exit::Done);
     }
     loop {
-        let window = client.get(&format!("sources/{name}"), &[]).await?["window"].take();
+        let window = client.get_json(&format!("sources/{name}"), &[]).await?["window"].take();
         if !window["secret"].is_null() {
             screen.line(format!("Paired: secret {} of {name} is live.", window["secret"]));
             screen.value(&window);
@@ -126,10 +126,10 @@ fn table(items: &[Value]) -> Table {
     let mut table = Table::new(["SOURCE", "PROVIDER", "SECRETS", "PAIRED", "SIGNED", "PAIRING", "SECRETS LAST USED"]);
     for source in items {
         table.row([
-            text(source, "name"),
-            text(source, "provider"),
+            text_of(source, "name"),
+            text_of(source, "provider"),
             live(source).to_string(),
-            text(source, "paired_at"),
+            text_of(source, "paired_at"),
             signed(source),
             pairing(source),
             last_uses(source),
@@ -146,14 +146,14 @@ pub(crate) fn secret_name(item: &Value) -> String {
         Some(1) => "2nd".to_owned(),
         Some(2) => "3rd".to_owned(),
         Some(index @ 3..100) => format!("{}th", index + 1),
-        _ => text(item, "secret_index"),
+        _ => text_of(item, "secret_index"),
     }
 }
 
 /// Formats the time at which each of the source's secrets last verified a request, ordered by secret number.
 fn last_uses(source: &Value) -> String {
     let uses = source["secret_uses"].as_array().into_iter().flatten();
-    let each = uses.map(|one| match text(one, "last_used_at").split_once('T') {
+    let each = uses.map(|one| match text_of(one, "last_used_at").split_once('T') {
         Some((day, time)) => format!("{}: {day} {}Z", secret_name(one), time.get(..5).unwrap_or(time)),
         None => format!("{}: never", secret_name(one)),
     });
@@ -187,8 +187,8 @@ fn pairing(source: &Value) -> String {
 
 fn details(source: &Value) -> Vec<String> {
     let mut lines = vec![
-        format!("source     {}", text(source, "name")),
-        format!("provider   {}", text(source, "provider")),
+        format!("source     {}", text_of(source, "name")),
+        format!("provider   {}", text_of(source, "provider")),
         format!("signed     {}", signed(source)),
         format!("secrets    {} configured, {} paired", source["configured_secrets"], source["paired_secrets"]),
     ];
@@ -197,11 +197,11 @@ fn details(source: &Value) -> Vec<String> {
         lines.push(format!("pairing    {pairing}"));
     }
     for secret in source["secret_uses"].as_array().into_iter().flatten() {
-        let last = match text(secret, "last_used_at") {
+        let last = match text_of(secret, "last_used_at") {
             never if never.is_empty() => "never verified a request".to_owned(),
             at => format!("last verified a request {at}"),
         };
-        let name = text(secret, "name");
+        let name = text_of(secret, "name");
         let name = if name.is_empty() { name } else { format!(" ({name})") };
         lines.push(format!("secret     {}{name}  {last}", secret_name(secret)));
     }
@@ -215,8 +215,8 @@ fn details(source: &Value) -> Vec<String> {
         lines.push(format!(
             "secret     {}  paired {} by {}: {state}",
             secret["number"],
-            text(secret, "paired_at"),
-            text(secret, "opened_by")
+            text_of(secret, "paired_at"),
+            text_of(secret, "opened_by")
         ));
     }
     lines

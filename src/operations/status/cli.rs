@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::config::show_duration;
 use crate::terminal::client::{Api, Client};
 use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::format::text;
+use crate::terminal::format::text_of;
 use crate::terminal::table::Table;
 use crate::terminal::{Invocation, Run};
 
@@ -23,7 +23,7 @@ impl Run for Args {
     async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
         let client = Client::connect(invocation, &self.api)?;
         let (attention, backlog, breakers) =
-            tokio::try_join!(attention(&client), client.get("backlog", &[]), client.get("breakers", &[]))?;
+            tokio::try_join!(attention(&client), client.get_json("backlog", &[]), client.get_json("breakers", &[]))?;
         let (findings, backlog) = (list(&attention["findings"]), list(&backlog["items"]));
         let (screen, is_ok) = (invocation.screen, attention["ok"] == true);
         if backlog.is_empty() {
@@ -34,7 +34,7 @@ impl Run for Args {
         screen.line("");
         for finding in findings {
             let note = if finding["severity"] == "info" { "Note: " } else { "" };
-            screen.line(format!("{note}{}. {}", text(finding, "summary"), text(finding, "advice")));
+            screen.line(format!("{note}{}. {}", text_of(finding, "summary"), text_of(finding, "advice")));
         }
         if is_ok {
             screen.line("Nothing needs attention.");
@@ -56,7 +56,7 @@ impl Run for Args {
 }
 
 async fn attention(client: &Client) -> Result<Value, Failure> {
-    client.get("attention", &[]).await.map_err(|failure| match failure.exit {
+    client.get_json("attention", &[]).await.map_err(|failure| match failure.exit {
         Exit::NotFound => {
             failure.advise("check --api; if that gateway is older than this command, use its own program")
         }
@@ -74,11 +74,11 @@ fn table(backlog: &[Value]) -> Table {
         let jobs = |state: &str| handler["jobs"][state].as_i64().unwrap_or(0).to_string();
         let late = handler["overdue_seconds"].as_f64().filter(|late| *late >= 1.0);
         table.row([
-            text(handler, "handler"),
+            text_of(handler, "handler"),
             jobs("ready"),
             jobs("running"),
             jobs("waiting"),
-            text(handler, "dead"),
+            text_of(handler, "dead"),
             late.map(|late| show_duration(Duration::from_secs(late as u64))).unwrap_or_default(),
         ]);
     }

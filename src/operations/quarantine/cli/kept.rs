@@ -10,7 +10,7 @@ use crate::config::parse_duration;
 use crate::terminal::Invocation;
 use crate::terminal::client::{Api, Client, refuse_unknown_source};
 use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::format::{ago, text, time};
+use crate::terminal::format::{ago, text_of, time_of};
 use crate::terminal::table::Table;
 
 #[derive(Debug, clap::Subcommand)]
@@ -90,7 +90,7 @@ async fn list(invocation: &Invocation, wanted: &List) -> Result<Exit, Failure> {
     let Chosen { source, reason, .. } = &wanted.chosen;
     let filters = [("source", source.clone()), ("reason", reason.clone()), ("after", wanted.chosen.after())];
     let filters: Vec<_> = filters.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
-    let (items, next) = client.list("refusals/kept", &filters, wanted.limit as usize).await?;
+    let (items, next) = client.list_json("refusals/kept", &filters, wanted.limit as usize).await?;
     let screen = invocation.screen;
     if items.is_empty() {
         refuse_unknown_source(&client, wanted.chosen.source.as_deref()).await?;
@@ -99,8 +99,8 @@ async fn list(invocation: &Invocation, wanted: &List) -> Result<Exit, Failure> {
         let mut table = Table::new(["REFUSAL", "REFUSED", "SOURCE", "REASON", "SENDER", "BYTES"]);
         for item in &items {
             let [id, source, reason, peer, size] =
-                ["id", "source", "reason", "peer", "size"].map(|member| text(item, member));
-            table.row([id, time(item, "at"), source, reason, peer, size]);
+                ["id", "source", "reason", "peer", "size"].map(|member| text_of(item, member));
+            table.row([id, time_of(item, "at"), source, reason, peer, size]);
         }
         screen.table(&table);
         screen.line("\n`hookgate refusals show ID` says why.");
@@ -113,22 +113,22 @@ async fn list(invocation: &Invocation, wanted: &List) -> Result<Exit, Failure> {
 }
 
 async fn show(invocation: &Invocation, client: &Client, id: Uuid) -> Result<Exit, Failure> {
-    let refusal = client.get(&format!("refusals/{id}"), &[]).await?;
+    let refusal = client.get_json(&format!("refusals/{id}"), &[]).await?;
     let screen = invocation.screen;
     for (label, value) in [
-        ("refusal", text(&refusal, "id")),
-        ("source", text(&refusal, "source")),
-        ("received", time(&refusal, "at")),
-        ("sender", text(&refusal, "peer")),
-        ("request", format!("{} {}", text(&refusal, "method"), text(&refusal, "target"))),
-        ("bytes", text(&refusal, "size")),
-        ("reason", text(&refusal, "reason")),
+        ("refusal", text_of(&refusal, "id")),
+        ("source", text_of(&refusal, "source")),
+        ("received", time_of(&refusal, "at")),
+        ("sender", text_of(&refusal, "peer")),
+        ("request", format!("{} {}", text_of(&refusal, "method"), text_of(&refusal, "target"))),
+        ("bytes", text_of(&refusal, "size")),
+        ("reason", text_of(&refusal, "reason")),
     ] {
         screen.line(format!("{label:<9} {value}"));
     }
     if refusal["reason"] == "handshake_kept" {
         screen.line("\nThis handshake was answered. The provider needs its content to finish the set-up:");
-        screen.line(text(&refusal["body"], "preview"));
+        screen.line(text_of(&refusal["body"], "preview"));
     } else {
         for line in explained(&refusal["explanation"], id) {
             screen.line(line);
@@ -149,11 +149,11 @@ fn explained(explanation: &Value, id: Uuid) -> Vec<String> {
     if explanation["accepted"] == true {
         return vec![format!("now       it would be accepted: `hookgate refusals release {id}` records it")];
     }
-    let mut lines = vec![format!("now       it would be refused: {}", text(explanation, "verdict")), String::new()];
+    let mut lines = vec![format!("now       it would be refused: {}", text_of(explanation, "verdict")), String::new()];
     let reasons = explanation["reasons"].as_array().into_iter().flatten().enumerate();
     lines.extend(reasons.map(|(n, reason)| {
         let sure = if reason["certain"] == true { "certain" } else { "likely" };
-        format!("{}. ({sure}) {}", n + 1, text(reason, "sentence"))
+        format!("{}. ({sure}) {}", n + 1, text_of(reason, "sentence"))
     }));
     lines.push(format!(
         "\nAfter you fix the cause (`hookgate reload` applies changed settings), `hookgate refusals \
@@ -175,7 +175,7 @@ async fn release(invocation: &Invocation, wanted: &Release) -> Result<Exit, Fail
     let mut items = Vec::new();
     // One API call releases only a limited batch, so follow the cursor until all requests are processed.
     loop {
-        let page = client.post("refusals/release", &request).await?;
+        let page = client.post_json("refusals/release", &request).await?;
         items.extend(page["items"].as_array().cloned().unwrap_or_default());
         if page["next"].is_null() {
             break;
@@ -187,7 +187,7 @@ async fn release(invocation: &Invocation, wanted: &Release) -> Result<Exit, Fail
     screen.line(format!("{} released, {} still refused.", items.len() - refused.len(), refused.len()));
     if !refused.is_empty() {
         let mut table = Table::new(["REFUSAL", "REASON"]);
-        refused.iter().for_each(|item| table.row([text(item, "id"), text(item, "reason")]));
+        refused.iter().for_each(|item| table.row([text_of(item, "id"), text_of(item, "reason")]));
         screen.table(&table);
         screen.line("\n`hookgate refusals show ID` says why.");
     }
