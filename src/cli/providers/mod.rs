@@ -79,7 +79,7 @@ fn list(invocation: &Invocation, query: &[String]) -> Result<(), Failure> {
     }
     invocation.screen.table(&table);
     invocation.screen.line("\nFor any other sender that signs with an HMAC, run `hookgate init hmac`.");
-    invocation.screen.value(&found.into_iter().map(properties::value).collect::<Value>());
+    invocation.screen.value(&found.into_iter().map(properties::value).collect::<Vec<_>>());
     Ok(())
 }
 
