@@ -279,8 +279,8 @@ mod tests {
             (failed(None), None, FAILED),
             (failed(Some(SECOND)), Some(503), Report::Failed { unavailable_for: Some(SECOND) }),
             (failed(Some(Duration::ZERO)), Some(503), FAILED),
-            (Outcome::Held { tried: true, unanswered: true }, None, FAILED),
-            (Outcome::Held { tried: true, unanswered: false }, None, Report::Unclear),
+            (Outcome::Held { tried: true, unanswered: true, step: None }, None, FAILED),
+            (Outcome::Held { tried: true, unanswered: false, step: None }, None, Report::Unclear),
             (Outcome::Permanent, None, Report::Unclear),
             (Outcome::Panic, None, Report::Unclear),
         ];

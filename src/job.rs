@@ -27,11 +27,13 @@
 //! dead    → ready     redriven, by a redelivery or an operator
 //! ```
 //!
-//! Nothing here reads a clock, a database or the environment. `deliver/settle.rs` applies the transition. The counter
+//! Nothing here reads a clock, a database or the environment. `store/job_updates.rs` writes the transition. The counter
 //! `attempt` has no limit of its own. The retry limit applies to `failures`, and the crash limit to `rescues`.
 
 use std::borrow::Cow;
 use std::time::Duration;
+
+use uuid::Uuid;
 
 use crate::config::{GIVE_UP_AFTER, OnFailure, UNBOUNDED, show_duration as show};
 
@@ -71,10 +73,27 @@ pub(crate) enum Outcome {
         tried: bool,
         /// Whether this attempt sent a request and got no response, or an ambiguous response.
         unanswered: bool,
+        /// The idempotency key of a durable step, if the person decides on that step's call alone.
+        step: Option<Uuid>,
     },
     /// The handler committed or rolled back the job's transaction itself, so its writes can't commit atomically with
     /// the job's result.
     Escaped,
+}
+
+impl Outcome {
+    /// The name used in the table `attempts`, the metrics and the logs.
+    pub(crate) fn as_str(&self) -> &'static str {
+        match self {
+            Self::Ok => "ok",
+            Self::Failed { .. } => "failed",
+            Self::Permanent | Self::Undecodable | Self::Escaped => "permanent",
+            Self::Timeout => "timeout",
+            Self::Panic => "panic",
+            Self::Snoozed { .. } | Self::Deferred { .. } => "snoozed",
+            Self::Held { .. } => "held",
+        }
+    }
 }
 
 /// A handler's rules for retrying its jobs and giving up on them.
@@ -203,7 +222,7 @@ pub(crate) const HELD: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 /// The minimum snooze. Zero-length snoozes would never add up to `snooze_limit`, so the job would run in a busy loop.
 const SHORTEST_SNOOZE: Duration = Duration::from_secs(1);
 
-/// The next state of a job whose attempt ended.
+/// The next state of a running job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Transition {
     /// The job has finished successfully.
@@ -222,7 +241,7 @@ pub(crate) enum Transition {
     /// The job is requeued without a delay, but no job in its lane runs until an operator resumes the lane.
     Halt,
     /// The job is snoozed. It keeps its position in the lane, but is skipped until it is due.
-    StepAside {
+    Snooze {
         /// The delay before the job is due again.
         wait: Duration,
     },
@@ -244,6 +263,15 @@ pub(crate) enum Transition {
     },
     /// The job is marked dead and is not retried.
     Dead(Death),
+    /// The job was claimed but never ran, so the attempt is not counted.
+    NotStarted {
+        /// The delay before the job is due again.
+        wait: Duration,
+    },
+    /// The job was interrupted through no fault of its own, and may run again at once.
+    Interrupted,
+    /// The job's worker stopped sending heartbeats. The crash is counted, and the job may run again at once.
+    Rescued,
 }
 
 /// Decides what happens to a job whose attempt ended.
@@ -260,7 +288,7 @@ pub(crate) fn decide(outcome: &Outcome, history: History, policy: &Policy, jitte
         Outcome::Snoozed { wait } => {
             let wait = (*wait).max(SHORTEST_SNOOZE);
             let is_allowed = history.snoozed.saturating_add(wait) <= policy.snooze_limit;
-            if is_allowed { Transition::StepAside { wait } } else { after_failure(None, history, policy, jitter) }
+            if is_allowed { Transition::Snooze { wait } } else { after_failure(None, history, policy, jitter) }
         }
         Outcome::Deferred { wait } if policy.ends_deferral => {
             // Deferrals do not count towards the retry limit, so only a time limit can end them. If `give_up_after` is
@@ -274,10 +302,23 @@ pub(crate) fn decide(outcome: &Outcome, history: History, policy: &Policy, jitte
     }
 }
 
-/// How a lane proceeds after an attempt of one of its jobs has ended.
+/// The outcome of an attempt whose result did not commit: a failure, unless the attempt may have had effects and the
+/// handler needs approval to repeat them.
+pub(crate) fn after_failed_commit(outcome: &Outcome, needs_approval: bool) -> Outcome {
+    match outcome {
+        Outcome::Ok | Outcome::Held { tried: true, .. } if needs_approval => {
+            Outcome::Held { tried: true, unanswered: false, step: None }
+        }
+        _ => Outcome::Failed { retry_after: None },
+    }
+}
+
+/// How a lane proceeds when a claim on it ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum LaneStep {
-    /// The next job may start.
+pub(crate) enum LaneTransition {
+    /// The lane keeps its position among the lanes that are due.
+    KeepsPosition,
+    /// The next job may start. The lane goes behind the lanes that are due.
     GoesOn,
     /// The lane waits until its first job is retried.
     Waits(Duration),
@@ -288,24 +329,25 @@ pub(crate) enum LaneStep {
 }
 
 /// Decides what happens to the lane. With `on_failure = "halt"`, the lane also halts when its head is marked dead.
-pub(crate) fn decide_lane(transition: Transition, latest: bool, on_failure: OnFailure) -> LaneStep {
+pub(crate) fn decide_lane(transition: Transition, latest: bool, on_failure: OnFailure) -> LaneTransition {
     match transition {
-        Transition::Halt => LaneStep::Halts,
-        Transition::Dead(_) if on_failure == OnFailure::Halt => LaneStep::Halts,
-        Transition::Retry { wait } | Transition::Defer { wait, .. } if latest => LaneStep::WaitsUnlessNewer(wait),
-        Transition::Retry { wait } | Transition::Defer { wait, .. } => LaneStep::Waits(wait),
-        Transition::Hold { .. } if latest => LaneStep::WaitsUnlessNewer(HELD),
-        Transition::Hold { .. } => LaneStep::Waits(HELD),
-        Transition::Done | Transition::Dead(_) | Transition::RetryOutside { .. } | Transition::StepAside { .. } => {
-            LaneStep::GoesOn
+        Transition::Halt => LaneTransition::Halts,
+        Transition::Dead(_) if on_failure == OnFailure::Halt => LaneTransition::Halts,
+        Transition::Retry { wait } | Transition::Defer { wait, .. } if latest => LaneTransition::WaitsUnlessNewer(wait),
+        Transition::Retry { wait } | Transition::Defer { wait, .. } => LaneTransition::Waits(wait),
+        Transition::Hold { .. } if latest => LaneTransition::WaitsUnlessNewer(HELD),
+        Transition::Hold { .. } => LaneTransition::Waits(HELD),
+        Transition::NotStarted { .. } | Transition::Interrupted | Transition::Rescued => LaneTransition::KeepsPosition,
+        Transition::Done | Transition::Dead(_) | Transition::RetryOutside { .. } | Transition::Snooze { .. } => {
+            LaneTransition::GoesOn
         }
     }
 }
 
 /// Decides what happens to a job whose worker crashed. The job is requeued, or marked dead as `poison` after too many
 /// crashes.
-pub(crate) fn decide_rescue(rescues_before: u32, policy_rescues: u32) -> Result<(), Death> {
-    if rescues_before + 1 >= policy_rescues { Err(Death::Poison) } else { Ok(()) }
+pub(crate) fn decide_rescue(rescues_before: u32, policy_rescues: u32) -> Transition {
+    if rescues_before + 1 >= policy_rescues { Transition::Dead(Death::Poison) } else { Transition::Rescued }
 }
 
 /// Decides what happens after a failure. A snooze that would exceed `snooze_limit` also counts as a failure.
@@ -367,8 +409,9 @@ impl Transition {
     pub(crate) fn to(self) -> &'static str {
         match self {
             Self::Done => "done",
-            Self::Retry { .. } | Self::RetryOutside { .. } | Self::Halt | Self::StepAside { .. } => "waiting",
+            Self::Retry { .. } | Self::RetryOutside { .. } | Self::Halt | Self::Snooze { .. } => "waiting",
             Self::Defer { .. } => "waiting",
+            Self::NotStarted { .. } | Self::Interrupted | Self::Rescued => "ready",
             Self::Hold { .. } => "held",
             Self::Dead(_) => "dead",
         }

@@ -50,14 +50,14 @@ pub(crate) struct Breakers {
     /// failures of their destination.
     cut: CancellationToken,
     turn: Semaphore,
-    seen: Mutex<Seen>,
+    cache: Mutex<Cache>,
 }
 
 #[derive(Default)]
-struct Seen {
+struct Cache {
     read_at: Option<Instant>,
     names: BTreeSet<String>,
-    known: HashMap<String, Known>,
+    known: HashMap<String, CachedRow>,
     /// The end of each breaker's latest pause after an HTTP 429 response. Pauses are not shared between processes.
     pauses: HashMap<String, Instant>,
     /// The time until which each destination is unavailable, according to `Retry-After` in its latest 503 response.
@@ -65,14 +65,14 @@ struct Seen {
 }
 
 #[derive(Clone, Copy)]
-struct Known {
+struct CachedRow {
     breaker: Breaker,
     /// The database's time when the row was read.
     now: DateTime<Utc>,
     at: Instant,
 }
 
-impl Known {
+impl CachedRow {
     fn of(named: &Named) -> Self {
         Self { breaker: named.breaker, now: named.now, at: Instant::now() }
     }
@@ -85,11 +85,18 @@ impl Known {
 
 impl Breakers {
     pub(crate) fn new(pool: PgPool, policy: Policy, wake: Arc<Wake>, cut: CancellationToken) -> Self {
-        Self { pool, policy: ArcSwap::from_pointee(policy), wake, cut, turn: Semaphore::new(1), seen: Mutex::default() }
+        Self {
+            pool,
+            policy: ArcSwap::from_pointee(policy),
+            wake,
+            cut,
+            turn: Semaphore::new(1),
+            cache: Mutex::default(),
+        }
     }
 
-    fn seen(&self) -> MutexGuard<'_, Seen> {
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
+    fn cache(&self) -> MutexGuard<'_, Cache> {
+        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Replaces the policy that decides when breakers open and close.
@@ -99,23 +106,23 @@ impl Breakers {
 
     /// Adds a breaker to the set that `refresh` reads from the database.
     pub(crate) fn watch(&self, name: &str) {
-        let mut seen = self.seen();
-        if !seen.names.contains(name) {
-            seen.names.insert(name.to_owned());
-            seen.read_at = None;
+        let mut cache = self.cache();
+        if !cache.names.contains(name) {
+            cache.names.insert(name.to_owned());
+            cache.read_at = None;
         }
     }
 
     /// Reads the rows of the watched breakers, unless they were read within [`STALE`].
     pub(crate) async fn refresh(&self) {
         let names: Vec<String> = {
-            let mut seen = self.seen();
-            if seen.names.is_empty() || seen.read_at.is_some_and(|at| at.elapsed() < STALE) {
+            let mut cache = self.cache();
+            if cache.names.is_empty() || cache.read_at.is_some_and(|at| at.elapsed() < STALE) {
                 return;
             }
             // Set `read_at` before the query, so that concurrent callers see a fresh cache and don't query too.
-            seen.read_at = Some(Instant::now());
-            seen.names.iter().cloned().collect()
+            cache.read_at = Some(Instant::now());
+            cache.names.iter().cloned().collect()
         };
         let began = Instant::now();
         let read = async { store::read(&mut *single(&self.pool).await?, &names).await };
@@ -123,16 +130,16 @@ impl Breakers {
         if began.elapsed() >= STALE {
             // The read took so long that the cache already counts as stale again, so reset `read_at`. Otherwise, while
             // the pool is busy, every search for jobs would wait for another slow read.
-            self.seen().read_at = Some(Instant::now());
+            self.cache().read_at = Some(Instant::now());
         }
         match rows {
             Ok(rows) => {
-                let mut seen = self.seen();
+                let mut cache = self.cache();
                 // Keep cache entries that this process updated during the query, because they may be newer than the
                 // rows that the query returned.
-                seen.known.retain(|_, known| known.at >= began);
+                cache.known.retain(|_, known| known.at >= began);
                 for named in &rows {
-                    seen.known.entry(named.name.clone()).or_insert_with(|| Known::of(named));
+                    cache.known.entry(named.name.clone()).or_insert_with(|| CachedRow::of(named));
                 }
             }
             Err(error) => tracing::debug!(%error, "breaker.unread"),
@@ -140,29 +147,29 @@ impl Breakers {
     }
 
     /// Marks the cache as stale, so that the next [`refresh`](Self::refresh) queries the database.
-    pub(crate) fn doubt(&self) {
-        self.seen().read_at = None;
+    pub(crate) fn expire(&self) {
+        self.cache().read_at = None;
     }
 
-    fn known(&self, name: &str) -> Option<Known> {
-        self.seen().known.get(name).copied()
+    fn known(&self, name: &str) -> Option<CachedRow> {
+        self.cache().known.get(name).copied()
     }
 
     /// Returns the end of the latest pause caused by an HTTP 429. That time may be in the past.
     fn pause(&self, name: &str) -> Option<Instant> {
-        self.seen().pauses.get(name).copied()
+        self.cache().pauses.get(name).copied()
     }
 
-    pub(crate) fn standing(&self, name: &str) -> Availability {
+    pub(crate) fn availability(&self, name: &str) -> Availability {
         let paused = self.pause(name).map(|until| until.saturating_duration_since(Instant::now()));
-        match (self.standing_by_row(name), paused.filter(|paused| !paused.is_zero())) {
-            (standing, None) => standing,
+        match (self.availability_by_row(name), paused.filter(|paused| !paused.is_zero())) {
+            (availability, None) => availability,
             (Availability::Open(left), Some(paused)) => Availability::Open(left.max(paused)),
             (Availability::Closed | Availability::Due, Some(paused)) => Availability::Open(paused),
         }
     }
 
-    fn standing_by_row(&self, name: &str) -> Availability {
+    fn availability_by_row(&self, name: &str) -> Availability {
         let Some(known) = self.known(name).filter(|known| known.breaker.state != State::Closed) else {
             return Availability::Closed;
         };
@@ -182,7 +189,7 @@ impl Breakers {
     /// the destination has recovered. Returns `None` until the `Retry-After` time of the destination's last 503 has
     /// passed.
     pub(crate) fn retest_interval(&self, name: &str) -> Option<Duration> {
-        if self.seen().unavailable_until.get(name).is_some_and(|until| *until > Instant::now()) {
+        if self.cache().unavailable_until.get(name).is_some_and(|until| *until > Instant::now()) {
             return None;
         }
         let breaker = self.known(name)?.breaker;
@@ -211,7 +218,7 @@ impl Breakers {
     pub(crate) async fn enter(&self, name: &str, by: Token, lasting: Duration) -> Result<bool, Duration> {
         self.watch(name);
         self.refresh().await;
-        match self.standing(name) {
+        match self.availability(name) {
             Availability::Closed => Ok(false),
             Availability::Open(left) => Err(left),
             Availability::Due => match within_time_limit(self.claim_probe(name, by, lasting)).await {
@@ -252,14 +259,14 @@ impl Breakers {
         if let Report::Limited { pause } = report
             && let Some(until) = Instant::now().checked_add(pause)
         {
-            let mut seen = self.seen();
-            let known = seen.pauses.entry(name.to_owned()).or_insert(until);
+            let mut cache = self.cache();
+            let known = cache.pauses.entry(name.to_owned()).or_insert(until);
             *known = until.max(*known);
         }
         if let Report::Failed { unavailable_for: Some(delay) } = report
             && let Some(until) = Instant::now().checked_add(delay)
         {
-            self.seen().unavailable_until.insert(name.to_owned(), until);
+            self.cache().unavailable_until.insert(name.to_owned(), until);
         }
         if !self.may_change_state(name, report, is_probe) {
             return;
@@ -321,7 +328,7 @@ impl Breakers {
 
     /// Caches a breaker's row. The caller must have just read or written the row while holding its lock.
     pub(crate) fn learn(&self, named: &Named) {
-        self.seen().known.insert(named.name.clone(), Known::of(named));
+        self.cache().known.insert(named.name.clone(), CachedRow::of(named));
     }
 
     /// Reports a cancelled call. The call counts as a failure if the handler timed out, but not if this worker

@@ -4,10 +4,10 @@ use std::sync::Mutex;
 use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
-use super::demand::Schedule;
+use super::claim_request::Schedule;
 use super::locked;
 use super::slots::Slots;
-use super::standstill::Stages;
+use super::stall::Stages;
 use crate::handler::{Handler, Kind};
 use crate::store::unserved::TOLERATED;
 

@@ -11,13 +11,13 @@ use super::Worker;
 use super::active_handler::ActiveHandler;
 use super::own_claims::InUse;
 use crate::store::deliveries::PayloadRow;
+use crate::store::job_updates::Mark;
 use crate::store::jobs::Job;
 use crate::store::lanes::Sequence;
-use crate::store::steps::Mark;
 use crate::store::{ClaimTarget, Token};
 
 /// A claim. While this value exists, it counts towards its handler's limit on claims (`slots.rs`), and the cleanup of
-/// orphaned claims (`hand_back::sweep`) leaves it alone.
+/// orphaned claims (`unclaim::sweep`) leaves it alone.
 #[derive(Debug)]
 pub(super) struct Claim {
     pub(super) active: Arc<ActiveHandler>,

@@ -8,14 +8,15 @@ use sqlx::PgConnection;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::claim::Claim;
-use super::demand::Demand;
-use super::hand_back::Back;
+use super::claim_request::ClaimRequest;
 use super::permit::Permits;
+use super::unclaim::Reason;
 use super::{Worker, payload, sooner, suspects};
 use crate::database::begin;
+use crate::job::LaneTransition;
+use crate::store::job_updates::{self, Applied, JobUpdate, NextJob, Rank};
 use crate::store::jobs::{self, Job};
 use crate::store::lanes::{self, ClaimedLane, Sequence};
-use crate::store::steps::{self, NextJob, Rank, Release, Settled, Step};
 use crate::store::workers::{self, Lease};
 use crate::store::{ClaimTarget, JobKey, LaneKey, Token, newest, pick};
 
@@ -23,7 +24,7 @@ use crate::store::{ClaimTarget, JobKey, LaneKey, Token, newest, pick};
 /// another such job.
 const SUSPECTS_WAIT: Duration = Duration::from_millis(500);
 
-/// Claims jobs for the handlers in `demands`, as far as rate limits and breakers allow. Returns the claims, and the
+/// Claims jobs for the handlers in `requests`, as far as rate limits and breakers allow. Returns the claims, and the
 /// delay after which another search may find more work, if known. With a delay of zero, the caller should try again at
 /// once.
 ///
@@ -32,7 +33,7 @@ const SUSPECTS_WAIT: Duration = Duration::from_millis(500);
 /// Transaction: the claims, the lease, the started jobs, their rate tokens and the breakers' probes commit together.
 pub(super) async fn claim(
     worker: &Worker,
-    demands: &mut [Demand],
+    requests: &mut [ClaimRequest],
     lease: Option<&Lease>,
 ) -> sqlx::Result<(Vec<Claim>, Option<Duration>)> {
     let (n, _in_use) = worker.own_claims.begin();
@@ -41,12 +42,12 @@ pub(super) async fn claim(
     // process's only permit.
     let suspect = if lease.is_some() { suspects::slot() } else { worker.suspect.clone() }.try_acquire_owned().ok();
     if suspect.is_some() {
-        demands.iter_mut().for_each(|demand| demand.group.rescues_below = i32::MAX);
+        requests.iter_mut().for_each(|request| request.group.rescues_below = i32::MAX);
     }
     let mut tx = begin(&worker.pool).await?;
-    let permits = Permits::lock(&mut tx, demands, token).await?;
+    let permits = Permits::lock(&mut tx, requests, token).await?;
     let began = Instant::now();
-    let picked = pick::pick(&mut tx, &demands.iter().map(|demand| &demand.group).collect::<Vec<_>>()).await?;
+    let picked = pick::pick(&mut tx, &requests.iter().map(|request| &request.group).collect::<Vec<_>>()).await?;
     let took = began.elapsed();
     // The query can return a lane or job twice: once from the scan for work that just became due, and once from the
     // normal scan of its queue.
@@ -61,7 +62,7 @@ pub(super) async fn claim(
     // Read no payloads here for a pull worker. `load_lease` reads them afterwards, because it must also return them
     // when the worker repeats its request and nothing new is claimed.
     let largest_payload = lease.is_none().then(|| payload::largest(worker, seen.len()));
-    let mut claiming = Claiming { worker, demands, token, began, largest_payload, suspect, claims: Vec::new() };
+    let mut claiming = Claiming { worker, requests, token, began, largest_payload, suspect, claims: Vec::new() };
     if !lanes.is_empty() {
         claiming.start_lanes(&mut tx, &lanes, lane_claim).await?;
     }
@@ -73,13 +74,13 @@ pub(super) async fn claim(
     let mut turn = |claim: &Claim| *counts.entry(claim.jobs[0].subscription).and_modify(|n| *n += 1).or_insert(1);
     let mut claims: Vec<(usize, Claim)> = claiming.claims.into_iter().map(|claim| (turn(&claim), claim)).collect();
     claims.sort_by_key(|(turn, _)| *turn);
-    for demand in &mut *demands {
-        demand.started = demand.sources.keys().filter_map(|subscription| counts.get(subscription)).sum();
+    for request in &mut *requests {
+        request.started = request.sources.keys().filter_map(|subscription| counts.get(subscription)).sum();
     }
-    permits.consume(&mut tx, demands, token, &worker.breakers).await?;
+    permits.consume(&mut tx, requests, token, &worker.breakers).await?;
     let (mut again_in, mut front_in) = (None, None);
-    for demand in demands.iter().filter(|demand| demand.needs_early_retry(&worker.breakers)).collect::<Vec<_>>() {
-        if pick::run_one_now(&mut tx, &demand.sources.keys().copied().collect::<Vec<_>>()).await? {
+    for request in requests.iter().filter(|request| request.needs_early_retry(&worker.breakers)).collect::<Vec<_>>() {
+        if pick::run_one_now(&mut tx, &request.sources.keys().copied().collect::<Vec<_>>()).await? {
             again_in = Some(Duration::ZERO);
         }
     }
@@ -90,8 +91,8 @@ pub(super) async fn claim(
         return tx.rollback().await.map(|()| (Vec::new(), Some(Duration::ZERO)));
     }
     tx.commit().await?;
-    for demand in demands {
-        let next = demand.record(&picked, took);
+    for request in requests {
+        let next = request.record(&picked, took);
         // A search may skip the front of a handler's queues (see `low_water.rs`). `front_in` is the delay until a
         // search reads them from the front again. Keep the longest delay, so that one search can do this for all
         // handlers.
@@ -103,7 +104,7 @@ pub(super) async fn claim(
 /// Collects the claims of one transaction.
 struct Claiming<'a> {
     worker: &'a Worker,
-    demands: &'a [Demand],
+    requests: &'a [ClaimRequest],
     token: Token,
     began: Instant,
     /// The size limit for the first jobs' payloads, or `None` to read no payloads.
@@ -114,14 +115,14 @@ struct Claiming<'a> {
 }
 
 impl<'a> Claiming<'a> {
-    fn demand(&self, subscription: i32) -> Option<&'a Demand> {
-        self.demands.iter().find(|demand| demand.sources.contains_key(&subscription))
+    fn request(&self, subscription: i32) -> Option<&'a ClaimRequest> {
+        self.requests.iter().find(|request| request.sources.contains_key(&subscription))
     }
 
     /// Builds a claim on `jobs`, which must not be empty. A job that is suspected of crashing workers is always claimed
     /// alone. Returns `None` if the first job is such a suspect, and the permit to run a suspect is already taken.
     fn admit(&mut self, target: ClaimTarget, sequence: Sequence, mut jobs: Vec<Job>) -> Option<Claim> {
-        let Demand { active, probes, .. } = self.demand(jobs[0].subscription)?;
+        let ClaimRequest { active, probes, .. } = self.request(jobs[0].subscription)?;
         let suspect_at = jobs.iter().position(|job| job.rescues >= suspects::threshold(&active.handler));
         let suspect = if suspect_at == Some(0) { Some(self.suspect.take()?) } else { None };
         jobs.truncate(suspect_at.unwrap_or(usize::MAX).max(1));
@@ -134,7 +135,7 @@ impl<'a> Claiming<'a> {
     /// Claims and starts jobs that have no lane. If a job is suspected of crashing workers and can't get the permit to
     /// run, it is requeued without counting an attempt.
     async fn start_alone(&mut self, tx: &mut PgConnection, keys: &[JobKey]) -> sqlx::Result<()> {
-        let mut back = Vec::new();
+        let mut requeued = Vec::new();
         for (job, payload) in jobs::take(&mut *tx, keys, self.token, self.largest_payload).await? {
             let key = job.key();
             match self.admit(ClaimTarget::Job(key), Sequence::Received, vec![job]) {
@@ -142,21 +143,25 @@ impl<'a> Claiming<'a> {
                     claim.payload = Some(payload);
                     self.claims.push(claim);
                 }
-                None => back.push(Back::NotStarted(Duration::ZERO).step(ClaimTarget::Job(key), self.token, Some(key))),
+                None => requeued.push(Reason::NotStarted(Duration::ZERO).update(
+                    ClaimTarget::Job(key),
+                    self.token,
+                    Some(key),
+                )),
             }
         }
-        steps::apply(tx, &back.iter().collect::<Vec<_>>(), false).await.map(drop)
+        job_updates::apply(tx, &requeued.iter().collect::<Vec<_>>(), false).await.map(drop)
     }
 
-    /// Claims up to `most` jobs of each lane and starts the first. Releases the lanes whose first job can't run now.
+    /// Claims up to `most` jobs of each lane and starts the first. Unclaims the lanes whose first job can't run now.
     async fn start_lanes(&mut self, tx: &mut PgConnection, keys: &[LaneKey], most: i64) -> sqlx::Result<()> {
         let claimed = lanes::take(&mut *tx, keys, self.token).await?;
         // Rate limit tokens and a breaker's probe are granted only for the first job of a claim. So if either applies,
         // claim one job per lane. Further jobs would bypass the limit or the breaker.
-        let is_bounded = |demand: &Demand| demand.active.handler.limit().is_some() || demand.probes.is_some();
-        let most = |lane: &ClaimedLane| if self.demand(lane.subscription).is_some_and(is_bounded) { 1 } else { most };
+        let is_bounded = |request: &ClaimRequest| request.active.handler.limit().is_some() || request.probes.is_some();
+        let most = |lane: &ClaimedLane| if self.request(lane.subscription).is_some_and(is_bounded) { 1 } else { most };
         let mut heads = load_heads(&mut *tx, &claimed, most).await?;
-        let (mut steps, mut claims, largest_payload) = (Vec::new(), Vec::new(), self.largest_payload);
+        let (mut updates, mut claims, largest_payload) = (Vec::new(), Vec::new(), self.largest_payload);
         for ClaimedLane { lane, sequence, in_order_to, .. } in claimed {
             let (target, Heads { mut jobs, rank, due_in }) =
                 (ClaimTarget::Lane(lane), heads.remove(&lane).unwrap_or_default());
@@ -173,13 +178,13 @@ impl<'a> Claiming<'a> {
                 }
             };
             let next = claim.as_ref().map(|claim| NextJob { key: claim.jobs[0].key(), rank, largest_payload });
-            steps.push(Step { next, ..Step::release(target, self.token, Release::After(wait)) });
+            updates.push(JobUpdate { next, ..JobUpdate::unclaim(target, self.token, LaneTransition::Waits(wait)) });
             claims.push(claim);
         }
-        for (settled, claim) in
-            steps::apply(tx, &steps.iter().collect::<Vec<_>>(), false).await?.into_iter().zip(claims)
+        for (applied, claim) in
+            job_updates::apply(tx, &updates.iter().collect::<Vec<_>>(), false).await?.into_iter().zip(claims)
         {
-            if let (Some(Settled::Next(started, payload)), Some(mut claim)) = (settled, claim) {
+            if let (Some(Applied::Next(started, payload)), Some(mut claim)) = (applied, claim) {
                 claim.jobs[0].started(started);
                 claim.payload = Some(payload);
                 self.claims.push(claim);
@@ -225,7 +230,7 @@ async fn load_heads(
 }
 
 /// For a lane whose jobs can't run yet, returns the delay before it may be claimed again: normally until its next job
-/// is due. An empty lane gets no delay, because releasing it makes it idle. (It stays active if its `pending` counter
+/// is due. An empty lane gets no delay, because unclaiming it makes it idle. (It stays active if its `pending` counter
 /// shows that a job has just arrived.)
 async fn ready_again(tx: &mut PgConnection, key: &LaneKey, due_in: Option<f64>) -> sqlx::Result<Duration> {
     let due_in = if due_in.is_some() { due_in } else { jobs::earliest_due(tx, key).await? };

@@ -9,13 +9,11 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use sqlx::PgPool;
-use tokio::time::Instant;
 use tracing::Instrument;
 
-use super::{Worker, execute, payload};
+use super::{Worker, event, payload};
 use crate::database::{begin, polled, single, with_timeout};
-use crate::handler::call_check::{self, Finding};
-use crate::handler::{Context, ContextParts, Handler, HandlerError, Journal, Kind};
+use crate::handler::{Context, ContextParts, Finding, Handler, HandlerError, Kind, check_call};
 use crate::job::Outcome;
 use crate::store::deliveries::PayloadRow;
 use crate::store::open_calls::{self as store, Abandoned};
@@ -23,8 +21,8 @@ use crate::store::{Token, compensations, durable_steps};
 use crate::telemetry::outage;
 
 /// The interval between searches, in a process with Rust handlers and in one without.
-const LOOK: Duration = Duration::from_secs(2);
-const SLOW_LOOK: Duration = Duration::from_secs(60);
+const POLL: Duration = Duration::from_secs(2);
+const SLOW_POLL: Duration = Duration::from_secs(60);
 /// How many calls are checked at a time.
 const AT_ONCE: usize = 8;
 /// The cap on a handler's timeout during a check, and the time for which a check reserves its call.
@@ -44,7 +42,7 @@ pub(crate) async fn follow(worker: Arc<Worker>, pool: PgPool) {
         let handlers: Vec<&Handler> =
             list.all.iter().map(|active| &active.handler).filter(|handler| handler.kind == Kind::Rust).collect();
         if !has_more {
-            tokio::time::sleep(if handlers.is_empty() { SLOW_LOOK } else { LOOK }).await;
+            tokio::time::sleep(if handlers.is_empty() { SLOW_POLL } else { POLL }).await;
         }
         if worker.stop.is_cancelled() {
             return;
@@ -89,24 +87,13 @@ async fn check(worker: &Worker, handler: Option<&Handler>, call: &Abandoned) -> 
     }
     let Some(handler) = handler else { return impossible("the handler is paused, or no process runs it") };
     let (stored, _memory) = payload::open_or_load(worker, &call.job, None::<PayloadRow>).await?;
-    let stored = stored.map_err(|(_, why)| HandlerError::because(why).permanent())?;
-    let cx = Context::new(ContextParts {
-        // The job has ended, so its handler must not write.
-        pool: None,
-        token: Token { worker: worker.id, n: 0 },
-        job: call.job.key(),
-        delivery: Arc::new(execute::delivery(stored, &call.job, handler)),
-        attempt: call.job.attempt.unsigned_abs(),
-        deadline: Instant::now() + handler.timeout.min(LONGEST),
-        handler: Arc::clone(&handler.name),
-        intent: 0,
-        state: Arc::clone(&worker.state),
-        breakers: None,
-        responds: handler.responds,
-        journal: Journal::Stored { pool: worker.lent.clone(), data_keys: Arc::clone(&worker.data_keys) },
-    });
+    let delivery = Arc::new(event::delivery(stored.map_err(HandlerError::permanent)?, &call.job, handler));
+    let token = Token { worker: worker.id, n: 0 };
+    let parts = worker.context_parts(handler, &call.job, token, delivery, handler.timeout.min(LONGEST));
+    // The job has ended, so its handler must not write.
+    let cx = Context::new(ContextParts { pool: None, breakers: None, ..parts });
     let span = tracing::error_span!("check", delivery = %call.job.delivery, handler = %handler.name);
-    call_check::check(handler, cx, call.step, call.quiet).instrument(span).await
+    check_call(handler, cx, call.step, call.quiet).instrument(span).await
 }
 
 /// Stores what a check has found. Transaction: the step's result, its compensation, the note in the job's error and

@@ -11,7 +11,7 @@ use futures_util::future::select_ok;
 use sqlx::PgPool;
 use tokio::sync::Notify;
 
-use super::hand_back::sweep;
+use super::unclaim::sweep;
 use super::{Worker, locked};
 use crate::database::{Single, single, with_timeout};
 use crate::store::workers;
@@ -67,8 +67,8 @@ pub(crate) async fn introduce(worker: &Worker, pool: &PgPool) -> sqlx::Result<()
     Ok(())
 }
 
-/// Runs two loops until the future is dropped. One sends heartbeats, and the other releases claims that no task is
-/// running. They are separate, so that a slow release can't delay a heartbeat.
+/// Runs two loops until the future is dropped. One sends heartbeats, and the other ends claims that no task is
+/// running. They are separate, so that a slow sweep can't delay a heartbeat.
 pub(crate) async fn beat(worker: &Worker, pool: &PgPool) {
     let sent = Notify::new();
     let heartbeats = async {

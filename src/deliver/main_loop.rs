@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 
 use super::claim::Claim;
-use super::demand::Demand;
-use super::hand_back::{Back, give_back};
-use super::{Worker, claiming, sooner, work};
+use super::claim_request::ClaimRequest;
+use super::unclaim::{Reason, unclaim};
+use super::{Worker, attempt, claiming, sooner};
 use crate::database::{single, with_timeout};
 use crate::registry::{self, RoutingTable};
 use crate::telemetry::{self, outage};
@@ -23,7 +23,7 @@ const WHILE_FULL: Duration = Duration::from_millis(50);
 const AFTER_FAILURE: Duration = Duration::from_secs(1);
 
 impl Worker {
-    /// Claims and runs jobs until `stop` is cancelled. Claimed jobs that have not started are then handed back at once.
+    /// Claims and runs jobs until `stop` is cancelled. Claimed jobs that have not started are then requeued at once.
     /// Running jobs get the time `grace` to finish. After that they are cancelled and requeued as interrupted.
     pub(crate) async fn run(self: Arc<Self>, grace: Duration) {
         let (mut table, mut round) = (None, 0);
@@ -41,7 +41,7 @@ impl Worker {
                 }
                 Err(_) => {
                     metrics::counter!(telemetry::CLAIM_FAILURES).increment(1);
-                    // Back off after the error. Notifications of new jobs do not end this pause early.
+                    // Reason off after the error. Notifications of new jobs do not end this pause early.
                     let _stopped = tokio::time::timeout(AFTER_FAILURE, self.stop.cancelled()).await;
                 }
             }
@@ -99,42 +99,42 @@ impl Worker {
         }
         let table = with_timeout(self.timeout(), self.routing_table(table)).await?;
         self.breakers.refresh().await;
-        let (mut demands, blocked_for) = self.demands(table, Instant::now());
-        if demands.is_empty() {
+        let (mut requests, blocked_for) = self.claim_requests(table, Instant::now());
+        if requests.is_empty() {
             return Ok((Vec::new(), blocked_for));
         }
         // Rotate the order of handlers, so that they take turns at being first. The first handler has priority for
         // shared resources, such as the only permit to run a job that is suspected of crashing workers.
-        let first = round % demands.len();
-        demands.rotate_left(first);
-        let (claims, again_in) = with_timeout(self.timeout(), claiming::claim(self, &mut demands, None)).await?;
-        if demands.iter().any(|demand| demand.probes.is_some() && demand.blocked_for.is_some()) {
-            self.breakers.doubt();
+        let first = round % requests.len();
+        requests.rotate_left(first);
+        let (claims, again_in) = with_timeout(self.timeout(), claiming::claim(self, &mut requests, None)).await?;
+        if requests.iter().any(|request| request.probes.is_some() && request.blocked_for.is_some()) {
+            self.breakers.expire();
         }
         Ok((claims, sooner(blocked_for, again_in)))
     }
 
-    /// Returns a [`Demand`] for each handler that can take jobs now. Also returns the time until the first of the
+    /// Returns a [`ClaimRequest`] for each handler that can take jobs now. Also returns the time until the first of the
     /// blocked handlers can take jobs again, if known.
-    pub(super) fn demands(&self, table: &RoutingTable, now: Instant) -> (Vec<Demand>, Option<Duration>) {
-        let (list, mut demands, mut blocked_for) = (self.handlers.load(), Vec::new(), None);
+    pub(super) fn claim_requests(&self, table: &RoutingTable, now: Instant) -> (Vec<ClaimRequest>, Option<Duration>) {
+        let (list, mut requests, mut blocked_for) = (self.handlers.load(), Vec::new(), None);
         for active in list.all.iter().filter(|active| !active.is_pulled()) {
-            match Demand::new(active, active.free_slots(list.all.len()), table, &self.breakers, now) {
-                Ok(demand) => demands.push(demand),
+            match ClaimRequest::new(active, active.free_slots(list.all.len()), table, &self.breakers, now) {
+                Ok(request) => requests.push(request),
                 Err(wait) => blocked_for = sooner(blocked_for, wait),
             }
         }
-        (demands, blocked_for)
+        (requests, blocked_for)
     }
 
     /// Spawns the task that runs a claim's jobs.
     pub(super) fn start(self: &Arc<Self>, mut claim: Claim) -> JoinHandle<()> {
         let (worker, target, token) = (Arc::clone(self), claim.target, claim.token);
         self.running.spawn(async move {
-            let back = Back::Interrupted("its worker stopped before it ended");
+            let reason = Reason::Interrupted("its worker stopped before it ended");
             tokio::select! {
-                () = work::work(&worker, &mut claim) => {}
-                () = worker.abort.cancelled() => Box::pin(give_back(&worker, target, token, back)).await,
+                () = attempt::run_claim(&worker, &mut claim) => {}
+                () = worker.abort.cancelled() => Box::pin(unclaim(&worker, target, token, reason)).await,
             }
             // Drop the claim before waking the worker, so that the next search sees the free slot.
             drop(claim);

@@ -1,4 +1,4 @@
-//! **Deliver**: wake → claim → run → decide → settle.
+//! **Deliver**: wake → claim → run → decide → store.
 //!
 //! Promise: within a lane, jobs run one at a time in received order. A handler's effects and its job's completion
 //! commit together or not at all. A worker that lost its claim changes nothing.
@@ -8,17 +8,16 @@
 //! that is cut off from the database does not start a job that another worker has taken over.
 
 mod active_handler;
-mod attempt_span;
+mod attempt;
 #[cfg(test)]
 #[path = "../../tests/engine/backlog_benchmark.rs"]
 mod backlog_benchmark;
 mod bucket;
 mod claim;
+mod claim_request;
 mod claiming;
 pub(crate) mod dead_calls;
-mod demand;
-mod execute;
-mod hand_back;
+mod event;
 mod handler_list;
 mod heartbeat;
 mod low_water;
@@ -32,16 +31,15 @@ mod permit;
 mod pull_workers;
 pub(crate) mod rescue;
 mod savepoints;
-mod settle;
 mod settler;
 mod share;
 mod slots;
-pub(crate) mod standstill;
+pub(crate) mod stall;
 mod suspects;
-mod work;
+mod unclaim;
 
 use std::collections::BTreeSet;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -62,11 +60,12 @@ use crate::telemetry::traces::Tracer;
 use crate::wake::Wake;
 
 #[cfg(any(test, fuzzing))]
-pub(crate) use execute::delivery;
+pub(crate) use event::delivery;
 pub(crate) use heartbeat::{beat, introduce};
 pub use pull_workers::Pulls;
-pub(crate) use pull_workers::{Refused, Ticket, Verdict};
-pub(crate) use standstill::watch;
+pub(crate) use pull_workers::{PullError as Refused, Ticket, Verdict};
+pub(crate) use stall as standstill;
+pub(crate) use stall::watch;
 
 /// A worker's settings.
 #[derive(Debug, Clone)]
@@ -84,6 +83,10 @@ pub(crate) struct Settings {
     pub(crate) shares: [u32; 3],
     pub(crate) breaker: breaker::Policy,
 }
+
+/// How long a transaction may sit idle while storing a result. It holds a lane's lock, which can block ingest and crash
+/// recovery.
+const IDLE_AT_MOST: Duration = Duration::from_secs(5);
 
 /// The timeout for a worker's queries. It is long enough to wait for a lane that another transaction has locked, but
 /// well below the usual lease. The timeout is at least two seconds, so that queries to a busy database do not time out
@@ -189,6 +192,10 @@ impl Worker {
         };
         worker.set_handlers(handlers, &BTreeSet::new(), worker.settings.release, worker.settings.config_hash.clone());
         worker
+    }
+
+    fn note_progress(&self) {
+        self.progress.fetch_add(1, Ordering::Relaxed);
     }
 
     /// The timeout for the worker's database queries.

@@ -1,5 +1,5 @@
 //! Tracks the claims that this process is working on. If the database assigns any other claim to this worker, that
-//! claim is a stray. Strays arise when the response to a COMMIT is lost, or a task exits without releasing its claim.
+//! claim is orphaned. That happens when the response to a COMMIT is lost, or a task exits without ending its claim.
 
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -21,7 +21,7 @@ pub(super) struct OwnClaims {
 
 impl OwnClaims {
     /// Allocates the number that all claims of one transaction share. Keep the returned guard until each of those
-    /// claims has its own guard from `register`. Otherwise the cleanup of strays could release the new claims.
+    /// claims has its own guard from `register`. Otherwise `unclaim::sweep` could end the new claims.
     pub(super) fn begin(self: &Arc<Self>) -> (i64, InUse) {
         let n = self.next.fetch_add(1, Ordering::Relaxed);
         (n, self.register(n, None))

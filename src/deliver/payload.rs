@@ -3,12 +3,14 @@
 
 use std::borrow::Borrow;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::Worker;
 use crate::database::{single, with_timeout};
-use crate::job::Outcome;
+use crate::handler::HandlerError;
+use crate::sealing;
 use crate::sqlstate::Refusal;
 use crate::store::deliveries::{self, PayloadRow, Stored};
 use crate::store::jobs::Job;
@@ -20,9 +22,15 @@ const SMALL: usize = 32 * 1024;
 /// The memory for the small payloads of all claims together, in bytes.
 const TOGETHER: usize = 16 * 1024 * 1024;
 
-/// The stored request to pass to a job's handler. If it is unavailable, holds the outcome and error message to record
-/// instead.
-pub(crate) type Payload = Result<Stored, (Outcome, String)>;
+/// The retry delay when a database problem prevented reading a job's payload.
+const UNREADABLE: Duration = Duration::from_secs(1);
+/// The retry delay if this gateway lacks the key to decrypt a job's payload. It is long, because only an operator can
+/// fix this.
+const KEY_MISSING: Duration = Duration::from_secs(30);
+
+/// The stored request to pass to a job's handler, or the error with which the attempt ends if the request is gone or
+/// damaged.
+pub(super) type Payload = Result<Stored, HandlerError>;
 
 /// A payload, and the memory that is reserved for it if it is large.
 type Loaded = (Payload, Option<OwnedSemaphorePermit>);
@@ -83,6 +91,11 @@ pub(super) async fn open_or_load(
     loaded
 }
 
+/// The job's delay after [`open_or_load`] failed with this error.
+pub(super) fn retry_delay(error: &sqlx::Error) -> Duration {
+    if sealing::missing_key(error).is_some() { KEY_MISSING } else { UNREADABLE }
+}
+
 /// Removes the payload's origins if the job's first attempt did not use them, so that the job keeps its downstream key.
 async fn keep_first_key(worker: &Worker, job: &Job, stored: &mut Stored) -> sqlx::Result<()> {
     let asked = async { origins::began_formerly(&mut *single(&worker.pool).await?, job).await };
@@ -104,11 +117,11 @@ async fn load(worker: &Worker, job: &Job) -> sqlx::Result<Loaded> {
     };
     match read_in_turn(worker, loading).await {
         Ok(stored) => {
-            Ok((stored.ok_or_else(|| (Outcome::Permanent, "the payload is past its retention".to_owned())), reserved))
+            Ok((stored.ok_or_else(|| HandlerError::because("the payload is past its retention").permanent()), reserved))
         }
         // The payload will never become readable. Count a failed attempt, so that the job's retry limit applies.
         Err(error) if is_of_the_payload(&error) => {
-            Ok((Err((Outcome::Failed { retry_after: None }, format!("the payload can't be read: {error}"))), None))
+            Ok((Err(HandlerError::because(format!("the payload can't be read: {error}"))), None))
         }
         Err(error) => Err(error),
     }

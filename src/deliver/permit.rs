@@ -11,7 +11,7 @@ use chrono::{DateTime, Utc};
 use sqlx::PgConnection;
 
 use super::bucket::{Bucket, Limit};
-use super::demand::Demand;
+use super::claim_request::ClaimRequest;
 use crate::breaker::{Breakers, later};
 use crate::store::breakers::{self, Named};
 use crate::store::{Token, buckets};
@@ -32,10 +32,10 @@ pub(super) struct Permits {
 
 impl Permits {
     /// Locks the rows of these handlers' rate limits, and of any breakers that the handlers are about to probe. Then
-    /// lowers each demand's number of slots to the number of jobs that its rate limit and breaker allow.
-    pub(super) async fn lock(tx: &mut PgConnection, demands: &mut [Demand], token: Token) -> sqlx::Result<Self> {
+    /// lowers each request's number of slots to the number of jobs that its rate limit and breaker allow.
+    pub(super) async fn lock(tx: &mut PgConnection, requests: &mut [ClaimRequest], token: Token) -> sqlx::Result<Self> {
         let mut locked = Self::default();
-        let handlers = demands.iter().map(|demand| &demand.active.handler);
+        let handlers = requests.iter().map(|request| &request.active.handler);
         let limits: HashMap<&str, Limit> =
             handlers.filter_map(|h| h.limit().map(|(rate, burst)| (&*h.name, Limit::new(rate, burst)))).collect();
         if !limits.is_empty() {
@@ -46,13 +46,13 @@ impl Permits {
                 locked.buckets.insert(row.handler, (bucket, row.now));
             }
         }
-        let names: Vec<&str> = demands.iter().filter_map(|demand| demand.probes.as_deref()).collect();
+        let names: Vec<&str> = requests.iter().filter_map(|request| request.probes.as_deref()).collect();
         if !names.is_empty() {
             let rows = breakers::lock_free(tx, &names).await?.into_iter();
             let due = rows.filter(|named| named.breaker.probed(token, named.now, named.now).is_some());
             locked.probes = due.map(|named| (named.name.clone(), named)).collect();
         }
-        for Demand { active, group, probes, blocked_for, .. } in demands {
+        for ClaimRequest { active, group, probes, blocked_for, .. } in requests {
             let bucket = locked.buckets.get(&*active.handler.name);
             let lacks_probe = probes.as_deref().is_some_and(|name| !locked.probes.contains_key(name));
             if lacks_probe || (active.handler.limit().is_some() && bucket.is_none()) {
@@ -69,12 +69,12 @@ impl Permits {
     pub(super) async fn consume(
         mut self,
         tx: &mut PgConnection,
-        demands: &mut [Demand],
+        requests: &mut [ClaimRequest],
         token: Token,
         breakers: &Breakers,
     ) -> sqlx::Result<()> {
         let mut left = Vec::new();
-        for Demand { active, probes, started, blocked_for, .. } in demands {
+        for ClaimRequest { active, probes, started, blocked_for, .. } in requests {
             if let Some((bucket, at)) = self.buckets.get(&*active.handler.name) {
                 let bucket = bucket.without(*started);
                 *blocked_for = blocked_for.or(Some(bucket.wait()).filter(|wait| !wait.is_zero()));

@@ -16,23 +16,19 @@ use chrono::{DateTime, Utc};
 use sqlx::PgConnection;
 
 use super::active_handler::ActiveHandler;
+use super::attempt::{Attempt, AttemptResult};
 use super::claim::Claim;
-use super::demand::Demand;
-use super::execute::{self, Ran};
-use super::hand_back::{Back, give_back};
-use super::settle::{self, Ended, Unsettled};
-use super::{Worker, claiming, locked, payload, work};
-use crate::answers::Answer;
-use crate::breaker::{Availability, Report};
+use super::claim_request::ClaimRequest;
+use super::unclaim::{Reason, unclaim};
+use super::{Worker, claiming, event, locked, payload};
 use crate::database::{single, with_timeout};
-use crate::handler::{HandlerError, Pulled, pull_handler};
-use crate::job::Outcome;
+use crate::handler::{Pulled, pull_handler};
 use crate::sealing;
 use crate::store::pulled::{self, Leased};
 use crate::store::workers::{self, Lease};
 use crate::store::{JobKey, Token, deliveries};
 
-/// The limit on a claim's total payload size. Jobs beyond it are handed back, but the first job is always included.
+/// The limit on a claim's total payload size. Jobs beyond it are requeued, but the first job is always included.
 const MOST_BYTES: usize = 8 << 20;
 
 /// Gives API requests from pull workers access to this process's `Worker`, if it has one.
@@ -41,7 +37,7 @@ pub struct Pulls(pub(crate) Option<Arc<Worker>>);
 
 /// The reason for refusing a pull worker's API request.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Refused {
+pub(crate) enum PullError {
     #[error("this gateway has no such pull handler")]
     NoHandler,
     /// The claim has no jobs left: they have all finished or been taken away from the worker.
@@ -56,7 +52,7 @@ pub(crate) enum Refused {
 
 /// The jobs that a pull worker receives in response to a claim request.
 #[derive(Default)]
-pub(crate) struct Given {
+pub(crate) struct LeasedJobs {
     /// When the lease on the jobs expires. `None` if no jobs were claimed.
     pub(crate) until: Option<DateTime<Utc>>,
     pub(crate) jobs: Vec<(Ticket, Pulled)>,
@@ -72,25 +68,17 @@ pub(crate) struct Ticket {
 }
 
 /// The result of a job, as reported by a pull worker.
-#[derive(Debug)]
 pub(crate) struct Verdict {
-    pub(crate) outcome: Outcome,
+    pub(crate) outcome: crate::job::Outcome,
     pub(crate) reason: Option<String>,
-    /// The response for the client that submitted the event as an API command.
-    pub(crate) result: Option<Answer>,
-}
-
-impl From<HandlerError> for Verdict {
-    fn from(error: HandlerError) -> Self {
-        Self { outcome: error.outcome(), reason: Some(error.describe()), result: None }
-    }
+    pub(crate) result: Option<crate::answers::Answer>,
 }
 
 impl Worker {
-    fn pulled(&self, handler: &str) -> Result<Arc<ActiveHandler>, Refused> {
+    fn pulled(&self, handler: &str) -> Result<Arc<ActiveHandler>, PullError> {
         let list = self.handlers.load();
         let found = list.all.iter().find(|active| active.is_pulled() && &*active.handler.name == handler);
-        found.cloned().ok_or(Refused::NoHandler)
+        found.cloned().ok_or(PullError::NoHandler)
     }
 
     /// Claims up to `most` jobs, and waits up to `wait` if there are none. If the pull worker repeats a request with
@@ -103,7 +91,7 @@ impl Worker {
         most: usize,
         wait: Duration,
         has_gone: impl Fn() -> bool,
-    ) -> Result<Given, Refused> {
+    ) -> Result<LeasedJobs, PullError> {
         let (active, began) = (self.pulled(handler)?, Instant::now());
         let lease = Lease {
             // A pull worker may reuse the id of a claim that has ended. The claim number `n` is random, so that the new
@@ -125,7 +113,7 @@ impl Worker {
             }
             // A request that has not waited is served in any case, because a client may close only its sending side.
             if turn.is_some() && has_gone() {
-                return Ok(Given::default());
+                return Ok(LeasedJobs::default());
             }
             let search = with_timeout(self.timeout(), self.search_for(&active, &lease, most));
             let again_in = search.await?;
@@ -134,15 +122,15 @@ impl Worker {
             }
             let left = wait.saturating_sub(began.elapsed());
             if left.is_zero() || self.stop.is_cancelled() || active.is_replaced.load(Ordering::Acquire) {
-                return Ok(Given::default());
+                return Ok(LeasedJobs::default());
             }
             if turn.is_none() {
                 // Only one of the waiting requests looks for jobs. Otherwise each new event would make all of them
                 // search the database.
                 tokio::select! {
                     mine = active.pull_turn.lock() => turn = Some(mine),
-                    () = tokio::time::sleep(left) => return Ok(Given::default()),
-                    () = self.stop.cancelled() => return Ok(Given::default()),
+                    () = tokio::time::sleep(left) => return Ok(LeasedJobs::default()),
+                    () = self.stop.cancelled() => return Ok(LeasedJobs::default()),
                 }
                 continue;
             }
@@ -165,12 +153,17 @@ impl Worker {
         let mut table = self.pulling.lock().await;
         let table = self.routing_table(&mut table).await?;
         self.breakers.refresh().await;
-        let demand =
-            match Demand::new(active, most.min(active.handler.concurrency), table, &self.breakers, Instant::now()) {
-                Ok(demand) => demand,
-                Err(again_in) => return Ok(again_in.map(|wait| wait.max(Duration::from_millis(1)))),
-            };
-        let (claims, again_in) = claiming::claim(self, &mut [demand], Some(lease)).await?;
+        let request = match ClaimRequest::new(
+            active,
+            most.min(active.handler.concurrency),
+            table,
+            &self.breakers,
+            Instant::now(),
+        ) {
+            Ok(request) => request,
+            Err(again_in) => return Ok(again_in.map(|wait| wait.max(Duration::from_millis(1)))),
+        };
+        let (claims, again_in) = claiming::claim(self, &mut [request], Some(lease)).await?;
         Ok(if claims.is_empty() { again_in } else { Some(Duration::ZERO) })
     }
 
@@ -181,11 +174,11 @@ impl Worker {
         active: &Arc<ActiveHandler>,
         lease: &Lease,
         until: DateTime<Utc>,
-    ) -> Result<Given, Refused> {
+    ) -> Result<LeasedJobs, PullError> {
         let (handler, worker) = (&active.handler, lease.token.worker);
         let leased = self.query(async |conn| pulled::all(conn, worker).await).await?;
         if leased.is_empty() {
-            return Err(Refused::Over);
+            return Err(PullError::Over);
         }
         let (mut jobs, mut bytes) = (Vec::with_capacity(leased.len()), 0);
         let (wanted, largest) =
@@ -201,32 +194,23 @@ impl Worker {
                     return Err(error.into());
                 }
                 Err(error) => {
-                    give_back(self, job.target(), token, Back::NotStarted(work::unreadable(&error))).await;
+                    unclaim(self, job.target(), token, Reason::NotStarted(payload::retry_delay(&error))).await;
                     continue;
                 }
             };
-            let event = match payload {
-                Ok(stored) => {
-                    let delivery = execute::delivery(stored, job, handler);
-                    match execute::is_too_much(&delivery, handler) {
-                        Some(why) => Err(HandlerError::because(why).permanent().into()),
-                        None => Pulled::of(delivery, &handler.name).map_err(Verdict::from),
-                    }
-                }
-                Err((outcome, why)) => Err(Verdict { outcome, reason: Some(why), result: None }),
-            };
+            let event = event::for_handler(payload, job, handler).and_then(|event| Pulled::of(event, &handler.name));
             match event {
                 Ok(event) if jobs.is_empty() || bytes + event.body.len() <= MOST_BYTES => {
                     bytes += event.body.len();
                     jobs.push((Ticket { key: job.key(), attempt: job.attempt, n: leased.claim }, event));
                 }
-                Ok(_) => give_back(self, job.target(), token, Back::NotStarted(Duration::ZERO)).await,
-                Err(verdict) => {
-                    self.end(active, &leased, token, verdict).await?;
+                Ok(_) => unclaim(self, job.target(), token, Reason::NotStarted(Duration::ZERO)).await,
+                Err(error) => {
+                    self.conclude(active, &leased, token, error.into()).await?;
                 }
             }
         }
-        Ok(Given { until: Some(until).filter(|_| !jobs.is_empty()), jobs })
+        Ok(LeasedJobs { until: Some(until).filter(|_| !jobs.is_empty()), jobs })
     }
 
     /// Stores the result that a pull worker reports. The worker may safely repeat the report if the response was lost.
@@ -236,18 +220,19 @@ impl Worker {
         claim: &str,
         ticket: Ticket,
         verdict: Verdict,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), PullError> {
+        let result = AttemptResult { answer: verdict.result, ..AttemptResult::new(verdict.outcome, verdict.reason) };
         let (active, worker) = (self.pulled(handler)?, pull_handler::claimant(handler, claim));
-        let ending = settle::ending(&verdict.outcome).as_str();
+        let outcome = result.outcome.as_str();
         let leased = self.query(async |conn| pulled::one(conn, worker, ticket.key).await).await?;
         if let Some(leased) = leased.filter(|leased| (leased.claim, leased.job.attempt) == (ticket.n, ticket.attempt))
-            && self.end(&active, &leased, Token { worker, n: ticket.n }, verdict).await?
+            && self.conclude(&active, &leased, Token { worker, n: ticket.n }, result).await?
         {
             return Ok(());
         }
         let Ticket { key, attempt, .. } = ticket;
         let before = self.query(async |conn| pulled::outcome(conn, worker, key, attempt).await).await?;
-        if before.as_deref() == Some(ending) { Ok(()) } else { Err(Refused::Lost) }
+        if before.as_deref() == Some(outcome) { Ok(()) } else { Err(PullError::Lost) }
     }
 
     /// Renews a claim's lease for the given time, by default the handler's timeout. Returns the new expiry time.
@@ -256,11 +241,11 @@ impl Worker {
         handler: &str,
         claim: &str,
         length: Option<Duration>,
-    ) -> Result<DateTime<Utc>, Refused> {
+    ) -> Result<DateTime<Utc>, PullError> {
         let length = length.unwrap_or(self.pulled(handler)?.handler.timeout);
         let claimant = pull_handler::claimant(handler, claim);
         let until = self.query(async |conn| workers::extend(conn, claimant, length).await).await?;
-        until.ok_or(Refused::Lost)
+        until.ok_or(PullError::Lost)
     }
 
     /// Runs one statement on a connection from the worker's own pool. Fails if the database does not answer in time.
@@ -274,33 +259,15 @@ impl Worker {
     }
 
     /// Decides and stores the job's next state. Returns `false`, and changes nothing, if the claim was lost.
-    async fn end(
+    async fn conclude(
         &self,
         active: &Arc<ActiveHandler>,
         leased: &Leased,
         token: Token,
-        verdict: Verdict,
+        result: AttemptResult,
     ) -> sqlx::Result<bool> {
-        let (handler, job) = (&active.handler, &leased.job);
-        let claim = Claim::new(self, active, job.target(), token, leased.sequence);
-        let ran = Ran { answer: verdict.result, ..Ran::new(verdict.outcome, verdict.reason, leased.started_at) };
-        let transition = work::decide(self, &claim, job, &ran);
-        match settle::settle(self, &Ended { claim: &claim, job, ran: &ran, transition, next: None }, None).await {
-            Ok(settled) if settled.is_stored() => {}
-            Err(Unsettled::Database(error)) => return Err(error),
-            Ok(_) | Err(Unsettled::Escaped) => return Ok(false),
-        }
-        if let Some(name) = &handler.breaker {
-            let report = match ran.outcome {
-                Outcome::Failed { .. } => Report::Failed { unavailable_for: None },
-                _ => Report::Succeeded,
-            };
-            self.breakers.refresh().await;
-            self.breakers.report(name, token, report, self.breakers.standing(name) != Availability::Closed).await;
-        }
-        work::report(&claim, job, &ran, transition);
-        // Wake the workers, because the next job in the lane may be ready now.
-        self.wake.notify();
-        Ok(true)
+        let Leased { job, sequence, started_at, .. } = leased;
+        let claim = Claim::new(self, active, job.target(), token, *sequence);
+        Attempt { worker: self, claim: &claim, job, started_at: *started_at }.conclude_pulled(result).await
     }
 }

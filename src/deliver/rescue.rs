@@ -10,12 +10,11 @@ use chrono::{DateTime, Utc};
 use sqlx::{Connection, PgConnection, PgPool, Postgres, Transaction};
 use uuid::Uuid;
 
-use super::settle::IDLE_AT_MOST;
-use super::{query_timeout, savepoints};
+use super::{IDLE_AT_MOST, query_timeout, savepoints};
 use crate::database::{begin, engine_session_names, single, with_timeout, without_rows};
-use crate::job;
+use crate::job::{self, LaneTransition, Transition};
+use crate::store::job_updates::{AttemptRow, JobUpdate};
 use crate::store::jobs::{self, Lost};
-use crate::store::steps::{Attempt, Fate, Release, Step, Waiting};
 use crate::store::{ClaimTarget, JobKey, LaneKey, Token, compensations, lanes, partitions, session, workers};
 use crate::telemetry::{self, outage};
 
@@ -108,12 +107,12 @@ async fn rescue_all_from(pool: &PgPool, worker: Uuid, lease: Duration, rescues: 
         }
         taken += now;
     }
-    let buried = async {
+    let removed = async {
         let mut conn = single(pool).await?;
-        workers::bury(&mut conn, worker, lease).await?;
+        workers::remove_silent(&mut conn, worker, lease).await?;
         conn.done().await
     };
-    with_timeout(query_timeout(lease), buried).await?;
+    with_timeout(query_timeout(lease), removed).await?;
     Ok(taken)
 }
 
@@ -121,22 +120,22 @@ async fn rescue_all_from(pool: &PgPool, worker: Uuid, lease: Duration, rescues: 
 /// batch, each claim is retried under its own savepoint, so that one bad row does not block the others.
 async fn rescue_from(pool: &PgPool, worker: Uuid, lease: Duration, rescues: u32) -> sqlx::Result<usize> {
     let mut tx = begin(pool).await?;
-    let steps = orphaned(&mut tx, worker, rescues).await?;
+    let updates = revocations(&mut tx, worker, rescues).await?;
     // The worker may have resumed and made new claims, so check its lease again now that the claims are locked. A
     // worker always sends a heartbeat before it claims, so a resumed worker has a valid lease. Without this check, each
     // round could revoke a live worker's claims. Each time would count as a crash against the running jobs, until
     // healthy jobs were marked dead as `poison`.
-    if steps.is_empty() || workers::has_valid_lease(&mut tx, worker, lease).await? {
+    if updates.is_empty() || workers::has_valid_lease(&mut tx, worker, lease).await? {
         return tx.rollback().await.map(|()| 0);
     }
     let mut savepoint = tx.begin().await?;
-    let all = requeue(&mut savepoint, &steps.iter().collect::<Vec<_>>()).await;
-    let mut taken = steps.len();
+    let all = requeue(&mut savepoint, &updates.iter().collect::<Vec<_>>()).await;
+    let mut taken = updates.len();
     if !commit_unless_refused(savepoint, all).await? {
         taken = 0;
-        for step in &steps {
+        for update in &updates {
             let mut savepoint = tx.begin().await?;
-            let moved = requeue(&mut savepoint, &[step]).await;
+            let moved = requeue(&mut savepoint, &[update]).await;
             taken += usize::from(commit_unless_refused(savepoint, moved).await?);
         }
     }
@@ -145,10 +144,10 @@ async fn rescue_from(pool: &PgPool, worker: Uuid, lease: Duration, rescues: u32)
 }
 
 /// Applies these updates, and publishes the compensations of the jobs that they mark dead.
-async fn requeue(savepoint: &mut PgConnection, steps: &[&Step]) -> sqlx::Result<()> {
-    savepoints::apply(&mut *savepoint, steps).await?;
-    let dead = steps.iter().filter_map(|step| match &step.job {
-        Some((key, Fate::Dead(..))) => Some(*key),
+async fn requeue(savepoint: &mut PgConnection, updates: &[&JobUpdate]) -> sqlx::Result<()> {
+    savepoints::apply(&mut *savepoint, updates).await?;
+    let dead = updates.iter().filter_map(|update| match &update.job {
+        Some((key, Transition::Dead(_))) => Some(*key),
         _ => None,
     });
     let dead: Vec<JobKey> = dead.collect();
@@ -172,7 +171,7 @@ async fn commit_unless_refused<T>(savepoint: Transaction<'_, Postgres>, moved: s
 }
 
 /// Locks this worker's claims, and returns the updates that revoke them.
-async fn orphaned(tx: &mut PgConnection, worker: Uuid, rescues: u32) -> sqlx::Result<Vec<Step>> {
+async fn revocations(tx: &mut PgConnection, worker: Uuid, rescues: u32) -> sqlx::Result<Vec<JobUpdate>> {
     let orphans = lanes::lock_orphans(&mut *tx, worker, BATCH).await?;
     let keys: Vec<LaneKey> = orphans.iter().map(|orphan| orphan.lane).collect();
     let running = if keys.is_empty() { Vec::new() } else { jobs::running_in(&mut *tx, &keys).await? };
@@ -180,29 +179,31 @@ async fn orphaned(tx: &mut PgConnection, worker: Uuid, rescues: u32) -> sqlx::Re
         let lost = running.iter().find(|lost| lost.lane == Some(orphan.lane));
         rescued(ClaimTarget::Lane(orphan.lane), Token { worker, n: orphan.claim }, lost, rescues, orphan.halts)
     });
-    let mut steps: Vec<Step> = lanes.collect();
+    let mut updates: Vec<JobUpdate> = lanes.collect();
     for lost in jobs::lock_orphans(tx, worker, BATCH).await? {
         if let Some(n) = lost.claim {
-            steps.push(rescued(ClaimTarget::Job(lost.key), Token { worker, n }, Some(&lost), rescues, false));
+            updates.push(rescued(ClaimTarget::Job(lost.key), Token { worker, n }, Some(&lost), rescues, false));
         }
     }
-    Ok(steps)
+    Ok(updates)
 }
 
 /// Builds the update that revokes a dead worker's claim. `lost` is the job that was running. If `halts` is set and that
 /// job is marked dead, its lane halts.
-fn rescued(target: ClaimTarget, token: Token, lost: Option<&Lost>, rescues: u32, halts: bool) -> Step {
+fn rescued(target: ClaimTarget, token: Token, lost: Option<&Lost>, rescues: u32, halts: bool) -> JobUpdate {
     const TEXT: &str = "its worker fell silent";
-    let fate = lost.map(|lost| match job::decide_rescue(lost.rescues.unsigned_abs(), rescues) {
-        // A forward runs only hookgate's own code, so its job is not blamed for the worker's crash.
-        _ if lost.forwarded => Fate::Back(Waiting::Interrupted),
-        Ok(()) => Fate::Back(Waiting::Rescued),
-        Err(death) => Fate::Dead(death, Some(TEXT.to_owned())),
-    });
-    let is_dead = matches!(fate, Some(Fate::Dead(..)));
-    let release = if halts && is_dead { Release::Halted } else { Release::InPlace };
-    let (job, attempt) = (lost.map(|lost| lost.key).zip(fate), lost.map(|_| Attempt::lost(TEXT)));
-    Step { job, attempt, ..Step::release(target, token, release) }
+    let Some(lost) = lost else { return JobUpdate::unclaim(target, token, LaneTransition::KeepsPosition) };
+    // A forward runs only hookgate's own code, so its job is not blamed for the worker's crash.
+    let transition =
+        if lost.forwarded { Transition::Interrupted } else { job::decide_rescue(lost.rescues.unsigned_abs(), rescues) };
+    let is_dead = matches!(transition, Transition::Dead(_));
+    let lane = if halts && is_dead { LaneTransition::Halts } else { LaneTransition::KeepsPosition };
+    JobUpdate {
+        job: Some((lost.key, transition)),
+        dead_error: is_dead.then(|| TEXT.to_owned()),
+        attempt: Some(AttemptRow::lost(TEXT)),
+        ..JobUpdate::unclaim(target, token, lane)
+    }
 }
 
 #[cfg(test)]

@@ -1,30 +1,30 @@
 //! Savepoints around two optional writes: the attempt log and the handler's response to the webhook's sender. If
 //! Postgres refuses either, the job's new state is still stored. The caller owns the transaction (see `commit_alone` in
-//! `settle.rs`).
+//! `attempt/store_result.rs`).
 
 use sqlx::{Connection, PgConnection};
 
 use crate::answers::Answer;
 use crate::database::without_rows;
 use crate::sealing::DataKeys;
-use crate::store::steps::{self, Settled, Step};
+use crate::store::job_updates::{self, Applied, JobUpdate};
 use crate::store::{JobKey, answer_queries};
 use crate::telemetry;
 
 /// Applies these job updates under a savepoint. If Postgres refuses them, retries without writing the attempt log.
-pub(super) async fn apply(tx: &mut PgConnection, steps: &[&Step]) -> sqlx::Result<Vec<Option<Settled>>> {
+pub(super) async fn apply(tx: &mut PgConnection, updates: &[&JobUpdate]) -> sqlx::Result<Vec<Option<Applied>>> {
     // Use raw SQL, so that the savepoint need not be released. sqlx's savepoint type would need an extra `RELEASE`
     // statement before the commit.
     sqlx::raw_sql("savepoint steps").execute(&mut *tx).await?;
-    match steps::apply(&mut *tx, steps, true).await {
+    match job_updates::apply(&mut *tx, updates, true).await {
         Err(error) if error.as_database_error().is_some() => {
             sqlx::raw_sql("rollback to savepoint steps").execute(&mut *tx).await?;
-            let settled = steps::apply(tx, steps, false).await?;
-            metrics::counter!(telemetry::ATTEMPT_LOG_FAILURES).increment(steps.len() as u64);
-            let delivery = steps.iter().find_map(|step| Some(step.job.as_ref()?.0.delivery));
+            let applied = job_updates::apply(tx, updates, false).await?;
+            metrics::counter!(telemetry::ATTEMPT_LOG_FAILURES).increment(updates.len() as u64);
+            let delivery = updates.iter().find_map(|update| Some(update.job.as_ref()?.0.delivery));
             let delivery = delivery.map(tracing::field::display);
-            tracing::error!(error = without_rows(&error), delivery, count = steps.len(), "attempt.not_logged");
-            Ok(settled)
+            tracing::error!(error = without_rows(&error), delivery, count = updates.len(), "attempt.not_logged");
+            Ok(applied)
         }
         applied => applied,
     }

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::forward::Forwarder;
 use super::{Accepted, Failure};
 use crate::config;
-use crate::handler::decided::CHOICES;
+use crate::handler::CHOICES;
 use crate::handler::{Context, HandlerError, lookup_wait};
 use crate::store::attempts::Earlier;
 

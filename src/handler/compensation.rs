@@ -11,7 +11,7 @@ use super::{Context, Named, Order, on};
 use crate::config::OUTBOX;
 use crate::store::JobKey;
 use crate::store::derived_keys as keys;
-use crate::store::durable_steps::Wanted;
+use crate::store::durable_steps::StepRequest;
 use crate::store::outbox_queries::Message;
 
 /// The event that a compensation handler receives. It describes the step to undo.
@@ -105,7 +105,7 @@ impl Undo {
     /// Builds the compensation message. Its id depends only on the step, and the outbox ignores a repeated id, so each
     /// step is undone once. All messages of a job share an ordering key, so a handler undoes the job's steps one at a
     /// time.
-    pub(super) fn message(&self, step: Wanted<'_>, result: &[u8]) -> Result<Message, serde_json::Error> {
+    pub(super) fn message(&self, step: StepRequest<'_>, result: &[u8]) -> Result<Message, serde_json::Error> {
         let event = Event {
             step: step.name,
             key: step.key,

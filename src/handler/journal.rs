@@ -11,7 +11,7 @@ use super::rehearsal::Rehearsal;
 use crate::database::{begin, single};
 use crate::sealing::DataKeys;
 use crate::store::compensations::{self, Undoing};
-use crate::store::durable_steps::{self as store, Begun, Ended, Left, Wanted};
+use crate::store::durable_steps::{self as store, Begun, Ended, Left, StepRequest};
 
 /// The storage for the results of durable steps (`cx.step`).
 #[derive(Clone)]
@@ -43,22 +43,22 @@ pub(super) enum StepState {
 impl Journal {
     /// Claims the step for up to `at_most`. If the step has already finished or another job has claimed it, returns
     /// that state instead.
-    pub(super) async fn begin(&self, wanted: Wanted<'_>, at_most: Duration) -> sqlx::Result<StepState> {
+    pub(super) async fn begin(&self, wanted: StepRequest<'_>, at_most: Duration) -> sqlx::Result<StepState> {
         let (pool, data_keys) = match self {
             Self::Stored { pool, data_keys } => (pool, data_keys),
             Self::Rehearsed(rehearsal) => return Ok(rehearsal.begin(wanted).await),
         };
         let mut conn = single(pool).await?;
-        let standing = match store::begin(&mut conn, wanted, at_most).await? {
+        let state = match store::begin(&mut conn, wanted, at_most).await? {
             Some(begun) => StepState::Begun(begun),
             None => store::result(&mut conn, data_keys, wanted).await?.map_or(StepState::Busy, StepState::from),
         };
         conn.done().await?;
-        Ok(standing)
+        Ok(state)
     }
 
     /// Returns the step's state without claiming it. A step without a result counts as busy.
-    pub(super) async fn peek(&self, wanted: Wanted<'_>) -> sqlx::Result<StepState> {
+    pub(super) async fn peek(&self, wanted: StepRequest<'_>) -> sqlx::Result<StepState> {
         let Self::Stored { pool, data_keys } = self else { return Ok(StepState::Busy) };
         let mut conn = single(pool).await?;
         let ended = store::result(&mut conn, data_keys, wanted).await?;
@@ -78,7 +78,7 @@ impl Journal {
     /// between the two writes, and the step would never be undone.
     pub(super) async fn finish(
         &self,
-        wanted: Wanted<'_>,
+        wanted: StepRequest<'_>,
         result: Vec<u8>,
         undo: Option<&Undo>,
     ) -> sqlx::Result<StepState> {
@@ -88,26 +88,26 @@ impl Journal {
         };
         let Some(undo) = undo else {
             let mut conn = single(pool).await?;
-            let counts = store_result(&mut conn, data_keys, wanted, result).await?;
+            let state = store_result(&mut conn, data_keys, wanted, result).await?;
             conn.done().await?;
-            return Ok(counts);
+            return Ok(state);
         };
         let mut tx = begin(pool).await?;
-        let counts = match store_result(&mut tx, data_keys, wanted, result).await? {
+        let state = match store_result(&mut tx, data_keys, wanted, result).await? {
             StepState::Ended(result) => register_compensation(&mut tx, data_keys, wanted, result, undo).await?,
             other => other,
         };
         tx.commit().await?;
-        Ok(counts)
+        Ok(state)
     }
 
     /// Registers this job's compensation for a step that has already finished.
-    pub(super) async fn rely(&self, wanted: Wanted<'_>, result: Vec<u8>, undo: &Undo) -> sqlx::Result<StepState> {
+    pub(super) async fn rely(&self, wanted: StepRequest<'_>, result: Vec<u8>, undo: &Undo) -> sqlx::Result<StepState> {
         let Self::Stored { pool, data_keys } = self else { return Ok(StepState::Ended(result)) };
         let mut conn = single(pool).await?;
-        let counts = register_compensation(&mut conn, data_keys, wanted, result, undo).await?;
+        let state = register_compensation(&mut conn, data_keys, wanted, result, undo).await?;
         conn.done().await?;
-        Ok(counts)
+        Ok(state)
     }
 
     /// Whether a handler is registered for this compensation.
@@ -143,7 +143,7 @@ impl Journal {
 async fn store_result(
     conn: &mut PgConnection,
     keys: &DataKeys,
-    wanted: Wanted<'_>,
+    wanted: StepRequest<'_>,
     result: Vec<u8>,
 ) -> sqlx::Result<StepState> {
     if store::finish(&mut *conn, keys, wanted.key, &result).await? {
@@ -157,7 +157,7 @@ async fn store_result(
 async fn register_compensation(
     conn: &mut PgConnection,
     keys: &DataKeys,
-    wanted: Wanted<'_>,
+    wanted: StepRequest<'_>,
     result: Vec<u8>,
     undo: &Undo,
 ) -> sqlx::Result<StepState> {

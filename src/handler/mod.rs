@@ -8,17 +8,15 @@
 //! transaction commit together with the job's completion, or not at all.
 
 mod app_state;
-pub(crate) mod call_check;
 mod compensation;
 mod context;
-pub(crate) mod decided;
 mod definition;
 mod delivery;
 mod dependency;
 pub(crate) mod envelope;
+mod error;
 mod from_delivery;
 mod function;
-mod handler_error;
 mod journal;
 pub(crate) mod lookup_wait;
 mod message_ids;
@@ -27,8 +25,6 @@ mod publish;
 pub(crate) mod pull_handler;
 mod rehearsal;
 mod step;
-mod step_errors;
-mod step_run;
 mod validation;
 
 pub use crate::config::{OnFailure, Order};
@@ -42,15 +38,16 @@ pub use delivery::Delivery;
 #[cfg(test)]
 pub(crate) use delivery::sample;
 pub use dependency::{Dependency, DependencyCall};
+pub use error::{Fail, HandlerError};
 pub use from_delivery::{FromDelivery, Raw};
 pub use function::HandlerFn;
-pub use handler_error::{Fail, HandlerError};
 pub(crate) use journal::Journal;
 pub use options::{Named, On, on};
 pub use publish::Publish;
 pub(crate) use pull_handler::Pulled;
 pub(crate) use rehearsal::Rehearsal;
 pub use step::Step;
+pub(crate) use step::{CHOICES, Finding, check_call};
 pub use validation::DefinitionError;
 pub(crate) use validation::refuse_two_answers;
 

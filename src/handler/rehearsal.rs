@@ -7,7 +7,7 @@ use tokio::sync::Notify;
 use uuid::Uuid;
 
 use super::journal::StepState;
-use crate::store::durable_steps::{Begun, Wanted};
+use crate::store::durable_steps::{Begun, StepRequest};
 use crate::store::outbox_queries::Message;
 
 /// A simulated delay, in seconds, after which every idempotency key has expired: a century.
@@ -92,7 +92,7 @@ impl Rehearsal {
         self.crashed.notified().await;
     }
 
-    pub(super) async fn begin(&self, wanted: Wanted<'_>) -> StepState {
+    pub(super) async fn begin(&self, wanted: StepRequest<'_>) -> StepState {
         if wanted.input.is_some_and(|input| *self.records().inputs.entry(wanted.key).or_insert(input) != input) {
             return StepState::OtherInput;
         }
@@ -117,7 +117,7 @@ impl Rehearsal {
         self.records().repeated.clone()
     }
 
-    pub(super) async fn finish(&self, wanted: Wanted<'_>, result: Vec<u8>) -> Vec<u8> {
+    pub(super) async fn finish(&self, wanted: StepRequest<'_>, result: Vec<u8>) -> Vec<u8> {
         self.records().made.insert(wanted.key, wanted.name.to_owned());
         if wanted.is_keyed {
             self.records().answers.insert((wanted.name.to_owned(), wanted.key), result.clone());

@@ -21,9 +21,12 @@ fn each_outcome_has_its_transition() {
         (Outcome::Timeout, Transition::Retry { wait: secs(5) }),
         (Outcome::Panic, Transition::Retry { wait: secs(5) }),
         (failed(), Transition::Retry { wait: secs(5) }),
-        (Outcome::Snoozed { wait: secs(60) }, Transition::StepAside { wait: secs(60) }),
+        (Outcome::Snoozed { wait: secs(60) }, Transition::Snooze { wait: secs(60) }),
         (Outcome::Deferred { wait: secs(600) }, Transition::Defer { wait: secs(600), starts_timer: false }),
-        (Outcome::Held { tried: true, unanswered: false }, Transition::Hold { expires_in: None, tried: true }),
+        (
+            Outcome::Held { tried: true, unanswered: false, step: None },
+            Transition::Hold { expires_in: None, tried: true },
+        ),
     ];
     for (outcome, expected) in table {
         assert_eq!(decide(&outcome, fresh, &policy, 1.0), expected, "{outcome:?}");
@@ -50,10 +53,13 @@ fn the_table_tells_every_transition_and_the_database_knows_every_state() {
         Transition::Retry { wait },
         Transition::RetryOutside { wait },
         Transition::Halt,
-        Transition::StepAside { wait },
+        Transition::Snooze { wait },
         Transition::Defer { wait, starts_timer: true },
         Transition::Hold { expires_in: None, tried: true },
         Transition::Dead(Death::Exhausted),
+        Transition::NotStarted { wait },
+        Transition::Interrupted,
+        Transition::Rescued,
     ] {
         assert!(told.contains(&("running", transition.to())), "{transition:?} is not told");
     }
@@ -232,19 +238,19 @@ fn only_halt_stops_a_lane_and_a_dead_head_stops_it_too() {
     let wait = secs(1);
     let lane = |transition, on_failure| decide_lane(transition, false, on_failure);
     let dead = Transition::Dead(Death::Exhausted);
-    assert_eq!(lane(Transition::Halt, OnFailure::Halt), LaneStep::Halts);
-    assert_eq!(lane(dead, OnFailure::Halt), LaneStep::Halts);
+    assert_eq!(lane(Transition::Halt, OnFailure::Halt), LaneTransition::Halts);
+    assert_eq!(lane(dead, OnFailure::Halt), LaneTransition::Halts);
     for on_failure in [OnFailure::Block, OnFailure::Skip] {
-        assert_eq!(lane(dead, on_failure), LaneStep::GoesOn);
+        assert_eq!(lane(dead, on_failure), LaneTransition::GoesOn);
     }
     for on_failure in [OnFailure::Block, OnFailure::Skip, OnFailure::Halt] {
-        for passes in [Transition::Done, Transition::RetryOutside { wait }, Transition::StepAside { wait }] {
-            assert_eq!(lane(passes, on_failure), LaneStep::GoesOn, "{passes:?}");
+        for passes in [Transition::Done, Transition::RetryOutside { wait }, Transition::Snooze { wait }] {
+            assert_eq!(lane(passes, on_failure), LaneTransition::GoesOn, "{passes:?}");
         }
     }
-    assert_eq!(lane(Transition::Retry { wait }, OnFailure::Block), LaneStep::Waits(wait));
+    assert_eq!(lane(Transition::Retry { wait }, OnFailure::Block), LaneTransition::Waits(wait));
     let latest = decide_lane(Transition::Retry { wait }, true, OnFailure::Block);
-    assert_eq!(latest, LaneStep::WaitsUnlessNewer(wait));
+    assert_eq!(latest, LaneTransition::WaitsUnlessNewer(wait));
 }
 
 #[test]
@@ -253,7 +259,7 @@ fn a_snooze_of_no_time_takes_a_second_and_comes_to_its_limit() {
         let history = History { snoozed: so_far, ..Default::default() };
         decide(&Outcome::Snoozed { wait: Duration::ZERO }, history, &Policy::default(), 1.0)
     };
-    assert_eq!(snoozed(Duration::ZERO), Transition::StepAside { wait: secs(1) });
+    assert_eq!(snoozed(Duration::ZERO), Transition::Snooze { wait: secs(1) });
     assert!(matches!(snoozed(Policy::default().snooze_limit), Transition::Retry { .. }));
 }
 
@@ -279,9 +285,9 @@ fn no_wait_is_too_long_to_be_added_up() {
 
 #[test]
 fn the_third_vanished_worker_makes_a_job_poison() {
-    assert_eq!(decide_rescue(0, 3), Ok(()));
-    assert_eq!(decide_rescue(1, 3), Ok(()));
-    assert_eq!(decide_rescue(2, 3), Err(Death::Poison));
+    assert_eq!(decide_rescue(0, 3), Transition::Rescued);
+    assert_eq!(decide_rescue(1, 3), Transition::Rescued);
+    assert_eq!(decide_rescue(2, 3), Transition::Dead(Death::Poison));
 }
 
 proptest! {

@@ -12,7 +12,7 @@ use crate::sealing::DataKeys;
 
 /// Identifies an external call (a durable step) that a job is about to make.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Wanted<'a> {
+pub(crate) struct StepRequest<'a> {
     /// The idempotency key of the call.
     pub(crate) key: Uuid,
     /// The idempotency key of the job.
@@ -72,7 +72,7 @@ pub(crate) enum Ended {
 /// A call with another input is not reserved either. A reserved call is listed in `open_calls` until it has a result.
 pub(crate) async fn begin(
     conn: &mut PgConnection,
-    wanted: Wanted<'_>,
+    wanted: StepRequest<'_>,
     at_most: Duration,
 ) -> sqlx::Result<Option<Begun>> {
     sqlx::query_as(
@@ -126,7 +126,7 @@ struct Row {
 pub(crate) async fn result(
     conn: &mut PgConnection,
     keys: &DataKeys,
-    wanted: Wanted<'_>,
+    wanted: StepRequest<'_>,
 ) -> sqlx::Result<Option<Ended>> {
     let row: Option<Row> = sqlx::query_as(
         "with kept as (

@@ -1,7 +1,7 @@
 -- Summary for pg_stat_activity: delete from hookgate.jobs, insert into hookgate.attempts.
 -- The summary comes first because pg_stat_activity shows only the start of a long statement.
 --
--- Completes successful jobs that have no lane. steps.sql does the same, but Postgres initializes all of its parts even
+-- Completes successful jobs that have no lane. job_updates.sql does the same, but Postgres initializes all of its parts even
 -- if they have no work. For a single job, this statement takes a third of the time.
 with step as materialized (
     select s.*, j.*

@@ -1,7 +1,7 @@
 //! `jobs`: unfinished work. A finished job has no row here; its last `attempts` row says how it ended.
 //!
 //! A job without a lane is claimed individually. A job in a lane is claimed by claiming the whole lane.
-//! [`super::steps`] records the result of each attempt.
+//! [`super::job_updates`] records the result of each attempt.
 
 use chrono::{DateTime, Utc};
 use sqlx::{AssertSqlSafe, FromRow, PgConnection, Row};

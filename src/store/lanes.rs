@@ -72,7 +72,7 @@ pub(crate) async fn take(conn: &mut PgConnection, lanes: &[LaneKey], token: Toke
 pub(crate) async fn lock_held(conn: &mut PgConnection, lane: &LaneKey, token: Token) -> sqlx::Result<bool> {
     // Tests recognise this statement by the words "may update hookgate.lanes" in its SQL comment.
     let held: Option<bool> = sqlx::query_scalar(
-        "-- Locks the lane first, so that `steps.sql` may update hookgate.lanes.
+        "-- Locks the lane first, so that `job_updates.sql` may update hookgate.lanes.
          select true from hookgate.lanes
           where lane = $1 and (worker, claim) is not distinct from ($2, $3) for no key update",
     )

@@ -34,6 +34,7 @@ pub(crate) mod handler_tx;
 pub(crate) mod handover;
 pub(crate) mod holds;
 pub(crate) mod incidents;
+pub(crate) mod job_updates;
 pub(crate) mod jobs;
 pub(crate) mod key_queries;
 pub(crate) mod lane_acts;
@@ -62,7 +63,9 @@ pub(crate) mod search;
 pub(crate) mod secret_uses;
 pub(crate) mod session;
 pub(crate) mod snapshots;
-pub(crate) mod steps;
+pub(crate) mod steps {
+    pub(crate) use super::job_updates::{Applied as Settled, JobUpdate as Step, apply};
+}
 pub(crate) mod unserved;
 pub(crate) mod waiting;
 pub(crate) mod workers;

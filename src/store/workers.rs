@@ -168,7 +168,7 @@ pub(crate) async fn has_valid_lease(conn: &mut PgConnection, id: Uuid, lease: Du
 
 /// Deletes the row of a worker whose lease has expired. If the worker still has claims, the row is kept until crash
 /// recovery has released them.
-pub(crate) async fn bury(conn: &mut PgConnection, id: Uuid, lease: Duration) -> sqlx::Result<()> {
+pub(crate) async fn remove_silent(conn: &mut PgConnection, id: Uuid, lease: Duration) -> sqlx::Result<()> {
     sqlx::query(
         "delete from hookgate.workers w
           where w.id = $1

@@ -160,7 +160,8 @@ async fn claims(pool: &PgPool, times: usize) -> Vec<Duration> {
     let mut took = Vec::new();
     for _ in 0..times {
         let began = Instant::now();
-        let (claims, _) = claiming::claim(&worker, &mut worker.demands(table, began).0, None).await.expect("a claim");
+        let (claims, _) =
+            claiming::claim(&worker, &mut worker.claim_requests(table, began).0, None).await.expect("a claim");
         took.push(began.elapsed());
         assert_eq!(claims.len(), PLACES);
     }

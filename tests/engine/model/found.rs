@@ -12,12 +12,11 @@ use super::stage::Stage;
 use super::world::World;
 use super::{history, postgres, reference};
 use crate::deliver::Worker;
+use crate::deliver::attempt::{Attempt, AttemptResult};
 use crate::deliver::claim::Claim;
-use crate::deliver::execute::Ran;
-use crate::deliver::settle::{self, Ended};
 use crate::job::{Outcome, Transition};
 use crate::operations::lanes::Act;
-use crate::store::steps::Settled;
+use crate::store::job_updates::Applied;
 
 /// Regression test: when a job was marked dead as poison, the snoozed jobs in its lane were not woken.
 #[tokio::test]
@@ -119,11 +118,11 @@ async fn claimed(stage: &mut Stage, jobs: usize) -> (World<'_>, Claim) {
 }
 
 /// Records the claim's first job as successful.
-async fn settle_first(worker: &Worker, mut claim: Claim) -> Settled {
+async fn settle_first(worker: &Worker, mut claim: Claim) -> Applied {
     let job = claim.jobs.pop_front().expect("a job");
-    let (ran, next) = (Ran::new(Outcome::Ok, None, Utc::now()), claim.jobs.pop_front());
-    let ended = Ended { claim: &claim, job: &job, ran: &ran, transition: Transition::Done, next: next.as_ref() };
-    settle::settle(worker, &ended, None).await.expect("an answer")
+    let attempt = Attempt { worker, claim: &claim, job: &job, started_at: Utc::now() };
+    let result = AttemptResult::new(Outcome::Ok, None);
+    attempt.store(&result, Transition::Done, claim.jobs.front(), None).await.expect("an answer")
 }
 
 /// Regression test: a worker waited for a lane's lock in order to store a result, and lost its claim meanwhile. Its
@@ -140,7 +139,7 @@ async fn a_settle_that_lost_its_claim_while_it_waited_leaves_nothing_locked() {
     let options = world.stage.options();
     let settling = tokio::spawn(async move {
         let settled = settle_first(&worker, claim).await;
-        assert!(matches!(settled, Settled::Fenced), "{settled:?}");
+        assert!(matches!(settled, Applied::Fenced), "{settled:?}");
         // Count the unlocked lanes on another thread while this runtime's only thread is blocked. Otherwise a rollback
         // in a background task could release the lock first, and hide the bug.
         std::thread::spawn(|| lanes_free(options)).join()
@@ -166,7 +165,7 @@ async fn a_job_that_came_back_while_the_one_after_it_was_to_be_started_is_not_ov
     while world.stage.waiting().await.expect("a count") == 0 {}
     world.stage.hold("commit").await.expect("a commit");
     let settled = settling.await.expect("no panic");
-    assert!(matches!(settled, Settled::Released), "{settled:?}");
+    assert!(matches!(settled, Applied::Unclaimed), "{settled:?}");
 }
 
 #[tokio::main(flavor = "current_thread")]

@@ -110,12 +110,12 @@ impl Process {
         // in the future that these marks have expired, so that each queue is scanned from the front.
         self.looks += 1;
         let now = Instant::now() + LEASE * self.looks;
-        let (mut demands, _) = worker.demands(self.read_registry().await?, now);
-        if demands.is_empty() {
+        let (mut requests, _) = worker.claim_requests(self.read_registry().await?, now);
+        if requests.is_empty() {
             return Ok(None);
         }
         Ok(Some(tokio::spawn(async move {
-            let (claims, again_in) = claiming::claim(&worker, &mut demands, None).await?;
+            let (claims, again_in) = claiming::claim(&worker, &mut requests, None).await?;
             Ok(Looked { claims, rests: again_in.is_none() })
         })))
     }

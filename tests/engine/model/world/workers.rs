@@ -7,7 +7,7 @@ use std::time::Duration;
 use uuid::Uuid;
 
 use super::{Command, Doing, Looked, Operation, Violation, Work, World, introduce, reference, text};
-use crate::deliver::hand_back::{Back, give_back, sweep};
+use crate::deliver::unclaim::{Reason, sweep, unclaim};
 use crate::store::workers;
 
 impl World<'_> {
@@ -28,7 +28,7 @@ impl World<'_> {
             if work.suspect && std::mem::replace(&mut suspected, true) {
                 return Err(format!("suspects: {job:?} was claimed beside another one"));
             }
-            give_back(&self.processes[process].worker, claim.target, token, Back::NotStarted(wait)).await;
+            unclaim(&self.processes[process].worker, claim.target, token, Reason::NotStarted(wait)).await;
             self.reference.hand_back(held, token, reference::Back::NotStarted(when));
         }
         drop(claims);

@@ -6,17 +6,18 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use uuid::Uuid;
 
-use super::call_check::Check;
-use super::compensation::Undo;
-use super::from_delivery::from_json;
-use super::journal::StepState;
-use super::step_errors::{self as errors, undone, unknown, unwritable};
-use super::{Context, HandlerError, Step, decided, lookup_wait};
+use super::check::Check;
+use super::errors::{self, undone, unknown, unwritable};
+use super::{Step, decided};
+use crate::handler::compensation::Undo;
+use crate::handler::from_delivery::from_json;
+use crate::handler::journal::StepState;
+use crate::handler::{Context, HandlerError, lookup_wait};
 use crate::job::Outcome;
 use crate::store::compensations::Undoing;
 use crate::store::decisions::Decided;
 use crate::store::derived_keys as keys;
-use crate::store::durable_steps::{Begun, Left, Wanted};
+use crate::store::durable_steps::{Begun, Left, StepRequest};
 
 /// The shortest and the longest pause, in seconds, of a job that waits for a compensation. The pause grows, because a
 /// compensation may wait days for approval.
@@ -38,7 +39,7 @@ impl<T: Serialize + DeserializeOwned + Send> Step<'_, T> {
         };
         let key = first_key(cx, &name, intent.as_ref());
         let input = input.transpose().map_err(|error| errors::unwritable_input(&name, &error))?;
-        let mut wanted = Wanted {
+        let mut wanted = StepRequest {
             key,
             owner: keys::of_job(cx.delivery().id(), cx.delivery().event, cx.handler(), cx.intent()),
             job: cx.job(),
@@ -56,11 +57,11 @@ impl<T: Serialize + DeserializeOwned + Send> Step<'_, T> {
                 StepState::Begun(begun) => break begun,
                 StepState::Spent => wanted.key = after_compensation(cx, wanted).await?,
                 StepState::Ended(result) => {
-                    let counts = match &undo {
+                    let state = match &undo {
                         Some(undo) => cx.patiently(cx.journal().rely(wanted, result, undo)).await?,
                         None => StepState::Ended(result),
                     };
-                    return ended(wanted, counts);
+                    return ended(wanted, state);
                 }
                 other => return ended(wanted, other),
             }
@@ -94,8 +95,8 @@ impl<T: Serialize + DeserializeOwned + Send> Step<'_, T> {
         match made {
             Ok(value) => {
                 let result = serde_json::to_vec(&value).map_err(|error| unwritable(&name, &error))?;
-                let counts = cx.patiently(cx.journal().finish(wanted, result, undo.as_ref())).await?;
-                ended(wanted, counts)
+                let state = cx.patiently(cx.journal().finish(wanted, result, undo.as_ref())).await?;
+                ended(wanted, state)
             }
             Err(error) => {
                 let is_refused = begun.starts == 1 && !wanted.verifies && error.outcome() == Outcome::Permanent;
@@ -132,7 +133,7 @@ pub(super) fn next_key(undone: Uuid) -> Uuid {
 
 /// Returns [`next_key`] once the step's compensation has succeeded. Before that, both calls would be in effect, and a
 /// compensation that goes by the business key could undo the wrong one.
-async fn after_compensation(cx: &Context, wanted: Wanted<'_>) -> Result<Uuid, HandlerError> {
+async fn after_compensation(cx: &Context, wanted: StepRequest<'_>) -> Result<Uuid, HandlerError> {
     match cx.patiently(cx.journal().undoing(wanted.key)).await? {
         Undoing { dead: Some(message), .. } => Err(errors::not_undone(wanted.name, message)),
         Undoing { is_unfinished: true, ago, .. } => {
@@ -183,9 +184,9 @@ async fn undoable(
     Ok(undo)
 }
 
-fn ended<T: DeserializeOwned>(wanted: Wanted<'_>, counts: StepState) -> Result<T, HandlerError> {
+fn ended<T: DeserializeOwned>(wanted: StepRequest<'_>, state: StepState) -> Result<T, HandlerError> {
     let name = wanted.name;
-    match counts {
+    match state {
         StepState::Ended(result) => read(name, &result),
         StepState::Undone(_) | StepState::Spent => Err(undone(name)),
         StepState::OtherInput => Err(errors::other_input(name, wanted.key, wanted.shared_since.is_some())),

@@ -1,5 +1,10 @@
 //! Durable steps: calls to external systems. A call is not repeated once its result is stored.
 
+mod check;
+mod decided;
+mod errors;
+mod run;
+
 use std::fmt;
 use std::pin::Pin;
 use std::time::Duration;
@@ -9,6 +14,8 @@ use serde::de::DeserializeOwned;
 
 use super::{Context, HandlerError};
 use crate::config::Repeats;
+pub(crate) use check::{Finding, check_call};
+pub(crate) use decided::CHOICES;
 
 /// The default for how long an external system is assumed to remember an idempotency key. Stripe, for example, keeps
 /// keys for at least 24 hours: <https://docs.stripe.com/api/idempotent_requests>.
@@ -16,24 +23,24 @@ const KEY_TTL: Duration = Duration::from_secs(24 * 3600);
 /// The maximum length of a step's name, in bytes.
 const LONGEST_NAME: usize = 200;
 
-pub(super) type Call<'a, T> = Box<dyn FnOnce(String) -> Answer<'a, T> + Send + 'a>;
-pub(super) type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, HandlerError>> + Send + 'a>>;
+type Call<'a, T> = Box<dyn FnOnce(String) -> CallFuture<'a, T> + Send + 'a>;
+type CallFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, HandlerError>> + Send + 'a>>;
 
 /// A call to an external system, created by [`Context::step`]. The call is made when you await the step.
 #[must_use = "a step does nothing until it is awaited"]
 pub struct Step<'a, T> {
-    pub(super) cx: &'a Context,
-    pub(super) name: String,
-    pub(super) call: Call<'a, T>,
-    pub(super) verify: Option<Call<'a, Option<T>>>,
+    cx: &'a Context,
+    name: String,
+    call: Call<'a, T>,
+    verify: Option<Call<'a, Option<T>>>,
     /// The step's compensation: the name of the handler that undoes the call, and the JSON payload for that handler.
-    pub(super) undo: Option<(String, Result<String, serde_json::Error>)>,
+    undo: Option<(String, Result<String, serde_json::Error>)>,
     /// The scope and business key that were passed to `for_key`.
-    pub(super) intent: Option<(String, String)>,
+    intent: Option<(String, String)>,
     /// The value that was passed to `input`.
-    pub(super) input: Option<Result<serde_json::Value, serde_json::Error>>,
-    pub(super) key_ttl: Duration,
-    pub(super) verify_wait: Duration,
+    input: Option<Result<serde_json::Value, serde_json::Error>>,
+    key_ttl: Duration,
+    verify_wait: Duration,
 }
 
 impl Context {
@@ -167,7 +174,8 @@ impl<T> Step<'_, T> {
     ///
     /// If jobs share a step through [`Step::for_key`], the step is undone only when all those jobs are dead or
     /// rejected. This includes jobs that set no compensation. An event that is received after that makes the call
-    /// again, under a new idempotency key, once the compensation has succeeded. Jobs of earlier events fail permanently.
+    /// again, under a new idempotency key, once the compensation has succeeded. Jobs of earlier events fail
+    /// permanently.
     ///
     /// If the compensation handler is not registered, the step fails permanently without making the call.
     pub fn compensate(mut self, handler: impl Into<String>, payload: impl Serialize) -> Self {
@@ -181,7 +189,7 @@ where
     T: Serialize + DeserializeOwned + Send + 'a,
 {
     type Output = Result<T, HandlerError>;
-    type IntoFuture = Answer<'a, T>;
+    type IntoFuture = CallFuture<'a, T>;
 
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(self.run())

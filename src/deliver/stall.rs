@@ -27,7 +27,7 @@ pub(super) enum Stage {
     /// Waiting for a concurrency slot or for the payload.
     Starting,
     Running,
-    Settling,
+    Storing,
 }
 
 /// How many claimed jobs of a handler are in each stage.
@@ -49,7 +49,7 @@ impl Stages {
     /// which is not a stall.
     fn why_waiting(&self, slots: usize) -> Option<String> {
         let waits =
-            [(Stage::Starting, "for their payload"), (Stage::Settling, "for the database to take their results")];
+            [(Stage::Starting, "for their payload"), (Stage::Storing, "for the database to take their results")];
         let waits = waits.into_iter().filter_map(|(stage, what)| {
             let count = self.count(stage);
             (count > 0).then(|| format!("{count} wait {what}"))
@@ -93,15 +93,15 @@ impl Drop for StallEntry {
 /// Periodically checks whether the worker has stalled, until the future is dropped.
 pub(crate) async fn watch(worker: Arc<Worker>, pool: PgPool) {
     let (entry, lease) = (StallEntry(worker.id), worker.settings.lease);
-    let mut seen = (worker.progress.load(Ordering::Relaxed), Instant::now());
+    let mut last_progress = (worker.progress.load(Ordering::Relaxed), Instant::now());
     let mut logged_at: Option<Instant> = None;
     loop {
         tokio::time::sleep(lease / 4).await;
         let moves = worker.progress.load(Ordering::Relaxed);
-        if moves != seen.0 {
-            seen = (moves, Instant::now());
+        if moves != last_progress.0 {
+            last_progress = (moves, Instant::now());
         }
-        let still = seen.1.elapsed();
+        let still = last_progress.1.elapsed();
         let why = match worker.crashed.get() {
             Some(why) => Some(format!("the worker crashed ({why}): restart this process")),
             None if still < lease * LEASES => None,
@@ -142,7 +142,7 @@ async fn waits(worker: &Worker, pool: &PgPool, long: Duration) -> Option<String>
         // stalled.
         !active.is_pulled()
             && active.handler.limit().is_none()
-            && breaker.is_none_or(|name| worker.breakers.standing(name) == Availability::Closed)
+            && breaker.is_none_or(|name| worker.breakers.availability(name) == Availability::Closed)
     });
     let stuck: Vec<_> =
         stuck.filter_map(|active| Some((active, active.stages.why_waiting(active.handler.concurrency)?))).collect();
@@ -155,7 +155,7 @@ async fn waits(worker: &Worker, pool: &PgPool, long: Duration) -> Option<String>
     let late = stuck
         .iter()
         .zip(names)
-        .filter(|((active, _), name)| active.stages.count(Stage::Settling) > 0 || due.iter().any(|due| due == name));
+        .filter(|((active, _), name)| active.stages.count(Stage::Storing) > 0 || due.iter().any(|due| due == name));
     let reasons: Vec<String> = late.map(|((_, why), name)| format!("{name}: {why}")).collect();
     (!reasons.is_empty()).then(|| reasons.join("; "))
 }
@@ -171,7 +171,7 @@ mod tests {
         let running = stages.enter(Stage::Running);
         assert_eq!(stages.why_waiting(1), None);
         drop(running);
-        let _two = [stages.enter(Stage::Settling), stages.enter(Stage::Settling)];
+        let _two = [stages.enter(Stage::Storing), stages.enter(Stage::Storing)];
         let _one = stages.enter(Stage::Starting);
         let why = stages.why_waiting(1).expect("they wait");
         assert_eq!(why, "1 wait for their payload, 2 wait for the database to take their results");

@@ -18,19 +18,8 @@ use crate::job::Outcome;
 /// This type does not implement [`Error`] itself. If it did, its conversion from every error type would overlap with
 /// the standard `From<T> for T`.
 pub struct HandlerError {
-    meaning: Meaning,
+    outcome: Outcome,
     cause: Cause,
-}
-
-#[derive(Debug, Clone, Copy)]
-enum Meaning {
-    Retry { after: Option<Duration> },
-    Permanent,
-    Undecodable,
-    Snooze { wait: Duration },
-    Defer { wait: Duration },
-    Hold { tried: bool, unanswered: bool },
-    HoldStep { key: Uuid },
 }
 
 enum Cause {
@@ -41,78 +30,65 @@ enum Cause {
 impl HandlerError {
     /// Creates an error from a message. The job is retried on its normal schedule.
     pub fn because(text: impl Into<String>) -> Self {
-        Self { meaning: Meaning::Retry { after: None }, cause: Cause::Text(text.into()) }
+        Self { outcome: Outcome::Failed { retry_after: None }, cause: Cause::Text(text.into()) }
     }
 
     /// Postpones the job for `wait` (at least a second), or until another job in the same lane finishes. Use this
     /// method when an event depends on another event that has not arrived yet. Snoozing uses up no attempt and does not
     /// block the lane. A job's total snooze time is limited. A snooze that would exceed the limit counts as a failure.
     pub fn snooze(wait: Duration) -> Self {
-        Self { meaning: Meaning::Snooze { wait }, cause: Cause::Text("stepped aside".to_owned()) }
+        Self { outcome: Outcome::Snoozed { wait }, cause: Cause::Text("stepped aside".to_owned()) }
     }
 
     /// Marks the error as permanent. The job is dead at once, without automatic retries.
     #[must_use]
     pub fn permanent(self) -> Self {
-        Self { meaning: Meaning::Permanent, ..self }
+        Self { outcome: Outcome::Permanent, ..self }
     }
 
     /// Retries the job after `wait` or after the normal retry delay, whichever is longer. `wait` is limited to the
     /// handler's back-off cap.
     #[must_use]
     pub fn retry_after(self, wait: Duration) -> Self {
-        Self { meaning: Meaning::Retry { after: Some(wait) }, ..self }
+        Self { outcome: Outcome::Failed { retry_after: Some(wait) }, ..self }
     }
 
     /// Creates an error that postpones the job by `wait`, because a resource that the handler needs is unavailable.
     pub(crate) fn deferred(wait: Duration, text: String) -> Self {
-        Self { meaning: Meaning::Defer { wait }, cause: Cause::Text(text) }
+        Self { outcome: Outcome::Deferred { wait }, cause: Cause::Text(text) }
     }
 
     /// Holds the job because an attempt may already have taken effect. A person must decide whether to retry.
     pub(crate) fn held(text: String) -> Self {
-        Self { meaning: Meaning::Hold { tried: true, unanswered: false }, cause: Cause::Text(text) }
+        Self { outcome: Outcome::Held { tried: true, unanswered: false, step: None }, cause: Cause::Text(text) }
     }
 
     /// Like [`Self::held`], but for a request whose response was missing or ambiguous.
     pub(crate) fn held_unanswered(text: String) -> Self {
-        Self { meaning: Meaning::Hold { tried: true, unanswered: true }, cause: Cause::Text(text) }
+        Self { outcome: Outcome::Held { tried: true, unanswered: true, step: None }, cause: Cause::Text(text) }
     }
 
     /// Like [`Self::held`], but for the call of the durable step with this key. The person's decision applies to that
     /// call alone.
     pub(crate) fn held_step(key: Uuid, text: String) -> Self {
-        Self { meaning: Meaning::HoldStep { key }, cause: Cause::Text(text) }
-    }
-
-    /// The key that was passed to [`Self::held_step`].
-    pub(crate) fn step(&self) -> Option<Uuid> {
-        if let Meaning::HoldStep { key } = self.meaning { Some(key) } else { None }
+        Self { outcome: Outcome::Held { tried: true, unanswered: false, step: Some(key) }, cause: Cause::Text(text) }
     }
 
     /// Creates an error that makes the job wait for manual approval before it runs.
     pub(crate) fn unapproved() -> Self {
         Self {
-            meaning: Meaning::Hold { tried: false, unanswered: false },
+            outcome: Outcome::Held { tried: false, unanswered: false, step: None },
             cause: Cause::Text("waits for approval".to_owned()),
         }
     }
 
     pub(crate) fn undecodable(text: String) -> Self {
-        Self { meaning: Meaning::Undecodable, cause: Cause::Text(text) }
+        Self { outcome: Outcome::Undecodable, cause: Cause::Text(text) }
     }
 
-    /// Converts the error to the `Outcome` that determines the job's next state.
+    /// How the attempt ended.
     pub(crate) fn outcome(&self) -> Outcome {
-        match self.meaning {
-            Meaning::Retry { after } => Outcome::Failed { retry_after: after },
-            Meaning::Permanent => Outcome::Permanent,
-            Meaning::Undecodable => Outcome::Undecodable,
-            Meaning::Snooze { wait } => Outcome::Snoozed { wait },
-            Meaning::Defer { wait } => Outcome::Deferred { wait },
-            Meaning::Hold { tried, unanswered } => Outcome::Held { tried, unanswered },
-            Meaning::HoldStep { .. } => Outcome::Held { tried: true, unanswered: false },
-        }
+        self.outcome.clone()
     }
 
     /// Formats the error and all its causes as `outer: middle: inner`. This text is stored with the attempt.
@@ -139,13 +115,13 @@ impl HandlerError {
 
 impl<E: Into<Box<dyn Error + Send + Sync>>> From<E> for HandlerError {
     fn from(error: E) -> Self {
-        Self { meaning: Meaning::Retry { after: None }, cause: Cause::Error(error.into()) }
+        Self { outcome: Outcome::Failed { retry_after: None }, cause: Cause::Error(error.into()) }
     }
 }
 
 impl fmt::Debug for HandlerError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?}: {}", self.meaning, self.describe())
+        write!(f, "{:?}: {}", self.outcome, self.describe())
     }
 }
 
@@ -194,70 +170,45 @@ pub mod via {
     pub struct Inside<Via>(std::marker::PhantomData<Via>);
 }
 
+/// The items of a [`Fail`] implementation for a type that `$convert` turns into a [`HandlerError`].
+macro_rules! fail_through {
+    ($convert:expr) => {
+        type Failed = HandlerError;
+
+        fn permanent(self) -> HandlerError {
+            $convert(self).permanent()
+        }
+
+        fn retry_after(self, wait: Duration) -> HandlerError {
+            $convert(self).retry_after(wait)
+        }
+
+        fn snooze(self, wait: Duration) -> HandlerError {
+            HandlerError { outcome: Outcome::Snoozed { wait }, ..$convert(self) }
+        }
+    };
+}
+
 impl Fail<via::Itself> for HandlerError {
-    type Failed = Self;
-
-    fn permanent(self) -> Self {
-        Self::permanent(self)
-    }
-
-    fn retry_after(self, wait: Duration) -> Self {
-        Self::retry_after(self, wait)
-    }
-
-    fn snooze(self, wait: Duration) -> Self {
-        Self { meaning: Meaning::Snooze { wait }, ..self }
-    }
+    fail_through!(std::convert::identity::<HandlerError>);
 }
 
 impl<E: Error + Send + Sync + 'static> Fail<via::Error> for E {
-    type Failed = HandlerError;
-
-    fn permanent(self) -> HandlerError {
-        HandlerError::from(self).permanent()
-    }
-
-    fn retry_after(self, wait: Duration) -> HandlerError {
-        HandlerError::from(self).retry_after(wait)
-    }
-
-    fn snooze(self, wait: Duration) -> HandlerError {
-        Fail::snooze(HandlerError::from(self), wait)
-    }
+    fail_through!(HandlerError::from);
 }
 
 /// Covers `anyhow::Error` and `Box<dyn Error + Send + Sync>`. They need a separate impl, because neither implements
 /// [`Error`].
 impl<E: AsRef<dyn Error + Send + Sync> + Into<Box<dyn Error + Send + Sync>>> Fail<via::Boxed> for E {
-    type Failed = HandlerError;
-
-    fn permanent(self) -> HandlerError {
-        HandlerError::from(self).permanent()
-    }
-
-    fn retry_after(self, wait: Duration) -> HandlerError {
-        HandlerError::from(self).retry_after(wait)
-    }
-
-    fn snooze(self, wait: Duration) -> HandlerError {
-        Fail::snooze(HandlerError::from(self), wait)
-    }
+    fail_through!(HandlerError::from);
 }
 
 impl<T: AsRef<str>> Fail<via::Text> for T {
-    type Failed = HandlerError;
+    fail_through!(from_text);
+}
 
-    fn permanent(self) -> HandlerError {
-        HandlerError::because(self.as_ref()).permanent()
-    }
-
-    fn retry_after(self, wait: Duration) -> HandlerError {
-        HandlerError::because(self.as_ref()).retry_after(wait)
-    }
-
-    fn snooze(self, wait: Duration) -> HandlerError {
-        Fail::snooze(HandlerError::because(self.as_ref()), wait)
-    }
+fn from_text(text: impl AsRef<str>) -> HandlerError {
+    HandlerError::because(text.as_ref())
 }
 
 impl<T, E, Via> Fail<via::Inside<Via>> for Result<T, E>

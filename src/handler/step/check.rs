@@ -14,13 +14,13 @@ use serde::de::DeserializeOwned;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use uuid::Uuid;
 
-use super::compensation::Undo;
-use super::journal::StepState;
-use super::step::Call;
-use super::step_errors::unwritable;
-use super::step_run::{next_key, read};
-use super::{Context, Handler, HandlerError, lookup_wait};
-use crate::store::durable_steps::Wanted;
+use super::Call;
+use super::errors::unwritable;
+use super::run::{next_key, read};
+use crate::handler::compensation::Undo;
+use crate::handler::journal::StepState;
+use crate::handler::{Context, Handler, HandlerError, lookup_wait};
+use crate::store::durable_steps::StepRequest;
 use crate::store::outbox_queries::Message;
 
 /// When to ask again about a call whose attempt has not reached its deadline. A cancelled job may still be running.
@@ -52,7 +52,12 @@ pub(super) struct Check {
 
 /// Checks the call with the idempotency key `step`, which ended `quiet` seconds ago. A permanent error means that
 /// another try is of no use.
-pub(crate) async fn check(handler: &Handler, mut cx: Context, step: Uuid, quiet: f64) -> Result<Finding, HandlerError> {
+pub(crate) async fn check_call(
+    handler: &Handler,
+    mut cx: Context,
+    step: Uuid,
+    quiet: f64,
+) -> Result<Finding, HandlerError> {
     let (findings, mut found) = unbounded_channel();
     let left = cx.left();
     let run = CHECK.scope(Check { step, quiet, findings }, async move {
@@ -82,7 +87,7 @@ impl Check {
     pub(super) async fn step<T: Serialize + DeserializeOwned>(
         self,
         cx: &Context,
-        mut wanted: Wanted<'_>,
+        mut wanted: StepRequest<'_>,
         undo: Option<&Undo>,
         verify: Option<Call<'_, Option<T>>>,
         wait: Duration,
@@ -107,7 +112,7 @@ impl Check {
     fn finding(
         &self,
         found: Option<impl Serialize>,
-        wanted: Wanted<'_>,
+        wanted: StepRequest<'_>,
         undo: Option<&Undo>,
         wait: Duration,
     ) -> Result<Finding, HandlerError> {

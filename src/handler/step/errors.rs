@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
-use super::HandlerError;
 use super::decided::CHOICES;
 use crate::config::show_duration;
+use crate::handler::HandlerError;
 use crate::store::durable_steps::Begun;
 
 /// How long a job is postponed while another job runs the step that they share.

@@ -3,10 +3,10 @@
 use serde::de::DeserializeOwned;
 use uuid::Uuid;
 
-use super::from_delivery::from_json;
-use super::journal::Journal;
-use super::{Context, HandlerError};
 use crate::database::single;
+use crate::handler::from_delivery::from_json;
+use crate::handler::journal::Journal;
+use crate::handler::{Context, HandlerError};
 use crate::store::decisions::{self, Decided};
 
 /// What a person who looks at a call can do, as the end of the message that holds its job.

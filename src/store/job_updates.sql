@@ -1,8 +1,8 @@
 -- Summary for pg_stat_activity: delete from hookgate.jobs, insert into hookgate.attempts, update hookgate.lanes.
 -- The summary comes first because pg_stat_activity shows only the start of a long statement.
--- steps.rs removes the section between the `--log` markers if the table `attempts` can't be written.
+-- job_updates.rs removes the section between the `--log` markers if the table `attempts` can't be written.
 --
--- step      locks each step's lane, job and next job, and leaves out steps whose claim was lost
+-- step      one row for each update: locks its lane, job and next job, and leaves it out if its claim was lost
 -- buried    copies dead jobs to the table `dead`
 -- kept      updates jobs that stay in the queue, for example for a retry
 -- begun     starts each lane's next job

@@ -18,7 +18,7 @@ use crate::registry::RoutingTable;
 use crate::store::pick::{Group, Picked, Scan};
 
 /// The minimum interval between two early retries. An early retry cuts a job's retry delay short, to test a failing
-/// destination (see [`Demand::needs_early_retry`]). It may have to be repeated, if that job can't be claimed.
+/// destination (see [`ClaimRequest::needs_early_retry`]). It may have to be repeated, if that job can't be claimed.
 const EARLY_RETRY_EVERY: Duration = Duration::from_secs(5);
 
 /// The delay before the next search, if a search reached a row limit and may therefore have missed runnable jobs.
@@ -51,7 +51,7 @@ impl Schedule {
 
 /// The part of a claim query that belongs to one handler.
 #[derive(Debug)]
-pub(super) struct Demand {
+pub(super) struct ClaimRequest {
     pub(super) active: Arc<ActiveHandler>,
     /// The weight of each of the handler's subscriptions.
     pub(super) sources: HashMap<i32, f64>,
@@ -65,7 +65,7 @@ pub(super) struct Demand {
     made_at: Instant,
 }
 
-impl Demand {
+impl ClaimRequest {
     /// Prepares a query for up to `slots` jobs. Returns `Err` if the handler can't take any job now. The error holds
     /// the delay before trying again, if known.
     pub(super) fn new(
@@ -76,7 +76,7 @@ impl Demand {
         now: Instant,
     ) -> Result<Self, Option<Duration>> {
         let (handler, mut schedule) = (&active.handler, locked(&active.schedule));
-        let probes = match handler.breaker.as_ref().map(|name| breakers.standing(name)) {
+        let probes = match handler.breaker.as_ref().map(|name| breakers.availability(name)) {
             Some(Availability::Open(left)) => return Err(Some(left)),
             Some(Availability::Due) => handler.breaker.clone(),
             _ => None,

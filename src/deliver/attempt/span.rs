@@ -4,11 +4,10 @@ use std::time::SystemTime;
 
 use http::HeaderMap;
 
-use super::settle;
+use super::AttemptResult;
 use crate::handler::{Delivery, Handler, Kind as Handles};
 use crate::job::Outcome;
 use crate::store::jobs::Job;
-use crate::store::steps::Ending;
 use crate::telemetry::traces::{Kind, Span, SpanContext, TRACEPARENT, Tracer, attribute, number};
 
 /// A traced attempt. If the process exits during the attempt, no span is exported.
@@ -25,8 +24,9 @@ impl<'w> AttemptSpan<'w> {
         Self { tracer, recorded, context: recorded.child(), started: SystemTime::now() }
     }
 
-    pub(super) fn end(self, handler: &Handler, delivery: &Delivery, job: &Job, outcome: &Outcome, status: Option<u16>) {
-        let ending = settle::ending(outcome);
+    pub(super) fn end(self, handler: &Handler, delivery: &Delivery, job: &Job, result: &AttemptResult) {
+        let outcome = result.outcome.as_str();
+        let is_error = !matches!(result.outcome, Outcome::Ok | Outcome::Snoozed { .. } | Outcome::Deferred { .. });
         let mut attributes = vec![
             attribute("hookgate.source", &delivery.source),
             attribute("hookgate.delivery", delivery.id),
@@ -34,9 +34,9 @@ impl<'w> AttemptSpan<'w> {
             attribute("hookgate.handler", &handler.name),
             number("hookgate.event", job.event),
             number("hookgate.attempt", job.attempt),
-            attribute("hookgate.outcome", ending.as_str()),
+            attribute("hookgate.outcome", outcome),
         ];
-        attributes.extend(status.map(|status| number("http.response.status_code", status)));
+        attributes.extend(result.status.map(|status| number("http.response.status_code", status)));
         self.tracer.end(Span {
             context: self.context,
             parent: Some(self.recorded),
@@ -45,7 +45,7 @@ impl<'w> AttemptSpan<'w> {
             kind: if handler.kind == Handles::Rust { Kind::Consumer } else { Kind::Client },
             started: self.started,
             attributes,
-            error: (!matches!(ending, Ending::Ok | Ending::Snoozed)).then_some(ending.as_str()),
+            error: is_error.then_some(outcome),
         });
     }
 }

@@ -1,0 +1,186 @@
+//! Calls the handler under its timeout and a panic guard.
+
+use std::any::Any;
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use sqlx::{Postgres, Transaction};
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::Instant;
+use tracing::Instrument;
+
+use super::Attempt;
+use super::admit::Admitted;
+use super::span::AttemptSpan;
+use super::store_result::NotStored;
+use crate::answers::Answer;
+use crate::deliver::stall::{InStage, Stage};
+use crate::deliver::{Worker, event};
+use crate::handler::{Context, ContextParts, Delivery, Handler, HandlerError, Journal, Kind};
+use crate::job::Outcome;
+use crate::store::jobs::Job;
+use crate::store::{Token, handler_tx};
+
+/// The cap on a handler's timeout, so that adding it to the current time can't overflow.
+const LONGEST: Duration = Duration::from_secs(365 * 24 * 3600);
+
+/// How an attempt ended, and what it left to be stored.
+#[derive(Debug)]
+pub(crate) struct AttemptResult {
+    pub(crate) outcome: Outcome,
+    pub(crate) error: Option<String>,
+    /// The handler's uncommitted writes.
+    pub(crate) transaction: Option<Transaction<'static, Postgres>>,
+    pub(crate) status: Option<u16>,
+    /// Whether the attempt may have called another system, if the outcome and the status don't show that.
+    pub(crate) called: Option<bool>,
+    /// The handler's response to the webhook's sender. It is sent only if the job is recorded as successful.
+    pub(crate) answer: Option<Answer>,
+    /// Whether the handler published messages in its transaction.
+    pub(crate) has_published: bool,
+    /// Whether the attempt reached a durable step that has a compensation.
+    pub(crate) has_undoable: bool,
+}
+
+impl AttemptResult {
+    /// The result of an attempt that left no transaction, answer or message.
+    pub(crate) fn new(outcome: Outcome, error: Option<String>) -> Self {
+        Self {
+            outcome,
+            error,
+            transaction: None,
+            status: None,
+            called: None,
+            answer: None,
+            has_published: false,
+            has_undoable: false,
+        }
+    }
+}
+
+impl From<HandlerError> for AttemptResult {
+    fn from(error: HandlerError) -> Self {
+        Self::new(error.outcome(), Some(error.describe()))
+    }
+}
+
+/// What an attempt holds until its result is stored: the slot, if the handler opened a transaction, and its stage.
+type UntilStored<'a> = (Option<OwnedSemaphorePermit>, InStage<'a>);
+
+impl<'a> Attempt<'a> {
+    /// Runs the handler in the job's slot.
+    pub(super) async fn run(&self, admitted: Admitted) -> (AttemptResult, UntilStored<'a>) {
+        let Self { worker, claim, job, .. } = *self;
+        let active = &claim.active;
+        worker.note_progress();
+        let running = active.stages.enter(Stage::Running);
+        let began = Instant::now();
+        let result = match event::for_handler(admitted.payload, job, &active.handler).map(Arc::new) {
+            Ok(delivery) => self.call_handler(delivery).await,
+            Err(error) => error.into(),
+        };
+        active.slots.note_run(began.elapsed());
+        drop((running, admitted.memory));
+        worker.note_progress();
+        let slot = result.transaction.is_some().then_some(admitted.slot);
+        (result, (slot, active.stages.enter(Stage::Storing)))
+    }
+
+    async fn call_handler(&self, delivery: Arc<Delivery>) -> AttemptResult {
+        let Self { worker, claim, job, .. } = *self;
+        let handler = &claim.active.handler;
+        // The handler's log lines carry this span. Its level is `error`, so that no `log.level` filters it out.
+        let log_span = tracing::error_span!(
+            "attempt", source = %delivery.source, delivery = %delivery.id, handler = %handler.name,
+            attempt = job.attempt, operation = delivery.given_operation()
+        );
+        let span = worker.tracer.as_ref().map(|tracer| AttemptSpan::begin(tracer, &delivery));
+        let timeout = handler.timeout.min(LONGEST);
+        let mut cx = Context::new(worker.context_parts(handler, job, claim.token, delivery, timeout));
+        if let Some(span) = &span {
+            cx.set_span(span.context);
+        }
+        // The panic guard also covers the handler's destructors after a timeout, and the formatting of its error. An
+        // uncaught panic would end this task without recording a failure. The job would then never reach its retry
+        // limit, and would be retried for ever.
+        let guarded = async {
+            match tokio::time::timeout(timeout, handler.run(&mut cx)).await {
+                Ok(Ok(())) => (Outcome::Ok, None),
+                Ok(Err(error)) => (error.outcome(), Some(error.describe())),
+                Err(_) => (Outcome::Timeout, Some(format!("not done within {timeout:?}"))),
+            }
+        };
+        let ended = AssertUnwindSafe(guarded.instrument(log_span)).catch_unwind().await;
+        let (outcome, error) = ended.unwrap_or_else(|panic| (Outcome::Panic, Some(panic_text(&*panic))));
+        let mut result = AttemptResult {
+            status: cx.status(),
+            called: cx.called(handler.kind, &outcome),
+            has_undoable: cx.has_undoable(),
+            ..AttemptResult::new(outcome, error)
+        };
+        if let Some(span) = span {
+            span.end(handler, cx.delivery(), job, &result);
+        }
+        if result.outcome == Outcome::Ok {
+            result.answer = cx.take_answer();
+            result.has_published = cx.has_published();
+            result.transaction = cx.into_transaction();
+        } else if let Some(lent) = cx.into_transaction()
+            && Box::pin(has_escaped(lent, claim.token)).await
+        {
+            result.outcome = Outcome::Escaped;
+            result.error = Some(format!("{}; then: {}", NotStored::Escaped, result.error.unwrap_or_default()));
+        }
+        result
+    }
+
+    /// Whether the job may have durable steps to compensate if it is marked dead, from this attempt or an earlier one.
+    pub(super) fn may_undo(&self, result: &AttemptResult) -> bool {
+        result.has_undoable || (self.claim.active.handler.kind == Kind::Rust && self.job.attempt > 1)
+    }
+}
+
+impl Worker {
+    /// The values for the context in which this worker runs a handler.
+    pub(in crate::deliver) fn context_parts(
+        &self,
+        handler: &Handler,
+        job: &Job,
+        token: Token,
+        delivery: Arc<Delivery>,
+        timeout: Duration,
+    ) -> ContextParts {
+        ContextParts {
+            pool: Some(self.lent.clone()),
+            token,
+            job: job.key(),
+            delivery,
+            attempt: job.attempt.unsigned_abs(),
+            deadline: Instant::now() + timeout,
+            handler: Arc::clone(&handler.name),
+            intent: 0,
+            state: Arc::clone(&self.state),
+            breakers: Some(Arc::clone(&self.breakers)),
+            responds: handler.responds,
+            journal: Journal::Stored { pool: self.lent.clone(), data_keys: Arc::clone(&self.data_keys) },
+        }
+    }
+}
+
+/// Whether the failed handler ended its transaction itself, in which case a retry could repeat committed writes. If it
+/// did not, dropping the transaction here rolls them back.
+///
+/// This is checked with a query in the transaction. If that query fails, an earlier SQL error aborted the transaction,
+/// so its writes can't commit. If the query times out, a statement of the cancelled handler is still running. In both
+/// cases the result is `false`.
+async fn has_escaped(mut lent: Transaction<'static, Postgres>, token: Token) -> bool {
+    let asked = tokio::time::timeout(Duration::from_secs(1), handler_tx::is_marked(&mut lent, token)).await;
+    matches!(asked, Ok(Ok(false)))
+}
+
+fn panic_text(panic: &(dyn Any + Send)) -> String {
+    let text = panic.downcast_ref::<&str>().copied().or_else(|| panic.downcast_ref::<String>().map(String::as_str));
+    format!("the handler panicked: {}", text.unwrap_or("(no message)"))
+}

@@ -1,0 +1,79 @@
+//! Turns a job's stored request into the [`Delivery`] that its handler gets.
+
+use hookgate_providers::{Provider, find};
+use http::{HeaderMap, HeaderName, HeaderValue};
+
+use super::payload::Payload;
+use crate::handler::envelope::Envelope;
+use crate::handler::{Delivery, Handler, HandlerError, Kind};
+use crate::headers;
+use crate::registry::Received;
+use crate::store::deliveries::Stored;
+use crate::store::jobs::Job;
+use crate::store::receipts::origins;
+
+/// The handler's input, or the error with which the attempt ends before the handler is called.
+pub(super) fn for_handler(payload: Payload, job: &Job, handler: &Handler) -> Result<Delivery, HandlerError> {
+    let delivery = delivery(payload?, job, handler);
+    let count = delivery.indexes.len();
+    if handler.kind != Kind::Forward && count > 1 {
+        let why =
+            format!("queued for a forward of this name: it stands for {count} events, and this handler takes one");
+        return Err(HandlerError::because(why).permanent());
+    }
+    Ok(delivery)
+}
+
+pub(crate) fn delivery(stored: Stored, job: &Job, handler: &Handler) -> Delivery {
+    let origin = origins::of_job(&stored, job);
+    let envelope = Envelope::of(&stored);
+    // If the request was a batch, the delivery's columns describe only its first event. In that case, the id, type,
+    // ordering key and version of this job's event are taken from `stored.batch` below.
+    let (mut event_id, mut event_type, mut ordering_key) = (stored.provider_id, stored.event_type, stored.ordering_key);
+    let (mut version, mut element) = (stored.version, None);
+    let mut indexes = Vec::new();
+    if let Some(facts) = stored.batch.as_ref().and_then(|batch| batch.get(job.event as usize)) {
+        let text = |name: &str| Some(facts.get(name)?.as_str()?.to_owned());
+        (event_id, event_type, ordering_key) = (text("id"), text("type"), text("key"));
+        (version, element) = (facts.get("version").and_then(serde_json::Value::as_i64), text("pointer"));
+        indexes = job.elements.clone().unwrap_or_else(|| vec![job.event]);
+    }
+    if let Some(placement) = &handler.placement {
+        let received =
+            Received { method: &stored.method, target: &stored.target, headers: &stored.headers, body: &stored.body };
+        let placed = received.place_one(&stored.provider, element.as_deref(), placement);
+        (ordering_key, version) = (placed.ordering_key.or(ordering_key), placed.version.or(version));
+    }
+    Delivery {
+        id: stored.id,
+        event: job.event,
+        event_id,
+        event_type,
+        ordering_key,
+        version,
+        element,
+        indexes,
+        source: stored.source,
+        provider: find(&stored.provider).unwrap_or(&Provider::DEFAULT),
+        received_at: stored.received_at,
+        headers: header_map(&stored.headers),
+        content_type: stored.content_type,
+        body: stored.body.into(),
+        sequence: job.seq,
+        replay: job.run > 0,
+        origin,
+        envelope,
+    }
+    .with_query_as_body()
+}
+
+/// The received headers, except those that are not valid HTTP.
+fn header_map(encoded: &[u8]) -> HeaderMap {
+    let mut map = HeaderMap::new();
+    for (name, value) in headers::decode(encoded).iter() {
+        if let (Ok(name), Ok(value)) = (HeaderName::try_from(name), HeaderValue::from_bytes(value)) {
+            map.append(name, value);
+        }
+    }
+    map
+}

@@ -1,0 +1,81 @@
+//! Ends a worker's claim on unfinished jobs, so that any worker can claim them again.
+
+use std::time::Duration;
+
+use sqlx::PgPool;
+
+use super::{Worker, savepoints};
+use crate::database::{begin, single, with_timeout};
+use crate::job::{LaneTransition, Transition};
+use crate::store::job_updates::{AttemptRow, JobUpdate};
+use crate::store::{ClaimTarget, JobKey, Token, jobs, lanes, workers};
+use crate::telemetry::outage;
+
+/// Why a claim ends without a result.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Reason {
+    /// The job was marked as started, but never ran. It may be claimed again after this delay.
+    NotStarted(Duration),
+    /// The job may have partly run. The attempt is recorded as lost, with this text.
+    Interrupted(&'static str),
+}
+
+impl Reason {
+    /// Builds the update that ends the claim. `running` is the job that is marked as started.
+    pub(super) fn update(self, target: ClaimTarget, token: Token, running: Option<JobKey>) -> JobUpdate {
+        let (transition, lane, attempt) = match (self, target) {
+            // If the job belongs to a lane, delay the whole lane instead of the job.
+            (Self::NotStarted(wait), ClaimTarget::Lane(_)) if !wait.is_zero() => {
+                (Transition::NotStarted { wait: Duration::ZERO }, LaneTransition::Waits(wait), None)
+            }
+            (Self::NotStarted(wait), _) => (Transition::NotStarted { wait }, LaneTransition::KeepsPosition, None),
+            (Self::Interrupted(why), _) => {
+                (Transition::Interrupted, LaneTransition::KeepsPosition, running.map(|_| AttemptRow::lost(why)))
+            }
+        };
+        JobUpdate { job: running.map(|key| (key, transition)), attempt, ..JobUpdate::unclaim(target, token, lane) }
+    }
+}
+
+/// Tries once to end a claim. After a failure, the next [`sweep`] ends it.
+pub(super) async fn unclaim(worker: &Worker, target: ClaimTarget, token: Token, reason: Reason) {
+    if let Err(error) = with_timeout(worker.timeout(), try_unclaim(&worker.pool, target, token, reason)).await {
+        outage::failed("hand_back", &error);
+    }
+}
+
+/// Ends a claim and requeues its running job, if there is one. Returns `false` if the claim was already lost.
+/// Transaction: the ended claim and the requeued job commit together.
+async fn try_unclaim(pool: &PgPool, target: ClaimTarget, token: Token, reason: Reason) -> sqlx::Result<bool> {
+    let mut tx = begin(pool).await?;
+    let running = match target {
+        ClaimTarget::Job(key) => Some(key),
+        ClaimTarget::Lane(lane) if !lanes::lock_held(&mut tx, &lane, token).await? => {
+            return tx.rollback().await.map(|()| false);
+        }
+        ClaimTarget::Lane(lane) => jobs::running_in(&mut tx, &[lane]).await?.pop().map(|running| running.key),
+    };
+    let applied = savepoints::apply(&mut tx, &[&reason.update(target, token, running)]).await?;
+    tx.commit().await.map(|()| applied[0].is_some())
+}
+
+/// Ends orphaned claims, which the database assigns to this worker although no task is running them. Crash recovery
+/// ignores these claims while the worker is alive. The token is checked, so a claim that has already ended is left
+/// alone.
+pub(super) async fn sweep(worker: &Worker, pool: &PgPool) -> sqlx::Result<()> {
+    const WHY: &str = "its worker lost sight of it";
+    let claimed = {
+        let mut conn = single(pool).await?;
+        workers::held_by(&mut conn, worker.id).await?
+    };
+    // Check `own_claims` only after reading the database. A claim is added to `own_claims` before it commits. So any
+    // new claim that the query saw is already there, and does not look orphaned.
+    for (target, n) in claimed.into_iter().filter(|(target, n)| !worker.own_claims.contains(*n, *target)) {
+        let token = Token { worker: worker.id, n };
+        if try_unclaim(pool, target, token, Reason::Interrupted(WHY)).await? {
+            tracing::warn!(claim = n, "claim.stray: handed back");
+            worker.wake.notify();
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,170 @@
+//! The context of a running handler, and the attempt's metadata. The other methods are grouped by what a handler does
+//! with them: write to the database, call other systems, and respond to the sender.
+
+mod calls;
+mod response;
+mod transaction;
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use sqlx::postgres::{PgPool, Postgres};
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use super::journal::Journal;
+use super::message_ids::MessageIds;
+use super::{Delivery, HandlerError, State};
+use crate::answers::Answer;
+use crate::breaker::Breakers;
+use crate::store::{JobKey, Token};
+use crate::telemetry::traces::SpanContext;
+pub(super) use calls::downstream_key;
+pub(super) use response::result;
+
+/// Gives a handler access to the current attempt.
+///
+/// `Context` has no lifetime parameter, so that a plain `async fn` that takes `&mut Context` can be a handler.
+pub struct Context {
+    parts: ContextParts,
+    downstream_key: Uuid,
+    idempotency_key: String,
+    transaction: Option<sqlx::Transaction<'static, Postgres>>,
+    /// Whether the handler has called [`Context::tx`]. This differs from `transaction.is_some()` in handler tests,
+    /// which open the transaction before the handler runs.
+    writes: bool,
+    /// The step names used so far in this attempt, to detect duplicates.
+    steps: Mutex<BTreeSet<String>>,
+    /// Whether this run has reached a step that has a compensation.
+    undoable: AtomicBool,
+    published: MessageIds,
+    /// Whether the handler has taken its idempotency key or a dependency, which serve only to call other systems.
+    reaches_out: AtomicBool,
+    /// Whether a forward that failed may have sent the event.
+    sent: Option<bool>,
+    status: Option<u16>,
+    answer: Option<Answer>,
+    /// The attempt's span, if deliveries are traced.
+    span: Option<SpanContext>,
+}
+
+/// The values from which a worker builds an attempt's `Context`.
+pub(crate) struct ContextParts {
+    /// The pool for the handler's transaction. If `None`, [`Context::tx`] returns an error.
+    pub(crate) pool: Option<PgPool>,
+    pub(crate) token: Token,
+    pub(crate) job: JobKey,
+    pub(crate) delivery: Arc<Delivery>,
+    /// The attempt's number, from 1.
+    pub(crate) attempt: u32,
+    /// When the attempt times out.
+    pub(crate) deadline: Instant,
+    pub(crate) handler: Arc<str>,
+    /// An input to the idempotency key, currently always 0. Other values are reserved for runs in which an operator
+    /// wants external effects to be repeated.
+    pub(crate) intent: u32,
+    pub(crate) state: Arc<State>,
+    /// The circuit breakers for `cx.dependency`. If `None`, no call to a dependency is ever blocked.
+    pub(crate) breakers: Option<Arc<Breakers>>,
+    /// Whether the handler produces the HTTP response for the webhook's sender.
+    pub(crate) responds: bool,
+    /// Where the handler's durable steps are recorded.
+    pub(crate) journal: Journal,
+}
+
+impl Context {
+    pub(crate) fn new(parts: ContextParts) -> Self {
+        let downstream_key = downstream_key(&parts.delivery, &parts.handler, parts.intent);
+        Self {
+            parts,
+            downstream_key,
+            idempotency_key: downstream_key.to_string(),
+            transaction: None,
+            writes: false,
+            steps: Mutex::default(),
+            undoable: AtomicBool::default(),
+            published: MessageIds::default(),
+            reaches_out: AtomicBool::default(),
+            sent: None,
+            status: None,
+            answer: None,
+            span: None,
+        }
+    }
+
+    /// A context with a transaction that the caller has opened.
+    pub(crate) fn within(parts: ContextParts, transaction: sqlx::Transaction<'static, Postgres>) -> Self {
+        Self { transaction: Some(transaction), ..Self::new(parts) }
+    }
+
+    pub(super) fn message_ids(&mut self) -> &mut MessageIds {
+        &mut self.published
+    }
+
+    /// Whether the handler has published any messages in this attempt.
+    pub(crate) fn has_published(&self) -> bool {
+        !self.published.is_empty()
+    }
+
+    pub(super) fn job(&self) -> JobKey {
+        self.parts.job
+    }
+
+    pub(super) fn journal(&self) -> &Journal {
+        &self.parts.journal
+    }
+
+    pub(super) fn intent(&self) -> u32 {
+        self.parts.intent
+    }
+
+    /// The attempt number, starting at 1. It increases each time the job starts, including after a crash. Use the
+    /// number for logging, not for decisions.
+    pub fn attempt(&self) -> u32 {
+        self.parts.attempt
+    }
+
+    /// The `traceparent` header value to send to external systems, so that their spans join the delivery's trace.
+    /// `None` if tracing is disabled.
+    pub fn traceparent(&self) -> Option<String> {
+        self.span.map(|span| span.to_string())
+    }
+
+    pub(crate) fn set_span(&mut self, span: SpanContext) {
+        self.span = Some(span);
+    }
+
+    /// The handler's name.
+    pub(crate) fn handler(&self) -> &str {
+        &self.parts.handler
+    }
+
+    /// Returns the event's stored request and metadata.
+    pub fn delivery(&self) -> &Delivery {
+        &self.parts.delivery
+    }
+
+    /// Returns the value of type `T` that was passed to `Builder::state`, or a permanent error if there is none.
+    pub fn state<T: Send + Sync + 'static>(&self) -> Result<&T, HandlerError> {
+        self.parts.state.get()
+    }
+
+    /// The time left until the attempt times out.
+    pub(crate) fn left(&self) -> Duration {
+        self.parts.deadline.saturating_duration_since(Instant::now())
+    }
+}
+
+impl fmt::Debug for Context {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Context")
+            .field("handler", &self.parts.handler)
+            .field("delivery", &self.parts.delivery)
+            .field("job", &self.parts.job)
+            .field("attempt", &self.parts.attempt)
+            .finish_non_exhaustive()
+    }
+}
