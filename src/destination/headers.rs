@@ -48,12 +48,7 @@ pub(super) fn outgoing(delivery: &Delivery, facts: Facts<'_>) -> Result<HeaderMa
             || is_command && is_for_the_gateway(name)
             || facts.traceparent.is_some() && is_of_trace(name)
     });
-    for name in facts.configured.keys() {
-        out.remove(name);
-        for value in facts.configured.get_all(name) {
-            out.append(name, value.clone());
-        }
-    }
+    out.extend(facts.configured.clone());
     if let Sign::AsProvider(signer) = facts.sign {
         out = signer.resign(&out, facts.id, &delivery.body, facts.timestamp)?;
     }
@@ -121,14 +116,12 @@ fn end_to_end(received: &HeaderMap, is_ours: impl Fn(&HeaderName) -> bool) -> He
         .filter(|(name, _)| {
             !is_of_a_hop(name.as_str())
                 && !is_ours(name)
-                && !is_accept_encoding(name)
+                // hookgate reads the response, so the sender must not choose its encoding.
+                && **name != header::ACCEPT_ENCODING
                 && !named_by_connection.iter().any(|listed| listed.eq_ignore_ascii_case(name.as_str().as_bytes()))
         })
         .map(|(name, value)| (name.clone(), value.clone()))
-        .fold(HeaderMap::new(), |mut kept, (name, value)| {
-            kept.append(name, value);
-            kept
-        })
+        .collect()
 }
 
 /// Whether a header of an API command is meant only for hookgate. `Authorization` holds the caller's token, and
@@ -143,11 +136,6 @@ fn is_for_the_gateway(name: &HeaderName) -> bool {
 /// third party.
 fn is_of_trace(name: &HeaderName) -> bool {
     matches!(name.as_str(), TRACEPARENT | "tracestate" | "baggage")
-}
-
-/// `Accept-Encoding` is not forwarded: hookgate reads the response, so the sender must not choose the encoding.
-fn is_accept_encoding(name: &HeaderName) -> bool {
-    *name == header::ACCEPT_ENCODING
 }
 
 /// Encodes text from a payload as a header value. Everything except visible ASCII is percent-encoded, which prevents

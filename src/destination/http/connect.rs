@@ -1,6 +1,5 @@
 //! Connects a forward to its destination: directly or through a proxy, with TLS or without.
 
-use std::future::ready;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -14,12 +13,11 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::connect::dns::Name;
 use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::rt::TokioIo;
-use reqwest::dns::Resolve as _;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
-use tower::Service;
+use tower::{Service, ServiceExt as _};
 
 use super::wire::{Speaks, Wire};
 use crate::destination::BoxError;
@@ -46,7 +44,7 @@ pub(super) struct Via {
 /// Makes the connections of one forward.
 #[derive(Clone)]
 pub(super) struct Connector {
-    tcp: HttpConnector<Names>,
+    tcp: HttpConnector<Resolver>,
     /// The TLS configuration. `None` if neither the destination nor the proxy uses TLS.
     tls: Option<Arc<ClientConfig>>,
     via: Option<Via>,
@@ -56,7 +54,7 @@ pub(super) struct Connector {
 
 impl Connector {
     pub(super) fn new(resolver: Resolver, tls: Option<ClientConfig>, via: Option<Via>, within: Duration) -> Self {
-        let mut tcp = HttpConnector::new_with_resolver(Names(resolver));
+        let mut tcp = HttpConnector::new_with_resolver(resolver);
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
         tcp.set_connect_timeout(Some(within));
@@ -69,7 +67,7 @@ impl Connector {
     async fn connect(self, to: Uri) -> Result<Wire, BoxError> {
         let secure = to.scheme() == Some(&Scheme::HTTPS);
         let Some(via) = self.via.clone() else {
-            let tcp = self.clone().reach(&to).await?;
+            let tcp = self.reach(&to).await?;
             return if secure { self.secure(tcp, &to).await } else { Ok(Wire::new(tcp, Speaks::Http1)) };
         };
         if !secure {
@@ -85,13 +83,12 @@ impl Connector {
         self.secure(through.into_inner(), &to).await
     }
 
-    async fn reach(mut self, to: &Uri) -> Result<Box<dyn Stream>, BoxError> {
-        std::future::poll_fn(|cx| self.tcp.poll_ready(cx)).await?;
-        Ok(Box::new(self.tcp.call(to.clone()).await?.into_inner()))
+    async fn reach(&self, to: &Uri) -> Result<Box<dyn Stream>, BoxError> {
+        Ok(Box::new(self.tcp.clone().oneshot(to.clone()).await?.into_inner()))
     }
 
     async fn reach_proxy(self, proxy: Uri) -> Result<Io, BoxError> {
-        let tcp = self.clone().reach(&proxy).await?;
+        let tcp = self.reach(&proxy).await?;
         if proxy.scheme() != Some(&Scheme::HTTPS) {
             return Ok(TokioIo::new(tcp));
         }
@@ -140,11 +137,8 @@ impl Service<Uri> for Connector {
 }
 
 /// Adapts the DNS resolver from the `outbound` module to hyper's connector interface.
-#[derive(Clone)]
-struct Names(Resolver);
-
-impl Service<Name> for Names {
-    type Response = Box<dyn Iterator<Item = SocketAddr> + Send>;
+impl Service<Name> for Resolver {
+    type Response = std::vec::IntoIter<SocketAddr>;
     type Error = BoxError;
     type Future = BoxFuture<'static, Result<Self::Response, BoxError>>;
 
@@ -153,9 +147,7 @@ impl Service<Name> for Names {
     }
 
     fn call(&mut self, name: Name) -> Self::Future {
-        match name.as_str().parse() {
-            Ok(name) => self.0.resolve(name),
-            Err(_) => Box::pin(ready(Err("the host name is invalid".into()))),
-        }
+        let resolver = self.clone();
+        Box::pin(async move { Ok(resolver.right_addresses(name.as_str()).await?.into_iter()) })
     }
 }

@@ -8,7 +8,7 @@ use std::io;
 use http::Extensions;
 use hyper_util::client::legacy;
 use reqwest::Url;
-use rustls::{AlertDescription, CertificateError};
+use rustls::CertificateError;
 
 use super::echoed_secrets::Secrets;
 use super::response::Excerpt;
@@ -16,50 +16,17 @@ use super::wire::Heard;
 use crate::config::Forward;
 use crate::outbound::Unexpected;
 
+type Cause = dyn Error + 'static;
+
 /// Builds the error message for an attempt's record. `secrets` are masked in any text quoted from the destination.
 pub(super) fn attempt_error(error: &legacy::Error, forward: &Forward, secrets: &Secrets) -> String {
     let host = called(&forward.to, forward.connection.proxy.as_ref());
-    let chain: Vec<&(dyn Error + 'static)> =
-        std::iter::successors(error.source(), |error: &&(dyn Error + 'static)| (*error).source()).collect();
+    let chain: Vec<&Cause> = std::iter::successors(error.source(), |error: &&Cause| (*error).source()).collect();
     if let Some(unexpected) = chain.iter().find_map(|error| error.downcast_ref::<Unexpected>()) {
         return format!("{host} was not called, since its name {unexpected}");
     }
     let heard = received_bytes(error);
-    let why = match kind(error, &chain) {
-        Trouble::Name => format!("the name of {host} could not be resolved: is `to` right, and does DNS answer here?"),
-        Trouble::Refused => {
-            format!("nothing listens at {host}: is the destination running, and is the port in `to` right?")
-        }
-        Trouble::Silent => format!(
-            "{host} could not be reached within `connect_timeout`: is it up, and does the firewall allow the \
-             connection?"
-        ),
-        Trouble::UnknownAuthority => format!(
-            "the certificate of {host} is signed by an unknown authority: if it is your own, name its certificate in `tls.ca`"
-        ),
-        Trouble::WantsCertificate => {
-            format!("{host} requires a client certificate: set `tls.client_cert` and `tls.client_key`")
-        }
-        Trouble::Tls => format!("TLS with {host} failed"),
-        Trouble::Unreachable => format!("{host} could not be reached"),
-        Trouble::LargeHead => {
-            format!("{host} answered with a head of more than 400 kB or 100 headers, which is not read; {UNKNOWN}")
-        }
-        Trouble::NoHttp => format!("{host} did not answer in valid HTTP; {UNKNOWN}{}", other_protocol(&heard)),
-        Trouble::Broken if !heard.is_empty() => {
-            format!("the connection to {host} broke before its answer was complete; {UNKNOWN}")
-        }
-        Trouble::Broken => {
-            let why = format!("the connection to {host} broke before an answer came; {UNKNOWN}");
-            // In TLS 1.3, the client finishes the handshake before the server checks the client certificate. If that
-            // check fails, the client may see the connection close before it reads the server's alert. So a missing
-            // certificate can look like a broken connection.
-            let hint = "; if it requires a client certificate, set `tls.client_cert` and `tls.client_key`";
-            let is_identified = forward.connection.tls.as_ref().is_some_and(|tls| tls.client_cert.is_some());
-            if forward.to.scheme() == "https" && !is_identified { why + hint } else { why }
-        }
-    };
-    let mut told = why;
+    let mut told = advice(error, &chain, &host, &heard, forward);
     // The last error of the chain is the cause. The errors around it only say things like "error sending request".
     if let Some(cause) = chain.last() {
         told.push_str(&format!(" ({cause})"));
@@ -116,56 +83,60 @@ fn other_protocol(heard: &[u8]) -> &'static str {
     }
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Trouble {
-    Name,
-    Refused,
-    Silent,
-    UnknownAuthority,
-    WantsCertificate,
-    Tls,
-    Unreachable,
-    LargeHead,
-    NoHttp,
-    Broken,
+/// Says what went wrong with `host`, and what to check.
+fn advice(error: &legacy::Error, chain: &[&Cause], host: &str, heard: &[u8], forward: &Forward) -> String {
+    let tls = chain.iter().find_map(|error| tls_error(*error));
+    let is_io = |kind| chain.iter().any(|error| error.downcast_ref::<io::Error>().is_some_and(|io| io.kind() == kind));
+    // Only the text can be checked of a TLS error that the `h2` crate has converted, and of the errors of hyper-util's
+    // connector, whose types are not exported.
+    let says = |text| chain.iter().any(|error| error.to_string().contains(text));
+    if matches!(tls, Some(rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer))) {
+        format!(
+            "the certificate of {host} is signed by an unknown authority: if it is your own, name its certificate in `tls.ca`"
+        )
+    } else if says("received fatal alert: CertificateRequired") {
+        format!("{host} requires a client certificate: set `tls.client_cert` and `tls.client_key`")
+    } else if tls.is_some() {
+        format!("TLS with {host} failed")
+    } else if !error.is_connect() {
+        unanswered(chain, host, heard, forward)
+    } else if is_io(io::ErrorKind::TimedOut) {
+        format!(
+            "{host} could not be reached within `connect_timeout`: is it up, and does the firewall allow the connection?"
+        )
+    } else if says("dns error") {
+        format!("the name of {host} could not be resolved: is `to` right, and does DNS answer here?")
+    } else if is_io(io::ErrorKind::ConnectionRefused) {
+        format!("nothing listens at {host}: is the destination running, and is the port in `to` right?")
+    } else {
+        format!("{host} could not be reached")
+    }
 }
 
-fn kind(error: &legacy::Error, chain: &[&(dyn Error + 'static)]) -> Trouble {
-    if let Some(tls) = chain.iter().find_map(|error| tls_error(*error)) {
-        return match tls {
-            rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer) => Trouble::UnknownAuthority,
-            rustls::Error::AlertReceived(AlertDescription::CertificateRequired) => Trouble::WantsCertificate,
-            _ => Trouble::Tls,
-        };
-    }
-    // On HTTP/2, the `h2` crate converts a TLS error to a string, so only the text can be checked.
-    if chain.iter().any(|error| error.to_string().ends_with("received fatal alert: CertificateRequired")) {
-        return Trouble::WantsCertificate;
-    }
-    if !error.is_connect() {
-        return match chain.iter().find_map(|error| error.downcast_ref::<hyper::Error>()) {
-            Some(error) if error.is_parse_too_large() => Trouble::LargeHead,
-            Some(error) if error.is_parse() => Trouble::NoHttp,
-            _ => Trouble::Broken,
-        };
-    }
-    let is_io = |kind| {
-        move |error: &&(dyn Error + 'static)| {
-            error.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == kind)
+/// Says why no answer could be read from a connection that was made.
+fn unanswered(chain: &[&Cause], host: &str, heard: &[u8], forward: &Forward) -> String {
+    match chain.iter().find_map(|error| error.downcast_ref::<hyper::Error>()) {
+        Some(error) if error.is_parse_too_large() => {
+            format!("{host} answered with a head of more than 400 kB or 100 headers, which is not read; {UNKNOWN}")
         }
-    };
-    if chain.iter().any(is_io(io::ErrorKind::TimedOut)) {
-        return Trouble::Silent;
+        Some(error) if error.is_parse() => {
+            format!("{host} did not answer in valid HTTP; {UNKNOWN}{}", other_protocol(heard))
+        }
+        _ if !heard.is_empty() => format!("the connection to {host} broke before its answer was complete; {UNKNOWN}"),
+        _ => {
+            let why = format!("the connection to {host} broke before an answer came; {UNKNOWN}");
+            // In TLS 1.3, the client finishes the handshake before the server checks the client certificate. If that
+            // check fails, the client may see the connection close before it reads the server's alert. So a missing
+            // certificate can look like a broken connection.
+            let hint = "; if it requires a client certificate, set `tls.client_cert` and `tls.client_key`";
+            let is_identified = forward.connection.tls.as_ref().is_some_and(|tls| tls.client_cert.is_some());
+            if forward.to.scheme() == "https" && !is_identified { why + hint } else { why }
+        }
     }
-    // hyper-util's connector does not export its error types, so only the text can be checked.
-    if chain.iter().any(|error| error.to_string().starts_with("dns error")) {
-        return Trouble::Name;
-    }
-    if chain.iter().any(is_io(io::ErrorKind::ConnectionRefused)) { Trouble::Refused } else { Trouble::Unreachable }
 }
 
 /// Finds the rustls error inside nested I/O errors. This needs `get_ref`, because `io::Error::source` skips the wrapped
 /// error.
-fn tls_error<'e>(error: &'e (dyn Error + 'static)) -> Option<&'e rustls::Error> {
+fn tls_error(error: &Cause) -> Option<&rustls::Error> {
     error.downcast_ref().or_else(|| tls_error(error.downcast_ref::<io::Error>()?.get_ref()?))
 }

@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use bytes::BytesMut;
 use http::header::{CACHE_CONTROL, CONTENT_ENCODING, CONTENT_LANGUAGE, CONTENT_TYPE};
 use http::{HeaderName, Response};
-use http_body_util::BodyExt;
+use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper::body::Incoming;
 
 use crate::answers::{Answer, LARGEST};
@@ -20,28 +19,14 @@ pub(super) async fn answer(response: Response<Incoming>, limit: Duration) -> Opt
     let status = response.status();
     let passed_on = |name: HeaderName| Some((name.clone(), response.headers().get(&name)?.clone()));
     let headers = PASSED_ON.into_iter().filter_map(passed_on).collect();
-    let mut body = BytesMut::new();
-    let mut frames = response.into_body();
-    let reading = async {
-        while let Some(frame) = frames.frame().await {
-            let Ok(chunk) = frame.map_err(|error| crate::error::with_causes(&error))?.into_data() else {
-                continue;
-            };
-            if body.len() + chunk.len() > LARGEST {
-                return Err(format!("the response body has more than {} kB", LARGEST / 1024));
-            }
-            body.extend_from_slice(&chunk);
+    let why = match tokio::time::timeout(limit, Limited::new(response.into_body(), LARGEST).collect()).await {
+        Ok(Ok(body)) => return Some(Answer { status, headers, body: body.to_bytes() }),
+        Ok(Err(error)) if error.is::<LengthLimitError>() => {
+            format!("the response body has more than {} kB", LARGEST / 1024)
         }
-        Ok(())
+        Ok(Err(error)) => crate::error::with_causes(&*error),
+        Err(_) => "reading the response body timed out".to_owned(),
     };
-    let read = tokio::time::timeout(limit, reading)
-        .await
-        .unwrap_or_else(|_| Err("reading the response body timed out".to_owned()));
-    match read {
-        Ok(()) => Some(Answer { status, headers, body: body.freeze() }),
-        Err(why) => {
-            tracing::warn!(why, "answer.not_relayed: the destination's answer can't be passed on");
-            None
-        }
-    }
+    tracing::warn!(why, "answer.not_relayed: the destination's answer can't be passed on");
+    None
 }

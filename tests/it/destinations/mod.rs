@@ -41,7 +41,7 @@ trait Server: Sized {
     /// The documented default of `key_ttl`.
     const KEY_TTL: Duration;
 
-    /// Returns `None`, after a call of `skipped`, if the server's program is not installed.
+    /// Returns `None` if this kind can't have the fault or, after a call of `skipped`, if its server is not installed.
     async fn with(fault: Fault) -> Option<Self>;
 
     /// Ends the fault.
