@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use crate::erase::get;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Answer, Signed, config, start, start_receiving};
+use crate::support::gateway::{Answer, GITHUB_SECRET, Signed, config, start, start_receiving};
 use crate::support::postgres::{TestDatabase, database, fresh_folder};
 use crate::support::proxy::Proxy;
 use crate::support::rows::{acts, count, recorded};
@@ -180,6 +180,25 @@ async fn of_two_bodies_under_one_id_that_wait_the_first_counts_and_the_other_is_
     eventually("all is recorded", 2 * IDS, async || count(&site.pool, "deliveries").await).await;
     let first = "deliveries where conflict_with is null and ordering_key = 'first'";
     assert_eq!(count(&site.pool, first).await, IDS);
+    gateway.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_object_that_returns_to_an_earlier_state_during_an_outage_loses_no_event() {
+    let site = Site::new().await;
+    let desk = format!(
+        "[source.desk]\nprovider = 'github'\nsecrets = [{{ literal = {GITHUB_SECRET:?} }}]\ndelivery_id = ['json:/id']\n"
+    );
+    let gateway = site.start(&desk, Vec::new()).await;
+    let to = gateway.ingest_addr().expect("an address");
+    site.proxy.cut();
+    for status in ["open", "open", "pending", "open", "open"] {
+        let ticket = json!({"id": "4711", "status": status}).to_string();
+        assert_spooled(&Signed::github("unused", "issues", ticket).to("desk").send(to).await);
+    }
+    site.proxy.open();
+    eventually("both retries are noted", true, async || acts(&site.pool).await.len() >= 2).await;
+    assert_eq!(count(&site.pool, "deliveries").await, 3);
     gateway.shutdown().await;
 }
 

@@ -2,6 +2,7 @@
 
 mod downstream_keys;
 mod messages;
+mod own_ids;
 mod whole_request;
 
 use hookgate::Running;
