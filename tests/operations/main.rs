@@ -82,7 +82,10 @@ fn retention_and_routing_come_from_the_configuration_in_force() {
 
 #[test]
 fn work_survives_a_rename_and_a_restore() {
-    passes("dump; batch; text; restore; send cus_1 acct_1 rejected; send; rename; duplicate", &["restored", "renamed"]);
+    passes(
+        "dump; batch; text; restore; send cus_1 acct_1 rejected; refuse; second twin; rename; send; send; duplicate",
+        &["restored", "renamed", "sent to the old name", "released"],
+    );
 }
 
 #[test]

@@ -123,6 +123,43 @@ async fn the_dead_jobs_of_a_renamed_source_can_be_replayed_and_moved() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn what_a_process_with_the_old_file_receives_reaches_the_handlers_of_the_renamed_source() {
+    let (database, mut destination) = (database().await, Destination::answering(&[]).await);
+    let url = destination.url();
+    let file = |source: &str| SHOP.replace("shop", source) + &forward("app", source, "push", &url);
+    let old = Served::with_roles(&database, &file("old"), "ingest");
+    Served::start(&database, &file("old")).stop();
+    let new = Served::start(&database, &file("new"));
+    assert_eq!(old.send("old", "1", "push").await.outcome(), "accepted");
+    assert_eq!(destination.next().await.header("x-github-delivery").as_deref(), Some("1"));
+
+    // A handler that moves to a source of another provider would not understand the old source's events.
+    new.place.write(&file("other").replace("github", "shopify"));
+    assert_eq!(new.ask("reload --yes").code, 0);
+    assert_eq!(old.send("old", "2", "push").await.outcome(), "unhandled");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refused_request_is_released_after_its_source_is_renamed_and_not_after_it_is_removed() {
+    for (from, is_released) in [("new", true), ("*", false)] {
+        let (database, mut destination) = (database().await, Destination::answering(&[]).await);
+        let (pool, url) = (database.pool().await, destination.url());
+        let wrong = SHOP.replace("shop", "old").replace("env = 'SECRET'", "env = 'HOOKGATE_TOKEN'");
+        let gateway = Served::start(&database, &(wrong + &forward("app", &from.replace("new", "old"), "push", &url)));
+        assert_eq!(gateway.send("old", "1", "push").await.status, 401);
+        eventually("it is kept", 1, async || count(&pool, "refusals").await).await;
+        gateway.stop();
+
+        let gateway = Served::start(&database, &(SHOP.replace("shop", "new") + &forward("app", from, "push", &url)));
+        let done = gateway.ask("refusals release --source old");
+        assert_eq!(count(&pool, "refusals").await == 0, is_released, "{done:?}");
+        if is_released {
+            assert_eq!(destination.next().await.header("x-github-delivery").as_deref(), Some("1"));
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_replay_gives_a_handler_no_event_of_a_source_that_it_has_left() {
     let (database, destination) = (database().await, Destination::answering(&[]).await);
     let file =

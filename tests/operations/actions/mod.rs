@@ -78,19 +78,16 @@ pub(crate) fn mend(world: &mut World, _: Values) -> Checked {
     deploying::insist(world, &[])?;
     steering::resume(world, &[])?;
     retry_all(world)?;
-    // A handler that no longer takes an event's type does not get it by a replay, and only a source of the name to which
-    // a request was sent can verify it. For these the operator first brings back the wider file, then the other name.
-    for undo in [deploying::widen, |world: &mut World| deploying::rename(world, &["raised"])] {
-        let dead = world.gateway.get("dead?handler=app");
-        let is_dead = |event: &usize| {
-            let id = world.ledger.request_of(*event).id.to_string();
-            dead.items().iter().any(|job| job["delivery"] == id)
-        };
-        let mut left_out = world.ledger.recorded.keys().filter(|event| world.events[**event].kind != "invoice.paid");
-        if left_out.any(is_dead) || !world.ledger.indexes(Place::Quarantined).is_empty() {
-            undo(world)?;
-            retry_all(world)?;
-        }
+    // A handler that no longer takes an event's type does not get it by a replay, so the operator first brings back the
+    // wider file.
+    let dead = world.gateway.get("dead?handler=app");
+    let is_dead = |event: &usize| {
+        let id = world.ledger.request_of(*event).id.to_string();
+        dead.items().iter().any(|job| job["delivery"] == id)
+    };
+    if world.ledger.recorded.keys().filter(|event| world.events[**event].kind != "invoice.paid").any(is_dead) {
+        deploying::widen(world)?;
+        retry_all(world)?;
     }
 
     let (open, quarantined) = (world.ledger.open(&world.events), world.ledger.indexes(Place::Quarantined));

@@ -14,10 +14,10 @@ use crate::ledger::{Event, Place, Request, Source};
 use crate::wire::{self, LATE_SECRET, SECRET};
 use crate::world::{Listener, SPARE_SECRET, World};
 
-/// If a second process receives webhooks, it gets every other new event. Senders use the name that is in force.
+/// If a second process receives webhooks, it gets every other new event. Senders use the name that their receiver
+/// knows, so after a rename the second process gets events under the old one.
 fn receiver(world: &World) -> &Gateway {
     let second = world.second.as_ref().filter(|second| second.roles.contains("ingest"));
-    let second = second.filter(|second| second.file.shop == world.ledger.in_force.shop);
     second.filter(|_| world.events.len() % 2 == 1).unwrap_or(&world.gateway)
 }
 
@@ -45,7 +45,7 @@ fn enter(world: &mut World, id: Uuid, events: &[usize]) -> usize {
 pub(super) fn deliver(world: &mut World, events: &[usize]) -> Checked {
     let (first, gateway) = (&world.events[events[0]], receiver(world));
     let name = match first.source {
-        Source::Shop => world.ledger.in_force.shop,
+        Source::Shop => gateway.file.shop,
         Source::Bank => "feed-bank",
         Source::Sms => "feed-sms",
         Source::Pay => "pay",
@@ -59,6 +59,9 @@ pub(super) fn deliver(world: &mut World, events: &[usize]) -> Checked {
     let answer = gateway.send(&wire::request(&named.iter().collect::<Vec<_>>(), SECRET));
     Rule::Reached.forbid(!answer.is_2xx(), "a genuine request is refused", &answer)?;
     events.iter().for_each(|event| world.events[*event].sent_to = name);
+    if world.events[events[0]].source == Source::Shop && name != world.ledger.in_force.shop {
+        world.note("sent to the old name");
+    }
     if events.iter().all(|event| world.ledger.recorded.contains_key(event)) {
         world.note("duplicates");
         return Ok(());
@@ -134,7 +137,7 @@ pub(super) fn release(world: &mut World, _: Values) -> Checked {
     }
     world.gateway.write("spare-secret", LATE_SECRET);
     deploying::read_again(world, &[])?;
-    let done = world.gateway.post("refusals/release", &json!({"filter": {"source": world.gateway.file.shop}}));
+    let done = world.gateway.post("refusals/release", &json!({"filter": {"reason": "signature_mismatch"}}));
     for item in done.items().iter().filter(|item| item["status"] != "refused") {
         let is_it = |index: &usize| world.ledger.requests[*index].id == id(&item["id"]);
         let index = world.ledger.indexes(Place::Quarantined).into_iter().find(is_it);
