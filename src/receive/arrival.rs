@@ -48,6 +48,8 @@ pub(crate) struct Arrival {
     sender: Option<Sender>,
     /// Whether the request comes from the quarantine.
     pub(super) is_released: bool,
+    /// Whether later requests may have been recorded first, because this one comes from the quarantine or the intake log.
+    pub(super) is_late: bool,
     content_type: Option<String>,
     events: Vec<ArrivedEvent>,
     batch: Option<serde_json::Value>,
@@ -135,6 +137,7 @@ impl Arrival {
             target: storable(&wire.target, usize::MAX),
             sender,
             is_released: false,
+            is_late: false,
             headers: wire.headers,
             body: wire.body,
             secret,
@@ -269,15 +272,22 @@ impl Arrival {
         self.events.len()
     }
 
+    /// The receipt keys of the events whose id may name an object.
+    pub(super) fn own_ids(&self) -> impl Iterator<Item = [u8; 16]> {
+        self.events.iter().filter(|event| event.has_own_id).map(|event| event.key)
+    }
+
     pub(crate) fn receipts(&self, source: &RoutedSource) -> impl Iterator<Item = NewReceipt> {
-        let (id, source) = (self.id, source.id);
+        let id = self.id;
         self.events.iter().map(move |event| NewReceipt {
-            source,
+            source: source.id,
             key: event.key,
             former_key: event.former_key,
             delivery: id,
             event: event.index,
             fingerprint: event.fingerprint,
+            may_recur: event.has_own_id && !source.parks_conflicts,
+            turn: None,
             guard: event.guard,
             mistyped: event.mistyped,
         })

@@ -9,6 +9,7 @@
 
 mod alone;
 mod known;
+mod recurring;
 mod together;
 
 use std::collections::VecDeque;

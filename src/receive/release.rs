@@ -105,6 +105,7 @@ impl Receiving {
         let stamp = (refusal.id, refusal.received_at);
         let mut arrival = Arrival::new(stamp, Arc::clone(&source.name), wire, verification);
         arrival.is_released = true;
+        arrival.is_late = true;
         let is_command = arrival.is_command();
         let arrival = if is_command {
             let map = headers::decode_map(&refusal.headers);

@@ -206,7 +206,10 @@ pub(crate) async fn insert_conflict(
                  sender, origins, reused, handler_keys)
          values ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $19,
                  case when $15 > 1 then array[$18::int] end, $20, $21, case when {NO_FORMER_WORKER} then $22::bytea end,
-                 (select jsonb_build_object($18::int, delivery) from hookgate.expired_receipts where source = $3 and key = $23),
+                 (select jsonb_build_object($18::int, earlier)
+                    from concat((select delivery from hookgate.expired_receipts where source = $3 and key = $23),
+                                encode($25::bytea, 'hex')) as earlier
+                   where earlier <> ''),
                  $24)
              -- The row may already exist, because another event in the same request was new or also conflicted.
              on conflict (id, retention) do update
@@ -239,6 +242,7 @@ pub(crate) async fn insert_conflict(
     .bind(&d.origins)
     .bind(event.key)
     .bind(&d.handler_keys)
+    .bind(event.turn)
     .execute(conn)
     .await?;
     Ok(())

@@ -22,6 +22,8 @@ pub(crate) struct Receipt {
     pub(crate) delivery: Uuid,
     pub(crate) event: i32,
     pub(crate) fingerprint: [u8; 16],
+    /// Whether another body has come with this key since.
+    pub(crate) has_conflicts: bool,
 }
 
 impl Receipt {
@@ -41,7 +43,9 @@ pub(crate) type Receipts = HashMap<(i32, [u8; 16]), Receipt>;
 pub(crate) async fn find(conn: &mut PgConnection, wanted: impl Iterator<Item = &NewReceipt>) -> sqlx::Result<Receipts> {
     let (sources, keys): (Vec<i32>, Vec<[u8; 16]>) = wanted.map(|r| (r.source, r.key)).unzip();
     let found: Vec<Receipt> = sqlx::query_as(
-        "select r.source, r.key, r.delivery, r.event, r.fingerprint
+        "select r.source, r.key, r.delivery, r.event, r.fingerprint,
+                exists (select from hookgate.conflicts c where c.source = r.source and c.key = r.key offset 0)
+                  as has_conflicts
            from unnest($1::int[], $2::bytea[]) as w(source, key)
           -- `offset 0` stops the planner from turning this subquery into a join. The lookup then uses the index, even
           -- if the plan was cached while the table was small.
@@ -152,6 +156,62 @@ pub(crate) async fn purge(conn: &mut PgConnection, pages: Range<i64>, end: Uuid)
     Ok(gone.unsigned_abs())
 }
 
+/// One of the bodies that came with a dedup key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Body {
+    pub(crate) fingerprint: [u8; 16],
+    /// Set if the body has returned as a new event. Tells this time from the others.
+    pub(crate) turn: Option<[u8; 16]>,
+}
+
+impl Body {
+    /// The value of `conflicts.fingerprint`: the fingerprint, followed by the turn if there is one.
+    pub(crate) fn stored(&self) -> Vec<u8> {
+        self.fingerprint.into_iter().chain(self.turn.into_iter().flatten()).collect()
+    }
+
+    fn from_stored(stored: &[u8]) -> Option<Self> {
+        let (fingerprint, turn) = stored.split_first_chunk()?;
+        Some(Self { fingerprint: *fingerprint, turn: turn.try_into().ok() })
+    }
+}
+
+/// Returns bodies that other deliveries than `own` brought with a receipt's key, oldest first: the receipt's, those that
+/// have one of the `fingerprints`, and as many of the latest as there are fingerprints. Leaves out conflicts from
+/// `before` on.
+///
+/// A key can have very many conflicts, so they are sorted only if one of the fingerprints is known.
+pub(crate) async fn history(
+    conn: &mut PgConnection,
+    receipt: &Receipt,
+    fingerprints: &[[u8; 16]],
+    own: Uuid,
+    before: Uuid,
+) -> sqlx::Result<Vec<Body>> {
+    let conflicts: Vec<Vec<u8>> = sqlx::query_scalar(
+        "with earlier as not materialized (
+             select fingerprint, delivery, event from hookgate.conflicts
+              where source = $1 and key = $2 and delivery <> $4 and delivery < $5
+         ), known as (select * from earlier where fingerprint = any($3))
+         select fingerprint
+           from (select * from known
+                  union
+                 (select * from earlier where $6 or exists (select from known)
+                   order by delivery desc, event desc limit cardinality($3))) found
+          order by delivery, event",
+    )
+    .bind(receipt.source)
+    .bind(receipt.key)
+    .bind(fingerprints)
+    .bind(own)
+    .bind(before)
+    .bind(fingerprints.contains(&receipt.fingerprint))
+    .fetch_all(conn)
+    .await?;
+    let first = (receipt.delivery != own).then_some(Body { fingerprint: receipt.fingerprint, turn: None });
+    Ok(first.into_iter().chain(conflicts.iter().filter_map(|stored| Body::from_stored(stored))).collect())
+}
+
 /// Whether a conflicting body has been seen before with the same dedup key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ConflictNote {
@@ -161,15 +221,16 @@ pub(crate) enum ConflictNote {
     Known { delivery: Uuid, event: i32 },
 }
 
-/// Records that a different body arrived with an existing dedup key. Each distinct body is recorded only once.
+/// Records that a different body arrived with an existing dedup key. Each [`Body`] is recorded only once.
 pub(crate) async fn note_conflict(conn: &mut PgConnection, receipt: &NewReceipt) -> sqlx::Result<ConflictNote> {
+    let body = Body { fingerprint: receipt.fingerprint, turn: receipt.turn }.stored();
     let inserted = sqlx::query(
         "insert into hookgate.conflicts (source, key, fingerprint, delivery, event)
          values ($1, $2, $3, $4, $5) on conflict do nothing",
     )
     .bind(receipt.source)
     .bind(receipt.key.as_slice())
-    .bind(receipt.fingerprint.as_slice())
+    .bind(&body)
     .bind(receipt.delivery)
     .bind(receipt.event)
     .execute(&mut *conn)
@@ -192,7 +253,7 @@ pub(crate) async fn note_conflict(conn: &mut PgConnection, receipt: &NewReceipt)
     )
     .bind(receipt.source)
     .bind(receipt.key.as_slice())
-    .bind(receipt.fingerprint.as_slice())
+    .bind(&body)
     .fetch_one(conn)
     .await?;
     Ok(ConflictNote::Known { delivery, event })

@@ -143,6 +143,10 @@ pub(crate) struct NewReceipt {
     pub(crate) delivery: Uuid,
     pub(crate) event: i32,
     pub(crate) fingerprint: [u8; 16],
+    /// Whether a body that came before may be a new event. See `receive/duplicates/recurring.rs`.
+    pub(crate) may_recur: bool,
+    /// Set once the body is found to have returned. See [`super::receipts::Body`].
+    pub(crate) turn: Option<[u8; 16]>,
     pub(crate) guard: Guard,
     /// Whether the event's unsigned type contradicts its signed body.
     pub(crate) mistyped: bool,

@@ -24,6 +24,9 @@ pub(super) struct ArrivedEvent {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) occasion: Option<Occasion>,
     pub(super) fingerprint: [u8; 16],
+    /// Whether the id comes from the source's own `delivery_id`, and so may name an object.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) has_own_id: bool,
     pub(super) index: i32,
     pub(super) pointer: Option<String>,
     pub(super) no_dedup: bool,
@@ -62,6 +65,7 @@ impl ArrivedEvent {
                 .map(receipt_key),
             occasion: Occasion::of(event),
             fingerprint: first_16(&event.fingerprint),
+            has_own_id: id_names == IdNames::Event("") && event.dedup_key.is_some(),
             index,
             pointer: event.pointer.clone(),
             no_dedup: event.dedup_key.is_none(),

@@ -96,6 +96,7 @@ impl Arrival {
             secret: facts.secret,
             sender: facts.sender,
             is_released: false,
+            is_late: true,
             content_type: facts.content_type.map(Cow::into_owned),
             batch: describe(&events),
             events,

@@ -9,8 +9,10 @@ use std::sync::Arc;
 
 use sqlx::pool::PoolConnection;
 use sqlx::{PgConnection, Postgres};
+use uuid::Uuid;
 
 use super::known::{Found, Known, is_past};
+use super::recurring;
 use crate::database::{acquire, begin_on};
 use crate::receive::arrival::Arrival;
 use crate::receive::command::same_form;
@@ -20,7 +22,7 @@ use crate::receive::write::Writer;
 use crate::registry::{RoutedSource, RoutingTable};
 use crate::store::copies::Act;
 use crate::store::dead::Requester;
-use crate::store::receipts::{ConflictNote, Receipt};
+use crate::store::receipts::{ConflictNote, Receipt, Receipts};
 use crate::store::record::{NewJob, NewReceipt};
 use crate::store::{copies, dead, deliveries, lanes, receipts, replays, waiting};
 use crate::telemetry::{self, outage};
@@ -89,6 +91,7 @@ async fn transact(conn: &mut PgConnection, parts: &Parts<'_>) -> sqlx::Result<Ha
     wanted.sort_by_key(|event| event.key);
     let mut tx = begin_on(&parts.writer.pool, conn).await?;
     let existing = receipts::find(&mut tx, wanted.iter()).await?;
+    mark_returns(&mut tx, parts.arrival, &mut wanted, &existing).await?;
     let Some(known) = Known::of(&wanted, &existing, |delivery| is_past(delivery, parts.writer)) else {
         return Ok(Handled::Expired);
     };
@@ -115,6 +118,29 @@ async fn transact(conn: &mut PgConnection, parts: &Parts<'_>) -> sqlx::Result<Ha
     }
     tx.commit().await?;
     Ok(Handled::Recorded(Found::recorded(found, parts.arrival, parts.source, parts.table), work))
+}
+
+/// Gives a turn to each event whose body has returned. `events` must be sorted by key, and then by index.
+async fn mark_returns(
+    tx: &mut PgConnection,
+    arrival: &Arrival,
+    events: &mut [NewReceipt],
+    existing: &Receipts,
+) -> sqlx::Result<()> {
+    // A late request is compared with what came before it. Any other is the newest, whatever its gateway's clock says.
+    let before = if arrival.is_late { arrival.id } else { Uuid::max() };
+    for events in events.chunk_by_mut(|one, next| one.key == next.key) {
+        let NewReceipt { source, key, may_recur, .. } = events[0];
+        let Some(receipt) = existing.get(&(source, key)) else { continue };
+        if may_recur && (receipt.has_conflicts || events.len() > 1) {
+            let fingerprints: Vec<_> = events.iter().map(|event| event.fingerprint).collect();
+            let history = receipts::history(tx, receipt, &fingerprints, arrival.id, before).await?;
+            for (event, body) in events.iter_mut().zip(recurring::bodies(history, &fingerprints)) {
+                event.turn = body.turn;
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Handles a duplicate of a known event. Requeues the event's dead jobs, unless an operator cancelled them, and makes

@@ -62,6 +62,8 @@ pub(super) struct Known<'a> {
     pub(super) conflicts: Vec<(&'a NewReceipt, &'a Receipt)>,
     /// A receipt that has expired.
     pub(super) past: Option<&'a Receipt>,
+    /// Whether what looks like a duplicate may be a body that has returned (see `recurring.rs`).
+    may_recur: bool,
 }
 
 impl<'a> Known<'a> {
@@ -72,10 +74,13 @@ impl<'a> Known<'a> {
             let receipt = existing.get(&(event.source, event.key))?;
             let is_ours = receipt.delivery == event.delivery;
             let is_same = receipt.fingerprint == event.fingerprint;
-            if is_ours && (is_same || receipt.event == event.event) {
-                known.own = true;
-            } else if !is_ours && is_past(receipt.delivery) {
+            known.may_recur |= event.may_recur && receipt.has_conflicts;
+            if !is_ours && is_past(receipt.delivery) {
                 known.past = Some(receipt);
+            } else if event.turn.is_some() {
+                known.conflicts.push((event, receipt));
+            } else if is_ours && (is_same || receipt.event == event.event) {
+                known.own = true;
             } else if is_same {
                 known.copies.push(receipt);
             } else {
@@ -88,9 +93,9 @@ impl<'a> Known<'a> {
         Some(known)
     }
 
-    /// Whether the arrival has no conflict and no expired receipt.
+    /// Whether the arrival has only duplicates and events of its own.
     pub(super) fn is_plain(&self) -> bool {
-        self.past.is_none() && self.conflicts.is_empty()
+        self.past.is_none() && self.conflicts.is_empty() && !self.may_recur
     }
 
     /// `Found::New` if this arrival itself created any of the stored receipts.

@@ -1,6 +1,6 @@
 //! Moves requests from the intake log into the database, in order, as soon as the database accepts writes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -43,6 +43,7 @@ pub(super) struct Drain {
 }
 
 /// The result of writing one log entry to the database.
+#[derive(PartialEq, Eq)]
 enum EntryOutcome {
     Recorded,
     /// The database will refuse this entry every time.
@@ -138,30 +139,24 @@ impl Drain {
 
     /// Writes a batch of log entries to the database. This is safe even if some of them were recorded before.
     async fn write(&self, kept: &[Kept]) -> Vec<EntryOutcome> {
-        let mut pending = Vec::with_capacity(kept.len());
-        let mut receivers: Vec<Result<oneshot::Receiver<_>, String>> = Vec::with_capacity(kept.len());
-        for kept in kept {
-            let provider = self.endpoints.provider(&kept.entry.source);
-            let arrival = Arrival::from_log(kept, provider, &self.writer.data_keys).and_then(|mut arrival| {
-                self.writer.prepare(&mut arrival).map_err(|why| why.to_string())?;
-                Ok(arrival)
-            });
-            receivers.push(arrival.map(|arrival| {
-                let (waiting, receiver) = Pending::from_log(arrival);
-                pending.push(waiting);
-                receiver
-            }));
-        }
-        let ids: Vec<Uuid> = pending.iter().map(|waiting| waiting.arrival.id).collect();
+        let arrivals: Vec<_> = kept.iter().map(|kept| self.arrival(kept)).collect();
+        let ids: Vec<Uuid> = arrivals.iter().flatten().map(|arrival| arrival.id).collect();
         self.create_old_partitions(ids.iter().copied()).await;
-        self.writer.write(pending).await;
-        let mut outcomes = Vec::with_capacity(receivers.len());
-        for receiver in receivers {
-            outcomes.push(match receiver {
-                Ok(receiver) => EntryOutcome::of(receiver.await),
-                Err(why) => EntryOutcome::Never(why),
-            });
+        let mut outcomes = Vec::with_capacity(kept.len());
+        let mut arrivals = arrivals.into_iter().peekable();
+        // Whether an object's body is a retry depends on the body before it, so each object is in a write only once.
+        while arrivals.peek().is_some() && !outcomes.contains(&EntryOutcome::NotNow) {
+            let mut objects = HashSet::new();
+            let mut is_first = |arrival: &Result<Arrival, String>| {
+                let own_ids = || arrival.iter().flat_map(Arrival::own_ids);
+                let is_first = own_ids().all(|id| !objects.contains(&id));
+                objects.extend(own_ids());
+                is_first
+            };
+            let together = std::iter::from_fn(|| arrivals.next_if(&mut is_first)).collect();
+            outcomes.extend(self.write_together(together).await);
         }
+        outcomes.resize_with(kept.len(), || EntryOutcome::NotNow);
         // An erasure that ran while these requests were in the log has missed them, so make erasures scan this range of
         // delivery ids again. If `rescan_erasures` fails, keep the entries in the log and retry. Deduplication prevents
         // them from being recorded twice.
@@ -171,6 +166,35 @@ impl Drain {
                 .iter_mut()
                 .filter(|outcome| matches!(outcome, EntryOutcome::Recorded))
                 .for_each(|outcome| *outcome = EntryOutcome::NotNow);
+        }
+        outcomes
+    }
+
+    fn arrival(&self, kept: &Kept) -> Result<Arrival, String> {
+        let provider = self.endpoints.provider(&kept.entry.source);
+        let mut arrival = Arrival::from_log(kept, provider, &self.writer.data_keys)?;
+        self.writer.prepare(&mut arrival).map_err(|why| why.to_string())?;
+        Ok(arrival)
+    }
+
+    /// Writes the arrivals as one batch, and waits for the outcome of each.
+    async fn write_together(&self, arrivals: Vec<Result<Arrival, String>>) -> Vec<EntryOutcome> {
+        let mut pending = Vec::with_capacity(arrivals.len());
+        let mut receivers = Vec::with_capacity(arrivals.len());
+        for arrival in arrivals {
+            receivers.push(arrival.map(|arrival| {
+                let (waiting, receiver) = Pending::from_log(arrival);
+                pending.push(waiting);
+                receiver
+            }));
+        }
+        self.writer.write(pending).await;
+        let mut outcomes = Vec::with_capacity(receivers.len());
+        for receiver in receivers {
+            outcomes.push(match receiver {
+                Ok(receiver) => EntryOutcome::of(receiver.await),
+                Err(why) => EntryOutcome::Never(why),
+            });
         }
         outcomes
     }

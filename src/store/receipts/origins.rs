@@ -42,6 +42,8 @@ pub(crate) fn of_event(source: &str, key: &[u8; 16], content: &[u8]) -> [u8; 16]
 
 /// Identifies the work of a job, apart from its handler. Returns `None` if the delivery has no origins.
 ///
+/// Events with the same origin differ in `reused`, which holds the delivery whose receipt expired, or the body's turn.
+///
 /// A job that takes a whole batch covers the origins of all events in the request, because two batches may begin with
 /// the same event. It does not depend on which of those events the job lists, because a replay may list others.
 pub(crate) fn of_job(stored: &Stored, job: &Job) -> Option<Uuid> {
