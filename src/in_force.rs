@@ -50,7 +50,7 @@ pub(crate) async fn put(tx: &mut PgConnection, file: &Written, force: bool) -> s
     if handlers.iter().any(|handler| handler.from == OUTBOX) {
         sources.push(registry::internal_source(OUTBOX));
     }
-    registry::declare_on(tx, &sources, handlers, file.release).await?;
+    registry::declare_on(tx, &sources, handlers, file.release, &file.sources).await?;
     if has_sources {
         changed |= store::set_digests(tx, "source", &file.source_digests, file.release).await?;
     }

@@ -18,7 +18,7 @@ use crate::condition::Filter;
 use crate::config::{OUTBOX, Pattern, builtin_source};
 use crate::database::{begin, single};
 use crate::store::pauses;
-use crate::store::registry_queries::{self as store, HandlerRow, Routing, SourceRow};
+use crate::store::registry_queries::{self as store, HandlerRow, Pair, Routing, SourceRow};
 pub(crate) use routing::{Placement, Received};
 
 /// A copy of the registry at one generation. The recording transaction uses the copy to decide which jobs to
@@ -134,16 +134,18 @@ pub(crate) async fn declare(
     release: i64,
 ) -> sqlx::Result<()> {
     let mut tx = begin(pool).await?;
-    declare_on(&mut tx, sources, handlers, release).await?;
+    declare_on(&mut tx, sources, handlers, release, sources).await?;
     tx.commit().await
 }
 
-/// Like [`declare`], but within a transaction of the caller.
+/// Like [`declare`], but within a transaction of the caller. `in_file` is all sources of the caller's file, including
+/// those that its roles do not let it declare.
 pub(crate) async fn declare_on(
     tx: &mut PgConnection,
     sources: &[SourceRow],
     handlers: &[HandlerRow],
     release: i64,
+    in_file: &[SourceRow],
 ) -> sqlx::Result<()> {
     store::lock(&mut *tx).await?;
     let mut changed = false;
@@ -157,10 +159,16 @@ pub(crate) async fn declare_on(
     for handler in handlers {
         changed |= store::upsert_handler(&mut *tx, handler, release).await?;
     }
+    // A handler keeps the old name of a renamed source, because events can still be recorded under it: by a process with
+    // the old file, from the intake log or from the quarantine. Only a file that declares the handler decides this.
+    let keeps = |pair: &Pair| {
+        let is_declared = pair.release == release && handlers.iter().any(|handler| handler.name == pair.handler_name);
+        !is_declared || is_renamed(pair, in_file)
+    };
     let (matched_sources, matched_handlers): (Vec<i32>, Vec<i32>) = store::pairs(&mut *tx)
         .await?
         .into_iter()
-        .filter(|pair| takes(&pair.sources, &pair.source_name))
+        .filter(|pair| takes(&pair.sources, &pair.source_name) || pair.is_subscribed && keeps(pair))
         .map(|pair| (pair.source, pair.handler))
         .unzip();
     changed |= store::subscribe(&mut *tx, &matched_sources, &matched_handlers).await?;
@@ -170,6 +178,26 @@ pub(crate) async fn declare_on(
         store::raise(tx).await?;
     }
     Ok(())
+}
+
+/// Whether the pair's source has another name in a file: the file lacks it, and the handler takes a source with the same
+/// provider and tenant instead.
+fn is_renamed(pair: &Pair, in_file: &[SourceRow]) -> bool {
+    let is_alike = |source: &SourceRow| source.provider == pair.provider && source.tenant == pair.tenant;
+    !is_internal(&pair.source_name)
+        && in_file.iter().all(|source| source.name != pair.source_name)
+        && in_file.iter().any(|source| is_alike(source) && takes(&pair.sources, &source.name))
+}
+
+/// Returns the `from` patterns of the handlers that keep `source` as the old name of a renamed source. They match its
+/// new name.
+pub(crate) async fn new_names(pool: &PgPool, source: &str) -> sqlx::Result<Vec<Pattern>> {
+    let patterns = store::patterns_on(&mut *single(pool).await?, source).await?;
+    Ok(patterns.iter().filter(|from| !takes(from, source)).filter_map(|from| from.parse().ok()).collect())
+}
+
+fn is_internal(source: &str) -> bool {
+    [OUTBOX, builtin_source::SOURCE].contains(&source)
 }
 
 /// Builds the row of an internal source, whose deliveries hookgate creates itself. All gateways build the same row.
@@ -187,7 +215,7 @@ pub(crate) fn internal_source(name: &str) -> SourceRow {
 /// Whether a handler's `from` pattern matches a source. Wildcards never match internal sources. Otherwise a wildcard
 /// handler would receive events that it does not expect, including its own published messages.
 fn takes(from: &str, source: &str) -> bool {
-    if [OUTBOX, builtin_source::SOURCE].contains(&source) {
+    if is_internal(source) {
         return from == source;
     }
     from.parse::<Pattern>().is_ok_and(|glob| glob.matches(source))

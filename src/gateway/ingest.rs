@@ -109,7 +109,7 @@ async fn ingest(process: &ProcessState, seam: Option<Seam>) -> Result<(Ingest, S
     let (recorder, mut writers) = Recorder::start(&settings, Arc::clone(&writer));
     let recording = Arc::clone(&writer.recording);
     let commands = Commands::new(Arc::clone(&writer), &mut writers);
-    let intake = intake(config, recorder, writer, &reloadable.endpoints, &mut writers).await?;
+    let intake = intake(config, recorder, Arc::clone(&writer), &reloadable.endpoints, &mut writers).await?;
     let seen = Seen { recording, intake: intake.occupancy(), ..Seen::default() };
     // The quarantine uses the operator pool, so that refused requests can't take connections from valid ones.
     let (pool, keys) = (pools.operator.clone(), Arc::clone(data_keys));
@@ -127,6 +127,7 @@ async fn ingest(process: &ProcessState, seam: Option<Seam>) -> Result<(Ingest, S
         trusted_proxies: config.server.trusted_proxies.clone(),
         limits: Limits::new(config.server.bytes_in_flight, config.server.body_timeout, config.server.stall_timeout),
         clock,
+        writer,
         intake,
         refusals: Arc::clone(&seen.refusals),
         quarantine,

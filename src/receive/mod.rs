@@ -84,6 +84,7 @@ pub(crate) struct Ingest {
     pub(crate) trusted_proxies: Vec<Network>,
     pub(crate) limits: body::Limits,
     pub(crate) clock: Arc<DatabaseClock>,
+    pub(crate) writer: Arc<write::Writer>,
     pub(crate) intake: Intake,
     pub(crate) refusals: Arc<Refusals>,
     pub(crate) quarantine: Quarantine,

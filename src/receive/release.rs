@@ -24,7 +24,7 @@ use crate::explain::{self, Answer, Asked};
 use crate::sealing::DataKeys;
 use crate::store::audit::audit;
 use crate::store::refusals::{self as store, Refusal};
-use crate::{headers, hops};
+use crate::{headers, hops, registry};
 
 /// The time limit for one API call that releases quarantined requests.
 const TURN: Duration = Duration::from_secs(5);
@@ -64,7 +64,7 @@ impl Receiving {
     /// checked against the request's original arrival time. Returns `None` if this process does not serve the request's
     /// source.
     pub(crate) async fn explain(&self, refusal: &Refusal) -> Option<Answer> {
-        let recheck = Recheck::of(&*self.ingest.upgrade()?, refusal)?;
+        let recheck = Recheck::of(&*self.ingest.upgrade()?, refusal).await?;
         let _alone = self.explaining.lock().await;
         tokio::task::spawn_blocking(move || recheck.explain()).await.ok()
     }
@@ -84,7 +84,7 @@ impl Receiving {
 
     /// Verifies the request and records it if it is accepted now.
     async fn record(ingest: &Ingest, refusal: Refusal) -> Result<Released, NotDurable> {
-        let Some(source) = ingest.endpoints.get(&refusal.source) else {
+        let Some(source) = verifier(ingest, &refusal).await.map_err(|_| NotDurable::Failed)? else {
             return Ok(Released::Refused("unknown_source"));
         };
         let received = headers::decode(&refusal.headers);
@@ -103,13 +103,15 @@ impl Receiving {
         let wire = Wire::new(&refusal.method, &refusal.target, &received, refusal.body.into());
         let verification = Verification { provider: &source.provider, verified: &verified, secret };
         let stamp = (refusal.id, refusal.received_at);
-        let mut arrival = Arrival::new(stamp, Arc::clone(&source.name), wire, verification);
+        let mut arrival = Arrival::new(stamp, refusal.source.as_str().into(), wire, verification);
         arrival.is_released = true;
         arrival.is_late = true;
         let is_command = arrival.is_command();
         let arrival = if is_command {
             let map = headers::decode_map(&refusal.headers);
-            match command::parse(&source, source.caller(secret), &refusal.target, (&received, &map), &arrival.body) {
+            let target =
+                refusal.target.replacen(&format!("/in/{}", refusal.source), &format!("/in/{}", source.name), 1);
+            match command::parse(&source, source.caller(secret), &target, (&received, &map), &arrival.body) {
                 Ok(command) => arrival.commanded(&command),
                 Err(problem) => return Ok(Released::Refused(command::word(&problem))),
             }
@@ -181,6 +183,20 @@ pub(crate) async fn release(
     Ok(results)
 }
 
+/// Finds the source whose secrets verify a refused request: the one that it was sent to, under its new name if it was
+/// renamed. If several sources could be that one, none is chosen, because one sender's secret must not vouch for another.
+async fn verifier(ingest: &Ingest, refusal: &Refusal) -> sqlx::Result<Option<Arc<Source>>> {
+    if let Some(source) = ingest.endpoints.get(&refusal.source) {
+        return Ok(Some(source));
+    }
+    let names = registry::new_names(&ingest.writer.pool, &refusal.source).await?;
+    let mut sources = ingest.endpoints.all();
+    sources.retain(|source| {
+        source.provider.name == refusal.provider && names.iter().any(|name| name.matches(&source.name))
+    });
+    Ok(sources.pop().filter(|_| sources.is_empty()))
+}
+
 /// Reconstructs the URL that the sender requested, as closely as possible.
 fn url(ingest: &Ingest, source: &Source, refusal: &Refusal) -> String {
     let base = source.public_url.as_ref().or(refusal.base.as_ref()).unwrap_or(&ingest.listens_at);
@@ -198,8 +214,8 @@ struct Recheck {
 }
 
 impl Recheck {
-    fn of(ingest: &Ingest, refusal: &Refusal) -> Option<Self> {
-        let source = ingest.endpoints.get(&refusal.source)?;
+    async fn of(ingest: &Ingest, refusal: &Refusal) -> Option<Self> {
+        let source = verifier(ingest, refusal).await.ok()??;
         Some(Self {
             provider: source.provider,
             secrets: source.secrets.now().secrets().to_vec(),

@@ -149,17 +149,39 @@ pub(crate) async fn upsert_handler(conn: &mut PgConnection, handler: &HandlerRow
 pub(crate) struct Pair {
     pub(crate) source: i32,
     pub(crate) source_name: String,
+    pub(crate) provider: String,
+    pub(crate) tenant: Option<String>,
     pub(crate) handler: i32,
+    pub(crate) handler_name: String,
     pub(crate) sources: String,
+    /// The release that declared the handler.
+    pub(crate) release: i64,
+    pub(crate) is_subscribed: bool,
 }
 
 /// Every combination of a source and a handler that is not retired, whichever gateway declared them.
 pub(crate) async fn pairs(conn: &mut PgConnection) -> sqlx::Result<Vec<Pair>> {
     sqlx::query_as(
-        "select s.id as source, s.name as source_name, h.id as handler, h.sources
-           from hookgate.sources s cross join hookgate.handlers h where h.retired_at is null
+        "select s.id as source, s.name as source_name, s.provider, s.tenant, h.id as handler, h.name as handler_name,
+                h.sources, h.release, coalesce(u.active, false) as is_subscribed
+           from hookgate.sources s cross join hookgate.handlers h
+           left join hookgate.subscriptions u on u.source = s.id and u.handler = h.id
+          where h.retired_at is null
           order by s.id, h.id",
     )
+    .fetch_all(conn)
+    .await
+}
+
+/// The `from` patterns of the handlers that get a source's events.
+pub(crate) async fn patterns_on(conn: &mut PgConnection, source: &str) -> sqlx::Result<Vec<String>> {
+    sqlx::query_scalar(
+        "select distinct h.sources from hookgate.sources s
+           join hookgate.subscriptions u on u.source = s.id
+           join hookgate.handlers h on h.id = u.handler
+          where s.name = $1 and u.active and h.retired_at is null",
+    )
+    .bind(source)
     .fetch_all(conn)
     .await
 }
