@@ -104,9 +104,7 @@ impl Relay {
         let mut arrivals = Vec::with_capacity(messages.len());
         for message in messages {
             let mut arrival = Arrival::published(clock.stamp(), OUTBOX.into(), message);
-            arrival.find_custom_keys(table);
-            arrival.apply_conditions(table);
-            arrival.seal(&self.data_keys).map_err(|why| sqlx::Error::Encode(why.into()))?;
+            arrival.prepare(table, &self.data_keys).map_err(|why| sqlx::Error::Encode(why.into()))?;
             arrivals.push(arrival);
         }
         let mut batch = record::Batch::default();

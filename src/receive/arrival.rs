@@ -160,8 +160,16 @@ impl Arrival {
         self
     }
 
-    /// Extracts the events' ordering keys and versions for handlers that override where these values are found. Runs
-    /// before the arrival is queued, so that parsing a large body does not delay the other requests in its write batch.
+    /// Extracts the ordering keys that handlers configure, evaluates the handlers' conditions, and encrypts the request if
+    /// payloads are sealed. Runs before the arrival is queued, so that a large body does not delay a whole batch.
+    pub(crate) fn prepare(&mut self, table: &RoutingTable, keys: &DataKeys) -> Result<(), TooLarge> {
+        self.find_custom_keys(table);
+        self.apply_conditions(table);
+        self.sealed = keys.seal_request(self.id, &self.target, &self.headers, &self.body)?;
+        Ok(())
+    }
+
+    /// Extracts the events' ordering keys and versions for handlers that override where these values are found.
     pub(crate) fn find_custom_keys(&mut self, table: &RoutingTable) {
         let Some(source) = table.source(&self.source) else { return };
         let placements = table.placements(source.id);
@@ -191,13 +199,6 @@ impl Arrival {
         };
         let key = found.ordering_key.map(|key| storable_key(&key));
         (key.or_else(|| event.readable_key.clone()), found.version.or(event.version))
-    }
-
-    /// Encrypts the request's target, headers and body, if payload encryption is enabled. Like `find_custom_keys`, this
-    /// runs before the request is queued for writing.
-    pub(crate) fn seal(&mut self, keys: &DataKeys) -> Result<(), TooLarge> {
-        self.sealed = keys.seal_request(self.id, &self.target, &self.headers, &self.body)?;
-        Ok(())
     }
 
     /// Evaluates the handlers' conditions to find out which events they filter out. The result is cached until the

@@ -17,7 +17,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Semaphore;
 
-use super::recorder::Pending;
+use super::pending::Pending;
 use super::write::Writer;
 pub(super) use known::is_past;
 use together::Pass;

@@ -8,7 +8,7 @@ use arc_swap::ArcSwap;
 use hookgate_providers::Provider;
 
 use super::secrets::LiveSecrets;
-use super::verify::Source;
+use super::source::Source;
 use crate::config::Config;
 
 /// The sources that currently accept requests.

@@ -11,7 +11,7 @@ use super::keys::KeyStore;
 use super::pairing_handshake::{Offer, Pairing};
 use super::rate_limit::Pace;
 use super::reply;
-use super::verify::Source;
+use super::source::Source;
 use crate::telemetry::{self, outage};
 
 /// The rate limit for one source's handshakes. Anybody can send an unsigned handshake, and some replies require

@@ -4,9 +4,12 @@
 //! after it is durable in the intake log. For a refused request, none of these is written. The response does not reveal
 //! why verification failed.
 //!
-//! Request handling starts at `Ingest::handle_request`, and verification is in `Ingest::verify_request`.
+//! Each step calls the next: this file finds the source → `admit` → `verify` → `accept` → `intake` → `recorder` →
+//! `write` → `outcome` → `duplicates`.
 
+mod accept;
 mod address;
+mod admit;
 pub(crate) mod arrival;
 pub(crate) mod body;
 pub(crate) mod builtin_events;
@@ -23,26 +26,29 @@ pub(crate) mod intake;
 pub(crate) mod keys;
 mod matching;
 mod origin;
+mod outcome;
 pub(crate) mod pairing_handshake;
 pub(crate) mod pairing_window;
+mod pending;
 pub(crate) mod quarantine;
 mod rate_limit;
 pub(crate) mod readiness;
 pub(crate) mod recorder;
 pub(crate) mod refusal_log;
+mod refuse;
 pub(crate) mod release;
 pub(crate) mod reply;
 pub(crate) mod request_spans;
 pub(crate) mod respond;
 pub(crate) mod secret_usage;
 pub(crate) mod secrets;
+mod source;
 pub(crate) mod stored_keys;
-pub(crate) mod verify;
+mod verify;
 pub(crate) mod write;
 mod write_error;
 
 use std::net::SocketAddr;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
 use axum::body::Body;
@@ -50,7 +56,7 @@ use axum::extract::{ConnectInfo, Request, State};
 use axum::response::Response;
 use axum::routing::any;
 use chrono::{DateTime, Utc};
-use hookgate_providers::{Coding, Headers, Reject};
+use hookgate_providers::Headers;
 use http::request::Parts;
 use tokio::time::Instant;
 use tracing::Instrument;
@@ -60,19 +66,17 @@ use crate::config::Network;
 use crate::telemetry::traces::Tracer;
 use crate::{hops, telemetry};
 use address::Address;
-use arrival::{Arrival, Verification, Wire};
 use database_clock::DatabaseClock;
 use endpoints::Endpoints;
-use handshake::Outcome;
 use intake::Intake;
 use keys::KeyStore;
 use origin::Origin;
 use pairing_handshake::Pairing;
-use quarantine::{Quarantine, Refused};
+use quarantine::Quarantine;
 use refusal_log::Refusals;
-use request_spans::Spans;
 use secret_usage::Uses;
-use verify::{Accepted, NotAccepted, Source};
+use source::Source;
+use write::Writer;
 
 /// The state that all requests of the ingest listener share.
 #[derive(Debug)]
@@ -84,7 +88,7 @@ pub(crate) struct Ingest {
     pub(crate) trusted_proxies: Vec<Network>,
     pub(crate) limits: body::Limits,
     pub(crate) clock: Arc<DatabaseClock>,
-    pub(crate) writer: Arc<write::Writer>,
+    pub(crate) writer: Arc<Writer>,
     pub(crate) intake: Intake,
     pub(crate) refusals: Arc<Refusals>,
     pub(crate) quarantine: Quarantine,
@@ -119,7 +123,7 @@ async fn receive(
 ) -> Response {
     let started = Instant::now();
     let (parts, body) = request.into_parts();
-    let (source, (mut response, outcome)) = ingest.handle_request(peer, started, &parts, body).await;
+    let (source, (mut response, outcome)) = ingest.find_source(peer, started, &parts, body).await;
     if parts.method == http::Method::HEAD {
         *response.body_mut() = Body::empty();
     }
@@ -151,7 +155,7 @@ struct Call<'r> {
 
 impl Ingest {
     /// Finds the request's source, and checks the sender's address and the path before the body is read.
-    async fn handle_request(
+    async fn find_source(
         &self,
         peer: SocketAddr,
         started: Instant,
@@ -180,172 +184,12 @@ impl Ingest {
             _ if !is_open => self.refuse(&call(String::new()), reply::unknown_source(), "address_not_allowed", 0),
             Ok(kept_target) => {
                 let request = tracing::error_span!("request", source = %source.name);
-                self.read_and_process(&call(kept_target), body).instrument(request).await
+                self.admit(&call(kept_target), body).instrument(request).await
             }
             // The sender gets the same 404 as for an unknown source. The operator sees the reason.
             Err(error) => self.refuse(&call(String::new()), reply::unknown_source(), error.as_str(), 0),
         };
         (Some(source), answered)
-    }
-
-    /// Reads and verifies a request to a known source, then records, answers or refuses it.
-    async fn read_and_process(&self, call: &Call<'_>, body: Body) -> Answered {
-        let Call { source, parts, .. } = call;
-        if let Some(Err(wait)) =
-            source.peers.as_ref().map(|peers| peers.take(call.origin.client.into(), Instant::now()))
-        {
-            return self.refuse(call, reply::too_many(wait), "peer_rate", 0);
-        }
-        if !source.methods.contains(&parts.method.as_str()) {
-            return self.refuse(call, reply::method_not_allowed(&source.allow), "method_not_allowed", 0);
-        }
-        if source.provider.takes_commands() && parts.method != http::Method::POST {
-            return Box::pin(command::get(self, call)).await;
-        }
-        if Coding::of(&call.headers).is_none() {
-            return self.refuse(call, reply::unknown_coding(), "unknown_coding", 0);
-        }
-        let (body, memory) = match self.limits.read(parts, body, source.max_body).await {
-            Ok(read) => read,
-            Err(why) => return self.refuse(call, reply::body_error(why), why.as_str(), 0),
-        };
-        let base = source.public_url.as_ref().or(call.origin.base.as_ref()).unwrap_or(&self.listens_at);
-        let url = format!("{base}{}", call.target);
-        let request = hookgate_providers::Request {
-            method: parts.method.as_str(),
-            url: &url,
-            headers: &call.headers,
-            body: &body,
-        };
-        let verdict = self.verify_request(source, &request, self.clock.now(), call.started).await;
-        if let Err(why) = &verdict
-            && !why.is_of_handshake()
-        {
-            self.quarantine_request(call, &body, why.as_str());
-        }
-        if let Ok(Accepted::Delivery { usage_id: Some(usage_id), .. }) = &verdict {
-            self.uses.note(&source.name, *usage_id, self.clock.now());
-        }
-        match verdict {
-            // A forwarding loop. Checked only after verification, since anybody can forge the hop count header.
-            Ok(Accepted::Delivery { .. }) if hops::so_far(call.headers.iter()) >= hops::MOST => {
-                self.circles.raise(&source.name);
-                self.refuse(call, reply::loop_detected(), "circle", body.len())
-            }
-            Ok(Accepted::Delivery { verified, secret, .. }) => {
-                source.heard_ms.store(self.clock.now().timestamp_millis(), Ordering::Relaxed);
-                if let Some(Err(wait)) = source.deliveries.as_ref().map(|pace| pace.take(Instant::now())) {
-                    self.quarantine_request(call, &body, "rate");
-                    return self.refuse(call, reply::too_many(wait), "rate", body.len());
-                }
-                let verification = Verification { provider: &source.provider, verified: &verified, secret };
-                if source.provider.takes_commands() {
-                    return Box::pin(command::post(self, call, body, memory, verification)).await;
-                }
-                self.record(call, body, memory, verification).await
-            }
-            Ok(Accepted::Handshake(reply)) => {
-                match Box::pin(handshake::answer(source, &self.keys, &self.pairing, reply)).await {
-                    (response, outcome @ Outcome::Answered) => {
-                        if source.provider.needs_handshakes_kept() {
-                            self.quarantine_request(call, &body, "handshake_kept");
-                        }
-                        (response, outcome.as_str())
-                    }
-                    (response, outcome) => self.refuse(call, response, outcome.as_str(), body.len()),
-                }
-            }
-            Err(why @ (NotAccepted::KeyUnavailable | NotAccepted::NotOpened)) => {
-                self.refuse(call, reply::retry_later(), why.as_str(), body.len())
-            }
-            Err(why @ NotAccepted::Refused(Reject::TooManyEvents)) => {
-                self.refuse(call, reply::too_many_events(), why.as_str(), body.len())
-            }
-            Err(why) => {
-                let (response, _) = self.refuse(call, reply::refused(&source.refusal), why.as_str(), body.len());
-                (response, "refused")
-            }
-        }
-    }
-
-    /// Verifies a request against the source's current secrets, with `at` as the current time. Fetches public keys if
-    /// needed.
-    async fn verify_request(
-        &self,
-        source: &Source,
-        request: &hookgate_providers::Request<'_>,
-        at: DateTime<Utc>,
-        started: Instant,
-    ) -> Result<Accepted, NotAccepted> {
-        let live = source.secrets.now();
-        let verdict = source.verify_signature(request, at, &self.keys).await;
-        // If no secret matched, the request may be signed with a new secret that another gateway has just received in a
-        // handshake (pairing). Reload the paired secrets from the database, and verify again if they have changed.
-        if verdict.as_ref().is_err_and(|why| why.is_of_secret())
-            && Box::pin(self.pairing.secrets_changed(&source.name, &live, started)).await
-        {
-            return source.verify_signature(request, at, &self.keys).await;
-        }
-        verdict
-    }
-
-    fn build_arrival(&self, call: &Call<'_>, body: bytes::Bytes, verification: Verification<'_>) -> Arrival {
-        let wire = Wire::new(call.parts.method.as_str(), &call.kept_target, &call.headers, body);
-        Arrival::new(self.clock.stamp(), Arc::clone(&call.source.name), wire, verification)
-    }
-
-    async fn record(
-        &self,
-        call: &Call<'_>,
-        body: bytes::Bytes,
-        memory: body::Memory,
-        verification: Verification<'_>,
-    ) -> Answered {
-        let arrival = Box::new(self.build_arrival(call, body, verification).guarded(call.source.guard));
-        let mut spans = Spans::begin(self.tracer.as_ref(), &arrival, Some(call.started));
-        let recorded = self.intake.record_or_spool(arrival, memory).await;
-        spans.recorded(&recorded);
-        match recorded {
-            Ok(recorded) => {
-                let response = match respond::await_answer(&self.answers, call, &recorded).await {
-                    Some(answer) => reply::handler_response(&recorded, &answer),
-                    None => reply::recorded(&recorded, &call.source.acknowledgement),
-                };
-                (response, recorded.status.as_str())
-            }
-            Err(why) => (reply::not_durable(why), "not_durable"),
-        }
-    }
-
-    /// Queues a refused request for storage, so that operators can inspect it. Never waits: if the quarantine is full,
-    /// the request is not kept.
-    fn quarantine_request(&self, call: &Call<'_>, body: &bytes::Bytes, why: &'static str) {
-        let Call { source, parts, headers, origin, kept_target, .. } = call;
-        self.quarantine.keep(source, headers, body.len(), || {
-            let stamp = self.clock.stamp();
-            Refused {
-                stamp: (stamp.0, *call.kept_at.get_or_init(|| stamp.1)),
-                reason: why,
-                peer: origin.client,
-                base: origin.base.clone(),
-                wire: Wire::new(parts.method.as_str(), kept_target, headers, body.clone()),
-            }
-        });
-    }
-
-    /// Records for the operator why the request was refused, and returns `response`. `read` is the number of body bytes
-    /// that were read.
-    fn refuse(&self, call: &Call<'_>, response: Response, why: &'static str, read: usize) -> Answered {
-        let names = call.headers.iter().map(|(name, _)| name);
-        let client = Some(call.origin.client);
-        // If the request was quarantined, log the refusal with the timestamp that the quarantine stores. When an
-        // operator releases the request, `Refusals::released` finds the log entry by that timestamp.
-        let at = call.kept_at.get().copied().unwrap_or_else(|| self.clock.now());
-        self.refusals.note(Some(&call.source.name), why, client, at, read as u64, names);
-        if call.kept_at.get().is_none() {
-            self.refusals.not_kept(&call.source.name, why, at);
-        }
-        (response, why)
     }
 }
 
@@ -367,7 +211,7 @@ mod tests {
         fn size<'a, F: Future>(_: impl FnOnce(&'a Ingest, SocketAddr, Instant, &'a Parts, Body) -> F) -> usize {
             size_of::<F>()
         }
-        let size = size(Ingest::handle_request);
+        let size = size(Ingest::find_source);
         assert!(size < 4096, "{size} bytes are copied for each request");
     }
 }

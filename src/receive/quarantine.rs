@@ -17,8 +17,8 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::arrival::Wire;
+use super::source::Source;
 use super::stored_keys;
-use super::verify::Source;
 use crate::config;
 use crate::database::{begin, with_timeout};
 use crate::sealing::{DataKeys, TooLarge};
@@ -38,7 +38,7 @@ const BATCH: usize = 64;
 const TIME_LIMIT: Duration = Duration::from_secs(5);
 
 /// A refused request of a known source. It has no `Debug`, since it may hold secrets.
-pub(super) struct Refused {
+pub(super) struct RefusedRequest {
     /// The request's id and arrival time.
     pub(super) stamp: (Uuid, DateTime<Utc>),
     pub(super) reason: &'static str,
@@ -52,7 +52,7 @@ pub(super) struct Refused {
 struct Waiting {
     source: Arc<str>,
     provider: Provider,
-    refused: Refused,
+    refused: RefusedRequest,
     _room: OwnedSemaphorePermit,
 }
 
@@ -80,7 +80,13 @@ impl Quarantine {
     }
 
     /// Queues a refused request, if its source uses the quarantine and the size, rate and queue limits allow it.
-    pub(super) fn keep(&self, source: &Source, headers: &Headers, body: usize, refused: impl FnOnce() -> Refused) {
+    pub(super) fn keep(
+        &self,
+        source: &Source,
+        headers: &Headers,
+        body: usize,
+        refused: impl FnOnce() -> RefusedRequest,
+    ) {
         let Some(pace) = &source.quarantine else { return };
         let size = body + headers.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>();
         if size > LARGEST {
@@ -149,7 +155,7 @@ impl Writer {
 }
 
 fn row(
-    Refused { stamp: (id, received_at), reason, peer, base, wire }: Refused,
+    RefusedRequest { stamp: (id, received_at), reason, peer, base, wire }: RefusedRequest,
     keys: &DataKeys,
 ) -> Result<NewRefusal, TooLarge> {
     let Wire { method, target, headers, body, .. } = wire;
@@ -200,7 +206,7 @@ mod tests {
         let pool = PgPoolOptions::new().connect_lazy("postgres://nobody@127.0.0.1:1/nothing").unwrap();
         let (quarantine, writer) = Quarantine::new(pool, Arc::default(), config.quarantine);
         let keep = |size| {
-            quarantine.keep(&source, &Headers::new(), size, || Refused {
+            quarantine.keep(&source, &Headers::new(), size, || RefusedRequest {
                 stamp: (Uuid::nil(), DateTime::UNIX_EPOCH),
                 reason: "signature_mismatch",
                 peer: [127, 0, 0, 1].into(),

@@ -8,79 +8,17 @@
 //! no delay, and a busy gateway stores many requests per commit.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
-use uuid::Uuid;
+use tokio::sync::{Mutex, Semaphore, mpsc};
 
 use super::arrival::Arrival;
 use super::body::Memory;
-use super::reply::Status;
+use super::pending::Pending;
+pub(crate) use super::pending::{NotDurable, Recorded};
 use super::write::Writer;
 use crate::telemetry;
-
-/// The result of recording a request.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Recorded {
-    /// The id of the delivery that contains the event. For a duplicate, this is the original delivery.
-    pub(crate) delivery: Uuid,
-    /// The index of the event within `delivery`.
-    pub(crate) event: i32,
-    pub(crate) status: Status,
-    /// The subscription whose handler answers the request, if any.
-    pub(crate) responder: Option<i32>,
-}
-
-/// Why a request must not be acknowledged. Its transaction may still commit, in which case the sender's retry is
-/// detected as a duplicate.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum NotDurable {
-    /// The queue is full.
-    Busy,
-    /// The database did not answer in time.
-    TooSlow,
-    /// The database returned an error.
-    Failed,
-    /// The database rejected this particular delivery, and a retry would fail too.
-    Unstorable,
-}
-
-/// A verified request that waits to be recorded, with the channel on which its outcome is sent.
-#[derive(Debug)]
-pub(crate) struct Pending {
-    /// The request is boxed because the struct is about a kilobyte, and is moved through queues, batches and futures.
-    pub(crate) arrival: Box<Arrival>,
-    answer: oneshot::Sender<Result<Recorded, NotDurable>>,
-    refused: Arc<AtomicBool>,
-    // The request's queue slot and memory reservation, which are released on drop.
-    _held: Option<(OwnedSemaphorePermit, Memory)>,
-}
-
-impl Pending {
-    /// An arrival that was read from the intake log.
-    pub(super) fn from_log(arrival: Arrival) -> (Self, oneshot::Receiver<Result<Recorded, NotDurable>>) {
-        let (answer, answered) = oneshot::channel();
-        (Self { arrival: arrival.into(), answer, refused: Arc::default(), _held: None }, answered)
-    }
-
-    /// Whether `record` has already returned `TooSlow` for this arrival. If so, the arrival must not be written. A
-    /// disconnect does not set this flag, so a disconnected sender's new event is still recorded.
-    pub(super) fn has_timed_out(&self) -> bool {
-        self.refused.load(Ordering::Acquire)
-    }
-
-    /// Whether the request timed out or its sender disconnected. In either case the sender got no acknowledgement and
-    /// will retry.
-    pub(crate) fn is_given_up(&self) -> bool {
-        self.answer.is_closed()
-    }
-
-    pub(crate) fn answer(self, outcome: Result<Recorded, NotDurable>) {
-        // Sending fails if the request's sender has disconnected. A recorded delivery stays recorded.
-        let _ = self.answer.send(outcome);
-    }
-}
 
 /// The recorder's limits.
 #[derive(Debug, Clone)]
@@ -143,14 +81,13 @@ impl Recorder {
         memory: Memory,
     ) -> Result<Recorded, NotDurable> {
         let mut arrival = arrival.into();
-        self.writer.prepare(&mut arrival).map_err(|_| NotDurable::Failed)?;
+        arrival.prepare(&self.writer.routing_table(), &self.writer.data_keys).map_err(|_| NotDurable::Failed)?;
         let is_large = self.is_large(&arrival);
         let queue = if is_large { &self.large } else { &self.small };
         let pages = u32::try_from(arrival.size().div_ceil(PAGE)).map_err(|_| NotDurable::Busy)?;
         let bytes = Arc::clone(&queue.bytes).try_acquire_many_owned(pages).map_err(|_| NotDurable::Busy)?;
-        let (answer, answered) = oneshot::channel();
-        let refused = Arc::<AtomicBool>::default();
-        let pending = Pending { arrival, answer, refused: Arc::clone(&refused), _held: Some((bytes, memory)) };
+        let (pending, answered) = Pending::new(arrival, Some((bytes, memory)));
+        let timed_out = Arc::clone(&pending.timed_out);
         let place = queue.pending.try_reserve().map_err(|_| NotDurable::Busy)?;
         metrics::gauge!(telemetry::RECORDER_QUEUE).increment(1);
         place.send(pending);
@@ -158,7 +95,7 @@ impl Recorder {
             Ok(Ok(outcome)) => outcome,
             Ok(Err(_)) => Err(NotDurable::Failed),
             Err(_) => {
-                refused.store(true, Ordering::Release);
+                timed_out.store(true, Ordering::Release);
                 if !is_large {
                     self.writer.recording.failed();
                 }

@@ -17,7 +17,8 @@ use super::arrival::{Arrival, Verification, Wire};
 use super::recorder::{NotDurable, Recorded};
 use super::reply::Status;
 use super::request_spans::Spans;
-use super::verify::{Accepted, Source};
+use super::source::Source;
+use super::verify::Accepted;
 use super::{Ingest, command};
 use crate::database::{begin, partition_creation, single};
 use crate::explain::{self, Answer, Asked};
@@ -91,7 +92,7 @@ impl Receiving {
         let url = url(ingest, &source, &refusal);
         let request = Request { method: &refusal.method, url: &url, headers: &received, body: &refusal.body };
         let (verified, secret) =
-            match ingest.verify_request(&source, &request, refusal.received_at, Instant::now()).await {
+            match ingest.verify_with_secrets(&source, &request, refusal.received_at, Instant::now()).await {
                 Ok(Accepted::Delivery { .. }) if hops::so_far(received.iter()) >= hops::MOST => {
                     return Ok(Released::Refused("circle"));
                 }

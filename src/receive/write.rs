@@ -1,7 +1,6 @@
 //! Records a batch of requests from `recorder.rs` in one transaction: decides which jobs to create, writes the
 //! rows, and handles database errors.
 
-use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Instant;
 
@@ -11,21 +10,19 @@ use sqlx::pool::PoolConnection;
 use sqlx::{PgPool, Postgres};
 use uuid::Uuid;
 
-use super::arrival::Arrival;
 use super::database_clock::DatabaseClock;
 use super::database_timeouts::{give_back, keep_if_writable, with_ingest_timeout};
-use super::duplicates::{self, Duplicates};
+use super::duplicates::Duplicates;
+use super::outcome;
+use super::pending::{NotDurable, Pending};
 use super::readiness::Recording;
-use super::recorder::{NotDurable, Pending, Recorded};
-use super::reply::Status;
 use super::write_error::{WriteError, classify};
 use crate::config::Retention;
 use crate::database::{acquire, partition_creation, single_on, without_rows};
-use crate::registry::{self, RoutedSource, RoutingTable};
-use crate::sealing::{DataKeys, TooLarge};
+use crate::registry::{self, RoutingTable};
+use crate::sealing::DataKeys;
 use crate::store::receipts::of_objects;
 use crate::store::record::{self as store, Batch, Written};
-use crate::store::repeats::Repeat;
 use crate::telemetry::{self, outage};
 use crate::wake::Wake;
 
@@ -56,15 +53,6 @@ impl Writer {
         let table = RwLock::new(Arc::new(table));
         let (recording, duplicates) = (Arc::default(), Duplicates::default());
         Self { pool, gateway: Uuid::new_v4(), clock, retention, wake, recording, data_keys, table, duplicates }
-    }
-
-    /// Extracts the ordering keys that handlers configure, evaluates the handlers' conditions and encrypts the payload.
-    /// Runs before the arrival is queued, so that this work does not delay a whole batch.
-    pub(crate) fn prepare(&self, arrival: &mut Arrival) -> Result<(), TooLarge> {
-        let table = self.routing_table();
-        arrival.find_custom_keys(&table);
-        arrival.apply_conditions(&table);
-        arrival.seal(&self.data_keys)
     }
 
     pub(crate) fn routing_table(&self) -> Arc<RoutingTable> {
@@ -98,7 +86,7 @@ impl Writer {
         let mut todo = vec![(batch, Tries::default())];
         while let Some((mut batch, tries)) = todo.pop() {
             match self.try_write(&mut batch, tries).await {
-                Ok(written) => self.answer(batch, &written),
+                Ok(written) => outcome::report(self, batch, &written),
                 Err(error) => match (classify(&error), tries) {
                     (WriteError::NoPartition, Tries { partitions: false, .. }) => {
                         outage::noted("partitions", &with_ingest_timeout(partition_creation::ensure(&self.pool)).await);
@@ -202,124 +190,12 @@ impl Writer {
         }
         acquire(&self.pool).await
     }
-
-    /// Responds at once to the requests that were recorded as new. Possible duplicates are checked in the background
-    /// while the next batch is written.
-    fn answer(self: &Arc<Self>, batch: Vec<Pending>, written: &Written) {
-        let table = self.routing_table();
-        let new = NewRows::of(written);
-        note_repeats(&batch, &written.repeats);
-        let (mut woke, mut known) = (false, Vec::new());
-        for mut pending in batch {
-            pending.arrival.apply_conditions(&table);
-            let arrival = &pending.arrival;
-            let Some(source) = table.source(&arrival.source) else {
-                // The source's row was deleted, so nothing was written for the request.
-                pending.answer(Err(NotDurable::Unstorable));
-                continue;
-            };
-            if new.deliveries.contains(&arrival.id) {
-                let is_parked = arrival.events() > 0 && new.parked(arrival.id) == arrival.events();
-                let status = if is_parked { Status::Conflict } else { arrival.status(source, &table) };
-                woke |= status == Status::Accepted;
-                count_filtered(arrival, source, &table, written);
-                let delivery = arrival.id;
-                if new.events(delivery) == arrival.receipts(source).count() {
-                    let responder = if is_parked { None } else { arrival.responder(source, &table) };
-                    pending.answer(Ok(Recorded { delivery, event: 0, status, responder }));
-                    continue;
-                }
-            }
-            known.push(pending);
-        }
-        duplicates::look_up(self, known);
-        if woke {
-            self.wake.notify();
-        }
-    }
 }
 
 fn count_failure(error: &sqlx::Error) {
     let class = error.as_database_error().and_then(|e| e.code()?.get(..2).map(str::to_owned));
     let class = class.unwrap_or_else(|| "connection".to_owned());
     metrics::counter!(telemetry::RECORD_FAILURES, "class" => class).increment(1);
-}
-
-/// Counts the new events that handlers' conditions filtered out.
-fn count_filtered(arrival: &Arrival, source: &RoutedSource, table: &RoutingTable, written: &Written) {
-    if arrival.kept_from(|_| true).next().is_none() {
-        return;
-    }
-    let new: HashSet<i32> = written.new.iter().filter(|(id, _)| *id == arrival.id).map(|(_, event)| *event).collect();
-    for kept_from in arrival.kept_from(|event| new.contains(&event)) {
-        if let Some(subscription) = table.on(source.id).iter().find(|subscription| subscription.id == kept_from) {
-            metrics::counter!(telemetry::FILTERED, "handler" => subscription.handler.clone()).increment(1);
-        }
-    }
-}
-
-/// Counts possible replay attacks: events whose signed content was already received under another id. If such an event
-/// was withheld from handlers, logs how an operator can run it.
-fn note_repeats(batch: &[Pending], repeats: &[Repeat]) {
-    if repeats.is_empty() {
-        return;
-    }
-    let sources: HashMap<Uuid, &str> =
-        batch.iter().map(|Pending { arrival, .. }| (arrival.id, &*arrival.source)).collect();
-    for Repeat { delivery, first, parked, mistyped, .. } in repeats {
-        let source = sources.get(delivery).copied().unwrap_or_default();
-        if *mistyped {
-            metrics::counter!(telemetry::CONFLICTS, "source" => source.to_owned()).increment(1);
-            tracing::warn!(
-                %source, %delivery,
-                "delivery.type_contradicted: the event type in the header does not match the signed body, so no \
-                 handler gets the delivery: `hookgate replay {delivery}` runs it"
-            );
-            continue;
-        }
-        metrics::counter!(telemetry::REPEATS, "source" => source.to_owned(), "held" => parked.to_string()).increment(1);
-        if *parked {
-            tracing::warn!(
-                %source, %delivery, %first,
-                "delivery.repeated: signed content came again under another id, so no handler gets it: `hookgate replay {delivery}` \
-                 runs it"
-            );
-        } else {
-            tracing::debug!(%source, %delivery, %first, "delivery.repeated: signed content came again under another id");
-        }
-    }
-}
-
-/// A summary of what one write transaction stored, grouped by delivery.
-struct NewRows {
-    /// Deliveries that were stored, including those without events.
-    deliveries: HashSet<Uuid>,
-    events: HashMap<Uuid, usize>,
-    /// The number of events that are parked: stored, but given to no handler.
-    parked: HashMap<Uuid, usize>,
-}
-
-impl NewRows {
-    fn of(written: &Written) -> Self {
-        let mut events = HashMap::with_capacity(written.new.len());
-        for (delivery, _) in &written.new {
-            *events.entry(*delivery).or_default() += 1;
-        }
-        let mut parked = HashMap::new();
-        for repeat in written.repeats.iter().filter(|repeat| repeat.parked) {
-            *parked.entry(repeat.delivery).or_default() += 1;
-        }
-        Self { deliveries: written.stored.iter().copied().collect(), events, parked }
-    }
-
-    fn parked(&self, delivery: Uuid) -> usize {
-        self.parked.get(&delivery).copied().unwrap_or(0)
-    }
-
-    /// The number of a delivery's new events.
-    fn events(&self, delivery: Uuid) -> usize {
-        self.events.get(&delivery).copied().unwrap_or(0)
-    }
 }
 
 /// The recovery steps that were already tried after a batch failed to be written.

@@ -35,7 +35,7 @@ use super::duplicates::is_past;
 use super::recorder::Recorded;
 use super::reply::{self, Status};
 use super::request_spans::Spans;
-use super::verify::Source;
+use super::source::Source;
 use super::write::Writer;
 use super::{Answered, Call, Ingest};
 use crate::database::{acquire, single_on};

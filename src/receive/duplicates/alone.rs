@@ -17,7 +17,7 @@ use crate::database::{acquire, begin_on};
 use crate::receive::arrival::Arrival;
 use crate::receive::command::same_form;
 use crate::receive::database_timeouts::{give_back, with_ingest_timeout};
-use crate::receive::recorder::{NotDurable, Pending, Recorded};
+use crate::receive::pending::{NotDurable, Pending, Recorded};
 use crate::receive::write::Writer;
 use crate::registry::{RoutedSource, RoutingTable};
 use crate::store::copies::Act;

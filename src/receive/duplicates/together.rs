@@ -9,7 +9,7 @@ use uuid::Uuid;
 use super::known::{EventId, Found, Known, is_past};
 use crate::database::{acquire, begin_on};
 use crate::receive::database_timeouts::{give_back, with_ingest_timeout};
-use crate::receive::recorder::{NotDurable, Pending, Recorded};
+use crate::receive::pending::{NotDurable, Pending, Recorded};
 use crate::receive::write::Writer;
 use crate::registry::RoutingTable;
 use crate::store::copies::{self, Act, Copy};

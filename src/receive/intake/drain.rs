@@ -15,7 +15,7 @@ use crate::database::single;
 use crate::receive::arrival::Arrival;
 use crate::receive::database_timeouts::with_ingest_timeout;
 use crate::receive::endpoints::Endpoints;
-use crate::receive::recorder::{NotDurable, Pending, Recorded};
+use crate::receive::pending::{NotDurable, Pending, Recorded};
 use crate::receive::write::Writer;
 use crate::store::{erase, erasures, partitions};
 use crate::telemetry::outage;
@@ -173,7 +173,7 @@ impl Drain {
     fn arrival(&self, kept: &Kept) -> Result<Arrival, String> {
         let provider = self.endpoints.provider(&kept.entry.source);
         let mut arrival = Arrival::from_log(kept, provider, &self.writer.data_keys)?;
-        self.writer.prepare(&mut arrival).map_err(|why| why.to_string())?;
+        arrival.prepare(&self.writer.routing_table(), &self.writer.data_keys).map_err(|why| why.to_string())?;
         Ok(arrival)
     }
 
@@ -183,7 +183,7 @@ impl Drain {
         let mut receivers = Vec::with_capacity(arrivals.len());
         for arrival in arrivals {
             receivers.push(arrival.map(|arrival| {
-                let (waiting, receiver) = Pending::from_log(arrival);
+                let (waiting, receiver) = Pending::new(arrival.into(), None);
                 pending.push(waiting);
                 receiver
             }));

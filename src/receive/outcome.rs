@@ -1,0 +1,130 @@
+//! Acts on what a write has committed: tells the new requests' senders, passes the others on to `duplicates.rs`, and
+//! notifies the workers.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use uuid::Uuid;
+
+use super::arrival::Arrival;
+use super::duplicates;
+use super::pending::{NotDurable, Pending, Recorded};
+use super::reply::Status;
+use super::write::Writer;
+use crate::registry::{RoutedSource, RoutingTable};
+use crate::store::record::Written;
+use crate::store::repeats::Repeat;
+use crate::telemetry;
+
+/// Responds at once to the requests that were recorded as new. Possible duplicates are checked in the background
+/// while the next batch is written.
+pub(super) fn report(writer: &Arc<Writer>, batch: Vec<Pending>, written: &Written) {
+    let table = writer.routing_table();
+    let new = NewRows::of(written);
+    note_repeats(&batch, &written.repeats);
+    let mut has_jobs = false;
+    let mut known = Vec::new();
+    for mut pending in batch {
+        pending.arrival.apply_conditions(&table);
+        let arrival = &pending.arrival;
+        let Some(source) = table.source(&arrival.source) else {
+            // The source's row was deleted, so nothing was written for the request.
+            pending.answer(Err(NotDurable::Unstorable));
+            continue;
+        };
+        if new.deliveries.contains(&arrival.id) {
+            let is_parked = arrival.events() > 0 && new.parked(arrival.id) == arrival.events();
+            let status = if is_parked { Status::Conflict } else { arrival.status(source, &table) };
+            has_jobs |= status == Status::Accepted;
+            count_filtered(arrival, source, &table, written);
+            let delivery = arrival.id;
+            if new.events(delivery) == arrival.receipts(source).count() {
+                let responder = if is_parked { None } else { arrival.responder(source, &table) };
+                pending.answer(Ok(Recorded { delivery, event: 0, status, responder }));
+                continue;
+            }
+        }
+        known.push(pending);
+    }
+    duplicates::look_up(writer, known);
+    if has_jobs {
+        writer.wake.notify();
+    }
+}
+
+/// Counts the new events that handlers' conditions filtered out.
+fn count_filtered(arrival: &Arrival, source: &RoutedSource, table: &RoutingTable, written: &Written) {
+    if arrival.kept_from(|_| true).next().is_none() {
+        return;
+    }
+    let new: HashSet<i32> = written.new.iter().filter(|(id, _)| *id == arrival.id).map(|(_, event)| *event).collect();
+    for kept_from in arrival.kept_from(|event| new.contains(&event)) {
+        if let Some(subscription) = table.on(source.id).iter().find(|subscription| subscription.id == kept_from) {
+            metrics::counter!(telemetry::FILTERED, "handler" => subscription.handler.clone()).increment(1);
+        }
+    }
+}
+
+/// Counts possible replay attacks: events whose signed content was already received under another id. If such an event
+/// was withheld from handlers, logs how an operator can run it.
+fn note_repeats(batch: &[Pending], repeats: &[Repeat]) {
+    if repeats.is_empty() {
+        return;
+    }
+    let sources: HashMap<Uuid, &str> =
+        batch.iter().map(|Pending { arrival, .. }| (arrival.id, &*arrival.source)).collect();
+    for Repeat { delivery, first, parked, mistyped, .. } in repeats {
+        let source = sources.get(delivery).copied().unwrap_or_default();
+        if *mistyped {
+            metrics::counter!(telemetry::CONFLICTS, "source" => source.to_owned()).increment(1);
+            tracing::warn!(
+                %source, %delivery,
+                "delivery.type_contradicted: the event type in the header does not match the signed body, so no \
+                 handler gets the delivery: `hookgate replay {delivery}` runs it"
+            );
+            continue;
+        }
+        metrics::counter!(telemetry::REPEATS, "source" => source.to_owned(), "held" => parked.to_string()).increment(1);
+        if *parked {
+            tracing::warn!(
+                %source, %delivery, %first,
+                "delivery.repeated: signed content came again under another id, so no handler gets it: `hookgate replay {delivery}` \
+                 runs it"
+            );
+        } else {
+            tracing::debug!(%source, %delivery, %first, "delivery.repeated: signed content came again under another id");
+        }
+    }
+}
+
+/// A summary of what one write transaction stored, grouped by delivery.
+struct NewRows {
+    /// Deliveries that were stored, including those without events.
+    deliveries: HashSet<Uuid>,
+    events: HashMap<Uuid, usize>,
+    /// The number of events that are parked: stored, but given to no handler.
+    parked: HashMap<Uuid, usize>,
+}
+
+impl NewRows {
+    fn of(written: &Written) -> Self {
+        let mut events = HashMap::with_capacity(written.new.len());
+        for (delivery, _) in &written.new {
+            *events.entry(*delivery).or_default() += 1;
+        }
+        let mut parked = HashMap::new();
+        for repeat in written.repeats.iter().filter(|repeat| repeat.parked) {
+            *parked.entry(repeat.delivery).or_default() += 1;
+        }
+        Self { deliveries: written.stored.iter().copied().collect(), events, parked }
+    }
+
+    fn parked(&self, delivery: Uuid) -> usize {
+        self.parked.get(&delivery).copied().unwrap_or(0)
+    }
+
+    /// The number of a delivery's new events.
+    fn events(&self, delivery: Uuid) -> usize {
+        self.events.get(&delivery).copied().unwrap_or(0)
+    }
+}

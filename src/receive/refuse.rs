@@ -1,0 +1,41 @@
+//! What any step does when it refuses a request: it tells the operator why, and may keep the request.
+
+use axum::response::Response;
+use bytes::Bytes;
+
+use super::arrival::Wire;
+use super::quarantine::RefusedRequest;
+use super::{Answered, Call, Ingest};
+
+impl Ingest {
+    /// Queues a refused request for storage, so that operators can inspect it. Never waits: if the quarantine is full,
+    /// the request is not kept.
+    pub(super) fn quarantine_request(&self, call: &Call<'_>, body: &Bytes, why: &'static str) {
+        let Call { source, parts, headers, origin, kept_target, .. } = call;
+        self.quarantine.keep(source, headers, body.len(), || {
+            let stamp = self.clock.stamp();
+            RefusedRequest {
+                stamp: (stamp.0, *call.kept_at.get_or_init(|| stamp.1)),
+                reason: why,
+                peer: origin.client,
+                base: origin.base.clone(),
+                wire: Wire::new(parts.method.as_str(), kept_target, headers, body.clone()),
+            }
+        });
+    }
+
+    /// Records for the operator why the request was refused, and returns `response`. `read` is the number of body bytes
+    /// that were read.
+    pub(super) fn refuse(&self, call: &Call<'_>, response: Response, why: &'static str, read: usize) -> Answered {
+        let names = call.headers.iter().map(|(name, _)| name);
+        let client = Some(call.origin.client);
+        // If the request was quarantined, log the refusal with the timestamp that the quarantine stores. When an
+        // operator releases the request, `Refusals::released` finds the log entry by that timestamp.
+        let at = call.kept_at.get().copied().unwrap_or_else(|| self.clock.now());
+        self.refusals.note(Some(&call.source.name), why, client, at, read as u64, names);
+        if call.kept_at.get().is_none() {
+            self.refusals.not_kept(&call.source.name, why, at);
+        }
+        (response, why)
+    }
+}
