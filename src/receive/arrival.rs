@@ -336,13 +336,9 @@ impl Arrival {
 
     /// Adds this request's rows to the write batch, assuming that none of its events is a duplicate.
     pub(crate) fn push_into<'a>(&'a self, batch: &mut Batch<'a>, source: &'a RoutedSource, table: &RoutingTable) {
-        batch.push_delivery(self.row(source));
-        for receipt in self.receipts(source) {
-            batch.push_receipt(&receipt);
-        }
-        for job in self.jobs(source, table) {
-            batch.push_job(job);
-        }
+        batch.deliveries.push(self.row(source));
+        batch.receipts.extend(self.receipts(source));
+        batch.jobs.extend(self.jobs(source, table));
     }
 
     /// Builds one job for each pair of an event and a matching subscription. If a subscription handles whole batches,

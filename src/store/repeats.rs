@@ -51,16 +51,27 @@ impl Repeat {
     }
 }
 
-/// The SQL for the check, as pairs of a placeholder in the recording statement and the text that replaces the
-/// placeholder.
+/// What the check adds to the statement that records deliveries. By default, it adds nothing.
+#[derive(Debug, Default)]
+pub(super) struct Clauses {
+    /// The CTEs that find the repeats, which follow the receipts.
+    pub(super) again: &'static str,
+    /// More columns of a delivery, and their values.
+    pub(super) columns: &'static str,
+    pub(super) values: &'static str,
+    /// The condition that withholds an event from the handlers.
+    pub(super) not_held: &'static str,
+    /// The result's columns for [`Repeat::all`].
+    pub(super) found: &'static str,
+}
+
+/// The SQL of the check.
 ///
 /// Rows of `contents` are locked in key order, after `receipts` and before any lane. If several events in a batch have
 /// the same content, the first is the original. If a concurrent transaction recorded the same content, the event counts
 /// as a repeat even though the original's row is not visible yet.
-const LOOK: [(&str, &str); 5] = [
-    (
-        "-- <again>",
-        "), first as (
+pub(super) const CLAUSES: Clauses = Clauses {
+    again: "), first as (
     insert into hookgate.contents (source, content, delivery)
     select c.source, c.content, c.delivery
       from unnest($2::int[], $4::uuid[], $5::int[], $6::bytea[], $40::bool[])
@@ -79,39 +90,13 @@ const LOOK: [(&str, &str); 5] = [
       left join lateral (select k.delivery from hookgate.contents k
                           where f.delivery is null and k.source = c.source and k.content = c.content offset 0) k on true
      where (c.repeatable and coalesce(f.delivery, k.delivery) is distinct from c.delivery) or c.mistyped",
-    ),
-    ("-- <columns>", ", repeats, conflict_with"),
-    (
-        "-- <values>",
-        ", (select a.first from again a where a.delivery = d.id and not a.mistyped order by a.event limit 1),
+    columns: ", repeats, conflict_with",
+    values: ", (select a.first from again a where a.delivery = d.id and not a.mistyped order by a.event limit 1),
            (select a.first from again a where a.delivery = d.id and a.held order by a.event limit 1)",
-    ),
-    (
-        "-- <not held>",
-        "and not exists (select from again a where a.held and a.delivery = j.delivery and a.event = j.event)",
-    ),
-    (
-        "-- <found>",
-        "coalesce((select array_agg(delivery order by delivery, event) from again), '{}') as again,
+    not_held: "and not exists (select from again a where a.held and a.delivery = j.delivery and a.event = j.event)",
+    found: "coalesce((select array_agg(delivery order by delivery, event) from again), '{}') as again,
        coalesce((select array_agg(event order by delivery, event) from again), '{}') as again_events,
        coalesce((select array_agg(first order by delivery, event) from again), '{}') as again_firsts,
        coalesce((select array_agg(mistyped order by delivery, event) from again), '{}') as again_mistyped,
        coalesce((select array_agg(held order by delivery, event) from again), '{}') as again_held,",
-    ),
-];
-
-/// Adds the check for repeated content to the SQL statement that records deliveries.
-pub(super) fn looking(statement: &str) -> String {
-    LOOK.iter().fold(statement.to_owned(), |statement, (mark, look)| statement.replace(mark, look))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{LOOK, looking};
-
-    #[test]
-    fn each_part_has_its_place() {
-        let marks: Vec<&str> = LOOK.iter().map(|(mark, _)| *mark).collect();
-        assert!(!looking(&marks.join("\n")).contains("-- <"));
-    }
-}
+};
