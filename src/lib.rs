@@ -32,6 +32,7 @@ pub mod admin;
 mod answers;
 mod api;
 mod attention;
+mod batcher;
 mod breaker;
 mod cli;
 mod condition;

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use sqlx::PgPool;
-use tokio::sync::{mpsc, oneshot};
 
+use crate::batcher::{self, Awaited, Batcher, Batches};
 use crate::database::{Kept, with_timeout};
 use crate::store::ClaimTarget;
 use crate::store::steps::{self, Settled, Step};
@@ -14,39 +14,37 @@ use crate::store::steps::{self, Settled, Step};
 const MOST_STEPS: usize = 250;
 
 /// A step, and the channel for its result.
-type Entry = (Step, oneshot::Sender<sqlx::Result<Option<Settled>>>);
+type Entry = Awaited<Step, sqlx::Result<Option<Settled>>>;
 
 /// A handle to the tasks that write the batches. There are two tasks, so that Postgres can work on one batch while the
 /// worker runs the next jobs of the other batch's lanes.
 #[derive(Debug)]
-pub(super) struct Settler([mpsc::UnboundedSender<Entry>; 2]);
+pub(super) struct Settler([Batcher<Entry>; 2]);
 
 impl Settler {
     /// Starts the tasks. They end when the `Settler` is dropped.
     pub(super) fn start(pool: &PgPool, timeout: Duration) -> Self {
         Self(std::array::from_fn(|_| {
-            let (sender, entries) = mpsc::unbounded_channel();
-            tokio::spawn(write_batches(Kept::new(pool), timeout, entries));
-            sender
+            let (batcher, batches) = batcher::queue(batcher::UNLIMITED, MOST_STEPS);
+            tokio::spawn(write_batches(Kept::new(pool), timeout, batches));
+            batcher
         }))
     }
 
     /// Commits a step with the next batch. Returns `None` if the batch left the step out, for example because its lane
     /// was locked. The caller must then apply the step in a transaction of its own.
     pub(super) async fn store(&self, step: Step) -> sqlx::Result<Option<Settled>> {
-        let (reply, settled) = oneshot::channel();
         // Lane keys are hashes, so their first byte splits the lanes evenly between the two writer tasks. One task is
         // enough for unordered jobs, because they don't wait for an earlier job's result to be stored.
         let writer = if let ClaimTarget::Lane(lane) = step.target { usize::from(lane[0] % 2) } else { 0 };
         // Sending and receiving fail only if the task has exited, in which case no result can be stored.
-        self.0[writer].send((step, reply)).map_err(|_| sqlx::Error::WorkerCrashed)?;
+        let settled = self.0[writer].submit(step).map_err(|_| sqlx::Error::WorkerCrashed)?;
         settled.await.unwrap_or(Err(sqlx::Error::WorkerCrashed))
     }
 }
 
-async fn write_batches(mut kept: Kept, timeout: Duration, mut entries: mpsc::UnboundedReceiver<Entry>) {
-    let mut batch = Vec::new();
-    while entries.recv_many(&mut batch, MOST_STEPS).await > 0 {
+async fn write_batches(mut kept: Kept, timeout: Duration, mut batches: Batches<Entry>) {
+    while let Some(batch) = batches.next().await {
         let steps: Vec<&Step> = batch.iter().map(|(step, _)| step).collect();
         let mut written = with_timeout(timeout, async {
             let mut single = kept.single().await?;
@@ -55,7 +53,7 @@ async fn write_batches(mut kept: Kept, timeout: Duration, mut entries: mpsc::Unb
         })
         .await;
         kept.note(&written);
-        for (n, (_, reply)) in batch.drain(..).enumerate() {
+        for (n, (_, reply)) in batch.into_iter().enumerate() {
             let _ = reply.send(match &mut written {
                 Ok(settled) => Ok(settled[n].take()),
                 // Postgres rejected the batch. Each step is retried alone, so that one bad step does not fail the others.
@@ -63,6 +61,6 @@ async fn write_batches(mut kept: Kept, timeout: Duration, mut entries: mpsc::Unb
                 Err(error) => Err(std::io::Error::other(error.to_string()).into()),
             });
         }
-        kept.rest(entries.is_empty());
+        kept.rest(batches.waiting() == 0);
     }
 }

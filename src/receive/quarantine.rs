@@ -12,13 +12,14 @@ use std::time::Duration;
 use chrono::{DateTime, TimeDelta, Utc};
 use hookgate_providers::{Headers, Provider};
 use sqlx::PgPool;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::arrival::Wire;
 use super::source::Source;
 use super::stored_keys;
+use crate::batcher::{self, Batcher, Batches};
 use crate::config;
 use crate::database::{begin, with_timeout};
 use crate::sealing::{DataKeys, TooLarge};
@@ -59,13 +60,13 @@ struct Waiting {
 /// The queue of refused requests.
 #[derive(Debug)]
 pub(crate) struct Quarantine {
-    queue: mpsc::Sender<Waiting>,
+    queue: Batcher<Waiting>,
     room: Arc<Semaphore>,
 }
 
 /// The background task that writes queued refused requests to the database.
 pub(crate) struct Writer {
-    queue: mpsc::Receiver<Waiting>,
+    queue: Batches<Waiting>,
     pool: PgPool,
     keys: Arc<DataKeys>,
     limits: config::Quarantine,
@@ -75,7 +76,7 @@ impl Quarantine {
     /// Creates the queue and its writer. Once the `Quarantine` value is dropped, the writer stores the queued requests
     /// and exits.
     pub(crate) fn new(pool: PgPool, keys: Arc<DataKeys>, limits: config::Quarantine) -> (Self, Writer) {
-        let (sender, queue) = mpsc::channel(QUEUE);
+        let (sender, queue) = batcher::queue(QUEUE, BATCH);
         (Self { queue: sender, room: Arc::new(Semaphore::new(QUEUE_BYTES)) }, Writer { queue, pool, keys, limits })
     }
 
@@ -95,21 +96,21 @@ impl Quarantine {
         if pace.take(Instant::now()).is_err() {
             return count(&source.name, "rate", 1);
         }
+        let waiting =
+            |_room| Waiting { source: Arc::clone(&source.name), provider: source.provider, refused: refused(), _room };
         let room = Arc::clone(&self.room).try_acquire_many_owned(size as u32);
-        let (Ok(_room), Ok(place)) = (room, self.queue.try_reserve()) else {
-            return count(&source.name, "queue", 1);
-        };
-        place.send(Waiting { source: Arc::clone(&source.name), provider: source.provider, refused: refused(), _room });
+        if !room.is_ok_and(|room| self.queue.push(|| waiting(room)).is_ok()) {
+            count(&source.name, "queue", 1);
+        }
     }
 }
 
 impl Writer {
     /// Writes queued requests until the `Quarantine` value is dropped.
     pub(crate) async fn run(mut self) {
-        let mut taken = Vec::with_capacity(BATCH);
-        while self.queue.recv_many(&mut taken, BATCH).await > 0 {
+        while let Some(batch) = self.queue.next().await {
             let mut sources: BTreeMap<Arc<str>, Vec<Waiting>> = BTreeMap::new();
-            for waiting in taken.drain(..) {
+            for waiting in batch {
                 sources.entry(Arc::clone(&waiting.source)).or_default().push(waiting);
             }
             for (source, waiting) in sources {
@@ -215,10 +216,10 @@ mod tests {
             });
         };
         keep(LARGEST + 1);
-        assert_eq!(writer.queue.len(), 0);
+        assert_eq!(writer.queue.waiting(), 0);
         (0..20).for_each(|_| keep(1_000_000));
-        assert_eq!(writer.queue.len(), QUEUE_BYTES / 1_000_000);
+        assert_eq!(writer.queue.waiting(), QUEUE_BYTES / 1_000_000);
         (0..2 * QUEUE).for_each(|_| keep(1));
-        assert_eq!(writer.queue.len(), QUEUE);
+        assert_eq!(writer.queue.waiting(), QUEUE);
     }
 }

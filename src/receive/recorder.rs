@@ -3,21 +3,19 @@
 //! Promise: `Recorder::record` returns `Ok` only after the delivery, its receipts and its jobs are committed in one
 //! transaction. Once a request is handed over, a new event is recorded even if the sender disconnects. But if the event
 //! id is already known and the sender disconnects, the request may be dropped (see `duplicates.rs`).
-//!
-//! Writers use group commit: all requests that queued up during one commit go into the next. An idle gateway thus adds
-//! no delay, and a busy gateway stores many requests per commit.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tokio::sync::{Mutex, Semaphore, mpsc};
+use tokio::sync::{Mutex, Semaphore};
 
 use super::arrival::Arrival;
 use super::body::Memory;
 use super::pending::Pending;
 pub(crate) use super::pending::{NotDurable, Recorded};
 use super::write::Writer;
+use crate::batcher::{self, Batcher, Batches};
 use crate::telemetry;
 
 /// The recorder's limits.
@@ -46,7 +44,7 @@ pub(crate) struct Recorder {
 /// A queue of arrivals, bounded in number and bytes.
 #[derive(Debug, Clone)]
 struct Queue {
-    pending: mpsc::Sender<Pending>,
+    pending: Batcher<Pending>,
     bytes: Arc<Semaphore>,
 }
 
@@ -57,10 +55,10 @@ impl Recorder {
     pub(crate) fn start(settings: &Settings, writer: Arc<Writer>) -> (Self, tokio::task::JoinSet<()>) {
         let mut tasks = tokio::task::JoinSet::new();
         let mut served_by = |writers| {
-            let (pending, receiver) = mpsc::channel(settings.queue);
-            let receiver = Arc::new(Mutex::new(receiver));
+            let (pending, batches) = batcher::queue(settings.queue, settings.batch);
+            let batches = Arc::new(Mutex::new(batches));
             for _ in 0..writers {
-                tasks.spawn(run(Arc::clone(&receiver), Arc::clone(&writer), settings.batch, settings.batch_bytes));
+                tasks.spawn(run(Arc::clone(&batches), Arc::clone(&writer), settings.batch_bytes));
             }
             Queue { pending, bytes: Arc::new(Semaphore::new(settings.queue_bytes.div_ceil(PAGE))) }
         };
@@ -88,9 +86,11 @@ impl Recorder {
         let bytes = Arc::clone(&queue.bytes).try_acquire_many_owned(pages).map_err(|_| NotDurable::Busy)?;
         let (pending, answered) = Pending::new(arrival, Some((bytes, memory)));
         let timed_out = Arc::clone(&pending.timed_out);
-        let place = queue.pending.try_reserve().map_err(|_| NotDurable::Busy)?;
-        metrics::gauge!(telemetry::RECORDER_QUEUE).increment(1);
-        place.send(pending);
+        let counted = || {
+            metrics::gauge!(telemetry::RECORDER_QUEUE).increment(1);
+            pending
+        };
+        queue.pending.push(counted).map_err(|_| NotDurable::Busy)?;
         match tokio::time::timeout(self.timeout, answered).await {
             Ok(Ok(outcome)) => outcome,
             Ok(Err(_)) => Err(NotDurable::Failed),
@@ -105,16 +105,12 @@ impl Recorder {
     }
 }
 
-async fn run(queue: Arc<Mutex<mpsc::Receiver<Pending>>>, writer: Arc<Writer>, batch: usize, batch_bytes: usize) {
-    let mut taken = Vec::with_capacity(batch);
+async fn run(batches: Arc<Mutex<Batches<Pending>>>, writer: Arc<Writer>, batch_bytes: usize) {
     loop {
         // Only the writer that holds the lock waits for new requests. The other writers are writing a batch or waiting
         // for the lock.
-        let received = queue.lock().await.recv_many(&mut taken, batch).await;
-        metrics::gauge!(telemetry::RECORDER_QUEUE).decrement(received as f64);
-        if received == 0 {
-            return;
-        }
+        let Some(mut taken) = batches.lock().await.next().await else { return };
+        metrics::gauge!(telemetry::RECORDER_QUEUE).decrement(taken.len() as f64);
         loop {
             // Drop requests that have already timed out, so that no connection is acquired just for them.
             taken.retain(|pending| !pending.has_timed_out());

@@ -7,9 +7,9 @@
 use std::time::Duration;
 
 use sqlx::PgPool;
-use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
+use crate::batcher::{self, Awaited, Batcher};
 use crate::database::{acquire, single_on};
 use crate::receive::database_timeouts::{give_back, with_ingest_timeout};
 use crate::store::calls::{self, Called};
@@ -24,31 +24,29 @@ const TIME_LIMIT: Duration = Duration::from_secs(1);
 
 /// Passes calls to the task that stores them.
 #[derive(Debug)]
-pub(super) struct Calls(mpsc::Sender<(Called, oneshot::Sender<()>)>);
+pub(super) struct Calls(Batcher<Awaited<Called, ()>>);
 
 impl Calls {
     /// Starts the background task that stores calls. Once this value is dropped, the task stores the queued calls and
     /// exits.
     pub(super) fn start(pool: PgPool, tasks: &mut JoinSet<()>) -> Self {
-        let (sender, mut waiting) = mpsc::channel(QUEUE);
+        let (batcher, mut batches) = batcher::queue(QUEUE, TOGETHER);
         tasks.spawn(async move {
-            let mut taken = Vec::new();
-            while waiting.recv_many(&mut taken, TOGETHER).await > 0 {
-                let (calls, told): (Vec<Called>, Vec<oneshot::Sender<()>>) = taken.drain(..).unzip();
+            while let Some(batch) = batches.next().await {
+                let (calls, told): (Vec<Called>, Vec<_>) = batch.into_iter().unzip();
                 outage::noted("calls", &store(&pool, &calls).await);
                 drop(told);
             }
         });
-        Self(sender)
+        Self(batcher)
     }
 
     /// Stores a call. Returns when the call is stored, or could not be stored in time.
     pub(super) async fn keep(&self, call: Called) {
-        let (told, stored) = oneshot::channel();
-        if self.0.try_send((call, told)).is_err() {
+        let Ok(stored) = self.0.submit(call) else {
             tracing::warn!("call.not_kept: too many calls wait to be stored");
             return;
-        }
+        };
         let _ = tokio::time::timeout(TIME_LIMIT, stored).await;
     }
 }

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::{Notify, mpsc, oneshot};
+use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
 use super::log::{Entry, Log};
 use super::occupancy::Occupancy;
+use crate::batcher::{self, Awaited, Batcher, Batches};
 use crate::receive::body::Memory;
 
 /// The maximum number of entries in one append. Their senders all wait until the whole append is durable.
@@ -16,15 +17,13 @@ const BATCH: usize = 256;
 /// The queue of entries waiting to be appended.
 #[derive(Debug)]
 pub(super) struct Appender {
-    // An unbounded channel is safe here, because the memory budget for request bodies limits how many entries can be
-    // queued.
-    queue: mpsc::UnboundedSender<Waiting>,
+    // The memory budget for request bodies limits how many entries can be queued.
+    queue: Batcher<Awaited<Waiting, bool>>,
 }
 
 #[derive(Debug)]
 struct Waiting {
     entry: Entry,
-    durable: oneshot::Sender<bool>,
     // Keeps the request's share of the memory budget reserved, even if the sender disconnects. Otherwise entries could
     // queue up without limit while the disk hangs.
     _memory: Memory,
@@ -39,17 +38,16 @@ impl Appender {
         appended: Arc<Notify>,
         tasks: &mut JoinSet<()>,
     ) -> Self {
-        let (queue, waiting) = mpsc::unbounded_channel();
-        tasks.spawn(run(log, occupancy, appended, waiting));
+        let (queue, batches) = batcher::queue(batcher::UNLIMITED, BATCH);
+        tasks.spawn(run(log, occupancy, appended, batches));
         Self { queue }
     }
 
     /// Appends an entry to the intake log, and returns whether the entry became durable before the timeout. The caller
     /// must have reserved space for the entry.
     pub(super) async fn append(&self, entry: Entry, memory: Memory, within: Duration) -> bool {
-        let (durable, told) = oneshot::channel();
-        let queued = self.queue.send(Waiting { entry, durable, _memory: memory });
-        queued.is_ok() && matches!(tokio::time::timeout(within, told).await, Ok(Ok(true)))
+        let Ok(durable) = self.queue.submit(Waiting { entry, _memory: memory }) else { return false };
+        matches!(tokio::time::timeout(within, durable).await, Ok(Ok(true)))
     }
 }
 
@@ -57,20 +55,19 @@ async fn run(
     log: Arc<dyn Log>,
     occupancy: Arc<Occupancy>,
     appended: Arc<Notify>,
-    mut queue: mpsc::UnboundedReceiver<Waiting>,
+    mut batches: Batches<Awaited<Waiting, bool>>,
 ) {
-    let mut taken = Vec::with_capacity(BATCH);
-    while queue.recv_many(&mut taken, BATCH).await > 0 {
-        let entries = taken.iter().map(|waiting: &Waiting| waiting.entry.clone());
-        let outcome = log.append(entries.collect()).await;
+    while let Some(batch) = batches.next().await {
+        let entries = batch.iter().map(|(waiting, _)| &waiting.entry);
+        let outcome = log.append(entries.clone().cloned().collect()).await;
         match &outcome {
             Ok(()) => appended.notify_one(),
             Err(error) => {
-                tracing::error!(%error, deliveries = taken.len(), "intake.append_failed: the requests get 503");
-                occupancy.failed(taken.iter().map(|waiting| &waiting.entry));
+                tracing::error!(%error, deliveries = batch.len(), "intake.append_failed: the requests get 503");
+                occupancy.failed(entries);
             }
         }
-        for Waiting { durable, .. } in taken.drain(..) {
+        for (_waiting, durable) in batch {
             // Sending the result fails if the client has disconnected. Its entry stays in the log anyway.
             let _ = durable.send(outcome.is_ok());
         }

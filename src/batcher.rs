@@ -1,0 +1,88 @@
+//! A queue whose items are taken in batches: all that arrived while the previous batch was worked on. An idle process
+//! thus adds no delay, and a busy one shares each commit among many items.
+
+use std::fmt;
+
+use tokio::sync::{Semaphore, mpsc, oneshot};
+
+/// The capacity of a queue whose length something else limits.
+pub(crate) const UNLIMITED: usize = Semaphore::MAX_PERMITS;
+
+/// Creates a queue for `capacity` items, which are taken `most` at a time.
+pub(crate) fn queue<T>(capacity: usize, most: usize) -> (Batcher<T>, Batches<T>) {
+    let (sender, receiver) = mpsc::channel(capacity);
+    (Batcher(sender), Batches { receiver, most })
+}
+
+/// The end of a queue at which items are added.
+pub(crate) struct Batcher<T>(mpsc::Sender<T>);
+
+/// An item whose sender waits for a result.
+pub(crate) type Awaited<T, R> = (T, oneshot::Sender<R>);
+
+/// The queue is full, or nothing takes its batches any more.
+#[derive(Debug)]
+pub(crate) struct NoRoom;
+
+impl<T> Batcher<T> {
+    /// Adds an item without waiting. `item` is called only if there is room.
+    pub(crate) fn push(&self, item: impl FnOnce() -> T) -> Result<(), NoRoom> {
+        self.0.try_reserve().map(|room| room.send(item())).map_err(|_| NoRoom)
+    }
+}
+
+impl<T, R> Batcher<Awaited<T, R>> {
+    /// Adds an item without waiting, and returns the channel on which its result arrives.
+    pub(crate) fn submit(&self, item: T) -> Result<oneshot::Receiver<R>, NoRoom> {
+        let (reply, result) = oneshot::channel();
+        self.push(|| (item, reply)).map(|()| result)
+    }
+}
+
+impl<T> Clone for Batcher<T> {
+    fn clone(&self) -> Self {
+        Self(self.0.clone())
+    }
+}
+
+/// Leaves out the items, which may hold payloads.
+impl<T> fmt::Debug for Batcher<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// The end of a queue at which batches are taken.
+#[derive(Debug)]
+pub(crate) struct Batches<T> {
+    receiver: mpsc::Receiver<T>,
+    most: usize,
+}
+
+impl<T> Batches<T> {
+    /// Waits for at least one item. Returns `None` once every [`Batcher`] is dropped and the queue is empty.
+    pub(crate) async fn next(&mut self) -> Option<Vec<T>> {
+        let mut batch = Vec::with_capacity(self.waiting().min(self.most));
+        (self.receiver.recv_many(&mut batch, self.most).await > 0).then_some(batch)
+    }
+
+    /// The number of items in the queue.
+    pub(crate) fn waiting(&self) -> usize {
+        self.receiver.len()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::queue;
+
+    #[tokio::test]
+    async fn what_has_room_is_taken_in_order_and_in_batches_even_after_the_batcher_is_gone() {
+        let (batcher, mut batches) = queue(3, 2);
+        assert_eq!([1, 2, 3, 4].map(|n| batcher.push(|| n).is_ok()), [true, true, true, false]);
+        drop(batcher);
+        assert_eq!(batches.next().await, Some(vec![1, 2]));
+        assert_eq!(batches.next().await, Some(vec![3]));
+        assert_eq!(batches.next().await, None);
+    }
+}
