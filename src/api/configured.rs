@@ -8,8 +8,8 @@ use reqwest::Url;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::breaker::names;
 use crate::config::{self, Config};
+use crate::destination::forward;
 use crate::receive::secret_usage::usage_id_of;
 use crate::sealing::SealingKeys;
 
@@ -74,8 +74,7 @@ impl Configured {
             )
         });
         let destinations = config.forwards.iter().map(|forward| (forward.name.to_string(), plain(&forward.shown_to())));
-        let guarded = config.forwards.iter().filter(|forward| forward.breaker);
-        let breakers = guarded.map(|forward| names::of_forward(forward.name.as_str(), &forward.to)).collect();
+        let breakers = config.forwards.iter().filter_map(forward::breaker).collect();
         let sealing = config.secrets.keys.clone();
         Self { sources: sources.collect(), sealing, breakers, destinations: destinations.collect() }
     }

@@ -29,10 +29,12 @@ pub(crate) fn of_pull(name: &str) -> String {
     format!("pull#{name}")
 }
 
-/// Scheme, host and port of a URL.
+/// Scheme, host and port of a URL. If it has no host, its path says where it leads.
 fn of_host(url: &Url) -> String {
-    let port = url.port_or_known_default().unwrap_or_default();
-    format!("{}://{}:{port}", url.scheme(), url.host_str().unwrap_or_default())
+    match url.host_str() {
+        Some(host) => format!("{}://{host}:{}", url.scheme(), url.port_or_known_default().unwrap_or_default()),
+        None => format!("{}://{}", url.scheme(), url.path()),
+    }
 }
 
 fn http(written: &str) -> Option<Url> {
@@ -91,6 +93,7 @@ mod tests {
         let name = of_forward("billing", &url(billing));
         assert_eq!(name, "https://app.example.com:443#billing");
         assert_ne!(name, of_forward("mail", &url(mail)));
+        assert_eq!(of_forward("log", &url("file:///var/log/hooks")), "file:///var/log/hooks#log");
         for written in [name.as_str(), billing, "HTTPS://App.example.com", "https://app.example.com:443"] {
             assert_eq!(of_dependency(written.to_owned()), "https://app.example.com:443", "{written}");
         }

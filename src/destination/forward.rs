@@ -9,7 +9,7 @@ use http::HeaderMap;
 use tokio::time::Instant;
 
 use super::pace::Pace;
-use super::sign::Sign;
+use super::sign::Signer;
 use super::{BoxError, Destination, Dialer, Failure, KINDS, Message, Refusal, Retry, headers, retry_safety};
 use crate::breaker::names;
 use crate::config::{self, Forward, Pattern};
@@ -22,8 +22,13 @@ pub(crate) fn configured(forward: &Forward, dialer: &Arc<Dialer>) -> Result<Hand
     let named = forward.when.iter().cloned().fold(named, Named::when);
     let named = if forward.respond { named.respond() } else { named };
     let named = if forward.repeats.hold { named.hold_but_commands(forward.repeats.hold_for) } else { named };
-    let breaker = forward.breaker.then(|| names::of_forward(forward.name.as_str(), &forward.to).into());
+    let breaker = breaker(forward).map(Arc::from);
     Ok(Handler { breaker, ..named.complete(Kind::Forward, Arc::new(Forwarder::new(forward, dialer)?)) })
+}
+
+/// The name of a forward's circuit breaker, if it has one.
+pub(crate) fn breaker(forward: &Forward) -> Option<String> {
+    forward.breaker.then(|| names::of_forward(forward.name.as_str(), &forward.shown_to()))
 }
 
 /// A forward at work.
@@ -32,7 +37,7 @@ pub(super) struct Forwarder {
     pub(super) destination: Box<dyn Destination>,
     /// How long the destination recognises a repeated key, if the forward relies on that.
     pub(super) key_ttl: Option<Duration>,
-    sign: Sign,
+    signer: Signer,
     /// The headers that the settings add to every message.
     headers: HeaderMap,
     pace: Mutex<Pace>,
@@ -48,7 +53,7 @@ impl Forwarder {
         }
         let settings = Arc::new(forward.clone());
         Ok(Self {
-            sign: Sign::of(forward)?,
+            signer: Signer::of(&settings)?,
             destination: (kind.open)(&settings, dialer)?,
             key_ttl: forward.repeats.remembers(kind.key_ttl),
             headers: headers::configured(forward, kind.auth_is_header),
@@ -103,7 +108,7 @@ impl Forwarder {
             id: key,
             attempt: cx.attempt(),
             timestamp: Utc::now().timestamp(),
-            sign: &self.sign,
+            signer: &self.signer,
             traceparent: traceparent.as_deref(),
             configured: &self.headers,
         };

@@ -7,7 +7,7 @@ use http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use hookgate_providers::SignError;
 
 use super::indexes;
-use super::sign::Sign;
+use super::sign::Signer;
 use crate::config::{Forward, is_of_a_hop, is_ours};
 use crate::handler::Delivery;
 use crate::hops;
@@ -24,7 +24,7 @@ pub(super) struct Facts<'a> {
     pub(super) attempt: u32,
     /// The time of the attempt, in Unix seconds.
     pub(super) timestamp: i64,
-    pub(super) sign: &'a Sign,
+    pub(super) signer: &'a Signer,
     /// The value of the `traceparent` header, if tracing is enabled.
     pub(super) traceparent: Option<&'a str>,
     pub(super) configured: &'a HeaderMap,
@@ -44,28 +44,17 @@ pub(super) fn configured(forward: &Forward, with_auth: bool) -> HeaderMap {
 pub(super) fn outgoing(delivery: &Delivery, facts: Facts<'_>) -> Result<HeaderMap, SignError> {
     let is_command = delivery.provider.takes_commands();
     let mut out = end_to_end(&delivery.headers, |name| {
-        is_ours(name.as_str()) && !facts.sign.is_of_provider(name)
+        is_ours(name.as_str()) && !facts.signer.is_of_provider(name)
             || is_command && is_for_the_gateway(name)
             || facts.traceparent.is_some() && is_of_trace(name)
     });
     out.extend(facts.configured.clone());
-    if let Sign::AsProvider(signer) = facts.sign {
-        out = signer.resign(&out, facts.id, &delivery.body, facts.timestamp)?;
-    }
+    let mut out = facts.signer.sign(out, facts.id, facts.timestamp, &delivery.body)?;
     let mut set_header = |name: &'static str, text: &str| {
         if let Some(value) = header_value(text) {
             out.insert(HeaderName::from_static(name), value);
         }
     };
-    // When signing as the provider, don't set `webhook-id` and `webhook-timestamp`. The provider's signature may cover
-    // headers of the same names, and overwriting them would make the signature invalid.
-    if !matches!(facts.sign, Sign::AsProvider(_)) {
-        set_header("webhook-id", facts.id);
-        set_header("webhook-timestamp", &facts.timestamp.to_string());
-    }
-    if let Sign::StandardWebhooks(key) = facts.sign {
-        set_header("webhook-signature", &key.sign(facts.id, facts.timestamp, &delivery.body));
-    }
     if let Some(traceparent) = facts.traceparent {
         set_header(TRACEPARENT, traceparent);
     }
@@ -155,16 +144,20 @@ fn header_value(text: &str) -> Option<HeaderValue> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::destination::testing::{UNSIGNED, settings};
     use crate::handler::sample;
-    use hookgate_providers::scheme::SharedKey;
     use proptest::prelude::*;
+
+    fn signer(more: &str) -> Signer {
+        Signer::of(&settings("http://127.0.0.1/", more).into()).expect("a good secret")
+    }
 
     fn outgoing_of(delivery: &Delivery) -> HeaderMap {
         let facts = Facts {
             id: "key-1",
             attempt: 3,
             timestamp: 1_700_000_000,
-            sign: &Sign::Not,
+            signer: &signer(UNSIGNED),
             traceparent: None,
             configured: &HeaderMap::new(),
         };
@@ -208,7 +201,7 @@ mod tests {
             id: "key-1",
             attempt: 1,
             timestamp: 1_700_000_000,
-            sign: &Sign::Not,
+            signer: &signer(UNSIGNED),
             traceparent: Some("00-3-4-01"),
             configured: &received(&[("baggage", "configured=1")]),
         };
@@ -278,7 +271,6 @@ mod tests {
 
     #[test]
     fn configured_headers_replace_received_ones_and_the_signature_covers_the_bytes() {
-        let key = SharedKey::parse(b"whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw").expect("a good secret");
         let configured = received(&[("authorization", "Bearer ours")]);
         let delivery = Delivery {
             headers: received(&[("authorization", "Basic theirs")]),
@@ -289,7 +281,7 @@ mod tests {
             id: "msg_p5jXN8AQM9LWM0D4loKWxJek",
             attempt: 1,
             timestamp: 1_614_265_330,
-            sign: &Sign::StandardWebhooks(key),
+            signer: &signer("secret = 'whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw'"),
             traceparent: None,
             configured: &configured,
         };

@@ -19,6 +19,8 @@ mod nats;
 mod pace;
 mod retry_safety;
 mod sign;
+#[cfg(test)]
+mod testing;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -89,7 +89,7 @@ fn looks_like_secret(part: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::destination::http::tests::{UNSIGNED, settings};
+    use crate::destination::testing::{UNSIGNED, settings};
 
     fn masked(to: &str, headers: &[(&'static str, &'static str)], text: &str) -> String {
         let sent = headers.iter().map(|(name, value)| (name.parse().unwrap(), HeaderValue::from_static(value)));

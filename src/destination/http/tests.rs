@@ -9,8 +9,8 @@ use tokio::sync::mpsc;
 use uuid::Uuid;
 
 use super::*;
-use crate::config::{Config, Mode};
 use crate::destination::forward::Forwarder;
+use crate::destination::testing::{UNSIGNED, settings};
 use crate::handler::{Context, ContextParts, Delivery, Journal, Run, State, sample};
 use crate::job::Outcome;
 use crate::outbound::Resolver;
@@ -51,15 +51,6 @@ async fn request(connection: &mut tokio::net::TcpStream) -> io::Result<Option<Ve
             return Ok(None);
         }
     }
-}
-
-pub(super) const UNSIGNED: &str = "sign = 'none'";
-
-/// The settings of a forward from a Telegram source, with the TOML in `more`.
-pub(super) fn settings(to: &str, more: &str) -> Forward {
-    let source = "[source.chat]\nprovider = 'telegram'\nsecrets = ['theirs']";
-    let text = format!("{source}\n[[forward]]\nname = 'billing'\nfrom = 'chat'\nto = '{to}'\n{more}");
-    Config::from_toml(&text, &Default::default(), Mode::Dev).expect("good settings").forwards.remove(0)
 }
 
 fn forwarder(settings: &Forward) -> Result<Forwarder, BoxError> {
