@@ -6,7 +6,7 @@ use chrono::Utc;
 use sqlx::postgres::PgConnectOptions;
 use sqlx::{Connection, PgConnection};
 
-use super::operation::{End, Operation, Sending, Takers};
+use super::operation::{End, Operation, Sending, Subscribers};
 use super::reference::Policy;
 use super::stage::Stage;
 use super::world::World;
@@ -20,12 +20,12 @@ use crate::store::job_updates::Applied;
 
 /// Regression test: when a job was marked dead as poison, the snoozed jobs in its lane were not woken.
 #[tokio::test]
-async fn whoever_stands_aside_comes_back_when_another_job_of_its_lane_ends_as_poison() {
+async fn a_snoozed_job_comes_back_when_another_job_of_its_lane_ends_as_poison() {
     let mut stage = Stage::set(postgres::database().await.options()).await.expect("a stage");
-    let new = Sending::New { key: 0, takers: Takers::Ordered };
-    let mut history = vec![Operation::Receive(vec![new, new]), Operation::Look(0), Operation::Settle(0, End::Snooze)];
+    let new = Sending::New { key: 0, subscribers: Subscribers::Ordered };
+    let mut history = vec![Operation::Receive(vec![new, new]), Operation::Poll(0), Operation::Store(0, End::Snooze)];
     for _ in 0..reference::Handler::RESCUES {
-        history.extend([Operation::Look(0), Operation::Crash(0), Operation::Rescue]);
+        history.extend([Operation::Poll(0), Operation::Crash(0), Operation::Rescue]);
     }
     history::run_operations(&mut stage, 1, &history).await.expect("as the reference says");
 }
@@ -33,29 +33,29 @@ async fn whoever_stands_aside_comes_back_when_another_job_of_its_lane_ends_as_po
 /// Regression test: a worker runs only one job at a time that is suspected of crashing workers. Its claim query
 /// returned only more such jobs, so it postponed them. It then slept until the next poll, although other jobs were due.
 #[tokio::test]
-async fn a_look_that_only_put_suspects_off_looks_again_for_what_stands_behind_them() {
+async fn a_poll_that_only_put_suspects_off_polls_again_for_what_stands_behind_them() {
     let mut stage = Stage::set(postgres::database().await.options()).await.expect("a stage");
-    let new = |key| Sending::New { key, takers: Takers::Ordered };
+    let new = |key| Sending::New { key, subscribers: Subscribers::Ordered };
     let mut history = vec![
         // This job is retried outside its lane, and will occupy a concurrency slot later.
         Operation::Receive(vec![new(2)]),
-        Operation::Look(0),
-        Operation::Settle(0, End::Long),
+        Operation::Poll(0),
+        Operation::Store(0, End::Long),
         Operation::Receive(vec![new(0), new(1)]),
     ];
     for _ in 1..reference::Handler::RESCUES {
-        history.extend([Operation::Look(0), Operation::Crash(0), Operation::Rescue]);
+        history.extend([Operation::Poll(0), Operation::Crash(0), Operation::Rescue]);
     }
     history.extend([
         // After these crashes, the jobs with keys 0 and 1 are suspected of crashing workers. A process runs only one
         // such job at a time, so the worker starts one and postpones the other.
         Operation::PassTime,
-        Operation::Look(0),
+        Operation::Poll(0),
         // The postponed job becomes due again. It is ahead of the new job in the queue, and only one concurrency slot
         // is free.
         Operation::PassTime,
         Operation::Receive(vec![new(2)]),
-        Operation::Look(0),
+        Operation::Poll(0),
     ]);
     history::run_operations(&mut stage, 1, &history).await.expect("as the reference says");
 }
@@ -65,20 +65,20 @@ async fn a_look_that_only_put_suspects_off_looks_again_for_what_stands_behind_th
 #[tokio::test]
 async fn a_lane_rests_as_long_as_its_head_whoever_is_back_behind_it() {
     let mut stage = Stage::set(postgres::database().await.options()).await.expect("a stage");
-    let new = Sending::New { key: 0, takers: Takers::Ordered };
+    let new = Sending::New { key: 0, subscribers: Subscribers::Ordered };
     let history = [
         Operation::Receive(vec![new]),
         Operation::Receive(vec![new]),
-        Operation::Look(1),
-        Operation::Settle(0, End::Snooze),
-        Operation::Look(0),
-        Operation::Settle(0, End::Snooze),
+        Operation::Poll(1),
+        Operation::Store(0, End::Snooze),
+        Operation::Poll(0),
+        Operation::Store(0, End::Snooze),
         Operation::PassTime,
-        Operation::Look(0),
-        Operation::Settle(0, End::Short),
+        Operation::Poll(0),
+        Operation::Store(0, End::Short),
         // A new event makes the lane due, because a snoozed job may be waiting for that event.
         Operation::Receive(vec![new]),
-        Operation::Look(0),
+        Operation::Poll(0),
     ];
     history::run_operations(&mut stage, 1, &history).await.expect("as the reference says");
 }
@@ -88,21 +88,20 @@ async fn a_lane_rests_as_long_as_its_head_whoever_is_back_behind_it() {
 #[tokio::test]
 async fn a_job_that_was_redriven_while_its_claim_ran_another_has_a_fresh_budget() {
     let mut stage = Stage::set(postgres::database().await.options()).await.expect("a stage");
-    let new = Sending::New { key: 0, takers: Takers::Ordered };
-    let mut history =
-        vec![Operation::Receive(vec![new, new]), Operation::Look(0), Operation::Settle(0, End::Permanent)];
+    let new = Sending::New { key: 0, subscribers: Subscribers::Ordered };
+    let mut history = vec![Operation::Receive(vec![new, new]), Operation::Poll(0), Operation::Store(0, End::Permanent)];
     for _ in 1..reference::Handler::ATTEMPTS {
-        history.extend([Operation::Look(0), Operation::Settle(0, End::Panic)]);
+        history.extend([Operation::Poll(0), Operation::Store(0, End::Panic)]);
     }
     history.extend([
         // The lane's first job is now dead, and its second job will be dead after one more failure. Requeue the first
         // job, so that the next claim includes both.
         Operation::Replay { event: 0, force: false },
-        Operation::Look(0),
+        Operation::Poll(0),
         Operation::Lane(0, Act::Cancel),
         Operation::Replay { event: 1, force: false },
-        Operation::Settle(0, End::Ok),
-        Operation::Settle(0, End::Panic),
+        Operation::Store(0, End::Ok),
+        Operation::Store(0, End::Panic),
     ]);
     history::run_operations(&mut stage, 1, &history).await.expect("as the reference says");
 }
@@ -110,15 +109,15 @@ async fn a_job_that_was_redriven_while_its_claim_ran_another_has_a_fresh_budget(
 /// Creates a lane with `jobs` new jobs, and claims the lane.
 async fn claimed(stage: &mut Stage, jobs: usize) -> (World<'_>, Claim) {
     let mut world = World::begin(stage, false, Policy::Block).await.expect("a world");
-    let new = Operation::Receive(vec![Sending::New { key: 0, takers: Takers::Ordered }; jobs]);
+    let new = Operation::Receive(vec![Sending::New { key: 0, subscribers: Subscribers::Ordered }; jobs]);
     world.step(&new).await.expect("as the reference says");
-    let looking = world.processes[0].look().await.expect("a plan").expect("a free place");
-    let claim = looking.await.expect("no panic").expect("a claim").claims.pop().expect("the lane");
+    let polling = world.processes[0].poll().await.expect("a routing table").expect("a free place");
+    let claim = polling.await.expect("no panic").expect("a claim").claims.pop().expect("the lane");
     (world, claim)
 }
 
 /// Records the claim's first job as successful.
-async fn settle_first(worker: &Worker, mut claim: Claim) -> Applied {
+async fn store_first(worker: &Worker, mut claim: Claim) -> Applied {
     let job = claim.jobs.pop_front().expect("a job");
     let attempt = Attempt { worker, claim: &claim, job: &job, started_at: Utc::now() };
     let result = AttemptResult::new(Outcome::Ok, None);
@@ -129,7 +128,7 @@ async fn settle_first(worker: &Worker, mut claim: Claim) -> Applied {
 /// result was refused, but it kept the lock a moment longer. The next claim query therefore skipped the locked lane,
 /// and the worker slept until the next poll.
 #[tokio::test]
-async fn a_settle_that_lost_its_claim_while_it_waited_leaves_nothing_locked() {
+async fn a_result_that_lost_its_claim_while_it_waited_leaves_nothing_locked() {
     let mut stage = Stage::set(postgres::database().await.options()).await.expect("a stage");
     let (world, claim) = claimed(&mut stage, 1).await;
     let lost = "begin; update hookgate.lanes set worker = null, claim = null, state = 'ready'";
@@ -137,16 +136,16 @@ async fn a_settle_that_lost_its_claim_while_it_waited_leaves_nothing_locked() {
 
     let worker = Arc::clone(&world.processes[0].worker);
     let options = world.stage.options();
-    let settling = tokio::spawn(async move {
-        let settled = settle_first(&worker, claim).await;
-        assert!(matches!(settled, Applied::Fenced), "{settled:?}");
+    let storing = tokio::spawn(async move {
+        let stored = store_first(&worker, claim).await;
+        assert!(matches!(stored, Applied::Fenced), "{stored:?}");
         // Count the unlocked lanes on another thread while this runtime's only thread is blocked. Otherwise a rollback
         // in a background task could release the lock first, and hide the bug.
         std::thread::spawn(|| lanes_free(options)).join()
     });
     while world.stage.waiting().await.expect("a count") == 0 {}
     world.stage.hold("commit").await.expect("a commit");
-    assert_eq!(settling.await.expect("no panic").expect("a count"), 1);
+    assert_eq!(storing.await.expect("no panic").expect("a count"), 1);
 }
 
 /// Regression test: the statement that stores a result took its snapshot before waiting for the lane's lock. It could
@@ -161,11 +160,11 @@ async fn a_job_that_came_back_while_the_one_after_it_was_to_be_started_is_not_ov
     world.stage.hold(came_back).await.expect("a row");
 
     let worker = Arc::clone(&world.processes[0].worker);
-    let settling = tokio::spawn(async move { settle_first(&worker, claim).await });
+    let storing = tokio::spawn(async move { store_first(&worker, claim).await });
     while world.stage.waiting().await.expect("a count") == 0 {}
     world.stage.hold("commit").await.expect("a commit");
-    let settled = settling.await.expect("no panic");
-    assert!(matches!(settled, Applied::Unclaimed), "{settled:?}");
+    let stored = storing.await.expect("no panic");
+    assert!(matches!(stored, Applied::Unclaimed), "{stored:?}");
 }
 
 #[tokio::main(flavor = "current_thread")]
@@ -180,40 +179,40 @@ async fn lanes_free(options: PgConnectOptions) -> i64 {
 #[tokio::test]
 async fn a_fresh_lane_without_a_runnable_job_does_not_hide_the_backlog() {
     use End::{Long, Snooze};
-    use Operation::{Beat, BesideRescue, Look, PassTime, Purge, Receive, Replay, Rescue, Settle};
+    use Operation::{Beat, BesideRescue, PassTime, Poll, Purge, Receive, Replay, Rescue, Store};
 
     let mut stage = Stage::set(postgres::database().await.options()).await.expect("a stage");
-    let both = |key| Sending::New { key, takers: Takers::Both };
-    let ordered = |key| Sending::New { key, takers: Takers::Ordered };
+    let both = |key| Sending::New { key, subscribers: Subscribers::Both };
+    let ordered = |key| Sending::New { key, subscribers: Subscribers::Ordered };
     let history = [
         Receive(vec![both(2), both(1), ordered(0)]),
         Beat(0),
-        Settle(23, Snooze),
-        Look(1),
-        Settle(54, Snooze),
-        Settle(48, Long),
+        Store(23, Snooze),
+        Poll(1),
+        Store(54, Snooze),
+        Store(48, Long),
         Replay { event: 34, force: false },
         Rescue,
         PassTime,
-        Settle(24, Snooze),
-        Look(0),
+        Store(24, Snooze),
+        Poll(0),
         Receive(vec![both(1), both(1), ordered(0)]),
-        Settle(12, Long),
-        Settle(53, Snooze),
-        Look(0),
-        Look(0),
-        Settle(25, Snooze),
-        Settle(6, Snooze),
-        Settle(46, Snooze),
-        Settle(10, Snooze),
+        Store(12, Long),
+        Store(53, Snooze),
+        Poll(0),
+        Poll(0),
+        Store(25, Snooze),
+        Store(6, Snooze),
+        Store(46, Snooze),
+        Store(10, Snooze),
         BesideRescue { slot: 56, end: Snooze },
         Receive(vec![both(0), ordered(2)]),
         PassTime,
         PassTime,
-        Look(0),
+        Poll(0),
         Purge,
-        Settle(46, Snooze),
-        Look(0),
+        Store(46, Snooze),
+        Poll(0),
     ];
     history::run_operations(&mut stage, 5346, &history).await.expect("as the reference says");
 }
@@ -223,31 +222,31 @@ async fn a_fresh_lane_without_a_runnable_job_does_not_hide_the_backlog() {
 #[tokio::test]
 async fn the_snooze_of_the_next_job_ends_even_if_that_job_does_not_start() {
     use End::{Permanent, Snooze};
-    use Operation::{Beat, BesideRedrive, Look, PassTime, Receive, Replay, Settle, Stop, TwoCopies, Write};
+    use Operation::{Beat, BesideRedrive, PassTime, Poll, Receive, Replay, Stop, Store, TwoCopies, Write};
 
     let mut stage = Stage::set(postgres::database().await.options()).await.expect("a stage");
-    let ordered = |key| Sending::New { key, takers: Takers::Ordered };
+    let ordered = |key| Sending::New { key, subscribers: Subscribers::Ordered };
     let history = [
         TwoCopies(60),
         Receive(vec![ordered(0), ordered(2)]),
-        Look(1),
+        Poll(1),
         Write(41),
-        Receive(vec![ordered(0), Sending::New { key: 0, takers: Takers::Both }, Sending::Again(44)]),
-        Settle(16, Snooze),
-        Look(0),
-        Settle(1, Snooze),
-        Settle(31, Snooze),
-        Settle(1, Permanent),
-        Look(0),
-        Settle(43, Snooze),
-        Look(1),
-        Settle(38, Snooze),
+        Receive(vec![ordered(0), Sending::New { key: 0, subscribers: Subscribers::Both }, Sending::Again(44)]),
+        Store(16, Snooze),
+        Poll(0),
+        Store(1, Snooze),
+        Store(31, Snooze),
+        Store(1, Permanent),
+        Poll(0),
+        Store(43, Snooze),
+        Poll(1),
+        Store(38, Snooze),
         PassTime,
-        Look(1),
+        Poll(1),
         Beat(0),
-        Look(1),
-        Settle(40, End::Ok),
-        Look(0),
+        Poll(1),
+        Store(40, End::Ok),
+        Poll(0),
         Stop(0),
         Replay { event: 20, force: true },
         BesideRedrive(9),
@@ -259,15 +258,15 @@ async fn the_snooze_of_the_next_job_ends_even_if_that_job_does_not_start() {
 /// running. An operator's request to skip the lane's first job was then refused with the wrong reason.
 #[tokio::test]
 async fn a_lane_whose_next_job_was_cancelled_is_released_with_the_result() {
-    use Operation::{BesideSettle, Lane, Look, Receive};
+    use Operation::{BesideStore, Lane, Poll, Receive};
 
     let mut stage = Stage::set(postgres::database().await.options()).await.expect("a stage");
-    let new = Sending::New { key: 1, takers: Takers::Ordered };
+    let new = Sending::New { key: 1, subscribers: Subscribers::Ordered };
     let history = [
         Receive(vec![new, new]),
-        Look(0),
+        Poll(0),
         Lane(1, Act::Cancel),
-        BesideSettle { slot: 0, end: End::Ok, beside: Box::new(Lane(1, Act::Skip)) },
+        BesideStore { slot: 0, end: End::Ok, beside: Box::new(Lane(1, Act::Skip)) },
     ];
     history::run_operations(&mut stage, 11597, &history).await.expect("as the reference says");
 }

@@ -14,13 +14,13 @@ pub(super) enum Operation {
     /// A request reaches a gateway whose database is read-only. The request must not be acknowledged.
     ReceiveReadOnly(Sending),
     /// A worker searches for ready jobs and starts them.
-    Look(usize),
+    Poll(usize),
     /// A worker claims a job but can't read the payload, so it requeues the job. `later` adds a retry delay.
-    LookInVain { process: usize, later: bool },
+    PollInVain { process: usize, later: bool },
     /// A running handler writes to the database in its job's transaction.
     Write(usize),
     /// A handler returns, and its worker tries to store the result, even if the claim has been lost.
-    Settle(usize, End),
+    Store(usize, End),
     /// A worker misses its heartbeats until its lease expires, but may keep running jobs.
     Silence(usize),
     /// Crash recovery requeues the jobs of workers whose heartbeats have stopped.
@@ -42,7 +42,7 @@ pub(super) enum Operation {
     /// Runs the operation `beside` while the transaction that stores the requests `held` is still open.
     BesideT1 { held: Vec<Sending>, beside: Box<Operation> },
     /// Runs the operation `beside` while the transaction that stores a job's result is still open.
-    BesideSettle { slot: usize, end: End, beside: Box<Operation> },
+    BesideStore { slot: usize, end: End, beside: Box<Operation> },
     /// A worker stores a result while an uncommitted transaction is revoking the worker's claim.
     BesideRescue { slot: usize, end: End },
     /// A worker stores a result while an uncommitted redrive is returning a dead job to the same lane.
@@ -65,14 +65,14 @@ pub(super) enum Operation {
     /// The same event arrives and is replayed at the same moment.
     CopyAndReplay(usize),
     /// Two workers look for work at the same moment.
-    TwoLooks,
+    TwoPolls,
 }
 
 /// The kind of webhook request that the test sends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Sending {
     /// An event that was never sent before.
-    New { key: u8, takers: Takers },
+    New { key: u8, subscribers: Subscribers },
     /// An event that was sent before, acknowledged or not.
     Again(usize),
     /// An event with the id of an earlier one, but another body.
@@ -81,14 +81,14 @@ pub(super) enum Sending {
 
 /// Selects which of the test's handlers subscribe to an event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Takers {
+pub(super) enum Subscribers {
     Both,
     Ordered,
     Free,
     Nobody,
 }
 
-impl Takers {
+impl Subscribers {
     /// Returns an event type that only the selected handlers subscribe to.
     pub(super) fn event_type(self) -> &'static str {
         match self {
@@ -135,7 +135,7 @@ enum Bent {
     /// Uses few ordering keys, and makes handlers fail often.
     Failing,
     /// Makes handlers snooze their jobs often.
-    SteppingAside,
+    Snoozing,
     /// Makes workers disappear often, so that their jobs need crash recovery.
     Vanishing,
 }
@@ -144,7 +144,7 @@ impl Random {
     pub(super) fn new(seed: u64) -> Self {
         let bent = match seed % 8 {
             0 | 4 => Bent::Failing,
-            2 => Bent::SteppingAside,
+            2 => Bent::Snoozing,
             1 | 6 => Bent::Vanishing,
             _ => Bent::Nothing,
         };
@@ -176,18 +176,18 @@ impl Random {
                 (Bent::Vanishing, 0) => Operation::Crash(self.below(2)),
                 (Bent::Vanishing, 1) => Operation::Rescue,
                 (_, 0) => Operation::PassTime,
-                (Bent::Vanishing, _) | (_, 1) => Operation::Look(self.below(2)),
-                _ => Operation::Settle(self.below(64), self.end()),
+                (Bent::Vanishing, _) | (_, 1) => Operation::Poll(self.below(2)),
+                _ => Operation::Store(self.below(64), self.end()),
             };
         }
         match self.below(108) {
             0..12 => Operation::Receive(self.sendings()),
             12..13 => Operation::ReceiveReadOnly(self.sending()),
             13..14 => Operation::Purge,
-            14..32 => Operation::Look(self.below(2)),
-            32..34 => Operation::LookInVain { process: self.below(2), later: self.one_in(2) },
+            14..32 => Operation::Poll(self.below(2)),
+            32..34 => Operation::PollInVain { process: self.below(2), later: self.one_in(2) },
             34..38 => Operation::Write(self.below(64)),
-            38..57 => Operation::Settle(self.below(64), self.end()),
+            38..57 => Operation::Store(self.below(64), self.end()),
             57..60 => Operation::Silence(self.below(2)),
             60..63 => Operation::Rescue,
             63..66 => Operation::Beat(self.below(2)),
@@ -198,14 +198,12 @@ impl Random {
             76..80 => Operation::PassTime,
             80..81 => Operation::Purge,
             81..87 => Operation::BesideT1 { held: self.new_ones(), beside: Box::new(self.beside()) },
-            87..92 => {
-                Operation::BesideSettle { slot: self.below(64), end: self.end(), beside: Box::new(self.beside()) }
-            }
+            87..92 => Operation::BesideStore { slot: self.below(64), end: self.end(), beside: Box::new(self.beside()) },
             92..94 => Operation::BesideRescue { slot: self.below(64), end: self.end() },
             94..95 => Operation::Cross(self.keys()),
             95..97 => Operation::TwoCopies(self.below(64)),
             97..98 => Operation::CopyAndReplay(self.below(64)),
-            98..100 => Operation::TwoLooks,
+            98..100 => Operation::TwoPolls,
             // This operation usually does nothing, because it needs a dead job.
             _ => Operation::BesideRedrive(self.below(64)),
         }
@@ -217,13 +215,13 @@ impl Random {
             // This operation often does nothing, because it needs a job that is waiting for approval.
             5..6 => Operation::Decide { job: self.below(64), approves: !self.one_in(3) },
             6..7 => Operation::PauseHandler(self.one_in(3)),
-            7..9 => Operation::BesideSettle { slot: self.below(64), end: self.end(), beside: Box::new(self.act()) },
+            7..9 => Operation::BesideStore { slot: self.below(64), end: self.end(), beside: Box::new(self.act()) },
             9..10 => Operation::ActBesideRescue(self.below(64), self.act_on_lane()),
             _ => {
                 let beside = match self.below(6) {
-                    0..3 => Operation::Settle(self.below(64), self.end()),
+                    0..3 => Operation::Store(self.below(64), self.end()),
                     3 => Operation::Rescue,
-                    4 => Operation::Look(self.below(2)),
+                    4 => Operation::Poll(self.below(2)),
                     _ => Operation::Receive(self.new_ones()),
                 };
                 Operation::BesideAct { key: self.key(), act: self.act_on_lane(), beside: Box::new(beside) }
@@ -248,8 +246,8 @@ impl Random {
     fn beside(&mut self) -> Operation {
         match self.below(10) {
             0..3 => Operation::Receive(self.sendings()),
-            3..5 => Operation::Look(self.below(2)),
-            5..6 => Operation::Settle(self.below(64), self.end()),
+            3..5 => Operation::Poll(self.below(2)),
+            5..6 => Operation::Store(self.below(64), self.end()),
             6..7 => Operation::Rescue,
             7..8 => Operation::Receive(vec![Sending::Again(self.below(64))]),
             _ => Operation::Replay { event: self.below(64), force: self.one_in(3) },
@@ -281,13 +279,13 @@ impl Random {
     }
 
     fn new_one(&mut self) -> Sending {
-        let takers = match self.below(12) {
-            0..4 => Takers::Both,
-            4..10 => Takers::Ordered,
-            10 => Takers::Free,
-            _ => Takers::Nobody,
+        let subscribers = match self.below(12) {
+            0..4 => Subscribers::Both,
+            4..10 => Subscribers::Ordered,
+            10 => Subscribers::Free,
+            _ => Subscribers::Nobody,
         };
-        Sending::New { key: self.key(), takers }
+        Sending::New { key: self.key(), subscribers }
     }
 
     fn key(&mut self) -> Key {
@@ -300,7 +298,7 @@ impl Random {
             Bent::Failing if mostly => {
                 return [End::Panic, End::Panic, End::Short, End::Snooze][self.below(4)];
             }
-            Bent::SteppingAside if mostly => return End::Snooze,
+            Bent::Snoozing if mostly => return End::Snooze,
             _ => {}
         }
         match self.below(20) {

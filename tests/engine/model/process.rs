@@ -54,13 +54,13 @@ pub(super) struct Slot {
 pub(super) struct Process {
     pub(super) worker: Arc<Worker>,
     table: Option<RoutingTable>,
-    looks: u32,
+    polls: u32,
     pub(super) started: UnboundedReceiver<Started>,
     pub(super) slots: Vec<Slot>,
 }
 
 /// The result of one poll for jobs. The claimed jobs have not run yet.
-pub(super) struct Looked {
+pub(super) struct Polled {
     pub(super) claims: Vec<Claim>,
     /// Whether the worker, if it claimed nothing, would sleep until the next notification or regular poll.
     pub(super) rests: bool,
@@ -91,7 +91,7 @@ impl Process {
         let answers = Arc::new(Answers::new(0, stop.clone()));
         let shared = Shared { state: Arc::new(state), wake, answers, data_keys: Arc::default(), stop, tracer: None };
         let worker = Worker::new(&pools, settings, handlers(policy), shared);
-        Self { worker: Arc::new(worker), table: Some(table), looks: 0, started, slots: Vec::new() }
+        Self { worker: Arc::new(worker), table: Some(table), polls: 0, started, slots: Vec::new() }
     }
 
     pub(super) fn id(&self) -> Uuid {
@@ -104,19 +104,19 @@ impl Process {
     }
 
     /// Spawns a task that claims work, as a real worker would. Returns `None` if no concurrency slot is free.
-    pub(super) async fn look(&mut self) -> Result<Option<JoinHandle<sqlx::Result<Looked>>>, Violation> {
+    pub(super) async fn poll(&mut self) -> Result<Option<JoinHandle<sqlx::Result<Polled>>>, Violation> {
         let worker = Arc::clone(&self.worker);
         // A worker remembers where its last scan of each queue found a job (the low-water mark). Pass a time far enough
         // in the future that these marks have expired, so that each queue is scanned from the front.
-        self.looks += 1;
-        let now = Instant::now() + LEASE * self.looks;
+        self.polls += 1;
+        let now = Instant::now() + LEASE * self.polls;
         let (mut requests, _) = worker.claim_requests(self.read_registry().await?, now);
         if requests.is_empty() {
             return Ok(None);
         }
         Ok(Some(tokio::spawn(async move {
             let (claims, again_in) = claiming::claim(&worker, &mut requests, None).await?;
-            Ok(Looked { claims, rests: again_in.is_none() })
+            Ok(Polled { claims, rests: again_in.is_none() })
         })))
     }
 

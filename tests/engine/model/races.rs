@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use super::operation::{End, Operation, Sending, Takers};
-use super::reference::{self, EventStage, Handler, Held, Key, State, Violation, When, Work};
-use super::world::{Beside, Doing, Message, Seen, World, text};
+use super::operation::{End, Operation, Sending, Subscribers};
+use super::reference::{self, EventState, Handler, Held, Key, State, Violation, When, Work};
+use super::world::{Beside, Doing, Message, Observed, World, text};
 use crate::operations::lanes::Act;
 use crate::receive::arrival::Arrival;
 use crate::receive::reply::Status;
@@ -28,7 +28,7 @@ const STOP_AT_AUDIT: &str = "begin; lock table hookgate.audit in share mode";
 const GO_ON: &str = "rollback";
 
 /// How the second operation of a race behaved while the first operation was blocked.
-enum Ran {
+enum Overlap {
     /// There was no race: the first operation never blocked, or the second was not possible.
     Alone,
     WithoutWaiting,
@@ -53,25 +53,25 @@ impl World<'_> {
     }
 
     /// Runs `beside` while the operation `stopped` is blocked and holds the lock on `held`. Then lets both finish.
-    async fn run_beside(&mut self, stopped: Doing, held: Held, beside: &Operation) -> Result<Ran, Violation> {
+    async fn run_beside(&mut self, stopped: Doing, held: Held, beside: &Operation) -> Result<Overlap, Violation> {
         let is_done = self.until_it_waits(&stopped, 1).await?;
-        let (mut going_on, mut ran) = (vec![stopped], Ran::Alone);
+        let (mut going_on, mut ran) = (vec![stopped], Overlap::Alone);
         if !is_done && let Some(other) = self.start(beside).await? {
             if self.until_it_waits(&other, 2).await? {
-                let seen = self.finish(other).await?;
+                let observed = self.finish(other).await?;
                 // Check the result of `beside` first. That result may refer to a running task by its index in the
                 // process's `slots`. Checking `stopped` may remove a task from that list, which would shift the index.
-                self.judge(seen, &Beside { locked: [held].into(), others: false }).await?;
-                ran = Ran::WithoutWaiting;
+                self.judge(observed, &Beside { locked: [held].into(), others: false }).await?;
+                ran = Overlap::WithoutWaiting;
             } else {
                 going_on.push(other);
-                ran = Ran::After;
+                ran = Overlap::After;
             }
         }
         self.stage.hold(GO_ON).await?;
         for doing in going_on {
-            let seen = self.finish(doing).await?;
-            self.judge(seen, &Beside::default()).await?;
+            let observed = self.finish(doing).await?;
+            self.judge(observed, &Beside::default()).await?;
         }
         Ok(ran)
     }
@@ -82,7 +82,7 @@ impl World<'_> {
         self.stage.hold("begin").await?;
         write(&mut self.stage.holder, &self.stage.table, &arrivals).await?;
         let keys = messages.iter().map(|message| &self.reference.events[message.event]);
-        let ordered = keys.filter(|event| Handler::Ordered.takes(event.takers));
+        let ordered = keys.filter(|event| Handler::Ordered.takes(event.subscribers));
         let locked = ordered.map(|event| Held::Lane(event.key)).collect();
         let other = match self.start(beside).await? {
             Some(doing) => {
@@ -93,20 +93,20 @@ impl World<'_> {
         };
         match other {
             Some((doing, true)) => {
-                let seen = self.finish(doing).await?;
-                self.judge(seen, &Beside { locked, others: false }).await?;
+                let observed = self.finish(doing).await?;
+                self.judge(observed, &Beside { locked, others: false }).await?;
                 self.stage.hold("commit").await?;
                 self.judge_new(&messages).await?;
                 self.reference.ledger.hit("beside a recording, without waiting");
             }
             Some((doing, false)) => {
                 self.stage.hold("commit").await?;
-                let seen = self.finish(doing).await?;
+                let observed = self.finish(doing).await?;
                 self.judge_new(&messages).await?;
-                self.judge(seen, &Beside::default()).await?;
+                self.judge(observed, &Beside::default()).await?;
                 self.reference.ledger.hit(match beside {
                     Operation::Receive(_) => "a recording waited for a recording",
-                    Operation::Settle(..) => "a settle waited for a recording",
+                    Operation::Store(..) => "a result waited for a recording",
                     _ => "a replay waited for a recording",
                 });
             }
@@ -120,11 +120,11 @@ impl World<'_> {
         Ok(true)
     }
 
-    pub(super) async fn beside_settle(&mut self, slot: usize, end: End, beside: &Operation) -> Result<bool, Violation> {
+    pub(super) async fn beside_store(&mut self, slot: usize, end: End, beside: &Operation) -> Result<bool, Violation> {
         let Some((process, at)) = self.find(slot) else { return Ok(false) };
-        // Two `Settle` operations would block at the same point and resume in an unpredictable order. So replace the
+        // Two `Store` operations would block at the same point and resume in an unpredictable order. So replace the
         // second with `Rescue`.
-        let beside = if matches!(beside, Operation::Settle(..)) { &Operation::Rescue } else { beside };
+        let beside = if matches!(beside, Operation::Store(..)) { &Operation::Rescue } else { beside };
         let work = self.processes[process].slots[at].work.clone();
         if *beside == Operation::Rescue {
             let lapsed = self.lapsed.clone();
@@ -136,13 +136,13 @@ impl World<'_> {
             self.silence(work.token.worker).await?;
         }
         self.stage.hold(STOP_AT_ATTEMPTS).await?;
-        let Some(settle) = self.start(&Operation::Settle(slot, end)).await? else { return Ok(false) };
-        let hit = match (self.run_beside(settle, work.held, beside).await?, beside) {
-            (Ran::Alone, _) => return Ok(true),
-            (Ran::WithoutWaiting, _) => "beside a settle, without waiting",
-            (_, Operation::Receive(_)) => "a recording or a redelivery waited for a settle",
-            (_, Operation::Lane(..)) => "an operator waited for a settle",
-            _ => "a replay waited for a settle",
+        let Some(storing) = self.start(&Operation::Store(slot, end)).await? else { return Ok(false) };
+        let hit = match (self.run_beside(storing, work.held, beside).await?, beside) {
+            (Overlap::Alone, _) => return Ok(true),
+            (Overlap::WithoutWaiting, _) => "beside a result, without waiting",
+            (_, Operation::Receive(_)) => "a recording or a redelivery waited for a result",
+            (_, Operation::Lane(..)) => "an operator waited for a result",
+            _ => "a replay waited for a result",
         };
         self.reference.ledger.hit(hit);
         Ok(true)
@@ -168,11 +168,11 @@ impl World<'_> {
         let attempt = self.reference.jobs.get(&work.job).map_or(0, |job| job.attempt);
         let Some(rescue) = self.stop_a_rescue(&work).await? else { return Ok(false) };
         self.until_it_waits(&rescue, 1).await?;
-        let Some(settle) = self.start(&Operation::Settle(slot, end)).await? else { return Ok(false) };
-        self.until_it_waits(&settle, 2).await?;
+        let Some(storing) = self.start(&Operation::Store(slot, end)).await? else { return Ok(false) };
+        self.until_it_waits(&storing, 2).await?;
         self.stage.hold(GO_ON).await?;
         let rescued = self.finish(rescue).await?;
-        let settled = self.finish(settle).await?;
+        let stored = self.finish(storing).await?;
         let subscription = self.stage.names.subscription(work.job.handler);
         let outcome: Option<String> = sqlx::query_scalar(
             "select outcome from hookgate.attempts
@@ -187,12 +187,12 @@ impl World<'_> {
         .map_err(text)?;
         if outcome.as_deref() == Some("lost") {
             self.judge(rescued, &Beside::default()).await?;
-            self.judge(settled, &Beside::default()).await?;
-            self.reference.ledger.hit("a settle waited for a rescue, and was fenced");
+            self.judge(stored, &Beside::default()).await?;
+            self.reference.ledger.hit("a result waited for a rescue, and was fenced");
         } else {
-            self.judge(settled, &Beside::default()).await?;
+            self.judge(stored, &Beside::default()).await?;
             self.judge(rescued, &Beside::default()).await?;
-            self.reference.ledger.hit("a settle was sooner than a rescue");
+            self.reference.ledger.hit("a result was sooner than a rescue");
         }
         Ok(true)
     }
@@ -210,10 +210,10 @@ impl World<'_> {
         self.stage.hold(STOP_AT_AUDIT).await?;
         let acting = self.start(&Operation::Lane(key, act)).await?.ok_or("no lane to act on")?;
         let hit = match (self.run_beside(acting, held, beside).await?, beside) {
-            (Ran::Alone, _) => return Ok(true),
-            (Ran::WithoutWaiting, _) => "beside an operator, without waiting",
+            (Overlap::Alone, _) => return Ok(true),
+            (Overlap::WithoutWaiting, _) => "beside an operator, without waiting",
             (_, Operation::Receive(_)) => "a recording waited for an operator",
-            _ => "a settle waited for an operator",
+            _ => "a result waited for an operator",
         };
         self.reference.ledger.hit(hit);
         Ok(true)
@@ -224,7 +224,7 @@ impl World<'_> {
         let work = self.processes[process].slots[at].work.clone();
         let Held::Lane(key) = work.held else { return Ok(false) };
         let Some(rescue) = self.stop_a_rescue(&work).await? else { return Ok(false) };
-        if let Ran::After = self.run_beside(rescue, work.held, &Operation::Lane(key, act)).await? {
+        if let Overlap::After = self.run_beside(rescue, work.held, &Operation::Lane(key, act)).await? {
             self.reference.ledger.hit("an operator waited for a rescue");
         }
         Ok(true)
@@ -238,24 +238,24 @@ impl World<'_> {
         self.stage.hold(STOP_AT_JOBS).await?;
         let replay = self.start(&Operation::Replay { event, force: false }).await?.ok_or("nothing to replay")?;
         self.until_it_waits(&replay, 1).await?;
-        let settle = self.start(&Operation::Settle(slot, End::Ok)).await?.ok_or("nothing to settle")?;
-        self.until_it_waits(&settle, 2).await?;
+        let storing = self.start(&Operation::Store(slot, End::Ok)).await?.ok_or("nothing to store")?;
+        self.until_it_waits(&storing, 2).await?;
         self.stage.hold(GO_ON).await?;
-        let (replayed, settled) = (self.finish(replay).await?, self.finish(settle).await?);
+        let (replayed, stored) = (self.finish(replay).await?, self.finish(storing).await?);
         self.judge(replayed, &Beside::default()).await?;
-        self.judge(settled, &Beside::default()).await?;
-        self.reference.ledger.hit("a settle waited for a redrive");
+        self.judge(stored, &Beside::default()).await?;
+        self.reference.ledger.hit("a result waited for a redrive");
         Ok(true)
     }
 
     /// The event's index among the recorded events, which is how `Operation::Replay` selects an event.
     fn nth_recorded(&self, event: usize) -> usize {
         let before = self.reference.events.iter().take(event);
-        before.filter(|event| event.standing == EventStage::Recorded).count()
+        before.filter(|event| event.state == EventState::Recorded).count()
     }
 
     pub(super) async fn cross(&mut self, [x, m, y]: [u8; 3]) -> Result<(), Violation> {
-        let new = |key: u8| Sending::New { key, takers: Takers::Ordered };
+        let new = |key: u8| Sending::New { key, subscribers: Subscribers::Ordered };
         let held = self.prepare(&[new(m)])?;
         let there = self.prepare(&[new(x), new(m), new(y)])?;
         let back = self.prepare(&[new(y), new(m), new(x)])?;
@@ -295,8 +295,8 @@ impl World<'_> {
         let Some(event) = self.recorded(event) else { return Ok(false) };
         let both = Operation::Receive(vec![Sending::Again(event), Sending::Again(event)]);
         let Some(doing) = self.start(&both).await? else { return Ok(false) };
-        let seen = self.finish(doing).await?;
-        self.judge(seen, &Beside::default()).await?;
+        let observed = self.finish(doing).await?;
+        self.judge(observed, &Beside::default()).await?;
         self.reference.ledger.hit("two redeliveries at once");
         Ok(true)
     }
@@ -308,9 +308,9 @@ impl World<'_> {
         let replay = self.start(&Operation::Replay { event: nth, force: false }).await?;
         let (Some(copy), Some(replay)) = (copy, replay) else { return Ok(false) };
         let (copied, replayed) = (self.finish(copy).await?, self.finish(replay).await?);
-        let requeued = matches!(&copied, Seen::Received(answers)
+        let requeued = matches!(&copied, Observed::Received(answers)
             if answers.iter().any(|(_, answer)| answer.as_ref().is_ok_and(|r| r.status == Status::Requeued)));
-        let Seen::Replayed { event, plan, done } = replayed else { return Ok(false) };
+        let Observed::Replayed { event, plan, done } = replayed else { return Ok(false) };
         let planned = plan.iter().filter(|(_, act)| *act == reference::Act::Redrive).count();
         // Find out from the failure count whether the replay or the duplicate ran first. Whichever runs first cuts
         // short the job's retry delay. If that is the replay, it also lowers the job's failure count by one.
@@ -328,29 +328,29 @@ impl World<'_> {
             self.judge(copied, &Beside::default()).await?;
             // The replay may have read the jobs before or after the duplicate committed.
             let plan = if done.redriven.len() == planned { plan } else { self.reference.plan(event, false) };
-            self.judge(Seen::Replayed { event, plan, done }, &Beside::default()).await?;
+            self.judge(Observed::Replayed { event, plan, done }, &Beside::default()).await?;
         } else {
-            self.judge(Seen::Replayed { event, plan, done }, &Beside::default()).await?;
+            self.judge(Observed::Replayed { event, plan, done }, &Beside::default()).await?;
             self.judge(copied, &Beside::default()).await?;
         }
         self.reference.ledger.hit("a redelivery and a replay at once");
         Ok(true)
     }
 
-    pub(super) async fn two_looks(&mut self) -> Result<bool, Violation> {
-        let (one, two) = (self.start(&Operation::Look(0)).await?, self.start(&Operation::Look(1)).await?);
+    pub(super) async fn two_polls(&mut self) -> Result<bool, Violation> {
+        let (one, two) = (self.start(&Operation::Poll(0)).await?, self.start(&Operation::Poll(1)).await?);
         let both = one.is_some() && two.is_some();
-        let mut seen = Vec::new();
+        let mut observed = Vec::new();
         for doing in [one, two].into_iter().flatten() {
-            seen.push(self.finish(doing).await?);
+            observed.push(self.finish(doing).await?);
         }
-        for seen in seen {
-            self.judge(seen, &Beside { others: true, ..Beside::default() }).await?;
+        for observed in observed {
+            self.judge(observed, &Beside { others: true, ..Beside::default() }).await?;
         }
         // Each worker may have skipped jobs that the other had locked. Mark both as woken, so that they search again.
         self.heard = [true; 2];
         if both {
-            self.reference.ledger.hit("two looks at once");
+            self.reference.ledger.hit("two polls at once");
         }
         Ok(both)
     }

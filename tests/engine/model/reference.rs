@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use uuid::Uuid;
 
 use super::count::Ledger;
-use super::operation::{End, Takers};
+use super::operation::{End, Subscribers};
 use crate::store::Token;
 
 /// An error message that describes a violated invariant.
@@ -52,10 +52,10 @@ impl Handler {
         self == Self::Ordered
     }
 
-    pub(super) fn takes(self, takers: Takers) -> bool {
+    pub(super) fn takes(self, subscribers: Subscribers) -> bool {
         match self {
-            Self::Ordered => matches!(takers, Takers::Both | Takers::Ordered),
-            Self::Free => matches!(takers, Takers::Both | Takers::Free),
+            Self::Ordered => matches!(subscribers, Subscribers::Both | Subscribers::Ordered),
+            Self::Free => matches!(subscribers, Subscribers::Both | Subscribers::Free),
         }
     }
 }
@@ -97,7 +97,7 @@ pub(super) struct Job {
     pub(super) failures: i32,
     pub(super) rescues: i32,
     /// When the job's snooze ends. `None`: the job is not snoozed.
-    pub(super) aside: Option<When>,
+    pub(super) snoozed_until: Option<When>,
     pub(super) out_of_order: bool,
     /// The token of the worker's claim on this job. It is `None` for a job in a lane, because there the worker claims
     /// the whole lane.
@@ -143,7 +143,7 @@ pub(super) struct Attempt {
 
 /// An event's progress from being sent to being stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum EventStage {
+pub(super) enum EventState {
     /// The event was sent, but never acknowledged.
     Sent,
     /// The event was inserted, but the transaction has not committed yet.
@@ -154,16 +154,16 @@ pub(super) enum EventStage {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Event {
     pub(super) key: Key,
-    pub(super) takers: Takers,
-    pub(super) standing: EventStage,
+    pub(super) subscribers: Subscribers,
+    pub(super) state: EventState,
     /// The delivery in which the event is stored.
     pub(super) delivery: Uuid,
 }
 
 impl Event {
     pub(super) fn handlers(&self) -> impl Iterator<Item = Handler> + use<> {
-        let takers = self.takers;
-        Handler::ALL.into_iter().filter(move |handler| handler.takes(takers))
+        let subscribers = self.subscribers;
+        Handler::ALL.into_iter().filter(move |handler| handler.takes(subscribers))
     }
 }
 
@@ -202,13 +202,13 @@ enum Transition {
     Outside(When),
     /// The lane halts. The job stays queued, with no retry delay.
     Halt,
-    Aside,
+    Snooze,
     Hold,
     Dead(&'static str),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Back {
+pub(super) enum Reason {
     NotStarted(When),
     Interrupted,
 }
@@ -217,7 +217,7 @@ pub(super) enum Back {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Act {
     Redrive,
-    Hasten,
+    RunNow,
     Leave,
     Repeat { seq: Option<i64> },
 }
@@ -262,7 +262,7 @@ impl Reference {
 
     /// The jobs of a lane that are not snoozed, in the order in which they run.
     fn line(&self, key: Key) -> Vec<JobId> {
-        let mut line: Vec<_> = self.in_lane(key).filter(|(_, job)| job.aside != Some(When::Later)).collect();
+        let mut line: Vec<_> = self.in_lane(key).filter(|(_, job)| job.snoozed_until != Some(When::Later)).collect();
         line.sort_by_key(|(id, job)| (job.seq, id.run));
         line.into_iter().map(|(id, _)| *id).collect()
     }
@@ -309,7 +309,7 @@ impl Reference {
     }
 
     fn is_free(job: &Job) -> bool {
-        let waits = job.due == When::Later || job.aside == Some(When::Later);
+        let waits = job.due == When::Later || job.snoozed_until == Some(When::Later);
         job.lane.is_none() && job.state != State::Running && !waits
     }
 }
@@ -326,7 +326,7 @@ impl Job {
             attempt: 0,
             failures: 0,
             rescues: 0,
-            aside: None,
+            snoozed_until: None,
             out_of_order: false,
             holder: None,
         }
@@ -369,8 +369,8 @@ impl Transition {
             (Self::Retry(_), false) => "running → waiting, alone",
             (Self::Outside(_), _) => "running → waiting, outside its lane",
             (Self::Halt, _) => "running → waiting, and its lane halts",
-            (Self::Aside, true) => "running → waiting, aside in its lane",
-            (Self::Aside, false) => "running → waiting, aside alone",
+            (Self::Snooze, true) => "running → waiting, snoozed in its lane",
+            (Self::Snooze, false) => "running → waiting, snoozed alone",
             (Self::Hold, true) => "running → held, in a lane",
             (Self::Hold, false) => "running → held, alone",
             (Self::Dead("exhausted"), _) => "running → dead, exhausted",

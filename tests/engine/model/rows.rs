@@ -19,7 +19,7 @@ const ROWS: &str = "
                 'lane', encode(lane, 'hex'), 'home', encode(home, 'hex'), 'seq', seq, 'attempt', attempt,
                 'failures', failures, 'rescues', rescues, 'out_of_order', out_of_order, 'worker', worker, 'claim', claim,
                 'due', extract(epoch from due - clock_timestamp()),
-                'aside', extract(epoch from snoozed_until - clock_timestamp()))) from hookgate.jobs), '[]'),
+                'snoozed_until', extract(epoch from snoozed_until - clock_timestamp()))) from hookgate.jobs), '[]'),
         'lanes', coalesce((select json_agg(json_build_object(
                 'lane', encode(lane, 'hex'), 'state', state, 'pending', pending, 'worker', worker, 'claim', claim,
                 'pausing', pausing, 'snoozed', snoozed, 'done_seq', done_seq,
@@ -52,7 +52,7 @@ struct FoundJob {
     worker: Option<Uuid>,
     claim: Option<i64>,
     due: f64,
-    aside: Option<f64>,
+    snoozed_until: Option<f64>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -186,7 +186,7 @@ impl FoundJob {
             attempt: self.attempt,
             failures: self.failures,
             rescues: self.rescues,
-            aside: self.aside.map(when).transpose()?,
+            snoozed_until: self.snoozed_until.map(when).transpose()?,
             out_of_order: self.out_of_order,
             holder: token(self.worker, self.claim),
         })

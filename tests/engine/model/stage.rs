@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use uuid::Uuid;
 
 use super::super::Wake;
-use super::operation::Takers;
+use super::operation::Subscribers;
 use super::process::{self, Process};
 use super::reference::{Handler, JobId, Key, Policy, Violation};
 use crate::config::Retention;
@@ -217,9 +217,15 @@ impl Stage {
     }
 
     /// A signed and verified request.
-    pub(super) fn arrival(&self, id: &str, key: Key, takers: Takers, body: usize) -> Result<Arrival, Violation> {
+    pub(super) fn arrival(
+        &self,
+        id: &str,
+        key: Key,
+        subscribers: Subscribers,
+        body: usize,
+    ) -> Result<Arrival, Violation> {
         let (stamp, now) = (self.clock.stamp(), chrono::Utc::now().timestamp());
-        let (object, kind) = (KEYS[usize::from(key)], takers.event_type());
+        let (object, kind) = (KEYS[usize::from(key)], subscribers.event_type());
         let body = format!(r#"{{"id":"{id}","type":"{kind}","data":{{"object":{{"id":"{object}"}}}},"body":{body}}}"#);
         let stripe = find("stripe").ok_or("no such provider")?;
         let secret = Secret::new(SECRET).map_err(|error| format!("{error:?}"))?;

@@ -14,10 +14,10 @@ use tokio::task::JoinHandle;
 use uuid::Uuid;
 
 use super::super::{introduce, rescue};
-use super::operation::{End, Operation, Sending, Takers};
-use super::process::{Command, LEASE, Looked, PLACES, Process, Slot, Started};
+use super::operation::{End, Operation, Sending, Subscribers};
+use super::process::{Command, LEASE, PLACES, Polled, Process, Slot, Started};
 use super::reference::{
-    self, Act, Event, EventStage, Handler, Held, JobId, Key, Policy, Reference, State, Violation, Went, Work,
+    self, Act, Event, EventState, Handler, Held, JobId, Key, Policy, Reference, State, Violation, Went, Work,
 };
 use super::rows::{self, Rows};
 use super::stage::Stage;
@@ -69,18 +69,18 @@ enum Kind {
 /// An operation in progress, whose result the test collects later.
 pub(super) enum Doing {
     Receive(Vec<(Message, JoinHandle<Result<Recorded, NotDurable>>)>),
-    Look(usize, JoinHandle<sqlx::Result<Looked>>),
-    Settle { process: usize, slot: usize, end: End },
+    Poll(usize, JoinHandle<sqlx::Result<Polled>>),
+    Store { process: usize, slot: usize, end: End },
     Rescue(JoinHandle<sqlx::Result<usize>>),
     Replay { event: usize, plan: Vec<(Handler, Act)>, task: JoinHandle<Result<Replayed, ReplayError>> },
     Lane { key: Key, act: lanes::Act, task: JoinHandle<Result<i64, LaneError>> },
 }
 
 /// The result of a finished operation.
-pub(super) enum Seen {
+pub(super) enum Observed {
     Received(Vec<(Message, Result<Recorded, NotDurable>)>),
-    Looked { process: usize, places: [usize; 2], found: Vec<(Slot, Started)>, rests: bool },
-    Settled { process: usize, slot: usize, end: End, next: Option<Started> },
+    Polled { process: usize, places: [usize; 2], found: Vec<(Slot, Started)>, rests: bool },
+    Stored { process: usize, slot: usize, end: End, next: Option<Started> },
     Rescued,
     Replayed { event: usize, plan: Vec<(Handler, Act)>, done: Replayed },
     Lane { key: Key, act: lanes::Act, left: Result<i64, LaneError> },
@@ -147,17 +147,17 @@ impl<'s> World<'s> {
     async fn carry_out(&mut self, operation: &Operation) -> Result<bool, Violation> {
         match operation {
             Operation::Receive(_)
-            | Operation::Look(_)
-            | Operation::Settle(..)
+            | Operation::Poll(_)
+            | Operation::Store(..)
             | Operation::Rescue
             | Operation::Replay { .. }
             | Operation::Lane(..) => {
                 let Some(doing) = self.start(operation).await? else { return Ok(false) };
-                let seen = self.finish(doing).await?;
-                self.judge(seen, &Beside::default()).await?;
+                let observed = self.finish(doing).await?;
+                self.judge(observed, &Beside::default()).await?;
             }
             Operation::ReceiveReadOnly(sending) => return self.receive_read_only(*sending).await,
-            Operation::LookInVain { process, later } => return self.look_in_vain(*process, *later).await,
+            Operation::PollInVain { process, later } => return self.poll_in_vain(*process, *later).await,
             Operation::Write(slot) => return self.write(*slot).await,
             Operation::Silence(process) => self.silence(self.processes[*process].id()).await?,
             Operation::Beat(process) => self.beat(*process).await?,
@@ -172,7 +172,7 @@ impl<'s> World<'s> {
                 self.reference.purge();
             }
             Operation::BesideT1 { held, beside } => return self.beside_t1(held, beside).await,
-            Operation::BesideSettle { slot, end, beside } => return self.beside_settle(*slot, *end, beside).await,
+            Operation::BesideStore { slot, end, beside } => return self.beside_store(*slot, *end, beside).await,
             Operation::BesideRescue { slot, end } => return self.beside_rescue(*slot, *end).await,
             Operation::BesideRedrive(slot) => return self.beside_redrive(*slot).await,
             Operation::Decide { job, approves } => return self.decide(*job, *approves).await,
@@ -182,7 +182,7 @@ impl<'s> World<'s> {
             Operation::Cross(keys) => self.cross(*keys).await?,
             Operation::TwoCopies(event) => return self.two_copies(*event).await,
             Operation::CopyAndReplay(event) => return self.copy_and_replay(*event).await,
-            Operation::TwoLooks => return self.two_looks().await,
+            Operation::TwoPolls => return self.two_polls().await,
         }
         Ok(true)
     }
@@ -195,7 +195,7 @@ impl<'s> World<'s> {
         while self.heard != [false; 2] || self.find(0).is_some() {
             rounds += 1;
             if rounds > MOST_ROUNDS {
-                return Err("wake-up: looks lead to looks, and to nothing else".to_owned());
+                return Err("wake-up: polls lead to polls, and to nothing else".to_owned());
             }
             self.work_off().await?;
         }
@@ -235,10 +235,10 @@ impl<'s> World<'s> {
 
     async fn work_off(&mut self) -> Result<(), Violation> {
         for process in [0, 1] {
-            self.step(&Operation::Look(process)).await?;
+            self.step(&Operation::Poll(process)).await?;
         }
         while self.find(0).is_some() {
-            self.step(&Operation::Settle(0, End::Ok)).await?;
+            self.step(&Operation::Store(0, End::Ok)).await?;
         }
         Ok(())
     }
@@ -246,7 +246,7 @@ impl<'s> World<'s> {
     /// Checks that each job of an acknowledged event succeeded exactly once, is dead, or is still unfinished.
     fn nothing_lost(&mut self) -> Result<(), Violation> {
         for (n, event) in self.reference.events.iter().enumerate() {
-            for handler in event.handlers().filter(|_| event.standing == EventStage::Recorded) {
+            for handler in event.handlers().filter(|_| event.state == EventState::Recorded) {
                 let id = JobId { event: n, handler, run: 0 };
                 let ok =
                     self.reference.attempts.iter().filter(|((of, _), attempt)| *of == id && attempt.outcome == "ok");

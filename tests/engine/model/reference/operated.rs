@@ -81,7 +81,7 @@ impl Reference {
         let attempt = Attempt { outcome: CANCELLED, out_of_order: job.out_of_order, seq: job.seq };
         let (number, lane) = (job.attempt, job.lane);
         self.attempts.insert((id, number), attempt);
-        self.bury(id, CANCELLED);
+        self.mark_dead(id, CANCELLED);
         self.hit("held → dead, rejected");
         if let Some(key) = lane {
             self.rest(key);
@@ -114,13 +114,13 @@ impl Reference {
 
     /// The first job of the lane. A snoozed job is returned only if all of the lane's jobs are snoozed.
     fn head(&self, key: Key) -> Option<JobId> {
-        let first = self.in_lane(key).min_by_key(|(id, job)| (job.aside == Some(When::Later), job.seq, id.run));
+        let first = self.in_lane(key).min_by_key(|(id, job)| (job.snoozed_until == Some(When::Later), job.seq, id.run));
         first.map(|(id, _)| *id)
     }
 
     fn cancel(&mut self, key: Key, jobs: Vec<JobId>) {
         for id in jobs {
-            self.bury(id, CANCELLED);
+            self.mark_dead(id, CANCELLED);
             self.hit("queued → dead, cancelled by an operator");
         }
         self.rest(key);

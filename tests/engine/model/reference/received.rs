@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use uuid::Uuid;
 
 use super::operated::CANCELLED;
-use super::{Act, Dead, EventStage, Handler, Job, JobId, Key, Lane, LaneState, Reference, State, Violation, When};
+use super::{Act, Dead, EventState, Handler, Job, JobId, Key, Lane, LaneState, Reference, State, Violation, When};
 
 impl Reference {
     /// Adds these events and their jobs to the model, in order. `seq` looks up the sequence number that the database
@@ -17,7 +17,7 @@ impl Reference {
     ) -> Result<(), Violation> {
         let mut touched = BTreeSet::new();
         for (event, delivery) in events {
-            self.events[*event].standing = EventStage::Recorded;
+            self.events[*event].state = EventState::Recorded;
             self.events[*event].delivery = *delivery;
             for handler in self.events[*event].handlers() {
                 let id = JobId { event: *event, handler, run: 0 };
@@ -60,11 +60,11 @@ impl Reference {
     pub(crate) fn copy(&mut self, event: usize) -> (bool, bool) {
         self.lock(event, &[]);
         let redriven = self.redrive(event, |_, dead| dead.reason != CANCELLED, "dead → ready, by a redelivery");
-        let hastened = self.hasten(event, &Handler::ALL, false);
-        if !redriven && !hastened {
+        let made_due = self.run_now(event, &Handler::ALL, false);
+        if !redriven && !made_due {
             self.hit("duplicate noted");
         }
-        (redriven, hastened)
+        (redriven, made_due)
     }
 
     /// Models how the gateway locks the lanes of this event's dead jobs and the lanes in `more`. If such a lane's row
@@ -106,7 +106,7 @@ impl Reference {
         seq.is_some_and(|seq| lane.done_seq > seq)
     }
 
-    fn hasten(&mut self, event: usize, handlers: &[Handler], by_hand: bool) -> bool {
+    fn run_now(&mut self, event: usize, handlers: &[Handler], by_hand: bool) -> bool {
         let mut any = false;
         let wanted = |id: &JobId| id.event == event && handlers.contains(&id.handler);
         for (_, job) in self.jobs.iter_mut().filter(|(id, job)| wanted(id) && job.state == State::Waiting) {
@@ -115,7 +115,7 @@ impl Reference {
             if by_hand && job.due == When::Later {
                 job.failures = job.failures.saturating_sub(1).max(0);
             }
-            (job.due, job.aside, any) = (When::Now, None, true);
+            (job.due, job.snoozed_until, any) = (When::Now, None, true);
             if let Some(lane) = job.lane.and_then(|key| self.lanes.get_mut(&key))
                 && lane.state == LaneState::Ready
             {
@@ -123,7 +123,7 @@ impl Reference {
             }
         }
         if any {
-            self.hit("waiting, and hastened");
+            self.hit("waiting, and made due");
         }
         any
     }
@@ -133,7 +133,7 @@ impl Reference {
         let of = |handler| move |id: &JobId| (id.event, id.handler) == (event, handler);
         let act = |handler| {
             if self.jobs.keys().any(of(handler)) {
-                Act::Hasten
+                Act::RunNow
             } else if self.dead.keys().any(of(handler)) {
                 Act::Redrive
             } else if force {
@@ -155,11 +155,11 @@ impl Reference {
         let dead: Vec<Handler> =
             plan.iter().filter(|(_, act)| *act == Act::Redrive).map(|(handler, _)| *handler).collect();
         self.redrive(event, |handler, _| dead.contains(&handler), "dead → ready, by an operator");
-        let (mut queued, mut hastened) = (0, 0);
+        let (mut queued, mut made_due) = (0, 0);
         for (handler, act) in plan {
             match act {
                 Act::Redrive | Act::Leave => {}
-                Act::Hasten => hastened += usize::from(self.hasten(event, &[*handler], true)),
+                Act::RunNow => made_due += usize::from(self.run_now(event, &[*handler], true)),
                 Act::Repeat { seq } => {
                     queued += 1;
                     let id = JobId { event, handler: *handler, run: run.unwrap_or_default() };
@@ -173,6 +173,6 @@ impl Reference {
                 }
             }
         }
-        (queued, hastened)
+        (queued, made_due)
     }
 }

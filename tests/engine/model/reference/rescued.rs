@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use uuid::Uuid;
 
-use super::{Attempt, Back, Handler, Held, JobId, LaneState, Policy, Reference, State, Token, When};
+use super::{Attempt, Handler, Held, JobId, LaneState, Policy, Reason, Reference, State, Token, When};
 
 impl Reference {
     fn running_in(&self, held: Held) -> Option<JobId> {
@@ -16,7 +16,7 @@ impl Reference {
     }
 
     /// Releases a claim, and requeues its unfinished job.
-    pub(crate) fn hand_back(&mut self, held: Held, token: Token, back: Back) {
+    pub(crate) fn unclaim(&mut self, held: Held, token: Token, back: Reason) {
         if self.holder(held) != Some(token) {
             return self.hit("fenced, handing back");
         }
@@ -24,21 +24,21 @@ impl Reference {
         if let Some(job) = running.and_then(|id| self.jobs.get_mut(&id)) {
             (job.state, job.holder) = (State::Ready, None);
             match back {
-                Back::NotStarted(when) => {
+                Reason::NotStarted(when) => {
                     job.attempt -= 1;
                     if when == When::Later && job.lane.is_none() {
                         job.due = When::Later;
                     }
                     self.hit("running → ready, not started");
                 }
-                Back::Interrupted => {
+                Reason::Interrupted => {
                     self.hit("running → ready, interrupted");
                     self.lose(running);
                 }
             }
         }
         if let Held::Lane(key) = held {
-            self.end_claim(key, if back == Back::NotStarted(When::Later) { When::Later } else { When::Now }, false);
+            self.end_claim(key, if back == Reason::NotStarted(When::Later) { When::Later } else { When::Now }, false);
         }
     }
 
@@ -64,7 +64,7 @@ impl Reference {
     pub(crate) fn rescue(&mut self, is_silent: impl Fn(Uuid) -> bool, locked: &BTreeSet<Held>) {
         for (held, _) in self.held_by(|token| is_silent(token.worker)) {
             if locked.contains(&held) {
-                self.hit("rescue passed by what was being settled");
+                self.hit("rescue passed by what was being stored");
                 continue;
             }
             let running = self.running_in(held);
@@ -75,7 +75,7 @@ impl Reference {
             {
                 if job.rescues + 1 >= Handler::RESCUES {
                     let seq = job.seq;
-                    self.bury(id, "poison");
+                    self.mark_dead(id, "poison");
                     self.hit("running → dead, poison");
                     if let Held::Lane(key) = held {
                         self.ended_in(key, seq);
@@ -99,7 +99,7 @@ impl Reference {
             if job.state != State::Held {
                 job.due = When::Now;
             }
-            job.aside = job.aside.map(|_| When::Now);
+            job.snoozed_until = job.snoozed_until.map(|_| When::Now);
         }
         for lane in self.lanes.values_mut() {
             lane.due = When::Now;

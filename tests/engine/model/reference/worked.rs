@@ -72,7 +72,7 @@ impl Reference {
             (State::Waiting, Some(_)) => "waiting → running, in a lane",
             (State::Waiting, None) => "waiting → running, alone",
         };
-        (job.state, job.aside) = (State::Running, None);
+        (job.state, job.snoozed_until) = (State::Running, None);
         job.attempt += 1;
         let done = job.lane.and_then(|key| self.lanes.get(&key)).map_or(0, |lane| lane.done_seq);
         job.out_of_order |= job.seq.is_some_and(|seq| job.lane.is_some() && done > seq);
@@ -93,7 +93,7 @@ impl Reference {
     /// such job.
     pub(crate) fn passed_over(&mut self, id: JobId) {
         if let Some(job) = self.jobs.get_mut(&id) {
-            (job.state, job.aside) = (State::Ready, None);
+            (job.state, job.snoozed_until) = (State::Ready, None);
         }
         self.hit("suspect alone, beside another one");
     }
@@ -117,14 +117,14 @@ impl Reference {
             End::Permanent => Transition::Dead("permanent"),
             End::Undecodable => Transition::Dead("undecodable"),
             End::Escape => Transition::Dead("transaction_escaped"),
-            End::Snooze if self.snoozes.get(&id).copied().unwrap_or(0) < Handler::SNOOZES => Transition::Aside,
+            End::Snooze if self.snoozes.get(&id).copied().unwrap_or(0) < Handler::SNOOZES => Transition::Snooze,
             End::Snooze => failed(End::Panic),
             End::Hold => Transition::Hold,
         }
     }
 
     /// Applies a handler's result. If the claim was lost, nothing changes.
-    pub(crate) fn settle(&mut self, work: &mut Work, end: End) -> Result<Went, Violation> {
+    pub(crate) fn store(&mut self, work: &mut Work, end: End) -> Result<Went, Violation> {
         let id = work.job;
         if !self.holds(work) {
             self.hit(if work.wrote { "fenced, and its effect rolled back" } else { "fenced" });
@@ -152,7 +152,7 @@ impl Reference {
                     }
                 }
             }
-            Transition::Dead(reason) => self.bury(id, reason),
+            Transition::Dead(reason) => self.mark_dead(id, reason),
             Transition::Retry(_) | Transition::Halt => {
                 let when = if let Transition::Retry(when) = transition { when } else { When::Now };
                 job.state = State::Waiting;
@@ -164,8 +164,8 @@ impl Reference {
                 (job.home, job.lane, job.out_of_order) = (job.lane, None, true);
             }
             Transition::Hold => (job.state, job.due) = (State::Held, When::Later),
-            Transition::Aside => {
-                (job.state, job.aside) = (State::Waiting, Some(When::Later));
+            Transition::Snooze => {
+                (job.state, job.snoozed_until) = (State::Waiting, Some(When::Later));
                 *self.snoozes.entry(id).or_default() += 1;
             }
         }
@@ -175,7 +175,7 @@ impl Reference {
         };
         match transition {
             Transition::Done | Transition::Dead(_) => self.ended_in(key, before.seq),
-            Transition::Aside => self.lanes.entry(key).or_insert_with(Lane::idle).snoozed += 1,
+            Transition::Snooze => self.lanes.entry(key).or_insert_with(Lane::idle).snoozed += 1,
             Transition::Retry(_) | Transition::Outside(_) | Transition::Halt | Transition::Hold => {}
         }
         let pausing = self.paused || self.lanes.get(&key).is_some_and(|lane| lane.pausing);
@@ -209,7 +209,7 @@ impl Reference {
         job.state != State::Running && !overtakes
     }
 
-    pub(super) fn bury(&mut self, id: JobId, reason: &'static str) {
+    pub(super) fn mark_dead(&mut self, id: JobId, reason: &'static str) {
         if let Some(job) = self.jobs.remove(&id) {
             let dead = Dead { lane: job.lane.or(job.home), seq: job.seq, attempt: job.attempt, reason };
             self.dead.insert(id, dead);
@@ -225,9 +225,9 @@ impl Reference {
             return;
         }
         for (id, job) in self.jobs.iter_mut().filter(|(_, job)| job.lane == Some(key)) {
-            if job.aside.take() == Some(When::Later) {
+            if job.snoozed_until.take() == Some(When::Later) {
                 *self.snoozes.entry(*id).or_default() -= 1;
-                self.ledger.hit("aside, and another job of its lane ended");
+                self.ledger.hit("snoozed, and another job of its lane ended");
             }
         }
     }

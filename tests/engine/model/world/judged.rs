@@ -3,8 +3,8 @@
 use uuid::Uuid;
 
 use super::{
-    Act, Arrival, Beside, End, Event, EventStage, Handler, Held, Key, Kind, Message, NotDurable, Recorded, Replayed,
-    Seen, Sending, Slot, Started, State, Status, Takers, Violation, Went, World, reference,
+    Act, Arrival, Beside, End, Event, EventState, Handler, Held, Key, Kind, Message, NotDurable, Observed, Recorded,
+    Replayed, Sending, Slot, Started, State, Status, Subscribers, Violation, Went, World, reference,
 };
 
 impl World<'_> {
@@ -15,25 +15,25 @@ impl World<'_> {
         for sending in sendings {
             let known = self.reference.events.len();
             let (event, body) = match *sending {
-                Sending::New { key, takers } => {
-                    let standing = EventStage::Sent;
-                    self.reference.events.push(Event { key, takers, standing, delivery: Uuid::nil() });
+                Sending::New { key, subscribers } => {
+                    let state = EventState::Sent;
+                    self.reference.events.push(Event { key, subscribers, state, delivery: Uuid::nil() });
                     (known, 0)
                 }
                 Sending::Again(_) | Sending::Other(_) if known == 0 => continue,
                 Sending::Again(n) => (n % known, 0),
                 Sending::Other(n) => (n % known, 1),
             };
-            let Event { key, takers, standing, .. } = self.reference.events[event];
-            let kind = match (standing, body) {
-                (EventStage::Sent, _) => Kind::Fresh,
+            let Event { key, subscribers, state, .. } = self.reference.events[event];
+            let kind = match (state, body) {
+                (EventState::Sent, _) => Kind::Fresh,
                 (_, 0) => Kind::Copy,
                 _ => Kind::Conflict,
             };
             let body = if kind == Kind::Fresh { 0 } else { body };
-            let arrival = self.stage.arrival(&format!("evt_{event}"), key, takers, body)?;
+            let arrival = self.stage.arrival(&format!("evt_{event}"), key, subscribers, body)?;
             if kind == Kind::Fresh {
-                self.reference.events[event].standing = EventStage::InFlight;
+                self.reference.events[event].state = EventState::InFlight;
                 self.stage.names.events.insert(arrival.id, event);
             }
             prepared.push((Message { event, delivery: arrival.id, kind }, arrival));
@@ -50,7 +50,7 @@ impl World<'_> {
         let rows = self.rows().await?;
         let events: Vec<_> = new.iter().map(|message| (message.event, message.delivery)).collect();
         self.reference.record(&events, |id| rows.jobs.get(&id).map(|job| job.seq))?;
-        Ok(events.iter().any(|(event, _)| self.reference.events[*event].takers != Takers::Nobody))
+        Ok(events.iter().any(|(event, _)| self.reference.events[*event].subscribers != Subscribers::Nobody))
     }
 
     async fn judge_received(&mut self, answers: Vec<(Message, Result<Recorded, NotDurable>)>) -> Result<(), Violation> {
@@ -63,13 +63,13 @@ impl World<'_> {
             };
             let event = &self.reference.events[message.event];
             let (status, delivery) = match message.kind {
-                Kind::Fresh if event.takers == Takers::Nobody => (Status::Unhandled, message.delivery),
+                Kind::Fresh if event.subscribers == Subscribers::Nobody => (Status::Unhandled, message.delivery),
                 Kind::Fresh => (Status::Accepted, message.delivery),
                 Kind::Conflict => (Status::Conflict, recorded.delivery),
                 Kind::Copy => {
                     let delivery = event.delivery;
-                    let (redriven, hastened) = self.reference.copy(message.event);
-                    work |= redriven || hastened;
+                    let (redriven, made_due) = self.reference.copy(message.event);
+                    work |= redriven || made_due;
                     (if redriven { Status::Requeued } else { Status::Duplicate }, delivery)
                 }
             };
@@ -90,7 +90,7 @@ impl World<'_> {
         let Some((message, arrival)) = self.prepare(&[sending])?.pop() else { return Ok(false) };
         let answer = self.stage.send(&self.stage.read_only, arrival).await;
         if message.kind == Kind::Fresh {
-            self.reference.events[message.event].standing = EventStage::Sent;
+            self.reference.events[message.event].state = EventState::Sent;
             self.stage.names.events.remove(&message.delivery);
         }
         self.reference.ledger.hit("refused, and not acknowledged");
@@ -100,26 +100,26 @@ impl World<'_> {
         }
     }
 
-    pub(crate) async fn judge(&mut self, seen: Seen, beside: &Beside) -> Result<(), Violation> {
-        match seen {
-            Seen::Received(answers) => self.judge_received(answers).await,
-            Seen::Looked { process, places, found, rests } => {
+    pub(crate) async fn judge(&mut self, observed: Observed, beside: &Beside) -> Result<(), Violation> {
+        match observed {
+            Observed::Received(answers) => self.judge_received(answers).await,
+            Observed::Polled { process, places, found, rests } => {
                 // A worker that does not go to sleep searches again immediately, so treat it as notified.
                 self.heard[process] |= !rests;
                 self.judge_claims(process, found, beside).await?;
                 let unknown = !beside.locked.is_empty() || beside.others;
                 if rests && !unknown { self.judge_rest(process, places) } else { Ok(()) }
             }
-            Seen::Settled { process, slot, end, next } => self.judge_settle(process, slot, end, next),
-            Seen::Rescued => {
+            Observed::Stored { process, slot, end, next } => self.judge_store(process, slot, end, next),
+            Observed::Rescued => {
                 let lapsed = self.lapsed.clone();
                 self.reference.rescue(|worker| lapsed.contains(&worker), &beside.locked);
                 // Crash recovery wakes no worker, so simulate the poll that finds the requeued jobs.
                 self.heard = [true; 2];
                 Ok(())
             }
-            Seen::Replayed { event, plan, done } => self.judge_replay(event, &plan, &done),
-            Seen::Lane { key, act, left } => self.judge_act(key, act, left),
+            Observed::Replayed { event, plan, done } => self.judge_replay(event, &plan, &done),
+            Observed::Lane { key, act, left } => self.judge_act(key, act, left),
         }
     }
 
@@ -147,10 +147,10 @@ impl World<'_> {
         for (handler, places) in Handler::ALL.into_iter().zip(places) {
             let left = self.reference.claimable(handler).into_iter().find(|held| !suspects.contains(held));
             if let Some(left) = left.filter(|_| places > 0) {
-                return Err(format!("a look passed by {left:?}"));
+                return Err(format!("a poll passed by {left:?}"));
             }
         }
-        self.reference.ledger.hit("a look, and a rest");
+        self.reference.ledger.hit("a poll, and a rest");
         Ok(())
     }
 
@@ -196,7 +196,7 @@ impl World<'_> {
         Ok(())
     }
 
-    pub(super) fn judge_settle(
+    pub(super) fn judge_store(
         &mut self,
         process: usize,
         slot: usize,
@@ -204,7 +204,7 @@ impl World<'_> {
         next: Option<Started>,
     ) -> Result<(), Violation> {
         let at = &mut self.processes[process].slots[slot];
-        let went = self.reference.settle(&mut at.work, end)?;
+        let went = self.reference.store(&mut at.work, end)?;
         match (went, next) {
             (Went::Next(job, attempt), Some(started)) => {
                 let found = (self.stage.names.events.get(&started.delivery), started.handler, started.attempt);
@@ -231,10 +231,10 @@ impl World<'_> {
 
     fn judge_replay(&mut self, event: usize, plan: &[(Handler, Act)], done: &Replayed) -> Result<(), Violation> {
         let redriven = plan.iter().filter(|(_, act)| *act == Act::Redrive).count();
-        let (queued, hastened) = self.reference.replay(event, plan, done.run);
+        let (queued, made_due) = self.reference.replay(event, plan, done.run);
         let found = (done.redriven.len(), done.queued.len(), done.hastened.len());
-        if found != (redriven, queued, hastened) {
-            return Err(format!("a replay came to {done:?}, and should to {:?}", (redriven, queued, hastened)));
+        if found != (redriven, queued, made_due) {
+            return Err(format!("a replay came to {done:?}, and should to {:?}", (redriven, queued, made_due)));
         }
         Ok(())
     }

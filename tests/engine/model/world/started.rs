@@ -1,7 +1,7 @@
 //! Starts operations, and waits for their results.
 
 use super::{
-    Command, Doing, End, EventStage, Handler, Held, JobId, LEASE, Looked, Operation, PLACES, Process, Seen, Slot,
+    Command, Doing, End, EventState, Handler, Held, JobId, LEASE, Observed, Operation, PLACES, Polled, Process, Slot,
     Started, Violation, Work, World, rescue, text,
 };
 use crate::operations::{lanes, replay};
@@ -18,20 +18,20 @@ impl World<'_> {
                 let sent: Vec<_> = prepared.into_iter().map(send).collect();
                 (!sent.is_empty()).then_some(Doing::Receive(sent))
             }
-            Operation::Look(process) => {
+            Operation::Poll(process) => {
                 if !self.polls && !self.heard[*process] {
                     return Ok(None);
                 }
                 self.heard[*process] = false;
-                self.processes[*process].look().await?.map(|task| Doing::Look(*process, task))
+                self.processes[*process].poll().await?.map(|task| Doing::Poll(*process, task))
             }
-            Operation::Settle(slot, end) => self.find(*slot).map(|(process, slot)| {
+            Operation::Store(slot, end) => self.find(*slot).map(|(process, slot)| {
                 let slot_of = &self.processes[process].slots[slot];
                 // With `End::Escape`, the handler commits its transaction itself, including any earlier write. The
                 // reference does not model such a write, so use a permanent failure instead.
                 let end = if *end == End::Escape && slot_of.work.wrote { End::Permanent } else { *end };
                 let _ = slot_of.commands.send(Command::End(end));
-                Doing::Settle { process, slot, end }
+                Doing::Store { process, slot, end }
             }),
             Operation::Rescue => {
                 let pool = self.stage.pool.clone();
@@ -61,8 +61,8 @@ impl World<'_> {
     pub(crate) fn is_done(&self, doing: &Doing) -> bool {
         match doing {
             Doing::Receive(sent) => sent.iter().all(|(_, task)| task.is_finished()),
-            Doing::Look(_, task) => task.is_finished(),
-            Doing::Settle { process, slot, .. } => {
+            Doing::Poll(_, task) => task.is_finished(),
+            Doing::Store { process, slot, .. } => {
                 let process = &self.processes[*process];
                 process.slots[*slot].task.is_finished() || !process.started.is_empty()
             }
@@ -72,18 +72,18 @@ impl World<'_> {
         }
     }
 
-    pub(crate) async fn finish(&mut self, doing: Doing) -> Result<Seen, Violation> {
+    pub(crate) async fn finish(&mut self, doing: Doing) -> Result<Observed, Violation> {
         Ok(match doing {
             Doing::Receive(sent) => {
                 let mut answers = Vec::new();
                 for (message, task) in sent {
                     answers.push((message, task.await.map_err(text)?));
                 }
-                Seen::Received(answers)
+                Observed::Received(answers)
             }
-            Doing::Look(process, task) => {
+            Doing::Poll(process, task) => {
                 let places = Handler::ALL.map(|handler| self.places(process, handler));
-                let Looked { claims, rests } = task.await.map_err(text)?.map_err(text)?;
+                let Polled { claims, rests } = task.await.map_err(text)?.map_err(text)?;
                 let mut found = Vec::new();
                 for claim in claims {
                     let (token, held) = (claim.token, self.held(claim.target)?);
@@ -93,31 +93,31 @@ impl World<'_> {
                     found.push((Slot { work, task, commands: started.commands.clone() }, started));
                 }
                 let rests = rests && found.is_empty();
-                Seen::Looked { process, places, found, rests }
+                Observed::Polled { process, places, found, rests }
             }
-            Doing::Settle { process, slot, end } => {
+            Doing::Store { process, slot, end } => {
                 let Process { started, slots, .. } = &mut self.processes[process];
                 let next = tokio::select! {
                     biased;
                     next = started.recv() => next,
                     _ = &mut slots[slot].task => None,
                 };
-                Seen::Settled { process, slot, end, next }
+                Observed::Stored { process, slot, end, next }
             }
             Doing::Rescue(task) => {
                 task.await.map_err(text)?.map_err(text)?;
-                Seen::Rescued
+                Observed::Rescued
             }
             Doing::Replay { event, plan, task } => {
                 let done = task.await.map_err(text)?.map_err(text)?;
                 // Wake the workers, as the operator API does after a replay.
                 self.stage.wakes[0].notify();
-                Seen::Replayed { event, plan, done }
+                Observed::Replayed { event, plan, done }
             }
             Doing::Lane { key, act, task } => {
                 let left = task.await.map_err(text)?;
                 self.stage.wakes[0].notify();
-                Seen::Lane { key, act, left }
+                Observed::Lane { key, act, left }
             }
         })
     }
@@ -153,7 +153,7 @@ impl World<'_> {
     /// Selects a recorded event by `number`, modulo the number of recorded events.
     pub(crate) fn recorded(&self, number: usize) -> Option<usize> {
         let events = self.reference.events.iter().zip(0..);
-        let recorded: Vec<usize> = events.filter(|(e, _)| e.standing == EventStage::Recorded).map(|(_, n)| n).collect();
+        let recorded: Vec<usize> = events.filter(|(e, _)| e.state == EventState::Recorded).map(|(_, n)| n).collect();
         (!recorded.is_empty()).then(|| recorded[number % recorded.len()])
     }
 }

@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
-use super::{Command, Doing, Looked, Operation, Violation, Work, World, introduce, reference, text};
+use super::{Command, Doing, Operation, Polled, Violation, Work, World, introduce, reference, text};
 use crate::deliver::unclaim::{Reason, sweep, unclaim};
 use crate::store::workers;
 
 impl World<'_> {
-    pub(super) async fn look_in_vain(&mut self, process: usize, later: bool) -> Result<bool, Violation> {
-        let Some(Doing::Look(_, task)) = self.start(&Operation::Look(process)).await? else { return Ok(false) };
-        let Looked { claims, .. } = task.await.map_err(text)?.map_err(text)?;
+    pub(super) async fn poll_in_vain(&mut self, process: usize, later: bool) -> Result<bool, Violation> {
+        let Some(Doing::Poll(_, task)) = self.start(&Operation::Poll(process)).await? else { return Ok(false) };
+        let Polled { claims, .. } = task.await.map_err(text)?.map_err(text)?;
         let vain = self.reference.ready_in_vain();
         let (wait, when) = match later {
             true => (Duration::from_secs(24 * 3600), reference::When::Later),
@@ -29,7 +29,7 @@ impl World<'_> {
                 return Err(format!("suspects: {job:?} was claimed beside another one"));
             }
             unclaim(&self.processes[process].worker, claim.target, token, Reason::NotStarted(wait)).await;
-            self.reference.hand_back(held, token, reference::Back::NotStarted(when));
+            self.reference.unclaim(held, token, reference::Reason::NotStarted(when));
         }
         drop(claims);
         self.heard[process] = true;
@@ -71,12 +71,12 @@ impl World<'_> {
         }
         self.lapsed.remove(&worker.id);
         let live: Vec<_> = self.processes[process].slots.iter().map(|slot| (slot.work.held, slot.work.token)).collect();
-        let mut strays = self.reference.held_by(|token| token.worker == worker.id);
-        strays.retain(|claim| !live.contains(claim));
+        let mut orphaned = self.reference.held_by(|token| token.worker == worker.id);
+        orphaned.retain(|claim| !live.contains(claim));
         sweep(&worker, &pool).await.map_err(text)?;
-        for (held, token) in strays {
-            self.reference.ledger.hit("stray handed back");
-            self.reference.hand_back(held, token, reference::Back::Interrupted);
+        for (held, token) in orphaned {
+            self.reference.ledger.hit("orphaned claim ended");
+            self.reference.unclaim(held, token, reference::Reason::Interrupted);
             self.owed[process] = true;
             self.heard = [true; 2];
         }
@@ -117,7 +117,7 @@ impl World<'_> {
         Arc::clone(&worker).run(Duration::ZERO).await;
         for slot in std::mem::take(&mut self.processes[process].slots) {
             let Work { held, token, .. } = slot.work;
-            self.reference.hand_back(held, token, reference::Back::Interrupted);
+            self.reference.unclaim(held, token, reference::Reason::Interrupted);
         }
         workers::leave(&mut self.stage.observer, worker.id).await.map_err(text)?;
         // The stopped worker sends no more heartbeats, so crash recovery will revoke any claims left behind.
