@@ -25,6 +25,9 @@ use crate::store::breakers::Probe;
 pub(crate) use crate::store::breakers::{Breaker, State};
 pub(crate) use shared::{Availability, Breakers};
 
+/// If a probe reports no result within its attempt's time plus this margin, another probe may start.
+pub(crate) const PROBE_MARGIN: Duration = Duration::from_secs(5);
+
 /// When a breaker opens, and for how long.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Policy {

@@ -20,7 +20,7 @@ use crate::{Error, config};
 
 pub(crate) use client_timeouts::{is_spent, polled, serves, with_timeout};
 pub(crate) use connections::{
-    Kept, Single, acquire, begin, begin_on, begin_snapshot, begin_with, engine_session_names, single, single_on,
+    Kept, Single, acquire, begin, begin_on, begin_snapshot, begin_with, engine_session_names, query, single, single_on,
 };
 pub(crate) use error_text::without_rows;
 

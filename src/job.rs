@@ -42,11 +42,8 @@ use crate::config::{GIVE_UP_AFTER, OnFailure, UNBOUNDED, show_duration as show};
 pub(crate) enum Outcome {
     /// The handler returned `Ok`.
     Ok,
-    /// The handler failed, and a retry may succeed.
-    Failed {
-        /// The retry delay that the handler or the destination requested.
-        retry_after: Option<Duration>,
-    },
+    /// The handler failed, and a retry may succeed. The handler or the destination may have requested a delay.
+    Failed { retry_after: Option<Duration> },
     /// The handler returned a permanent error, so the job is not retried.
     Permanent,
     /// The payload does not decode into the type the handler takes.
@@ -63,10 +60,7 @@ pub(crate) enum Outcome {
     },
     /// The job is postponed, because a forward's destination responded with 429 or the handler's circuit breaker is
     /// open. This does not count towards the retry limit.
-    Deferred {
-        /// How long to wait.
-        wait: Duration,
-    },
+    Deferred { wait: Duration },
     /// A person has to decide whether the job runs. This does not count towards the retry limit.
     Held {
         /// Whether this attempt may have had side effects. An attempt without side effects is not counted.
@@ -171,11 +165,8 @@ pub(crate) struct History {
 pub(crate) enum Death {
     /// The job failed as many times as `attempts` allows.
     Exhausted,
-    /// The next retry would have been later than `give_up_after` allows.
-    GivenUp {
-        /// The `give_up_after` that applied.
-        after: Duration,
-    },
+    /// The next retry would have been later than `give_up_after`, which was `after`, allows.
+    GivenUp { after: Duration },
     /// The handler returned a permanent error, so the job was not retried.
     Permanent,
     /// Workers crashed too often while running the job.
@@ -222,33 +213,23 @@ pub(crate) const HELD: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 /// The minimum snooze. Zero-length snoozes would never add up to `snooze_limit`, so the job would run in a busy loop.
 const SHORTEST_SNOOZE: Duration = Duration::from_secs(1);
 
-/// The next state of a running job.
+/// The next state of a running job. `wait` is the delay before the job is due again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Transition {
     /// The job has finished successfully.
     Done,
     /// The job waits for a retry. Later jobs in the same lane wait too, except with `order = "latest"`, where a newer
     /// job replaces this one.
-    Retry {
-        /// The delay before the retry.
-        wait: Duration,
-    },
+    Retry { wait: Duration },
     /// The job leaves its lane to wait for a retry, and is marked as out of order. Later jobs in the lane continue.
-    RetryOutside {
-        /// The delay before the retry.
-        wait: Duration,
-    },
+    RetryOutside { wait: Duration },
     /// The job is requeued without a delay, but no job in its lane runs until an operator resumes the lane.
     Halt,
     /// The job is snoozed. It keeps its position in the lane, but is skipped until it is due.
-    Snooze {
-        /// The delay before the job is due again.
-        wait: Duration,
-    },
+    Snooze { wait: Duration },
     /// The job is postponed without counting a failure. Later jobs in the same lane wait too, except with `order =
     /// "latest"`, where a newer job replaces this one.
     Defer {
-        /// The delay before the job is due again.
         wait: Duration,
         /// Whether this deferral starts the `give_up_after` timer. A running timer is not restarted.
         starts_timer: bool,
@@ -264,10 +245,7 @@ pub(crate) enum Transition {
     /// The job is marked dead and is not retried.
     Dead(Death),
     /// The job was claimed but never ran, so the attempt is not counted.
-    NotStarted {
-        /// The delay before the job is due again.
-        wait: Duration,
-    },
+    NotStarted { wait: Duration },
     /// The job was interrupted through no fault of its own, and may run again at once.
     Interrupted,
     /// The job's worker stopped sending heartbeats. The crash is counted, and the job may run again at once.

@@ -6,7 +6,7 @@ use serde_json::json;
 use sqlx::PgConnection;
 
 use super::{Finding, Process};
-use crate::deliver::standstill;
+use crate::deliver::stall;
 use crate::plural::counted;
 use crate::store::search::attention_queries as facts;
 use crate::store::{processes, workers};
@@ -33,7 +33,7 @@ pub(super) async fn stall(_: &mut PgConnection, _: &Process) -> sqlx::Result<Vec
         let summary = format!("Jobs are due, but none is finishing: {waits}");
         Finding::new("engine.standing", "workers", summary, "See the log for details").detail(json!({ "waits": waits }))
     };
-    Ok(standstill::why().into_iter().map(finding).collect())
+    Ok(stall::why().into_iter().map(finding).collect())
 }
 
 pub(super) async fn intake_log(_: &mut PgConnection, process: &Process) -> sqlx::Result<Vec<Finding>> {

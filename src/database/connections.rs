@@ -223,6 +223,16 @@ pub(crate) async fn single(pool: &PgPool) -> sqlx::Result<Single<'static>> {
     }
 }
 
+/// Runs statements that need not share a transaction on one session, and commits their writes.
+pub(crate) async fn query<T>(
+    pool: &PgPool,
+    statements: impl AsyncFnOnce(&mut PgConnection) -> sqlx::Result<T>,
+) -> sqlx::Result<T> {
+    let mut conn = single(pool).await?;
+    let found = statements(&mut conn).await?;
+    conn.done().await.map(|()| found)
+}
+
 /// The same as [`single`], on a given connection of this pool.
 pub(crate) async fn single_on<'c>(pool: &PgPool, conn: &'c mut PgConnection) -> sqlx::Result<Single<'c>> {
     match Limits::of_lent(pool) {

@@ -105,7 +105,7 @@ mod tests {
     proptest! {
         /// The number of started jobs never exceeds the burst plus the tokens refilled so far.
         #[test]
-        fn no_sequence_of_looks_starts_more_than_the_rate(gaps in prop::collection::vec(0u64..2_000, 1..200), jobs in 1u32..500) {
+        fn no_sequence_of_searches_starts_more_than_the_rate(gaps in prop::collection::vec(0u64..2_000, 1..200), jobs in 1u32..500) {
             let limit = Limit::new(Rate { jobs, per: Duration::from_secs(60) }, Some(7));
             let (mut tokens, mut started, mut passed) = (limit.full(), 0, Duration::ZERO);
             for gap in gaps {

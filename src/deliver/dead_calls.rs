@@ -12,7 +12,7 @@ use sqlx::PgPool;
 use tracing::Instrument;
 
 use super::{Worker, event, payload};
-use crate::database::{begin, polled, single, with_timeout};
+use crate::database::{begin, polled, query, with_timeout};
 use crate::handler::{Context, ContextParts, Finding, Handler, HandlerError, Kind, check_call};
 use crate::job::Outcome;
 use crate::store::deliveries::PayloadRow;
@@ -48,12 +48,8 @@ pub(crate) async fn follow(worker: Arc<Worker>, pool: PgPool) {
             return;
         }
         let names: Vec<String> = handlers.iter().map(|handler| handler.name.to_string()).collect();
-        let taken = polled(async {
-            let mut conn = single(&pool).await?;
-            let calls = store::take(&mut conn, &names, (LEASE, OVERDUE), AT_ONCE as i64).await?;
-            conn.done().await.map(|()| calls)
-        });
-        let taken = taken.await;
+        let taking = query(&pool, async |conn| store::take(conn, &names, (LEASE, OVERDUE), AT_ONCE as i64).await);
+        let taken = polled(taking).await;
         outage::noted("open_calls", &taken);
         let calls = taken.unwrap_or_default();
         let mut checks = Vec::new();

@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn looks_begin_where_the_last_one_found_something_and_at_the_front_in_a_small_part_of_the_time() {
+    fn searches_begin_where_the_last_one_found_something_and_at_the_front_in_a_small_part_of_the_time() {
         let (mut marks, start) = (LowWater::default(), Instant::now());
         assert_eq!(marks.of(QUEUE, start), None);
         assert_eq!(marks.learn(QUEUE, at(100), start, TOOK), None);
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn one_look_that_the_server_kept_waiting_keeps_none_from_the_front_for_long() {
+    fn one_search_that_the_server_kept_waiting_keeps_none_from_the_front_for_long() {
         let (mut marks, start) = (LowWater::default(), Instant::now());
         let took = Duration::from_secs(9);
         marks.learn(QUEUE, at(100), start, took);
@@ -92,14 +92,14 @@ mod tests {
     }
 
     #[test]
-    fn while_nothing_is_in_the_way_every_look_begins_at_the_front() {
+    fn while_nothing_is_in_the_way_every_search_begins_at_the_front() {
         let (mut marks, start) = (LowWater::default(), Instant::now());
         marks.learn(QUEUE, at(100), start, QUICK);
         assert_eq!(marks.of(QUEUE, start), None);
     }
 
     #[test]
-    fn a_look_that_began_at_a_mark_and_found_nothing_says_when_to_look_from_the_front() {
+    fn a_search_that_began_at_a_mark_and_found_nothing_says_when_to_search_from_the_front() {
         let (mut marks, start) = (LowWater::default(), Instant::now());
         marks.learn(QUEUE, at(100), start, TOOK);
         assert_eq!(marks.learn(QUEUE, None, start + TOOK, TOOK), Some(TOOK * 20));
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn a_look_from_the_front_that_found_nothing_keeps_the_mark_of_an_earlier_one() {
+    fn a_search_from_the_front_that_found_nothing_keeps_the_mark_of_an_earlier_one() {
         let (mut marks, start) = (LowWater::default(), Instant::now());
         marks.learn(QUEUE, at(100), start, TOOK);
         let later = start + TOOK * 30;

@@ -41,7 +41,7 @@ impl Worker {
                 }
                 Err(_) => {
                     metrics::counter!(telemetry::CLAIM_FAILURES).increment(1);
-                    // Reason off after the error. Notifications of new jobs do not end this pause early.
+                    // Back off after the error. Notifications of new jobs do not end this pause early.
                     let _stopped = tokio::time::timeout(AFTER_FAILURE, self.stop.cancelled()).await;
                 }
             }

@@ -59,12 +59,12 @@ use crate::sealing::DataKeys;
 use crate::telemetry::traces::Tracer;
 use crate::wake::Wake;
 
+pub(crate) use attempt::AttemptResult;
 #[cfg(any(test, fuzzing))]
 pub(crate) use event::delivery;
 pub(crate) use heartbeat::{beat, introduce};
 pub use pull_workers::Pulls;
-pub(crate) use pull_workers::{PullError as Refused, Ticket, Verdict};
-pub(crate) use stall as standstill;
+pub(crate) use pull_workers::{PullError, Ticket};
 pub(crate) use stall::watch;
 
 /// A worker's settings.

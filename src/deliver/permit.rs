@@ -12,16 +12,12 @@ use sqlx::PgConnection;
 
 use super::bucket::{Bucket, Limit};
 use super::claim_request::ClaimRequest;
-use crate::breaker::{Breakers, later};
+use crate::breaker::{Breakers, PROBE_MARGIN, later};
 use crate::store::breakers::{self, Named};
 use crate::store::{Token, buckets};
 
 /// The retry delay if another gateway has locked the row of a rate limit or circuit breaker.
 const ELSEWHERE: Duration = Duration::from_millis(20);
-
-/// A circuit breaker's probe must finish within the handler's timeout plus this margin. After that, another probe may
-/// start.
-const PROBE_MARGIN: Duration = Duration::from_secs(5);
 
 /// The rate limits and circuit breakers whose rows the claim transaction has locked, by name.
 #[derive(Default)]

@@ -21,7 +21,7 @@ use super::claim::Claim;
 use super::claim_request::ClaimRequest;
 use super::unclaim::{Reason, unclaim};
 use super::{Worker, claiming, event, locked, payload};
-use crate::database::{single, with_timeout};
+use crate::database::{query, with_timeout};
 use crate::handler::{Pulled, pull_handler};
 use crate::sealing;
 use crate::store::pulled::{self, Leased};
@@ -65,13 +65,6 @@ pub(crate) struct Ticket {
     pub(crate) attempt: i32,
     /// The number of the claim.
     pub(crate) n: i64,
-}
-
-/// The result of a job, as reported by a pull worker.
-pub(crate) struct Verdict {
-    pub(crate) outcome: crate::job::Outcome,
-    pub(crate) reason: Option<String>,
-    pub(crate) result: Option<crate::answers::Answer>,
 }
 
 impl Worker {
@@ -153,13 +146,8 @@ impl Worker {
         let mut table = self.pulling.lock().await;
         let table = self.routing_table(&mut table).await?;
         self.breakers.refresh().await;
-        let request = match ClaimRequest::new(
-            active,
-            most.min(active.handler.concurrency),
-            table,
-            &self.breakers,
-            Instant::now(),
-        ) {
+        let slots = most.min(active.handler.concurrency);
+        let request = match ClaimRequest::new(active, slots, table, &self.breakers, Instant::now()) {
             Ok(request) => request,
             Err(again_in) => return Ok(again_in.map(|wait| wait.max(Duration::from_millis(1)))),
         };
@@ -181,8 +169,8 @@ impl Worker {
             return Err(PullError::Over);
         }
         let (mut jobs, mut bytes) = (Vec::with_capacity(leased.len()), 0);
-        let (wanted, largest) =
-            (leased.iter().map(|leased| &leased.job).collect::<Vec<_>>(), payload::largest(self, leased.len()));
+        let wanted: Vec<_> = leased.iter().map(|leased| &leased.job).collect();
+        let largest = payload::largest(self, leased.len());
         let small = self.query(async |conn| deliveries::small_payloads(conn, &wanted, largest).await).await?;
         for leased in leased {
             let (job, token) = (&leased.job, Token { worker, n: leased.claim });
@@ -219,9 +207,8 @@ impl Worker {
         handler: &str,
         claim: &str,
         ticket: Ticket,
-        verdict: Verdict,
+        result: AttemptResult,
     ) -> Result<(), PullError> {
-        let result = AttemptResult { answer: verdict.result, ..AttemptResult::new(verdict.outcome, verdict.reason) };
         let (active, worker) = (self.pulled(handler)?, pull_handler::claimant(handler, claim));
         let outcome = result.outcome.as_str();
         let leased = self.query(async |conn| pulled::one(conn, worker, ticket.key).await).await?;
@@ -250,12 +237,7 @@ impl Worker {
 
     /// Runs one statement on a connection from the worker's own pool. Fails if the database does not answer in time.
     async fn query<T>(&self, statement: impl AsyncFnOnce(&mut PgConnection) -> sqlx::Result<T>) -> sqlx::Result<T> {
-        let exchange = async {
-            let mut conn = single(&self.pool).await?;
-            let found = statement(&mut conn).await?;
-            conn.done().await.map(|()| found)
-        };
-        with_timeout(self.timeout(), exchange).await
+        with_timeout(self.timeout(), query(&self.pool, statement)).await
     }
 
     /// Decides and stores the job's next state. Returns `false`, and changes nothing, if the claim was lost.

@@ -11,7 +11,7 @@ use sqlx::{Connection, PgConnection, PgPool, Postgres, Transaction};
 use uuid::Uuid;
 
 use super::{IDLE_AT_MOST, query_timeout, savepoints};
-use crate::database::{begin, engine_session_names, single, with_timeout, without_rows};
+use crate::database::{begin, engine_session_names, query, single, with_timeout, without_rows};
 use crate::job::{self, LaneTransition, Transition};
 use crate::store::job_updates::{AttemptRow, JobUpdate};
 use crate::store::jobs::{self, Lost};
@@ -107,11 +107,7 @@ async fn rescue_all_from(pool: &PgPool, worker: Uuid, lease: Duration, rescues: 
         }
         taken += now;
     }
-    let removed = async {
-        let mut conn = single(pool).await?;
-        workers::remove_silent(&mut conn, worker, lease).await?;
-        conn.done().await
-    };
+    let removed = query(pool, async |conn| workers::remove_silent(conn, worker, lease).await);
     with_timeout(query_timeout(lease), removed).await?;
     Ok(taken)
 }

@@ -88,7 +88,7 @@ pub(super) async fn start(
     let config = Mutex::new(process.config.clone());
     let reload = Arc::new(Reload { program, config, pools, reloadable, worker, own: Arc::clone(&own) });
     running.reload = Some(Arc::clone(&reload));
-    running.background(maintenance::incident_reports::watch(process.pools.operator.clone(), seen.receiving.clone()));
+    running.background(maintenance::incidents::watch(process.pools.operator.clone(), seen.receiving.clone()));
     if runs(ProcessRole::Operator) {
         operator_role::start(&process, &mut running, listeners.operator, seen, reload)?;
     }

@@ -5,13 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::HandlerError;
-use crate::breaker::{Breakers, Report, names};
+use crate::breaker::{Breakers, PROBE_MARGIN, Report, names};
 use crate::job::Outcome;
 use crate::store::Token;
-
-/// An open circuit breaker eventually allows one trial call, the probe. If the probe reports no result within the
-/// attempt's remaining time plus this margin, the breaker allows another probe.
-const MARGIN: Duration = Duration::from_secs(5);
 
 /// An external system that handlers call through a circuit breaker. Created by
 /// [`Context::dependency`](super::Context::dependency).
@@ -80,7 +76,7 @@ impl Dependency {
             breakers: self.breakers.clone(),
         };
         let Some(breakers) = &self.breakers else { return Ok(begun(false)) };
-        match breakers.enter(&self.name, self.by, self.left.saturating_add(MARGIN)).await {
+        match breakers.enter(&self.name, self.by, self.left.saturating_add(PROBE_MARGIN)).await {
             Ok(is_probe) => Ok(begun(is_probe)),
             Err(wait) => {
                 Err(HandlerError::deferred(wait, format!("`{}` was not called: its breaker is open", self.name)))

@@ -93,23 +93,16 @@ impl HandlerError {
 
     /// Formats the error and all its causes as `outer: middle: inner`. This text is stored with the attempt.
     pub fn describe(&self) -> String {
-        match &self.cause {
-            Cause::Text(text) => text.clone(),
-            Cause::Error(error) => {
-                let mut told = error.to_string();
-                let mut source = error.source();
-                while let Some(cause) = source {
-                    let text = cause.to_string();
-                    // Many error messages already end with their source's message. Don't append it twice.
-                    if !told.ends_with(&text) {
-                        told.push_str(": ");
-                        told.push_str(&text);
-                    }
-                    source = cause.source();
-                }
-                told
-            }
-        }
+        let error = match &self.cause {
+            Cause::Text(text) => return text.clone(),
+            Cause::Error(error) => error,
+        };
+        let causes = std::iter::successors(error.source(), |&cause| cause.source()).map(ToString::to_string);
+        // Many error messages already end with their source's message. Don't append it twice.
+        causes.fold(
+            error.to_string(),
+            |told, cause| if told.ends_with(&cause) { told } else { format!("{told}: {cause}") },
+        )
     }
 }
 

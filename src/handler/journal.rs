@@ -8,10 +8,10 @@ use uuid::Uuid;
 
 use super::compensation::{Undo, message_id};
 use super::rehearsal::Rehearsal;
-use crate::database::{begin, single};
+use crate::database::{begin, query, single};
 use crate::sealing::DataKeys;
 use crate::store::compensations::{self, Undoing};
-use crate::store::durable_steps::{self as store, Begun, Ended, Left, StepRequest};
+use crate::store::durable_steps::{self as store, Begun, Left, StepRequest, StepState};
 
 /// The storage for the results of durable steps (`cx.step`).
 #[derive(Clone)]
@@ -21,23 +21,6 @@ pub(crate) enum Journal {
     Stored { pool: PgPool, data_keys: Arc<DataKeys> },
     /// Keeps steps in memory. Handler tests use this variant, because their database may not have hookgate's tables.
     Rehearsed(Arc<Rehearsal>),
-}
-
-/// The state of a durable step at the moment when a handler tries to run it.
-#[derive(Debug)]
-pub(super) enum StepState {
-    /// This job has claimed the step and may make the call now.
-    Begun(Begun),
-    /// The call was made. The bytes are its result as JSON.
-    Ended(Vec<u8>),
-    /// The call was made, and a compensation undid its effect.
-    Undone(Vec<u8>),
-    /// The call was undone before this job's event was received, so the event asks for a new call.
-    Spent,
-    /// The step was begun with another input.
-    OtherInput,
-    /// Another job is making the call.
-    Busy,
 }
 
 impl Journal {
@@ -51,7 +34,7 @@ impl Journal {
         let mut conn = single(pool).await?;
         let state = match store::begin(&mut conn, wanted, at_most).await? {
             Some(begun) => StepState::Begun(begun),
-            None => store::result(&mut conn, data_keys, wanted).await?.map_or(StepState::Busy, StepState::from),
+            None => store::result(&mut conn, data_keys, wanted).await?.unwrap_or(StepState::Busy),
         };
         conn.done().await?;
         Ok(state)
@@ -60,10 +43,8 @@ impl Journal {
     /// Returns the step's state without claiming it. A step without a result counts as busy.
     pub(super) async fn peek(&self, wanted: StepRequest<'_>) -> sqlx::Result<StepState> {
         let Self::Stored { pool, data_keys } = self else { return Ok(StepState::Busy) };
-        let mut conn = single(pool).await?;
-        let ended = store::result(&mut conn, data_keys, wanted).await?;
-        conn.done().await?;
-        Ok(ended.map_or(StepState::Busy, StepState::from))
+        let ended = query(pool, async |conn| store::result(conn, data_keys, wanted).await).await?;
+        Ok(ended.unwrap_or(StepState::Busy))
     }
 
     /// How far the compensation of an undone step has come.
@@ -87,10 +68,7 @@ impl Journal {
             Self::Rehearsed(rehearsal) => return Ok(StepState::Ended(rehearsal.finish(wanted, result).await)),
         };
         let Some(undo) = undo else {
-            let mut conn = single(pool).await?;
-            let state = store_result(&mut conn, data_keys, wanted, result).await?;
-            conn.done().await?;
-            return Ok(state);
+            return query(pool, async |conn| store_result(conn, data_keys, wanted, result).await).await;
         };
         let mut tx = begin(pool).await?;
         let state = match store_result(&mut tx, data_keys, wanted, result).await? {
@@ -104,10 +82,7 @@ impl Journal {
     /// Registers this job's compensation for a step that has already finished.
     pub(super) async fn rely(&self, wanted: StepRequest<'_>, result: Vec<u8>, undo: &Undo) -> sqlx::Result<StepState> {
         let Self::Stored { pool, data_keys } = self else { return Ok(StepState::Ended(result)) };
-        let mut conn = single(pool).await?;
-        let state = register_compensation(&mut conn, data_keys, wanted, result, undo).await?;
-        conn.done().await?;
-        Ok(state)
+        query(pool, async |conn| register_compensation(conn, data_keys, wanted, result, undo).await).await
     }
 
     /// Whether a handler is registered for this compensation.
@@ -126,17 +101,13 @@ impl Journal {
                 return Ok(());
             }
         };
-        let mut conn = single(pool).await?;
-        store::start_over(&mut conn, key).await?;
-        conn.done().await
+        query(pool, async |conn| store::start_over(conn, key).await).await
     }
 
     /// Releases the claim on the step, so that another job can make the call.
     pub(super) async fn release(&self, key: Uuid, begun: Begun, left: Left) -> sqlx::Result<()> {
         let Self::Stored { pool, .. } = self else { return Ok(()) };
-        let mut conn = single(pool).await?;
-        store::release(&mut conn, key, begun.starts, left).await?;
-        conn.done().await
+        query(pool, async |conn| store::release(conn, key, begun.starts, left).await).await
     }
 }
 
@@ -151,7 +122,7 @@ async fn store_result(
     }
     // This run's result was not stored, usually because another run stored one first. Return the stored result. If
     // there is none, the step's row has expired and was deleted, so return this run's result after all.
-    Ok(store::result(conn, keys, wanted).await?.map_or(StepState::Ended(result), StepState::from))
+    Ok(store::result(conn, keys, wanted).await?.unwrap_or(StepState::Ended(result)))
 }
 
 async fn register_compensation(
@@ -169,15 +140,4 @@ async fn register_compensation(
     let message = undo.message(wanted, &result).map_err(|error| sqlx::Error::Encode(error.into()))?;
     let is_there = compensations::insert(conn, keys, undo.job(), wanted.key, &message).await?;
     Ok(if is_there { StepState::Ended(result) } else { StepState::Undone(result) })
-}
-
-impl From<Ended> for StepState {
-    fn from(ended: Ended) -> Self {
-        match ended {
-            Ended::Result(result) => Self::Ended(result),
-            Ended::Undone(result) => Self::Undone(result),
-            Ended::Spent => Self::Spent,
-            Ended::OtherInput => Self::OtherInput,
-        }
-    }
 }

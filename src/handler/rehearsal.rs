@@ -6,8 +6,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 use uuid::Uuid;
 
-use super::journal::StepState;
-use crate::store::durable_steps::{Begun, StepRequest};
+use crate::store::durable_steps::{Begun, StepRequest, StepState};
 use crate::store::outbox_queries::Message;
 
 /// A simulated delay, in seconds, after which every idempotency key has expired: a century.

@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 use chrono::{DateTime, Utc};
 use sqlx::PgPool;
 
-use crate::database::{partition_creation, single};
+use crate::database::{partition_creation, query, single};
 use crate::store::{clock_corrections, partitions as days};
 
 /// Clock jumps up to this size are ignored, because they delay jobs only briefly.
-const STEP: Duration = Duration::from_secs(5);
+const JUMP: Duration = Duration::from_secs(5);
 
 const SLOW: Duration = Duration::from_secs(1);
 
@@ -31,9 +31,9 @@ impl Followed {
     fn set(&self, now: DateTime<Utc>, at: Instant) -> Set {
         let Some((then, asked)) = self.0 else { return Set::Back };
         let expected = then + (at - asked);
-        if now + STEP < expected {
+        if now + JUMP < expected {
             Set::Back
-        } else if now > expected + STEP {
+        } else if now > expected + JUMP {
             Set::Forward
         } else {
             Set::Not
@@ -61,9 +61,7 @@ pub(super) async fn follow(pool: &PgPool, followed: &mut Followed) -> sqlx::Resu
     if set == Set::Back {
         let mut rows = 0;
         for correction in clock_corrections::CORRECTIONS {
-            let mut conn = single(pool).await?;
-            rows += clock_corrections::put_right(&mut conn, correction).await?;
-            conn.done().await?;
+            rows += query(pool, async |conn| clock_corrections::put_right(conn, correction).await).await?;
         }
         if rows > 0 {
             tracing::warn!(

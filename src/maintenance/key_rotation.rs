@@ -20,7 +20,7 @@ use crate::telemetry::outage;
 /// How long a data key is used to encrypt new payloads.
 const DAY: Duration = Duration::from_secs(24 * 3600);
 /// How often to check whether a new data key is due.
-const LOOK: Duration = Duration::from_secs(600);
+const POLL: Duration = Duration::from_secs(600);
 
 /// Why a gateway can't start with its configured keys.
 #[derive(Debug, thiserror::Error)]
@@ -72,7 +72,7 @@ pub(crate) async fn keep(keys: Arc<DataKeys>, pool: PgPool) {
         return;
     }
     // Skip the immediate first tick, because [`start`] has just checked the key.
-    let mut tick = tokio::time::interval_at(Instant::now() + LOOK, LOOK);
+    let mut tick = tokio::time::interval_at(Instant::now() + POLL, POLL);
     loop {
         tick.tick().await;
         // If creating a new data key fails, the previous key stays in use.

@@ -7,13 +7,13 @@ use crate::database::begin;
 use crate::store::lanes;
 use crate::telemetry;
 
-const LANES_A_STEP: i64 = 500;
+const LANES_A_BATCH: i64 = 500;
 
 /// Corrects and logs wrong counters. A counter can only be wrong because of a bug or a manual change to the tables.
 /// Transaction: all corrections commit together.
 pub(super) async fn correct(pool: &PgPool) -> sqlx::Result<()> {
     let mut tx = begin(pool).await?;
-    let suspects = lanes::miscounted(&mut tx, LANES_A_STEP).await?;
+    let suspects = lanes::miscounted(&mut tx, LANES_A_BATCH).await?;
     if suspects.is_empty() {
         return Ok(());
     }

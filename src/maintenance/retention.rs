@@ -2,36 +2,37 @@
 //! payloads are deleted in batches.
 //!
 //! Promise: data that unfinished jobs need is kept, and deletion blocks neither ingest nor readers. Several gateways
-//! may run this concurrently; each skips the steps that another has finished.
+//! may run this concurrently; each skips what another has finished.
 
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use chrono::TimeDelta;
 use sqlx::PgPool;
+use uuid::Uuid;
 
+use super::held_days::Held;
 use super::kept_days::{Keeper, Kept};
-use super::legal_hold_retention::Held;
 use crate::config::{Retention, RetentionClass};
-use crate::database::{begin, single};
+use crate::database::{begin, query, single};
 use crate::operations::legal_hold;
 use crate::operations::legal_hold::sql::HoldCounts;
 use crate::sqlstate::Refusal;
-use crate::store::expired::{self, Day, Hold};
+use crate::store::expired::{self, Attachment, Day};
 use crate::store::partitions::{self, first_id_at};
 use crate::store::{calls, guards, receipts};
 
 /// The partitioned tables, in deletion order. `deliveries` comes first: once a day's deliveries are gone, no replay can
 /// queue a new job for that day.
 const PARENTS: [&str; 3] = ["deliveries", "copies", "attempts"];
-/// The number of steps needed to drop a day's partitions: one detach and one drop per table.
-const STEPS: usize = 2 * PARENTS.len();
-const DEAD_A_STEP: i64 = 1000;
-const ROWS_A_STEP: i64 = 1000;
+/// The number of statements needed to drop a day's partitions: one detach and one drop per table.
+const STATEMENTS: usize = 2 * PARENTS.len();
+/// How many rows one statement deletes.
+const BATCH: i64 = 1000;
 
 /// The result of trying to drop an expired day's partitions.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Fate {
+pub(crate) enum Expiry {
     Dropped,
     /// Not dropped, because unfinished jobs need the day's payloads.
     Kept,
@@ -58,12 +59,12 @@ pub(super) async fn drop_days(
         let days = expired::days(&mut *single(pool).await?, class.as_str(), end).await?;
         for day in days {
             match drop_day_with_retries(pool, &day, held).await {
-                Ok(Fate::Dropped) => tracing::info!(class = day.class, day = %day.day, "retention.dropped"),
-                Ok(Fate::Kept) if asks => {
+                Ok(Expiry::Dropped) => tracing::info!(class = day.class, day = %day.day, "retention.dropped"),
+                Ok(Expiry::Kept) if asks => {
                     let handlers = day.wanted_by(&mut *single(pool).await?).await?;
                     kept.push((day, handlers));
                 }
-                Ok(Fate::Kept | Fate::Held) => {}
+                Ok(Expiry::Kept | Expiry::Held) => {}
                 // Dropping can fail, for example if a reader holds a lock on the partition. The next maintenance run
                 // tries again. Only a day that is overdue is worth a report.
                 Err(error) if is_in_use(&error) && (end.date_naive() - day.day).num_days() <= 1 => {
@@ -89,68 +90,69 @@ fn is_in_use(error: &sqlx::Error) -> bool {
     matches!(Refusal::of(error), Some(Refusal::Locked | Refusal::Canceled))
 }
 
-/// Runs `drop_day`, and retries if a step fails because another gateway ran that step first. A retry skips finished
-/// steps. Without retries, two gateways could each fail at a different step. Both would give up, and leave some of the
-/// day's partitions behind.
-async fn drop_day_with_retries(pool: &PgPool, day: &Day, held: &mut Held) -> sqlx::Result<Fate> {
-    for _ in 0..STEPS {
-        let fate = drop_day(pool, day, held).await;
+/// Runs `drop_day`, and retries if a statement fails because another gateway ran it first. A retry skips what is
+/// finished. Without retries, two gateways could each fail at a different statement. Both would give up, and leave some
+/// of the day's partitions behind.
+async fn drop_day_with_retries(pool: &PgPool, day: &Day, held: &mut Held) -> sqlx::Result<Expiry> {
+    for _ in 0..STATEMENTS {
+        let expiry = drop_day(pool, day, held).await;
         // Don't retry after a lock or statement timeout: the retry would only block again.
-        if !fate.as_ref().is_err_and(|error| Refusal::of(error).is_some() && !is_in_use(error)) {
-            return fate;
+        if !expiry.as_ref().is_err_and(|error| Refusal::of(error).is_some() && !is_in_use(error)) {
+            return expiry;
         }
     }
     drop_day(pool, day, held).await
 }
 
-async fn drop_day(pool: &PgPool, day: &Day, held: &mut Held) -> sqlx::Result<Fate> {
-    if let Some(hold) = hold(pool, day, PARENTS[0]).await? {
-        if hold == Hold::Attached && is_wanted(pool, day).await? {
-            return Ok(Fate::Kept);
+async fn drop_day(pool: &PgPool, day: &Day, held: &mut Held) -> sqlx::Result<Expiry> {
+    if let Some(attachment) = attachment_of(pool, day, PARENTS[0]).await? {
+        if attachment == Attachment::Attached && is_wanted(pool, day).await? {
+            return Ok(Expiry::Kept);
         }
-        let standing = legal_hold::sql::standing(&mut *single(pool).await?).await?;
-        if standing.made > standing.released {
+        let holds = legal_hold::sql::standing(&mut *single(pool).await?).await?;
+        if holds.made > holds.released {
             let mut tx = begin(pool).await?;
             partitions::allow_deletes(&mut tx, day.class, day.day).await?;
             tx.commit().await?;
         }
-        if held.keeps(pool, day, standing).await? {
-            if hold != Hold::Attached {
-                day.detach(&mut *pool.acquire().await?, PARENTS[0], hold).await?;
+        if held.keeps(pool, day, holds).await? {
+            if attachment != Attachment::Attached {
+                day.detach(&mut *pool.acquire().await?, PARENTS[0], attachment).await?;
                 day.attach(&mut *pool.acquire().await?, PARENTS[0]).await?;
             }
-            return Ok(Fate::Held);
+            return Ok(Expiry::Held);
         }
-        day.detach(&mut *pool.acquire().await?, PARENTS[0], hold).await?;
+        day.detach(&mut *pool.acquire().await?, PARENTS[0], attachment).await?;
         // Check again for unfinished jobs, because a replay may have queued one since the check above. `detach` waits
         // until running replays have committed, so any such job is visible now.
         if is_wanted(pool, day).await? {
             day.attach(&mut *pool.acquire().await?, PARENTS[0]).await?;
-            return Ok(Fate::Kept);
+            return Ok(Expiry::Kept);
         }
-        if !drop_unless_held(pool, day, standing).await? {
+        if !drop_unless_held(pool, day, holds).await? {
             day.attach(&mut *pool.acquire().await?, PARENTS[0]).await?;
-            return Ok(Fate::Held);
+            return Ok(Expiry::Held);
         }
     }
-    // Delete the day's dead jobs, because they can't be run again without their payloads.
-    while bury(pool, day).await? == DEAD_A_STEP as u64 {}
-    while forget_answers(pool, day).await? == DEAD_A_STEP as u64 {}
+    // Delete the day's dead jobs and stored responses, which are of no use without their payloads.
+    for table in ["dead", "answers"] {
+        while query(pool, async |conn| day.purge(conn, table, BATCH).await).await? == BATCH as u64 {}
+    }
     for parent in &PARENTS[1..] {
-        if let Some(hold) = hold(pool, day, parent).await? {
-            day.detach(&mut *pool.acquire().await?, parent, hold).await?;
+        if let Some(attachment) = attachment_of(pool, day, parent).await? {
+            day.detach(&mut *pool.acquire().await?, parent, attachment).await?;
             day.drop(&mut *pool.acquire().await?, parent).await?;
         }
     }
-    Ok(Fate::Dropped)
+    Ok(Expiry::Dropped)
 }
 
-/// Drops the day's deliveries, unless a legal hold was created since the caller counted the holds (`standing`).
+/// Drops the day's deliveries, unless a legal hold was created since the caller counted the holds.
 /// Transaction: blocks new legal holds until the partition is dropped.
-async fn drop_unless_held(pool: &PgPool, day: &Day, standing: HoldCounts) -> sqlx::Result<bool> {
+async fn drop_unless_held(pool: &PgPool, day: &Day, holds: HoldCounts) -> sqlx::Result<bool> {
     let mut tx = begin(pool).await?;
     legal_hold::sql::keep_out(&mut tx).await?;
-    if legal_hold::sql::standing(&mut tx).await?.made != standing.made {
+    if legal_hold::sql::standing(&mut tx).await?.made != holds.made {
         return Ok(false);
     }
     day.drop(&mut tx, PARENTS[0]).await?;
@@ -158,26 +160,18 @@ async fn drop_unless_held(pool: &PgPool, day: &Day, standing: HoldCounts) -> sql
     Ok(true)
 }
 
-async fn hold(pool: &PgPool, day: &Day, parent: &str) -> sqlx::Result<Option<Hold>> {
-    day.hold(&mut *single(pool).await?, parent).await
+async fn attachment_of(pool: &PgPool, day: &Day, parent: &str) -> sqlx::Result<Option<Attachment>> {
+    day.attachment(&mut *single(pool).await?, parent).await
 }
 
 async fn is_wanted(pool: &PgPool, day: &Day) -> sqlx::Result<bool> {
     day.is_wanted(&mut *single(pool).await?).await
 }
 
-async fn forget_answers(pool: &PgPool, day: &Day) -> sqlx::Result<u64> {
-    let mut conn = single(pool).await?;
-    let forgotten = day.forget_answers(&mut conn, DEAD_A_STEP).await?;
-    conn.done().await?;
-    Ok(forgotten)
-}
-
-async fn bury(pool: &PgPool, day: &Day) -> sqlx::Result<u64> {
-    let mut conn = single(pool).await?;
-    let buried = day.bury(&mut conn, DEAD_A_STEP).await?;
-    conn.done().await?;
-    Ok(buried)
+/// The first delivery id that is not older than `horizon`, by the database's clock. `None` if no id can be older.
+async fn first_kept(pool: &PgPool, horizon: Duration) -> sqlx::Result<Option<Uuid>> {
+    let horizon = TimeDelta::from_std(horizon).unwrap_or(TimeDelta::MAX);
+    Ok(partitions::now(&mut *single(pool).await?).await?.checked_sub_signed(horizon).map(first_id_at))
 }
 
 /// The kinds of rows that expire together with the deduplication records (`retention.receipts`).
@@ -203,22 +197,21 @@ pub(super) async fn purge_guards(pool: &PgPool, horizon: Duration) -> sqlx::Resu
     Ok(())
 }
 
-/// Deletes rows whose delivery is older than `horizon`, in batches of [`ROWS_A_STEP`], until none is left or the time
+/// Deletes rows whose delivery is older than `horizon`, in batches of [`BATCH`], until none is left or the time
 /// limit is reached. Transaction: one per batch.
 async fn purge(pool: &PgPool, horizon: Duration, rows: Rows) -> sqlx::Result<()> {
-    let horizon = TimeDelta::from_std(horizon).unwrap_or(TimeDelta::MAX);
-    let Some(end) = partitions::now(&mut *single(pool).await?).await?.checked_sub_signed(horizon) else {
+    let Some(end) = first_kept(pool, horizon).await? else {
         return Ok(());
     };
-    let (started, end) = (Instant::now(), first_id_at(end));
+    let started = Instant::now();
     while started.elapsed() < SWEEP {
         let mut conn = single(pool).await?;
         let gone = match rows {
-            Rows::Calls => calls::purge(&mut conn, end, ROWS_A_STEP).await?,
-            Rows::Guards(table) => guards::purge(&mut conn, table, end, ROWS_A_STEP).await?,
+            Rows::Calls => calls::purge(&mut conn, end, BATCH).await?,
+            Rows::Guards(table) => guards::purge(&mut conn, table, end, BATCH).await?,
         };
         conn.done().await?;
-        if gone < ROWS_A_STEP as u64 {
+        if gone < BATCH as u64 {
             break;
         }
     }
@@ -232,7 +225,7 @@ pub(crate) struct Sweep {
     page: i64,
 }
 
-const PAGES_A_STEP: i64 = 1000;
+const PAGES_A_BATCH: i64 = 1000;
 /// The time limit for deleting one table's old rows in one maintenance run.
 const SWEEP: Duration = Duration::from_secs(2);
 
@@ -240,18 +233,15 @@ impl Sweep {
     /// Deletes receipts older than `horizon`, and conflicts with the same keys. Returns the number of deleted receipts.
     /// Transaction: one for each range of pages. Stops at the table's end or after [`SWEEP`].
     pub(crate) async fn receipts(&mut self, pool: &PgPool, horizon: Duration) -> sqlx::Result<u64> {
-        let horizon = TimeDelta::from_std(horizon).unwrap_or(TimeDelta::MAX);
-        let Some(end) = partitions::now(&mut *single(pool).await?).await?.checked_sub_signed(horizon) else {
+        let Some(end) = first_kept(pool, horizon).await? else {
             return Ok(0);
         };
         let (started, mut gone) = (Instant::now(), 0);
         let pages = receipts::pages(&mut *single(pool).await?).await?;
         while self.page < pages && started.elapsed() < SWEEP {
-            let stretch: Range<i64> = self.page..self.page + PAGES_A_STEP;
+            let stretch: Range<i64> = self.page..self.page + PAGES_A_BATCH;
             self.page = stretch.end;
-            let mut conn = single(pool).await?;
-            gone += receipts::purge(&mut conn, stretch, first_id_at(end)).await?;
-            conn.done().await?;
+            gone += query(pool, async |conn| receipts::purge(conn, stretch, end).await).await?;
         }
         if self.page >= pages {
             self.page = 0;

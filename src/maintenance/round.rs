@@ -1,14 +1,14 @@
-//! Runs the slow maintenance steps, and stores which of them failed, so that every process can report it.
+//! Runs the slow maintenance tasks, and stores which of them failed, so that every process can report it.
 
 use sqlx::PgPool;
 
 use super::{TIME_LIMIT, noted};
-use crate::database::{single, with_timeout, without_rows};
+use crate::database::{query, with_timeout, without_rows};
 use crate::sqlstate::Refusal;
 use crate::store::failing_steps::{self, FailingStep};
 use crate::telemetry::outage;
 
-/// The outcomes of one run of the steps.
+/// The outcomes of one run of the tasks.
 #[derive(Debug, Default)]
 pub(super) struct Round {
     passed: Vec<&'static str>,
@@ -16,23 +16,19 @@ pub(super) struct Round {
 }
 
 impl Round {
-    /// Runs a step with a timeout, and logs the result. An outage of the database says nothing about the step.
-    pub(super) async fn run<T>(&mut self, step: &'static str, work: impl Future<Output = sqlx::Result<T>>) {
+    /// Runs a task with a timeout, and logs the result. An outage of the database says nothing about the task.
+    pub(super) async fn run<T>(&mut self, task: &'static str, work: impl Future<Output = sqlx::Result<T>>) {
         let outcome = with_timeout(TIME_LIMIT, work).await;
-        outage::noted(step, &outcome);
-        let Err(error) = outcome else { return self.passed.push(step) };
+        outage::noted(task, &outcome);
+        let Err(error) = outcome else { return self.passed.push(task) };
         if let Some(refusal) = Refusal::of(&error).filter(|refusal| !refusal.is_outage()) {
             let is_timeout = matches!(refusal, Refusal::Locked | Refusal::Canceled | Refusal::Conflict);
-            self.failed.push(FailingStep { step: step.to_owned(), error: without_rows(&error), is_timeout });
+            self.failed.push(FailingStep { step: task.to_owned(), error: without_rows(&error), is_timeout });
         }
     }
 
     pub(super) async fn end(self, pool: &PgPool) {
-        noted("failing_steps", async {
-            let mut conn = single(pool).await?;
-            failing_steps::store(&mut conn, &self.passed, &self.failed).await?;
-            conn.done().await
-        })
-        .await;
+        let stored = query(pool, async |conn| failing_steps::store(conn, &self.passed, &self.failed).await);
+        noted("failing_steps", stored).await;
     }
 }

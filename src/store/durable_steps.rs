@@ -51,16 +51,21 @@ pub(crate) enum Left {
     Refused,
 }
 
-/// The outcome of a finished call.
+/// The state of a durable step at the moment when a handler tries to run it.
 #[derive(Debug)]
-pub(crate) enum Ended {
-    Result(Vec<u8>),
-    /// A compensation undid the call's effect.
+pub(crate) enum StepState {
+    /// This job has claimed the step and may make the call now.
+    Begun(Begun),
+    /// The call was made. The bytes are its result as JSON.
+    Ended(Vec<u8>),
+    /// The call was made, and a compensation undid its effect.
     Undone(Vec<u8>),
-    /// The call was undone before the job's event was received.
+    /// The call was undone before this job's event was received, so the event asks for a new call.
     Spent,
-    /// The call, finished or not, asks for something else.
+    /// The step, finished or not, was begun with another input.
     OtherInput,
+    /// Another job is making the call.
+    Busy,
 }
 
 /// Reserves the call for this job, with the timeout `at_most`. Returns `None` if the call has already finished, or if
@@ -127,7 +132,7 @@ pub(crate) async fn result(
     conn: &mut PgConnection,
     keys: &DataKeys,
     wanted: StepRequest<'_>,
-) -> sqlx::Result<Option<Ended>> {
+) -> sqlx::Result<Option<StepState>> {
     let row: Option<Row> = sqlx::query_as(
         "with kept as (
              update hookgate.durable_steps set delivery = $2
@@ -147,8 +152,8 @@ pub(crate) async fn result(
     .fetch_optional(&mut *conn)
     .await?;
     let (result, data_key, is_undone) = match row {
-        Some(Row { is_spent: true, .. }) => return Ok(Some(Ended::Spent)),
-        Some(Row { has_other_input: true, is_undone: false, .. }) => return Ok(Some(Ended::OtherInput)),
+        Some(Row { is_spent: true, .. }) => return Ok(Some(StepState::Spent)),
+        Some(Row { has_other_input: true, is_undone: false, .. }) => return Ok(Some(StepState::OtherInput)),
         Some(Row { result: Some(result), data_key, is_undone, .. }) => (result, data_key, is_undone),
         _ => return Ok(None),
     };
@@ -156,7 +161,7 @@ pub(crate) async fn result(
         Some(number) => data_keys::cipher(conn, keys, number).await?.open_result(wanted.key, &result)?,
         None => result,
     };
-    Ok(Some(if is_undone { Ended::Undone(result) } else { Ended::Result(result) }))
+    Ok(Some(if is_undone { StepState::Undone(result) } else { StepState::Ended(result) }))
 }
 
 /// Stores the result of a call. Returns false if there is a result already, or no row.

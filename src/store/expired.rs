@@ -2,7 +2,7 @@
 //!
 //! A day's partition is first detached and then dropped. Dropping an attached partition would take an ACCESS EXCLUSIVE
 //! lock on the parent table. DETACH … CONCURRENTLY takes only SHARE UPDATE EXCLUSIVE, which blocks neither ingest nor
-//! readers. If a run is interrupted between the two steps, the next run drops the detached table.
+//! readers. If a run is interrupted between the two statements, the next run drops the detached table.
 
 use chrono::{DateTime, NaiveDate, Utc};
 use sqlx::{AssertSqlSafe, PgConnection};
@@ -14,7 +14,7 @@ use super::search::replayable::Range;
 
 /// Whether a daily partition is attached to its parent table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Hold {
+pub(crate) enum Attachment {
     /// The table is a partition of its parent.
     Attached,
     /// Detaching was interrupted.
@@ -56,7 +56,7 @@ impl Day {
 
     /// Returns whether this day's partition of `parent` is attached, being detached or detached. Returns `None` if the
     /// table does not exist.
-    pub(crate) async fn hold(&self, conn: &mut PgConnection, parent: &str) -> sqlx::Result<Option<Hold>> {
+    pub(crate) async fn attachment(&self, conn: &mut PgConnection, parent: &str) -> sqlx::Result<Option<Attachment>> {
         let found: Option<(bool, bool)> = sqlx::query_as(
             "select i.inhrelid is not null, coalesce(i.inhdetachpending, false)
                from pg_class c left join pg_inherits i on i.inhrelid = c.oid
@@ -66,9 +66,9 @@ impl Day {
         .fetch_optional(conn)
         .await?;
         Ok(found.map(|(is_child, is_pending)| match (is_child, is_pending) {
-            (_, true) => Hold::Detaching,
-            (true, false) => Hold::Attached,
-            (false, false) => Hold::Detached,
+            (_, true) => Attachment::Detaching,
+            (true, false) => Attachment::Attached,
+            (false, false) => Attachment::Detached,
         }))
     }
 
@@ -104,11 +104,16 @@ impl Day {
 
     /// Detaches this day's partition from `parent`. Must run outside a transaction. Waits for open transactions that
     /// use the parent table, but does not block new ones.
-    pub(crate) async fn detach(&self, conn: &mut PgConnection, parent: &str, hold: Hold) -> sqlx::Result<()> {
-        let how = match hold {
-            Hold::Attached => "concurrently",
-            Hold::Detaching => "finalize",
-            Hold::Detached => return Ok(()),
+    pub(crate) async fn detach(
+        &self,
+        conn: &mut PgConnection,
+        parent: &str,
+        attachment: Attachment,
+    ) -> sqlx::Result<()> {
+        let how = match attachment {
+            Attachment::Attached => "concurrently",
+            Attachment::Detaching => "finalize",
+            Attachment::Detached => return Ok(()),
         };
         let table = name(parent, self.class, self.day);
         execute_raw(
@@ -202,35 +207,16 @@ impl Day {
         Ok(())
     }
 
-    /// Deletes up to `limit` of this day's stored responses, and returns how many. Call it after dropping the day's
-    /// deliveries.
-    pub(crate) async fn forget_answers(&self, conn: &mut PgConnection, limit: i64) -> sqlx::Result<u64> {
+    /// Deletes up to `limit` of this day's rows in `table`, which is `dead` or `answers`, and returns how many.
+    /// Call it after dropping the day's deliveries.
+    pub(crate) async fn purge(&self, conn: &mut PgConnection, table: &'static str, limit: i64) -> sqlx::Result<u64> {
         let (first, end) = self.ids();
-        let done = sqlx::query(
-            "delete from hookgate.answers
-              where ctid = any(array(select ctid from hookgate.answers
+        let done = sqlx::query(AssertSqlSafe(format!(
+            "delete from hookgate.{table}
+              where ctid = any(array(select ctid from hookgate.{table}
                                       where delivery >= $1 and delivery < $2 and retention = $3
-                                      limit $4 for update skip locked))",
-        )
-        .bind(first)
-        .bind(end)
-        .bind(self.class)
-        .bind(limit)
-        .execute(conn)
-        .await?;
-        Ok(done.rows_affected())
-    }
-
-    /// Deletes up to `limit` of this day's dead jobs, and returns how many. Call it after dropping the day's
-    /// deliveries.
-    pub(crate) async fn bury(&self, conn: &mut PgConnection, limit: i64) -> sqlx::Result<u64> {
-        let (first, end) = self.ids();
-        let done = sqlx::query(
-            "delete from hookgate.dead
-              where ctid = any(array(select ctid from hookgate.dead
-                                      where delivery >= $1 and delivery < $2 and retention = $3
-                                      limit $4 for update skip locked))",
-        )
+                                      limit $4 for update skip locked))"
+        )))
         .bind(first)
         .bind(end)
         .bind(self.class)

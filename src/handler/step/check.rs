@@ -18,9 +18,8 @@ use super::Call;
 use super::errors::unwritable;
 use super::run::{next_key, read};
 use crate::handler::compensation::Undo;
-use crate::handler::journal::StepState;
 use crate::handler::{Context, Handler, HandlerError, lookup_wait};
-use crate::store::durable_steps::StepRequest;
+use crate::store::durable_steps::{StepRequest, StepState};
 use crate::store::outbox_queries::Message;
 
 /// When to ask again about a call whose attempt has not reached its deadline. A cancelled job may still be running.

@@ -11,13 +11,12 @@ use super::errors::{self, undone, unknown, unwritable};
 use super::{Step, decided};
 use crate::handler::compensation::Undo;
 use crate::handler::from_delivery::from_json;
-use crate::handler::journal::StepState;
 use crate::handler::{Context, HandlerError, lookup_wait};
 use crate::job::Outcome;
 use crate::store::compensations::Undoing;
 use crate::store::decisions::Decided;
 use crate::store::derived_keys as keys;
-use crate::store::durable_steps::{Begun, Left, StepRequest};
+use crate::store::durable_steps::{Begun, Left, StepRequest, StepState};
 
 /// The shortest and the longest pause, in seconds, of a job that waits for a compensation. The pause grows, because a
 /// compensation may wait days for approval.

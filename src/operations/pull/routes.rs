@@ -26,7 +26,7 @@ use crate::api::path::Path;
 use crate::api::routes::Routes;
 use crate::api::{Operator, masking};
 use crate::config::parse_duration;
-use crate::deliver::{Refused, Ticket, Verdict, Worker};
+use crate::deliver::{AttemptResult, PullError, Ticket, Worker};
 use crate::handler::envelope::Envelope;
 use crate::handler::{Pulled, pull_handler};
 use crate::job::Outcome;
@@ -52,8 +52,8 @@ const LONGEST_WAIT: Duration = Duration::from_secs(60);
 const LONGEST_LEASE: Duration = Duration::from_secs(86_400);
 /// The longest id of a claim, in bytes.
 const LONGEST_ID: usize = 200;
-/// The largest body of `ack` and `nack`, in bytes. It far exceeds what is stored, because a refused report leaves its job
-/// claimed, and the job then runs again.
+/// The largest body of `ack` and `nack`, in bytes. It far exceeds what is stored, because a refused report leaves its
+/// job claimed, and the job then runs again.
 const LARGEST_REPORT: usize = 8 << 20;
 
 /// How long a claim may wait for a job, and the connection on which it waits.
@@ -193,12 +193,12 @@ pub(crate) async fn ack(
     Body(Done { claim, job, result }): Body<Done>,
 ) -> Result<Json<Reported>, ApiError> {
     // The job is done even if its result can't be stored. The attempt then says why there is no result.
-    let (result, reason) = match result.map(|result| pull_handler::result(&result)).transpose() {
-        Ok(result) => (result, None),
+    let (answer, reason) = match result.map(|result| pull_handler::result(&result)).transpose() {
+        Ok(answer) => (answer, None),
         Err(error) => (None, Some(format!("its result was dropped: {}", error.describe().trim_start_matches("cx.")))),
     };
-    let verdict = Verdict { outcome: Outcome::Ok, reason, result };
-    worker(&operator)?.report(&name, &claim, read(&job)?, verdict).await?;
+    let result = AttemptResult { answer, ..AttemptResult::new(Outcome::Ok, reason) };
+    worker(&operator)?.report(&name, &claim, read(&job)?, result).await?;
     Ok(Json(Reported {}))
 }
 
@@ -241,8 +241,8 @@ pub(crate) async fn nack(
     }
     let outcome = if permanent { Outcome::Permanent } else { Outcome::Failed { retry_after } };
     let reason = why.and_then(Reason::into_text).unwrap_or_else(|| "its worker gave no reason".to_owned());
-    let verdict = Verdict { outcome, reason: Some(reason), result: None };
-    worker(&operator)?.report(&name, &claim, read(&job)?, verdict).await?;
+    let result = AttemptResult::new(outcome, Some(reason));
+    worker(&operator)?.report(&name, &claim, read(&job)?, result).await?;
     Ok(Json(Reported {}))
 }
 
@@ -286,22 +286,22 @@ fn length(name: &str, text: &str) -> Result<Duration, ApiError> {
     length.ok_or_else(|| ApiError::Invalid(format!("{name} must be a duration of at most a day, such as \"10m\"")))
 }
 
-impl From<Refused> for ApiError {
-    fn from(refused: Refused) -> Self {
-        match refused {
-            Refused::NoHandler => {
+impl From<PullError> for ApiError {
+    fn from(error: PullError) -> Self {
+        match error {
+            PullError::NoHandler => {
                 Self::NotFound("this gateway has no [[pull]] of this name; GET /api/v1/handlers lists all handlers")
             }
-            Refused::Over => Self::Conflict(
+            PullError::Over => Self::Conflict(
                 "the jobs of this claim have ended or were lost: choose a new id for each claim, and send the same id again only after \
                  a lost answer"
                     .to_owned(),
             ),
-            Refused::Lost => Self::Conflict(
+            PullError::Lost => Self::Conflict(
                 "the lease of this job is lost, and another worker may have it: nothing was changed, so drop the job and claim others"
                     .to_owned(),
             ),
-            Refused::Database(error) => error.into(),
+            PullError::Database(error) => error.into(),
         }
     }
 }

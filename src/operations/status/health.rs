@@ -14,7 +14,7 @@ use serde_json::json;
 use crate::api::Operator;
 use crate::api::openapi::{Answers, Description};
 use crate::database;
-use crate::deliver::standstill;
+use crate::deliver::stall;
 use crate::receive::intake::LogStatus;
 use crate::store::{partitions, session, workers};
 use crate::telemetry::outage;
@@ -134,7 +134,7 @@ async fn run_checks(operator: &Operator) -> sqlx::Result<Vec<Check>> {
             0 => failed("workers", "no worker sent a heartbeat within its lease; start one with the worker role"),
             alive => passed("workers", &format!("{alive} alive")),
         });
-        checks.push(match standstill::why() {
+        checks.push(match stall::why() {
             None => passed("work", "not stalled"),
             Some(why) => failed("work", &format!("jobs are due, but none finishes: {why}")),
         });

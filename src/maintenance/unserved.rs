@@ -9,7 +9,7 @@ use crate::database::single;
 use crate::store::unserved;
 
 /// Records which handlers have a live worker. Warns once if a handler has jobs but has had no worker for some time.
-pub(super) async fn unserved(pool: &PgPool, lease: Duration) -> sqlx::Result<()> {
+pub(super) async fn report(pool: &PgPool, lease: Duration) -> sqlx::Result<()> {
     let mut conn = single(pool).await?;
     unserved::note(&mut conn, lease).await?;
     let told = unserved::tell(&mut conn).await?;

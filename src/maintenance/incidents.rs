@@ -12,13 +12,13 @@ use sqlx::PgPool;
 
 use crate::attention::{self, Finding, Process};
 use crate::config::builtin_source;
-use crate::database::{begin, single, with_timeout};
+use crate::database::{begin, query, single, with_timeout};
 use crate::receive::release::Receiving;
 use crate::store::incidents::{self as store, Found, Incident};
 use crate::telemetry::outage;
 
 /// The interval between checks for problems.
-const LOOK: Duration = Duration::from_secs(10);
+const POLL: Duration = Duration::from_secs(10);
 const TIME_LIMIT: Duration = Duration::from_secs(30);
 
 /// Checks for problems until the future is dropped. If this process receives webhooks, it also records the problems as
@@ -26,7 +26,7 @@ const TIME_LIMIT: Duration = Duration::from_secs(30);
 pub(crate) async fn watch(pool: PgPool, receiving: Receiving) {
     let process = Process { receiving };
     let report = async {
-        let mut tick = tokio::time::interval(LOOK);
+        let mut tick = tokio::time::interval(POLL);
         loop {
             tick.tick().await;
             outage::noted("incidents", &with_timeout(TIME_LIMIT, detect_and_report(&pool, &process)).await);
@@ -60,9 +60,7 @@ async fn detect_and_report(pool: &PgPool, process: &Process) -> sqlx::Result<()>
             tracing::warn!(id, kind = incident.found.kind, "incident.not_reported: retrying at the next check");
             continue;
         }
-        let mut conn = single(pool).await?;
-        store::reported(&mut conn, incident.id).await?;
-        conn.done().await?;
+        query(pool, async |conn| store::reported(conn, incident.id).await).await?;
     }
     Ok(())
 }

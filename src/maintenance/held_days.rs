@@ -39,13 +39,13 @@ impl Held {
     }
 
     /// Returns whether a legal hold protects any delivery of this day. If so, deletes the day's unprotected deliveries.
-    /// `standing` holds the current counts of legal holds, which show whether the holds changed since the last call.
-    pub(super) async fn keeps(&mut self, pool: &PgPool, day: &Day, standing: HoldCounts) -> sqlx::Result<bool> {
-        if self.done.get(day) == Some(&standing) {
+    /// `counts` shows whether the holds changed since the last call.
+    pub(super) async fn keeps(&mut self, pool: &PgPool, day: &Day, counts: HoldCounts) -> sqlx::Result<bool> {
+        if self.done.get(day) == Some(&counts) {
             return Ok(true);
         }
         self.done.remove(day);
-        let unfinished = self.unfinished.remove(day).filter(|(holds, _)| *holds == standing);
+        let unfinished = self.unfinished.remove(day).filter(|(holds, _)| *holds == counts);
         if !day.may_be_held(&mut *single(pool).await?).await? {
             return Ok(false);
         }
@@ -60,10 +60,10 @@ impl Held {
         }
         let after = unfinished.map_or(Uuid::nil(), |(_, last)| last);
         if let Some(last) = delete_others(pool, day, after).await? {
-            self.unfinished.insert(day.clone(), (standing, last));
+            self.unfinished.insert(day.clone(), (counts, last));
         } else {
             tracing::info!(class = day.class, day = %day.day, "retention.held: only deliveries under a legal hold are left");
-            self.done.insert(day.clone(), standing);
+            self.done.insert(day.clone(), counts);
         }
         Ok(true)
     }
