@@ -138,7 +138,7 @@ impl SealingKeys {
     }
 
     /// Classifies a key id as the current sealing key, an older configured key, or an unknown key.
-    pub(crate) fn standing(&self, key: &[u8]) -> &'static str {
+    pub(crate) fn key_state(&self, key: &[u8]) -> &'static str {
         let is = |known: &SealingKey| known.id == key;
         match (self.newest.as_ref().is_some_and(is), self.older.iter().any(is)) {
             (true, _) => "current",

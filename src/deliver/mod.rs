@@ -31,12 +31,12 @@ mod permit;
 mod pull_workers;
 pub(crate) mod rescue;
 mod savepoints;
-mod settler;
 mod share;
 mod slots;
 pub(crate) mod stall;
 mod suspects;
 mod unclaim;
+mod update_batches;
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -58,6 +58,7 @@ use crate::registry::RoutingTable;
 use crate::sealing::DataKeys;
 use crate::telemetry::traces::Tracer;
 use crate::wake::Wake;
+use update_batches::UpdateBatches;
 
 pub(crate) use attempt::AttemptResult;
 #[cfg(any(test, fuzzing))]
@@ -140,7 +141,7 @@ pub(crate) struct Worker {
     answers: Arc<Answers>,
     data_keys: Arc<DataKeys>,
     handlers: ArcSwap<handler_list::HandlerList>,
-    settler: settler::Settler,
+    update_batches: UpdateBatches,
     memory: payload::Memory,
     /// Held while a payload is read with a separate query, so that only one such query runs at a time.
     reading_payload: tokio::sync::Mutex<()>,
@@ -167,7 +168,7 @@ impl Worker {
         let worker = Self {
             id: Uuid::new_v4(),
             breakers: Breakers::new(pools.operator.clone(), settings.breaker, Arc::clone(&wake), abort.clone()).into(),
-            settler: settler::Settler::start(&pools.engine, timeout),
+            update_batches: UpdateBatches::start(&pools.engine, timeout),
             memory: payload::Memory::new(settings.memory),
             reading_payload: tokio::sync::Mutex::default(),
             heartbeats: heartbeat::Heartbeats::new(settings.lease),

@@ -22,7 +22,7 @@ use super::claim_request::ClaimRequest;
 use super::unclaim::{Reason, unclaim};
 use super::{Worker, claiming, event, locked, payload};
 use crate::database::{query, with_timeout};
-use crate::handler::{Pulled, pull_handler};
+use crate::handler::{Pulled, pull};
 use crate::sealing;
 use crate::store::pulled::{self, Leased};
 use crate::store::workers::{self, Lease};
@@ -89,7 +89,7 @@ impl Worker {
         let lease = Lease {
             // A pull worker may reuse the id of a claim that has ended. The claim number `n` is random, so that the new
             // claim still gets a different token.
-            token: Token { worker: pull_handler::claimant(handler, claim), n: rand::random::<i64>() },
+            token: Token { worker: pull::claimant(handler, claim), n: rand::random::<i64>() },
             claim: claim.to_owned(),
             handler: handler.to_owned(),
             length: active.handler.timeout,
@@ -209,7 +209,7 @@ impl Worker {
         ticket: Ticket,
         result: AttemptResult,
     ) -> Result<(), PullError> {
-        let (active, worker) = (self.pulled(handler)?, pull_handler::claimant(handler, claim));
+        let (active, worker) = (self.pulled(handler)?, pull::claimant(handler, claim));
         let outcome = result.outcome.as_str();
         let leased = self.query(async |conn| pulled::one(conn, worker, ticket.key).await).await?;
         if let Some(leased) = leased.filter(|leased| (leased.claim, leased.job.attempt) == (ticket.n, ticket.attempt))
@@ -230,7 +230,7 @@ impl Worker {
         length: Option<Duration>,
     ) -> Result<DateTime<Utc>, PullError> {
         let length = length.unwrap_or(self.pulled(handler)?.handler.timeout);
-        let claimant = pull_handler::claimant(handler, claim);
+        let claimant = pull::claimant(handler, claim);
         let until = self.query(async |conn| workers::extend(conn, claimant, length).await).await?;
         until.ok_or(PullError::Lost)
     }

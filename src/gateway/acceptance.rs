@@ -9,7 +9,7 @@ use super::Program;
 use crate::Error;
 use crate::config::{Config, IntakeLog, Pattern, Problem, ProcessRole, Severity, events, events_of_handler};
 use crate::destination::{Dialer, forward};
-use crate::handler::{Handler, Kind, pull_handler, refuse_two_answers};
+use crate::handler::{Handler, Kind, pull, refuse_two_answers};
 use crate::outbound::Resolver;
 
 /// A configuration that a gateway can run with.
@@ -71,7 +71,7 @@ impl Program {
                     .map_err(|error| Error::contradiction(format!("[[forward]] `{}`: {error}", forward.name)))?,
             );
         }
-        handlers.extend(config.pulls.iter().map(pull_handler::configured));
+        handlers.extend(config.pulls.iter().map(pull::configured));
         for handler in &mut handlers {
             of_provider(handler, config, remarks);
         }

@@ -7,7 +7,6 @@
 //! A running handler gets a [`Context`], through which it can open a transaction. The handler's writes in that
 //! transaction commit together with the job's completion, or not at all.
 
-mod app_state;
 mod compensation;
 mod context;
 mod definition;
@@ -22,13 +21,13 @@ pub(crate) mod lookup_wait;
 mod message_ids;
 mod options;
 mod publish;
-pub(crate) mod pull_handler;
+pub(crate) mod pull;
 mod rehearsal;
+mod state;
 mod step;
 mod validation;
 
 pub use crate::config::{OnFailure, Order};
-pub(crate) use app_state::State;
 pub use compensation::{Compensation, compensation};
 pub use context::Context;
 pub(crate) use context::ContextParts;
@@ -44,8 +43,9 @@ pub use function::HandlerFn;
 pub(crate) use journal::Journal;
 pub use options::{Named, On, on};
 pub use publish::Publish;
-pub(crate) use pull_handler::Pulled;
+pub(crate) use pull::Pulled;
 pub(crate) use rehearsal::Rehearsal;
+pub(crate) use state::State;
 pub use step::Step;
 pub(crate) use step::{CHOICES, Finding, check_call};
 pub use validation::DefinitionError;

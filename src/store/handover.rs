@@ -156,7 +156,7 @@ pub(crate) async fn tried_commands(
 
 /// Returns the events of these deliveries that a subscription has already handled or has a job for. These events need
 /// no new job. Omits events that were moved from this subscription to another handler, so that they can be moved back.
-pub(crate) async fn standing(
+pub(crate) async fn already_covered(
     conn: &mut PgConnection,
     deliveries: &[Uuid],
     subscriptions: &[i32],

@@ -129,7 +129,7 @@ pub(crate) async fn head(
 
 /// Moves the lane's queued jobs to `dead` in one statement, and returns how many were moved. If `only` is set, moves
 /// just that job. Running jobs are never moved. A later redrive restores the jobs' original positions in the lane.
-pub(crate) async fn bury(
+pub(crate) async fn mark_dead(
     conn: &mut PgConnection,
     lane: &LaneKey,
     only: Option<JobKey>,

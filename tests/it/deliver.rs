@@ -17,5 +17,5 @@ mod schedules;
 mod shutdown;
 mod silence;
 mod snapshots;
-mod standstill;
+mod stall;
 mod strays;

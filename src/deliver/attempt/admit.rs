@@ -64,7 +64,7 @@ async fn requeue(worker: &Worker, claim: &Claim, job: &Job, wait: Duration) {
     }
     let reason = Reason::NotStarted(wait);
     let update = reason.update(claim.target, claim.token, Some(job.key()));
-    if !matches!(worker.settler.store(update).await, Ok(Some(_))) {
+    if !matches!(worker.update_batches.store(update).await, Ok(Some(_))) {
         unclaim(worker, claim.target, claim.token, reason).await;
     }
 }

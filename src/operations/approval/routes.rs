@@ -20,7 +20,7 @@ use crate::api::error::ApiError;
 use crate::api::parameters::{CURSOR, HANDLER, LIMIT, Parameter, Parameters};
 use crate::api::path::{Acted, Number, Segment};
 use crate::api::routes::Routes;
-use crate::handler::pull_handler;
+use crate::handler::pull;
 
 #[rustfmt::skip]
 pub(super) fn table(routes: Routes) -> Routes {
@@ -112,7 +112,7 @@ pub(crate) async fn decide(
             decision.as_str()
         }
         (Verb::Confirm, result) => {
-            let result = result.map(|result| pull_handler::result(&result)).transpose();
+            let result = result.map(|result| pull::result(&result)).transpose();
             let result = result.map_err(|_| ApiError::Invalid("the result may have at most 256 kB".to_owned()))?;
             let keys = &operator.data_keys;
             super::confirm(pool, keys, id, result.as_ref(), actor, reason).await.map_err(explain)?;

@@ -191,9 +191,9 @@ impl Batch<'_> {
         let moves = self.without_effects(&mut *tx, &ids, moves).await?;
         let ended = self.end(&mut *tx, &moves).await?;
         let subscriptions: Vec<i32> = self.new.values().map(|subscription| subscription.id).collect();
-        let standing = store::standing(&mut *tx, &ids, &subscriptions).await?.into_iter().collect();
+        let covered = store::already_covered(&mut *tx, &ids, &subscriptions).await?.into_iter().collect();
         let mut made = 0;
-        for job in merged(moves.iter().filter(|m| ended.contains(&m.job.key())), &standing) {
+        for job in merged(moves.iter().filter(|m| ended.contains(&m.job.key())), &covered) {
             made += replays::queue(&mut *tx, &[replays::Queued::first(&job)]).await? as i64;
             let key = JobKey { delivery: job.delivery, event: job.event, subscription: job.subscription, run: 0 };
             store::take_back(&mut *tx, key).await?;
@@ -289,9 +289,9 @@ impl Move<'_> {
 
 /// Builds a job for each event that the new handler has not received yet. If the handler processes whole requests, the
 /// events of each delivery are merged into one job.
-fn merged<'a>(moves: impl Iterator<Item = &'a Move<'a>>, standing: &HashSet<(Uuid, i32, i32)>) -> Vec<NewJob> {
+fn merged<'a>(moves: impl Iterator<Item = &'a Move<'a>>, covered: &HashSet<(Uuid, i32, i32)>) -> Vec<NewJob> {
     let mut jobs: BTreeMap<(Uuid, i32), NewJob> = BTreeMap::new();
-    let mut seen = standing.clone();
+    let mut seen = covered.clone();
     for job in moves.flat_map(Move::jobs) {
         if !seen.insert((job.delivery, job.event, job.subscription)) {
             continue;

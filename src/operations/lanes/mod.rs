@@ -48,7 +48,7 @@ impl Act {
 
 /// The change that a command causes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Step {
+enum Change {
     /// The lane is in the wanted state already.
     Nothing,
     Pause,
@@ -56,10 +56,10 @@ enum Step {
     PauseLater,
     PauseNotAfterAll,
     Resume,
-    BuryHead {
+    SkipHead {
         resumes: bool,
     },
-    BuryAll,
+    CancelAll,
 }
 
 /// Why a command for a lane failed.
@@ -87,41 +87,41 @@ pub(crate) enum LaneError {
 }
 
 /// Decides what a command does, given the lane's current state.
-fn decide(act: Act, standing: &LockedLane) -> Result<Step, LaneError> {
-    let state = standing.state.as_str();
+fn decide(act: Act, locked: &LockedLane) -> Result<Change, LaneError> {
+    let state = locked.state.as_str();
     Ok(match (act, state) {
         (Act::Pause, "halted") => return Err(LaneError::Halted),
-        (Act::Pause, "claimed") => Step::PauseLater,
-        (Act::Pause, "paused") => Step::Nothing,
-        (Act::Pause, _) => Step::Pause,
-        (Act::Resume, "halted" | "paused") => Step::Resume,
-        (Act::Resume, "claimed") if standing.pausing => Step::PauseNotAfterAll,
-        (Act::Resume, _) => Step::Nothing,
+        (Act::Pause, "claimed") => Change::PauseLater,
+        (Act::Pause, "paused") => Change::Nothing,
+        (Act::Pause, _) => Change::Pause,
+        (Act::Resume, "halted" | "paused") => Change::Resume,
+        (Act::Resume, "claimed") if locked.pausing => Change::PauseNotAfterAll,
+        (Act::Resume, _) => Change::Nothing,
         (Act::Skip, "claimed") => return Err(LaneError::Running),
-        (Act::Skip, _) => Step::BuryHead { resumes: state == "halted" },
-        (Act::Cancel, _) => Step::BuryAll,
+        (Act::Skip, _) => Change::SkipHead { resumes: state == "halted" },
+        (Act::Cancel, _) => Change::CancelAll,
     })
 }
 
 /// Executes an operator's command on a lane, and returns how many jobs were removed from the lane. Transaction: the
 /// changes to the lane and its jobs commit together with the audit record.
 pub(crate) async fn act(pool: &PgPool, lane: &LaneKey, act: Act, actor: &str) -> Result<i64, LaneError> {
-    let (mut tx, standing, dead_head) = lock(pool, lane, act).await?;
-    let step = match (act, dead_head) {
+    let (mut tx, locked, dead_head) = lock(pool, lane, act).await?;
+    let change = match (act, dead_head) {
         (Act::Resume, Some(DeadHead { job, has_escaped: true })) => return Err(LaneError::Escaped(job.delivery)),
         (Act::Resume, Some(DeadHead { job, .. })) => {
             let (events, subscriptions) = ([job.event], [job.subscription]);
             dead::redrive(&mut tx, &[job.delivery], Some(&events), Some(&subscriptions), Requester::Operator).await?;
-            Step::Resume
+            Change::Resume
         }
         // The job to skip is dead already.
-        (Act::Skip, Some(_)) => Step::Resume,
-        _ => decide(act, &standing)?,
+        (Act::Skip, Some(_)) => Change::Resume,
+        _ => decide(act, &locked)?,
     };
-    let left = carry_out(&mut tx, lane, step, standing.latest).await?;
+    let left = carry_out(&mut tx, lane, change, locked.latest).await?;
     let name: String = lane.iter().map(|byte| format!("{byte:02x}")).collect();
     let after = lane_acts::lock(&mut tx, lane).await?.ok_or(LaneError::NotFound)?;
-    let detail = json!({ "was": standing.state, "left": left, "before": standing.as_text(), "after": after.as_text() });
+    let detail = json!({ "was": locked.state, "left": left, "before": locked.as_text(), "after": after.as_text() });
     audit(&mut tx, actor, &format!("lane.{}", act.as_str()), &name, &detail).await?;
     tx.commit().await?;
     Ok(left)
@@ -141,39 +141,39 @@ async fn lock(
             deliveries::lock(&mut tx, &[job.delivery]).await?;
             lanes::lock(&mut tx, &[(job.delivery, job.event)], &[]).await?;
         }
-        let standing = lane_acts::lock(&mut tx, lane).await?.ok_or(LaneError::NotFound)?;
-        if standing.state != "halted" {
-            return Ok((tx, standing, None));
+        let locked = lane_acts::lock(&mut tx, lane).await?.ok_or(LaneError::NotFound)?;
+        if locked.state != "halted" {
+            return Ok((tx, locked, None));
         }
         key_queries::without_jit(&mut tx).await?;
         let head = lane_acts::dead_head(&mut tx, lane).await?;
         if act != Act::Resume || head.is_none() || head == known {
-            return Ok((tx, standing, head));
+            return Ok((tx, locked, head));
         }
         tx.rollback().await?;
         known = head;
     }
 }
 
-async fn carry_out(tx: &mut PgConnection, lane: &LaneKey, step: Step, latest: bool) -> Result<i64, LaneError> {
-    match step {
-        Step::Nothing => {}
-        Step::Pause => lane_acts::pause(tx, lane).await?,
-        Step::PauseLater => lane_acts::set_pausing(tx, lane, true).await?,
-        Step::PauseNotAfterAll => lane_acts::set_pausing(tx, lane, false).await?,
-        Step::Resume => lane_acts::resume(tx, lane).await?,
-        Step::BuryHead { resumes } => {
+async fn carry_out(tx: &mut PgConnection, lane: &LaneKey, change: Change, latest: bool) -> Result<i64, LaneError> {
+    match change {
+        Change::Nothing => {}
+        Change::Pause => lane_acts::pause(tx, lane).await?,
+        Change::PauseLater => lane_acts::set_pausing(tx, lane, true).await?,
+        Change::PauseNotAfterAll => lane_acts::set_pausing(tx, lane, false).await?,
+        Change::Resume => lane_acts::resume(tx, lane).await?,
+        Change::SkipHead { resumes } => {
             let (head, has_failed) = lane_acts::head(&mut *tx, lane, latest).await?.ok_or(LaneError::Empty)?;
             if resumes && !has_failed {
                 return Err(LaneError::HeadIsDead);
             }
-            let left = lane_acts::bury(&mut *tx, lane, Some(head), "skipped by an operator").await?;
+            let left = lane_acts::mark_dead(&mut *tx, lane, Some(head), "skipped by an operator").await?;
             if resumes {
                 lane_acts::resume(tx, lane).await?;
             }
             return Ok(left);
         }
-        Step::BuryAll => return Ok(lane_acts::bury(tx, lane, None, "cancelled by an operator").await?),
+        Change::CancelAll => return Ok(lane_acts::mark_dead(tx, lane, None, "cancelled by an operator").await?),
     }
     Ok(0)
 }
@@ -182,21 +182,22 @@ async fn carry_out(tx: &mut PgConnection, lane: &LaneKey, step: Step, latest: bo
 mod tests {
     use super::*;
 
-    fn step_for(act: Act, state: &str, pausing: bool) -> Option<Step> {
+    fn change_for(act: Act, state: &str, pausing: bool) -> Option<Change> {
         decide(act, &LockedLane { state: state.to_owned(), pausing, latest: false }).ok()
     }
 
     #[test]
     fn every_act_in_every_state() {
         const STATES: [&str; 5] = ["idle", "ready", "claimed", "halted", "paused"];
-        let of = |act| STATES.map(|state| step_for(act, state, false));
-        let (nothing, resume) = (Some(Step::Nothing), Some(Step::Resume));
-        let pause = Some(Step::Pause);
-        assert_eq!(of(Act::Pause), [pause, pause, Some(Step::PauseLater), None, nothing]);
+        let of = |act| STATES.map(|state| change_for(act, state, false));
+        let (nothing, resume) = (Some(Change::Nothing), Some(Change::Resume));
+        let pause = Some(Change::Pause);
+        assert_eq!(of(Act::Pause), [pause, pause, Some(Change::PauseLater), None, nothing]);
         assert_eq!(of(Act::Resume), [nothing, nothing, nothing, resume, resume]);
-        assert_eq!(step_for(Act::Resume, "claimed", true), Some(Step::PauseNotAfterAll));
-        let (skip, skip_and_resume) = (Some(Step::BuryHead { resumes: false }), Some(Step::BuryHead { resumes: true }));
+        assert_eq!(change_for(Act::Resume, "claimed", true), Some(Change::PauseNotAfterAll));
+        let (skip, skip_and_resume) =
+            (Some(Change::SkipHead { resumes: false }), Some(Change::SkipHead { resumes: true }));
         assert_eq!(of(Act::Skip), [skip, skip, None, skip_and_resume, skip]);
-        assert_eq!(of(Act::Cancel), [Some(Step::BuryAll); 5]);
+        assert_eq!(of(Act::Cancel), [Some(Change::CancelAll); 5]);
     }
 }

@@ -28,7 +28,7 @@ use crate::api::{Operator, masking};
 use crate::config::parse_duration;
 use crate::deliver::{AttemptResult, PullError, Ticket, Worker};
 use crate::handler::envelope::Envelope;
-use crate::handler::{Pulled, pull_handler};
+use crate::handler::{Pulled, pull};
 use crate::job::Outcome;
 use crate::serve::Line;
 use crate::store::JobKey;
@@ -193,7 +193,7 @@ pub(crate) async fn ack(
     Body(Done { claim, job, result }): Body<Done>,
 ) -> Result<Json<Reported>, ApiError> {
     // The job is done even if its result can't be stored. The attempt then says why there is no result.
-    let (answer, reason) = match result.map(|result| pull_handler::result(&result)).transpose() {
+    let (answer, reason) = match result.map(|result| pull::result(&result)).transpose() {
         Ok(answer) => (answer, None),
         Err(error) => (None, Some(format!("its result was dropped: {}", error.describe().trim_start_matches("cx.")))),
     };

@@ -134,7 +134,7 @@ pub(crate) async fn show(
     let uses = secret_uses::all(&mut reading).await?;
     let (settings, limits) = (operator.settings(), configuration::limits(&mut reading).await?);
     let secrets = rows.into_iter().map(|row| {
-        let sealed_with = settings.configured.sealing.standing(&row.key_id);
+        let sealed_with = settings.configured.sealing.key_state(&row.key_id);
         ShownSecret { row, sealed_with }
     });
     let secrets = secrets.collect();
