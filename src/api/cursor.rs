@@ -19,6 +19,16 @@ pub(crate) struct Page<T> {
     pub(crate) next: Option<String>,
 }
 
+impl<T> Page<T> {
+    /// Builds a page from up to `limit` + 1 rows. The extra row only shows that there is a next page.
+    pub(crate) fn cut(mut items: Vec<T>, limit: i64, cursor: impl Fn(&T) -> String) -> Self {
+        let more = items.len() as i64 > limit;
+        items.truncate(limit as usize);
+        let next = items.last().filter(|_| more).map(cursor);
+        Self { items, next }
+    }
+}
+
 pub(crate) fn of_delivery(id: Uuid) -> String {
     URL_SAFE_NO_PAD.encode(id.as_bytes())
 }
@@ -67,12 +77,9 @@ fn bytes<const N: usize>(cursor: &str) -> Result<[u8; N], ApiError> {
     })
 }
 
-/// Builds a page from up to `limit` + 1 rows. The extra row only shows that there is a next page.
-pub(crate) fn page<T>(mut items: Vec<T>, limit: i64, id: impl Fn(&T) -> i64) -> Page<T> {
-    let more = items.len() as i64 > limit;
-    items.truncate(limit as usize);
-    let next = items.last().filter(|_| more).map(|last| id(last).to_string());
-    Page { items, next }
+/// Like [`Page::cut`], for rows with numeric ids.
+pub(crate) fn page<T>(items: Vec<T>, limit: i64, id: impl Fn(&T) -> i64) -> Page<T> {
+    Page::cut(items, limit, |last| id(last).to_string())
 }
 
 /// Reads `limit` and `cursor` for a list whose rows have numeric ids.

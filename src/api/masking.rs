@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use hookgate_providers::{Headers, Provider};
 use http::header::{CONTENT_ENCODING, HeaderMap};
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::config::{is_of_a_hop, is_ours};
 use crate::headers::is_sensitive;
@@ -15,13 +15,13 @@ use crate::headers::is_sensitive;
 const MASK: &str = "***";
 
 /// A header line as it is shown. A value that is not UTF-8 is shown as base64.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct HeaderLine {
-    name: String,
+    pub(crate) name: String,
     #[serde(skip_serializing_if = "Option::is_none")]
-    value: Option<String>,
+    pub(crate) value: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    value_base64: Option<String>,
+    pub(crate) value_base64: Option<String>,
 }
 
 /// The header lines in their order, with sensitive values masked.

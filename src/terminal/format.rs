@@ -14,6 +14,11 @@ pub(crate) fn ago(length: Duration) -> Option<String> {
     Some(moment.to_rfc3339_opts(chrono::SecondsFormat::Millis, true))
 }
 
+/// The query parameters that have a value.
+pub(crate) fn query<const N: usize>(parameters: [(&'static str, Option<String>); N]) -> Vec<(&'static str, String)> {
+    parameters.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
+}
+
 pub(crate) fn at_least_one(text: &str) -> Result<usize, String> {
     text.parse().ok().filter(|n| *n > 0).ok_or_else(|| "give a number of at least 1, or use --all".to_owned())
 }

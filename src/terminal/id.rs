@@ -1,6 +1,6 @@
 //! Resolves id arguments. Commands accept either hookgate's id of a delivery or the provider's id of an event.
 
-use serde_json::Value;
+use serde::Deserialize;
 use uuid::Uuid;
 
 use super::client::Client;
@@ -22,20 +22,25 @@ impl std::str::FromStr for Id {
     }
 }
 
+/// The one member of a listed delivery that is needed here. The whole type belongs to a higher layer.
+#[derive(Deserialize)]
+struct Listed {
+    id: Uuid,
+}
+
 impl Id {
     /// Resolves this id to a delivery's UUID. Unlike the user's input, the UUID is safe to put into a URL path.
     pub(crate) async fn delivery(&self, client: &Client) -> Result<Uuid, Failure> {
-        let (found, _) = client.list_json("deliveries", &[("id", self.0.clone())], 5).await?;
-        one(&self.0, &found)
+        let (found, _) = client.list::<Listed>("deliveries", &[("id", self.0.clone())], 5).await?;
+        one(&self.0, &found.iter().map(|delivery| delivery.id).collect::<Vec<_>>())
     }
 }
 
 /// Picks the delivery that `asked` identifies, and fails if the id is ambiguous. Deliveries can share a provider's
 /// event id if they belong to different sources, or if the id arrived again with a different body (a conflict).
-fn one(asked: &str, found: &[Value]) -> Result<Uuid, Failure> {
-    let ids: Vec<Uuid> = found.iter().filter_map(|item| item["id"].as_str()?.parse().ok()).collect();
+fn one(asked: &str, ids: &[Uuid]) -> Result<Uuid, Failure> {
     let own = Uuid::parse_str(asked).ok();
-    match (own, ids.as_slice()) {
+    match (own, ids) {
         (Some(own), ids) if ids.contains(&own) => Ok(own),
         (_, [only]) => Ok(*only),
         (Some(own), []) => Ok(own),
@@ -51,15 +56,13 @@ fn one(asked: &str, found: &[Value]) -> Result<Uuid, Failure> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]
     fn an_id_means_one_delivery_or_is_refused() {
         let (first, second) = ("01998f6e-7a11-7c3e-9d0b-2f4c1a7be502", "01998f6e-7a11-7c3e-9d0b-2f4c1a7be503");
-        let items = |ids: &[&str]| -> Vec<Value> { ids.iter().map(|id| json!({"id": id})).collect() };
         let id = |text: &str| text.parse::<Uuid>().expect("a UUID");
+        let items = |ids: &[&str]| -> Vec<Uuid> { ids.iter().copied().map(id).collect() };
         assert_eq!(one("evt_1", &items(&[first])), Ok(id(first)));
         assert_eq!(one(first, &items(&[second, first])), Ok(id(first)), "its own id comes first");
         assert_eq!(one(second, &items(&[first])), Ok(id(first)), "a provider's id may be a UUID, too");

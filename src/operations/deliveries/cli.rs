@@ -4,15 +4,15 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use serde_json::{Value, json};
+use serde_json::json;
 
+use super::api::{Attempt, Delivery, DeliveryState, DeliverySummary, Job, LaneStop, Moment, Occurrence};
 use super::export::{self, Export};
 use crate::config::parse_duration;
-use crate::operations::lanes;
-use crate::operations::sources::cli::secret_name;
-use crate::terminal::client::{Api, Client, refuse_unknown_source};
+use crate::operations::sources::api::secret_name;
+use crate::terminal::client::{Answer, Api, Client, refuse_unknown_source};
 use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::format::{ago, at_least_one, text_of, time_of, word};
+use crate::terminal::format::{ago, at_least_one, query, text, time};
 use crate::terminal::id::Id;
 use crate::terminal::table::Table;
 use crate::terminal::{Invocation, Run};
@@ -23,7 +23,7 @@ const TIME_LIMIT: Duration = Duration::from_secs(10);
 /// See received deliveries and their results
 #[derive(Debug, clap::Parser)]
 #[command(name = "deliveries")]
-pub(crate) enum Command {
+pub(super) enum Command {
     /// List deliveries, newest first
     List(List),
     /// Write deliveries in full, one JSON value per line
@@ -48,7 +48,7 @@ pub(crate) enum Command {
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct List {
+pub(super) struct List {
     #[command(flatten)]
     filters: Filters,
     /// How many deliveries to show
@@ -66,7 +66,7 @@ pub(crate) struct List {
 
 /// The options that select deliveries.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Filters {
+pub(super) struct Filters {
     /// Only deliveries of this source
     #[arg(long)]
     source: Option<String>,
@@ -111,8 +111,8 @@ pub(crate) struct Filters {
 impl Run for Command {
     async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
         match self {
-            Command::List(wanted) => list(invocation, wanted).await,
-            Command::Export(wanted) => export::run(invocation, wanted).await,
+            Command::List(args) => list(invocation, args).await,
+            Command::Export(args) => export::run(invocation, args).await,
             Command::Show { id, api } => show(invocation, &Client::connect(invocation, api)?, id).await,
             Command::Body { id, output, api } => {
                 let client = Client::connect(invocation, api)?;
@@ -130,17 +130,17 @@ impl Run for Command {
     }
 }
 
-async fn list(invocation: &Invocation, wanted: &List) -> Result<Exit, Failure> {
-    let client = Client::connect(invocation, &wanted.api)?;
-    let most = if wanted.all { usize::MAX } else { wanted.limit };
+async fn list(invocation: &Invocation, args: &List) -> Result<Exit, Failure> {
+    let client = Client::connect(invocation, &args.api)?;
+    let most = if args.all { usize::MAX } else { args.limit };
     let began = Instant::now();
-    let is_slow = wanted.filters.pointer.is_some() || wanted.filters.operation.is_some();
-    let goes_on = || !is_slow || wanted.all || began.elapsed() < TIME_LIMIT;
-    let (mut items, next) = client.list_while_json("deliveries", &wanted.filters.query(), most, goes_on).await?;
+    let is_slow = args.filters.pointer.is_some() || args.filters.operation.is_some();
+    let goes_on = || !is_slow || args.all || began.elapsed() < TIME_LIMIT;
+    let (mut items, next) = client.list_while("deliveries", &args.filters.query(), most, goes_on).await?;
     if items.is_empty() {
-        refuse_unknown_source(&client, wanted.filters.source.as_deref()).await?;
+        refuse_unknown_source(&client, args.filters.source.as_deref()).await?;
     }
-    if wanted.oldest_first {
+    if args.oldest_first {
         items.reverse();
     }
     if items.is_empty() {
@@ -164,41 +164,39 @@ async fn list(invocation: &Invocation, wanted: &List) -> Result<Exit, Failure> {
 
 impl Filters {
     /// These options as query parameters of the API.
-    pub(crate) fn query(&self) -> Vec<(&'static str, String)> {
+    pub(super) fn query(&self) -> Vec<(&'static str, String)> {
         // `--state retrying` becomes the parameter `retrying`. The API has no such state: it lists these deliveries as
         // `pending`.
         let is_retrying = self.retrying || self.state.as_deref() == Some("retrying");
-        let state = self.state.clone().filter(|state| state != "retrying");
-        let filters = [
-            ("source", &self.source),
-            ("event", &self.event),
-            ("state", &state),
-            ("id", &self.id),
-            ("key", &self.key),
-            ("operation", &self.operation),
-            ("pointer", &self.pointer),
-            ("equals", &self.equals),
-            ("after", &self.since.and_then(ago).or_else(|| self.after.clone())),
-            ("retrying", &is_retrying.then(|| "true".to_owned())),
-            ("held", &self.held.then(|| "true".to_owned())),
-            ("before", &self.before),
-        ];
-        filters.into_iter().filter_map(|(name, value)| Some((name, value.clone()?))).collect()
+        query([
+            ("source", self.source.clone()),
+            ("event", self.event.clone()),
+            ("state", self.state.clone().filter(|state| state != "retrying")),
+            ("id", self.id.clone()),
+            ("key", self.key.clone()),
+            ("operation", self.operation.clone()),
+            ("pointer", self.pointer.clone()),
+            ("equals", self.equals.clone()),
+            ("after", self.since.and_then(ago).or_else(|| self.after.clone())),
+            ("retrying", is_retrying.then(|| "true".to_owned())),
+            ("held", self.held.then(|| "true".to_owned())),
+            ("before", self.before.clone()),
+        ])
     }
 }
 
-fn table(items: &[Value]) -> Table {
+fn table(items: &[Answer<DeliverySummary>]) -> Table {
     let mut table = Table::new(["DELIVERY", "RECEIVED", "SOURCE", "EVENT", "STATE", "COPIES", "BYTES", "PROVIDER ID"]);
     for item in items {
         table.row([
-            text_of(item, "id"),
-            time_of(item, "received_at"),
-            text_of(item, "source"),
-            text_of(item, "event_type"),
+            text(&item.id),
+            time(item.received_at),
+            text(&item.source),
+            text(&item.event_type),
             state(item),
-            text_of(item, "copies"),
-            text_of(item, "body_size"),
-            text_of(item, "provider_id"),
+            text(&item.copies),
+            text(&item.body_size),
+            text(&item.provider_id),
         ]);
     }
     table
@@ -206,120 +204,181 @@ fn table(items: &[Value]) -> Table {
 
 async fn show(invocation: &Invocation, client: &Client, id: &Id) -> Result<Exit, Failure> {
     let id = id.delivery(client).await?;
-    let delivery = client.get_json(&format!("deliveries/{id}"), &[]).await?;
+    let delivery = client.get::<Delivery>(&format!("deliveries/{id}"), &[]).await?;
+    let Delivery { summary, body, .. } = &*delivery;
     let screen = invocation.screen;
-    let for_people = state(&delivery);
-    for (label, pointer) in [
-        ("delivery", "/id"),
-        ("source", "/source"),
-        ("event", "/event_type"),
-        ("state", "/state"),
-        ("received", "/received_at"),
-        ("recorded", "/recorded_at"),
-        ("provider id", "/provider_id"),
-        ("ordering key", "/ordering_key"),
-        ("bytes", "/body/size"),
-        ("parsed", "/body/parsed"),
-        ("sha-256", "/body/sha256"),
-        ("copies", "/copies"),
-        ("conflicts with", "/conflict_with"),
-        ("repeats", "/repeats"),
-        ("erased", "/erased_at"),
+    for (label, value) in [
+        ("delivery", text(&summary.id)),
+        ("source", text(&summary.source)),
+        ("event", text(&summary.event_type)),
+        ("state", state(summary)),
+        ("received", text(&summary.received_at)),
+        ("recorded", text(&summary.recorded_at)),
+        ("provider id", text(&summary.provider_id)),
+        ("ordering key", text(&summary.ordering_key)),
+        ("bytes", text(&body.size)),
+        ("parsed", text(&body.parsed)),
+        ("sha-256", text(&body.sha256)),
+        ("copies", text(&summary.copies)),
+        ("conflicts with", text(&summary.conflict_with)),
+        ("repeats", text(&summary.repeats)),
+        ("erased", text(&summary.erased_at)),
     ] {
-        let value = delivery.pointer(pointer).map(word).unwrap_or_default();
-        let value = if pointer == "/state" { for_people.clone() } else { value };
         if !value.is_empty() {
             screen.line(format!("{label:<15} {value}"));
         }
     }
-    for (title, table) in
-        [("Jobs", jobs(&delivery)), ("Attempts", attempts(&delivery)), ("Timeline", timeline(&delivery))]
-    {
+    for (title, table) in [
+        ("Jobs", jobs(&delivery.jobs)),
+        ("Attempts", attempts(&delivery.attempts)),
+        ("Timeline", timeline(&delivery.timeline)),
+    ] {
         screen.line(format!("\n{title}"));
         screen.table(&table);
     }
-    let jobs = delivery["jobs"].as_array().into_iter().flatten();
-    for advice in jobs.filter_map(lanes::cli::advice).collect::<BTreeSet<_>>() {
+    for advice in delivery.jobs.iter().filter_map(Job::advice).collect::<BTreeSet<_>>() {
         screen.line(format!("\n{advice}"));
     }
     screen.value(&delivery);
     Ok(Exit::Done)
 }
 
-fn jobs(delivery: &Value) -> Table {
+impl Job {
+    /// If the job's lane is halted or paused, returns a message with the commands that unblock the lane.
+    pub(crate) fn advice(&self) -> Option<String> {
+        let stop = self.stopped.as_ref()?;
+        let [key, handler, state, id] = [text(&self.lane), text(&self.handler), text(stop), text(&self.lane_id)];
+        let mut line =
+            format!("Lane {key} of {handler} is {state}: nothing in it runs until `hookgate lanes resume {id}`.");
+        // `skip` refuses a first job that has not failed, such as a dead one that was queued again.
+        if *stop == LaneStop::Halted && self.failures != 0 {
+            line += &format!(" `hookgate lanes skip {id}` continues without its first job.");
+        }
+        Some(line)
+    }
+}
+
+fn jobs(jobs: &[Job]) -> Table {
     let mut table = Table::new(["HANDLER", "RUN", "STATE", "ATTEMPTS", "DUE", "LANE", "ERROR"]);
-    for job in delivery["jobs"].as_array().into_iter().flatten() {
-        let is_stopped = job["stopped"].is_string();
+    for job in jobs {
         table.row([
-            text_of(job, "handler"),
-            text_of(job, "run"),
-            text_of(job, if is_stopped { "stopped" } else { "state" }),
-            text_of(job, "attempt"),
-            if is_stopped { String::new() } else { time_of(job, "due") },
-            text_of(job, "lane"),
-            text_of(job, "error"),
+            text(&job.handler),
+            text(&job.run),
+            job.stopped.as_ref().map_or_else(|| text(&job.state), text),
+            text(&job.attempt),
+            time(job.due.filter(|_| job.stopped.is_none())),
+            text(&job.lane),
+            text(&job.error),
         ]);
     }
     table
 }
 
-fn attempts(delivery: &Value) -> Table {
+fn attempts(attempts: &[Attempt]) -> Table {
     let mut table = Table::new(["HANDLER", "RUN", "ATTEMPT", "OUTCOME", "STARTED", "STATUS", "ERROR"]);
-    for attempt in delivery["attempts"].as_array().into_iter().flatten() {
+    for attempt in attempts {
         table.row([
-            text_of(attempt, "handler"),
-            text_of(attempt, "run"),
-            text_of(attempt, "attempt"),
-            text_of(attempt, "outcome"),
-            time_of(attempt, "started_at"),
-            text_of(attempt, "status"),
-            text_of(attempt, "error"),
+            text(&attempt.handler),
+            text(&attempt.run),
+            text(&attempt.attempt),
+            text(&attempt.outcome),
+            time(attempt.started_at),
+            text(&attempt.status),
+            text(&attempt.error),
         ]);
     }
     table
 }
 
-fn timeline(delivery: &Value) -> Table {
+fn timeline(moments: &[Moment]) -> Table {
     let mut table = Table::new(["AT", "WHAT", "WHO", "DETAILS"]);
-    for moment in delivery["timeline"].as_array().into_iter().flatten() {
-        let what = text_of(moment, "what").replace('_', " ");
-        let who = ["handler", "by", "source"].map(|key| text_of(moment, key)).into_iter().find(|who| !who.is_empty());
-        let members = ["event", "act", "run", "attempt", "outcome", "status", "decision", "reason", "error"];
-        let details =
-            [("secret", secret_name(moment))].into_iter().chain(members.map(|key| (key, text_of(moment, key))));
-        let details = details.filter(|(_, value)| !value.is_empty());
-        let details: Vec<String> = details.map(|(key, value)| format!("{key} {value}")).collect();
-        table.row([time_of(moment, "at"), what, who.unwrap_or_default(), details.join(", ")]);
+    for moment in moments {
+        let (what, who, details) = describe(&moment.what);
+        let details = details.iter().filter(|(_, value)| !value.is_empty());
+        let details: Vec<String> = details.map(|(name, value)| format!("{name} {value}")).collect();
+        table.row([time(moment.at), what.to_owned(), who.to_owned(), details.join(", ")]);
     }
     table
+}
+
+/// Returns what happened, to whom, and the details with their names.
+fn describe(what: &Occurrence) -> (&'static str, &str, Vec<(&'static str, String)>) {
+    let job = |event: &i32, run: &i32, more: &[(&'static str, String)]| {
+        [&[("event", text(event)), ("run", text(run))], more].concat()
+    };
+    match what {
+        Occurrence::Received { source, secret_index } => {
+            ("received", source, vec![("secret", secret_name(*secret_index))])
+        }
+        Occurrence::Recorded => ("recorded", "", Vec::new()),
+        Occurrence::ReceivedAgain { event, act } => {
+            ("received again", "", vec![("event", text(event)), ("act", text(act))])
+        }
+        Occurrence::Replayed { run, by, .. } => ("replayed", by, vec![("run", text(run))]),
+        Occurrence::AttemptStarted { handler, event, run, attempt } => {
+            ("attempt started", handler, job(event, run, &[("attempt", text(attempt))]))
+        }
+        Occurrence::AttemptEnded { handler, event, run, attempt, outcome, status, error } => {
+            let result = [
+                ("attempt", text(attempt)),
+                ("outcome", text(outcome)),
+                ("status", text(status)),
+                ("error", text(error)),
+            ];
+            ("attempt ended", handler, job(event, run, &result))
+        }
+        Occurrence::Held { handler, event, run } => ("held", handler, job(event, run, &[])),
+        Occurrence::Decided { handler, event, run, decision, reason, .. } => {
+            ("decided", handler, job(event, run, &[("decision", text(decision)), ("reason", text(reason))]))
+        }
+        Occurrence::Answered { handler, event, status } => {
+            ("answered", handler, vec![("event", text(event)), ("status", text(status))])
+        }
+        Occurrence::Erased => ("erased", "", Vec::new()),
+        Occurrence::Dead { handler, event, run, reason } => {
+            ("dead", handler, job(event, run, &[("reason", text(reason))]))
+        }
+        Occurrence::Unknown => ("unknown", "", vec![("see", "--json".to_owned())]),
+    }
 }
 
 /// The state to display. `pending` is replaced by `held`, `halted`, `paused` or `retrying` where one of these applies.
-fn state(item: &Value) -> String {
-    let state = text_of(item, "state");
-    if state == "pending" && item["held"] == true {
-        return "held".to_owned();
+fn state(delivery: &DeliverySummary) -> String {
+    match &delivery.state {
+        DeliveryState::Pending if delivery.held => "held".to_owned(),
+        DeliveryState::Pending if delivery.stopped.is_some() => text(&delivery.stopped),
+        DeliveryState::Pending if delivery.retrying => "retrying".to_owned(),
+        state => text(state),
     }
-    if state == "pending" && item["stopped"].is_string() {
-        return text_of(item, "stopped");
-    }
-    if state == "pending" && item["retrying"] == true { "retrying".to_owned() } else { state }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::operations::deliveries::samples::{self, ID};
 
     #[test]
     fn deliveries_are_shown_in_columns_and_what_is_missing_as_a_dash() {
-        let items = [json!({
-            "id": "0199", "received_at": "2026-01-31T12:00:00.123456Z", "source": "stripe", "event_type": null,
+        let items = [samples::delivery(json!({
+            "received_at": "2026-01-31T12:00:00.123456Z", "source": "stripe", "event_type": null,
             "state": "pending", "retrying": true, "copies": 2, "body_size": 17, "provider_id": "evt_1",
-        })];
+        }))];
         let lines = table(&items).lines(None);
         assert_eq!(
             lines[1].split_whitespace().collect::<Vec<_>>(),
-            ["0199", "2026-01-31", "12:00:00.123Z", "stripe", "-", "retrying", "2", "17", "evt_1"]
+            [ID, "2026-01-31", "12:00:00.123Z", "stripe", "-", "retrying", "2", "17", "evt_1"]
         );
+    }
+
+    #[test]
+    fn a_timeline_may_have_entries_of_a_newer_gateway() {
+        let at = "2026-01-31T12:00:00Z";
+        let delivery: Delivery = samples::delivery(json!({"timeline": [
+            {"at": at, "what": "attempt_ended", "handler": "a", "event": 0, "run": 1, "attempt": 2, "outcome": "ok"},
+            {"at": at, "what": "archived", "bucket": "b"},
+        ]}));
+        let lines = timeline(&delivery.timeline).lines(None);
+        assert!(lines[1].ends_with("attempt ended  a    event 0, run 1, attempt 2, outcome ok"), "{lines:?}");
+        assert!(lines[2].ends_with("see --json"), "{lines:?}");
     }
 }

@@ -7,8 +7,9 @@ use std::time::{Duration, Instant};
 use hookgate_providers::{Provider, Request, document, element, elements, find};
 use uuid::Uuid;
 
-use super::routes::EXAMINED;
-use super::sql::{self, Filter, Range, Summary};
+use super::api::DeliverySummary;
+use super::sql::{self, Filter};
+use super::{EXAMINED, Range};
 use crate::api::Operator;
 use crate::api::cursor::{self, Page};
 use crate::api::error::ApiError;
@@ -26,16 +27,16 @@ const BYTES: i64 = 8 << 20;
 
 /// A search condition on a delivery's JSON body: a pointer and, optionally, the value that it must have.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Wanted {
+pub(super) struct BodyCondition {
     pointer: String,
     /// If this is `None`, any value matches.
     equals: Option<String>,
 }
 
-impl Wanted {
+impl BodyCondition {
     /// Parses the query parameters `pointer` and `equals`. The query must also have a start time (`after`). Without
     /// one, the search would read every stored body.
-    pub(crate) fn of(parameters: &Parameters) -> Result<Option<Self>, ApiError> {
+    pub(super) fn of(parameters: &Parameters) -> Result<Option<Self>, ApiError> {
         let invalid = |text: &str| Err(ApiError::Invalid(text.to_owned()));
         let equals = parameters.get("equals").map(str::to_owned);
         match parameters.get("pointer") {
@@ -57,12 +58,13 @@ impl Wanted {
         }
     }
 
-    /// Whether any event of the delivery has the wanted value. If the body holds several events, the pointer is
+    /// Whether any event of the delivery meets the condition. If the body holds several events, the pointer is
     /// relative to each event.
-    pub(crate) fn is_in(&self, stored: &Stored) -> bool {
+    pub(super) fn is_in(&self, stored: &Stored) -> bool {
         let headers = headers::decode(&stored.headers);
         let provider = find(&stored.provider).unwrap_or(&Provider::DEFAULT);
-        let document = document(provider, &Request { method: "POST", url: "", headers: &headers, body: &stored.body });
+        let request = Request { method: &stored.method, url: &stored.target, headers: &headers, body: &stored.body };
+        let document = document(provider, &request);
         let first = stored.batch.as_ref().and_then(|batch| batch.get(0)?.get("pointer")?.as_str());
         match first.and_then(|pointer| pointer.rsplit_once('/')) {
             None => self.is_at(&document),
@@ -72,17 +74,17 @@ impl Wanted {
         }
     }
 
-    /// Whether `json` has the wanted value at the pointer. Strings are compared unquoted, other values as JSON text.
+    /// Whether `json` meets the condition at the pointer. Strings are compared unquoted, other values as JSON text.
     fn is_at(&self, json: &[u8]) -> bool {
-        let (Some(value), wanted) = (element(json, &self.pointer), &self.equals) else { return false };
+        let Some(value) = element(json, &self.pointer) else { return false };
         let text = || serde_json::from_str::<String>(value).ok();
-        wanted.as_ref().is_none_or(|wanted| value == wanted || text().as_ref() == Some(wanted))
+        self.equals.as_ref().is_none_or(|equals| value == equals || text().as_ref() == Some(equals))
     }
 }
 
 /// Whether `operation` is the operation id that the delivery's handlers receive. Keep this logic consistent with
 /// `Delivery::operation`.
-pub(crate) fn belongs_to(stored: &Stored, operation: &str) -> bool {
+pub(super) fn belongs_to(stored: &Stored, operation: &str) -> bool {
     if stored.source == OUTBOX {
         headers::decode(&stored.headers).single(headers::OPERATION).ok().flatten() == Some(operation.as_bytes())
     } else if find(&stored.provider).is_some_and(Provider::takes_commands) {
@@ -93,14 +95,16 @@ pub(crate) fn belongs_to(stored: &Stored, operation: &str) -> bool {
 }
 
 /// Returns the newest `limit` matches in the range, or fewer if the time limit expires first.
-pub(crate) async fn page(
+pub(super) async fn page(
     operator: &Operator,
     mut range: Range,
     filter: &Filter,
-    wanted: impl Fn(&Stored) -> bool + Send + Sync + 'static,
+    condition: impl Fn(&Stored) -> bool + Send + Sync + 'static,
     limit: i64,
-) -> Result<Page<Summary>, ApiError> {
-    let (began, wanted, mut found) = (Instant::now(), Arc::new(wanted), Vec::new());
+) -> Result<Page<DeliverySummary>, ApiError> {
+    let began = Instant::now();
+    let condition = Arc::new(condition);
+    let mut found = Vec::new();
     let until = |id: Uuid| Some(cursor::of_delivery(id));
     loop {
         let mut reading = operator.read().await?;
@@ -111,9 +115,9 @@ pub(crate) async fn page(
         for batch in batches(candidates) {
             let ids: Vec<Uuid> = batch.iter().map(|summary| summary.id).collect();
             let stored = deliveries::load_many(&mut reading, &operator.data_keys, &ids).await?;
-            let wanted = Arc::clone(&wanted);
+            let condition = Arc::clone(&condition);
             let matching =
-                move || stored.iter().filter(|stored| wanted(stored)).map(|stored| stored.id).collect::<Vec<_>>();
+                move || stored.iter().filter(|stored| condition(stored)).map(|stored| stored.id).collect::<Vec<_>>();
             // Use a blocking thread, because parsing megabytes of JSON would delay other requests on this runtime
             // thread.
             let matching = tokio::task::spawn_blocking(matching).await.unwrap_or_default();
@@ -142,8 +146,8 @@ pub(crate) async fn page(
 }
 
 /// Splits the deliveries into batches whose bodies fit into memory.
-fn batches(candidates: Vec<Summary>) -> Vec<Vec<Summary>> {
-    let (mut batches, mut bytes) = (Vec::<Vec<Summary>>::new(), 0);
+fn batches(candidates: Vec<DeliverySummary>) -> Vec<Vec<DeliverySummary>> {
+    let (mut batches, mut bytes) = (Vec::<Vec<DeliverySummary>>::new(), 0);
     for summary in candidates {
         bytes += i64::from(summary.body_size);
         match batches.last_mut() {
@@ -165,7 +169,7 @@ mod tests {
     fn a_value_is_compared_as_people_write_it() {
         let json = br#"{"a": {"id": "cus_1", "n": 5, "b": true, "z": null, "t": "5"}}"#;
         let is = |pointer: &str, equals: Option<&str>| {
-            Wanted { pointer: pointer.to_owned(), equals: equals.map(str::to_owned) }.is_at(json)
+            BodyCondition { pointer: pointer.to_owned(), equals: equals.map(str::to_owned) }.is_at(json)
         };
         assert!(
             is("/a/id", Some("cus_1")) && is("/a/n", Some("5")) && is("/a/t", Some("5")) && is("/a/b", Some("true"))

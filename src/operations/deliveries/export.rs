@@ -6,12 +6,14 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use futures_util::stream::{self, StreamExt as _};
 use serde_json::{Value, json};
+use uuid::Uuid;
 
+use super::api::{Body, Delivery, DeliverySummary};
 use super::cli::Filters;
+use crate::api::cursor::Page;
 use crate::plural::counted;
 use crate::terminal::client::{Api, Client};
 use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::format::text_of;
 use crate::terminal::{Invocation, print_stderr};
 
 /// How many deliveries are read at once.
@@ -21,7 +23,7 @@ const TOGETHER: usize = 4;
 #[command(after_help = "Each line is a delivery as `deliveries show --json` prints it, newest first, with its \
                   whole body as `body.base64`. \
                   Credentials and signatures are left out. An erased delivery has `erased_at` and no `body.base64`.")]
-pub(crate) struct Export {
+pub(super) struct Export {
     #[command(flatten)]
     filters: Filters,
     /// The file to write to, instead of standard output
@@ -31,52 +33,49 @@ pub(crate) struct Export {
     api: Api,
 }
 
-pub(crate) async fn run(invocation: &Invocation, wanted: &Export) -> Result<Exit, Failure> {
-    let client = Client::connect(invocation, &wanted.api)?;
+pub(super) async fn run(invocation: &Invocation, args: &Export) -> Result<Exit, Failure> {
+    let client = Client::connect(invocation, &args.api)?;
     let unwritten = |error: std::io::Error| Failure::no(format!("the deliveries cannot be written: {error}"));
-    let mut out: Box<dyn std::io::Write + Send> = match &wanted.output {
+    let mut out: Box<dyn std::io::Write + Send> = match &args.output {
         Some(file) => Box::new(std::io::BufWriter::new(std::fs::File::create(file).map_err(unwritten)?)),
         None => Box::new(std::io::stdout()),
     };
     // Build the filters once, because `--since` is relative to the current time. If they were rebuilt for each page,
     // the start of the time range would move forward, and the export would miss the oldest deliveries.
-    let filters = wanted.filters.query();
+    let filters = args.filters.query();
     let (mut cursor, mut count) = (None, 0);
     loop {
         let mut query = filters.clone();
         query.push(("limit", "200".to_owned()));
         query.extend(cursor.take().map(|cursor: String| ("cursor", cursor)));
-        let page = client.get_json("deliveries", &query).await?;
-        let ids: Vec<String> = page["items"].as_array().into_iter().flatten().map(|item| text_of(item, "id")).collect();
+        let page = client.get::<Page<DeliverySummary>>("deliveries", &query).await?;
+        let ids = page.items.iter().map(|item| item.id);
         let mut whole = stream::iter(ids).map(|id| whole(&client, id)).buffered(TOGETHER);
         while let Some(delivery) = whole.next().await {
             writeln!(out, "{}", delivery?).map_err(unwritten)?;
             count += 1;
         }
-        cursor = page["next"].as_str().map(str::to_owned);
+        cursor = page.next.clone();
         if cursor.is_none() {
             break;
         }
     }
     out.flush().map_err(unwritten)?;
-    if let Some(file) = &wanted.output {
+    if let Some(file) = &args.output {
         print_stderr(format!("{} in {}", counted(count, "delivery is", "deliveries are"), file.display()));
     }
     Ok(Exit::Done)
 }
 
 /// Fetches a delivery and replaces its body preview with the complete body.
-async fn whole(client: &Client, id: String) -> Result<Value, Failure> {
-    let mut delivery = client.get_json(&format!("deliveries/{id}"), &[]).await?;
-    if delivery["erased_at"].is_string() {
-        return Ok(delivery);
+async fn whole(client: &Client, id: Uuid) -> Result<Value, Failure> {
+    let delivery = client.get::<Delivery>(&format!("deliveries/{id}"), &[]).await?;
+    let mut line = json!(delivery);
+    if delivery.summary.erased_at.is_none() {
+        let base64 = BASE64_STANDARD.encode(client.bytes(&format!("deliveries/{id}/body")).await?);
+        let Body { size, content_type, sha256, parsed, .. } = &delivery.body;
+        line["body"] =
+            json!({"size": size, "content_type": content_type, "sha256": sha256, "parsed": parsed, "base64": base64});
     }
-    let body = client.bytes(&format!("deliveries/{id}/body")).await?;
-    if let Some(shown) = delivery["body"].as_object_mut() {
-        for key in ["preview", "encoding", "truncated"] {
-            shown.remove(key);
-        }
-        shown.insert("base64".to_owned(), json!(BASE64_STANDARD.encode(body)));
-    }
-    Ok(delivery)
+    Ok(line)
 }

@@ -1,59 +1,20 @@
-//! Lists a delivery's jobs, whether queued, dead or finished, with their attempts and their handlers' responses. Also
-//! lists the dead jobs of all deliveries.
+//! Lists a delivery's jobs, whether queued, dead or finished, with their attempts and their handlers' responses.
 
-use schemars::JsonSchema;
-use serde::Serialize;
-use sqlx::{FromRow, PgConnection};
+use sqlx::PgConnection;
 use uuid::Uuid;
 
+use super::api::{Attempt, HandlerResponse, Job};
 use crate::sealing::DataKeys;
-use crate::store::search::Stamp;
-use crate::store::{JobKey, data_keys};
-
-/// A job: unfinished, dead or finished.
-#[derive(Debug, Clone, PartialEq, Serialize, FromRow, JsonSchema)]
-#[schemars(rename = "Job")]
-pub(crate) struct JobRow {
-    pub(crate) handler: String,
-    pub(crate) event: i32,
-    /// The run number: 0 for the original job, and higher for a rerun by a replay.
-    pub(crate) run: i32,
-    /// `ready`, `running`, `waiting`, `held` (waiting for approval), `dead`, `done`, `filtered` (the event did not meet
-    /// the handler's conditions), or the outcome of the job's last attempt.
-    pub(crate) state: String,
-    /// How many times the job has been attempted.
-    pub(crate) attempt: i32,
-    /// The number of failures, which counts against the retry limit.
-    pub(crate) failures: i64,
-    pub(crate) rescues: i64,
-    pub(crate) due: Option<Stamp>,
-    pub(crate) snoozed_until: Option<Stamp>,
-    pub(crate) started_at: Option<Stamp>,
-    pub(crate) ended_at: Option<Stamp>,
-    pub(crate) worker: Option<Uuid>,
-    pub(crate) lane: Option<String>,
-    /// The id of the job's lane. It is set only while the job is unfinished.
-    pub(crate) lane_id: Option<String>,
-    /// The state of the job's lane, if `halted` or `paused`. Even a due job does not run until the lane is resumed.
-    pub(crate) stopped: Option<String>,
-    pub(crate) seq: Option<i64>,
-    pub(crate) out_of_order: bool,
-    /// Whether another job had the same event version, so that arrival order had to decide which is newer.
-    pub(crate) ambiguous: bool,
-    /// Why the job is dead.
-    pub(crate) reason: Option<String>,
-    /// The error message of the job's last attempt.
-    pub(crate) error: Option<String>,
-}
+use crate::store::data_keys;
 
 /// Returns a delivery's jobs. All tables are read in one snapshot, so a job that finishes concurrently is listed once.
-pub(crate) async fn jobs(
+pub(super) async fn jobs(
     conn: &mut PgConnection,
     keys: &DataKeys,
     delivery: Uuid,
     limit: i64,
-) -> sqlx::Result<Vec<JobRow>> {
-    let mut jobs: Vec<JobRow> = sqlx::query_as(
+) -> sqlx::Result<Vec<Job>> {
+    let mut jobs: Vec<Job> = sqlx::query_as(
         "with kept_from as (
              select e.event::int, e.subscription::int
                from hookgate.deliveries d
@@ -136,34 +97,14 @@ pub(crate) async fn jobs(
     Ok(jobs)
 }
 
-/// An execution of a job.
-#[derive(Debug, Clone, PartialEq, Serialize, FromRow, JsonSchema)]
-#[schemars(rename = "Attempt")]
-pub(crate) struct AttemptRow {
-    pub(crate) handler: String,
-    pub(crate) event: i32,
-    pub(crate) run: i32,
-    pub(crate) attempt: i32,
-    pub(crate) outcome: String,
-    /// The HTTP status that a forward received.
-    pub(crate) status: Option<i16>,
-    pub(crate) error: Option<String>,
-    pub(crate) started_at: Stamp,
-    pub(crate) ended_at: Stamp,
-    pub(crate) worker: Option<Uuid>,
-    pub(crate) seq: Option<i64>,
-    pub(crate) out_of_order: bool,
-    pub(crate) ambiguous: bool,
-}
-
 /// The newest `limit` attempts of a delivery.
-pub(crate) async fn attempts(
+pub(super) async fn attempts(
     conn: &mut PgConnection,
     keys: &DataKeys,
     delivery: Uuid,
     limit: i64,
-) -> sqlx::Result<Vec<AttemptRow>> {
-    let mut attempts: Vec<AttemptRow> = sqlx::query_as(
+) -> sqlx::Result<Vec<Attempt>> {
+    let mut attempts: Vec<Attempt> = sqlx::query_as(
         "select h.name as handler, a.event, a.run, a.attempt, a.outcome, a.status, a.error, a.started_at, a.ended_at,
                 a.worker, a.seq, a.out_of_order, a.ambiguous
            from hookgate.attempts a
@@ -183,19 +124,8 @@ pub(crate) async fn attempts(
     Ok(attempts)
 }
 
-/// The response that a handler gave to the request's sender. Operators see only the size of the body, not its content.
-#[derive(Debug, Clone, PartialEq, Serialize, FromRow, JsonSchema)]
-#[schemars(rename = "Answer")]
-pub(crate) struct AnswerRow {
-    pub(crate) handler: String,
-    pub(crate) event: i32,
-    pub(crate) status: i16,
-    pub(crate) body_size: i32,
-    pub(crate) answered_at: Stamp,
-}
-
 /// The responses that handlers gave to a delivery.
-pub(crate) async fn answers(conn: &mut PgConnection, delivery: Uuid, limit: i64) -> sqlx::Result<Vec<AnswerRow>> {
+pub(super) async fn answers(conn: &mut PgConnection, delivery: Uuid, limit: i64) -> sqlx::Result<Vec<HandlerResponse>> {
     sqlx::query_as(
         "select h.name as handler, a.event, a.status, a.answered_at,
                 octet_length(a.body) - case when a.data_key is null then 0 else 40 end as body_size
@@ -210,67 +140,4 @@ pub(crate) async fn answers(conn: &mut PgConnection, delivery: Uuid, limit: i64)
     .bind(limit)
     .fetch_all(conn)
     .await
-}
-
-/// An entry in the list of all dead jobs.
-#[derive(Debug, Clone, PartialEq, Serialize, FromRow, JsonSchema)]
-#[schemars(rename = "DeadJob")]
-pub(crate) struct DeadRow {
-    pub(crate) delivery: Uuid,
-    pub(crate) event: i32,
-    #[serde(skip)]
-    pub(crate) subscription: i32,
-    pub(crate) run: i32,
-    pub(crate) source: String,
-    pub(crate) handler: String,
-    pub(crate) attempt: i32,
-    pub(crate) reason: String,
-    pub(crate) error: Option<String>,
-    /// The handler that took over this job, if any.
-    pub(crate) redriven_to: Option<String>,
-    pub(crate) died_at: Stamp,
-    pub(crate) lane: Option<String>,
-    pub(crate) seq: Option<i64>,
-}
-
-impl DeadRow {
-    pub(crate) fn key(&self) -> JobKey {
-        JobKey { delivery: self.delivery, event: self.event, subscription: self.subscription, run: self.run }
-    }
-}
-
-/// Lists dead jobs with keys less than `below`, newest delivery first. The query scans the primary key backwards.
-pub(crate) async fn dead(
-    conn: &mut PgConnection,
-    keys: &DataKeys,
-    below: Option<JobKey>,
-    handler: Option<&str>,
-    limit: i64,
-) -> sqlx::Result<Vec<DeadRow>> {
-    let below =
-        below.unwrap_or(JobKey { delivery: Uuid::max(), event: i32::MAX, subscription: i32::MAX, run: i32::MAX });
-    let mut dead: Vec<DeadRow> = sqlx::query_as(
-        "select d.delivery, d.event, d.subscription, d.run, s.name as source, h.name as handler, d.attempt, d.reason,
-                d.error, d.redriven_to, d.died_at, d.lane_label as lane, d.seq
-           from hookgate.dead d
-           join hookgate.subscriptions u on u.id = d.subscription
-           join hookgate.handlers h on h.id = u.handler
-           join hookgate.sources s on s.id = u.source
-          where (d.delivery, d.event, d.subscription, d.run) < ($1, $2, $3, $4)
-            and ($5::text is null or h.name = $5)
-          order by d.delivery desc, d.event desc, d.subscription desc, d.run desc
-          limit $6",
-    )
-    .bind(below.delivery)
-    .bind(below.event)
-    .bind(below.subscription)
-    .bind(below.run)
-    .bind(handler)
-    .bind(limit)
-    .fetch_all(&mut *conn)
-    .await?;
-    for one in &mut dead {
-        data_keys::open_text(&mut *conn, keys, one.delivery, &mut one.error).await;
-    }
-    Ok(dead)
 }

@@ -1,16 +1,142 @@
 //! Searches deliveries, and shows one with its jobs, attempts and history.
 
-pub(crate) mod cli;
-pub(crate) mod contents;
-pub(crate) mod export;
-pub(crate) mod jobs;
-pub(crate) mod jobs_sql;
-pub(crate) mod late;
-pub(crate) mod late_sql;
-pub(crate) mod routes;
+pub(crate) mod api;
+mod body;
+mod cli;
+mod contents;
+mod export;
+mod jobs_sql;
+mod routes;
+#[cfg(test)]
+pub(crate) mod samples;
 pub(crate) mod sql;
-pub(crate) mod timeline;
+mod timeline;
 
-use super::{Command, Feature};
+use hookgate_providers::Request;
+use serde_json::{Value, json};
+use sqlx::PgConnection;
+use uuid::Uuid;
+
+use super::{Command, Feature, approval};
+use crate::api::cursor::{self, Page};
+use crate::api::error::ApiError;
+use crate::api::parameters::Parameters;
+use crate::api::path::Segment;
+use crate::api::{Operator, masking};
+use crate::handler::envelope::Envelope;
+use crate::headers;
+use crate::store::{deliveries, replays};
+use api::{Body, Delivery, DeliverySummary};
+use sql::{Detail, Filter};
 
 pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Command>()] };
+
+/// How many deliveries a filtered search examines for one page.
+const EXAMINED: i64 = 5_000;
+/// How many deliveries one page examines if the parameter `search` is given. The limit is lower than `EXAMINED`,
+/// because this search also reads the bodies.
+const EXAMINED_BODIES: i64 = 1_000;
+/// The maximum number of rows of each kind (jobs, attempts, …) in a delivery's details.
+const ROWS: i64 = 1_000;
+
+/// A range of ids: `from` included, `below` excluded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Range {
+    pub(crate) from: Uuid,
+    pub(crate) below: Uuid,
+}
+
+impl Range {
+    /// The ids between the parameters `after` and `before`, without those of the pages before `cursor`.
+    pub(crate) fn of(parameters: &Parameters) -> Result<Self, ApiError> {
+        let from = parameters.bound("after")?.unwrap_or(Uuid::nil());
+        let before = parameters.bound("before")?.unwrap_or(Uuid::max());
+        let cursor = parameters.get("cursor").map_or(Ok(Uuid::max()), cursor::delivery)?;
+        Ok(Self { from, below: before.min(cursor) })
+    }
+}
+
+/// Returns a page of the newest matching deliveries. Only a limited number of rows is scanned, so the page may be short
+/// even if more deliveries match.
+async fn page(
+    reading: &mut PgConnection,
+    mut range: Range,
+    filter: &Filter,
+    limit: i64,
+) -> Result<Page<DeliverySummary>, ApiError> {
+    // A filtered search scans at most `most` rows. If the page is not full, the next page starts where the scan ended.
+    let most = if filter.search.is_some() { EXAMINED_BODIES } else { EXAMINED };
+    let end = if filter.is_open() { None } else { sql::nth_newest(reading, range, most).await? };
+    let examined = if filter.is_open() { limit + 1 } else { most };
+    range.from = end.unwrap_or(range.from);
+    let found = sql::list(reading, range, examined, filter, limit + 1).await?;
+    let page = Page::cut(found, limit, |last| cursor::of_delivery(last.id));
+    Ok(Page { next: page.next.or(end.map(cursor::of_delivery)), ..page })
+}
+
+/// Reads a delivery with all its details, and masks its credentials.
+async fn read(operator: &Operator, id: Uuid) -> Result<Delivery, ApiError> {
+    let mut reading = operator.read().await?;
+    let Detail { summary, method, secret, deduplicated } = sql::detail(&mut reading, id).await?.ok_or(NO_DELIVERY)?;
+    let stored = deliveries::load(&mut reading, &operator.data_keys, id, None).await?.ok_or(NO_DELIVERY)?;
+    let provider = operator.settings().configured.provider(&summary.source, &summary.provider);
+    let conflicts = match &summary.provider_id {
+        Some(provider_id) => sql::conflicts(&mut reading, id, &(operator.receipt_key)(provider_id)).await?,
+        None => Vec::new(),
+    };
+    let headers = headers::decode(&stored.headers);
+    let request = Request { method: &stored.method, url: &stored.target, headers: &headers, body: &stored.body };
+    let envelope = Envelope::of(&stored);
+    let delivery = Delivery {
+        summary,
+        method,
+        target: masking::target(&stored.target, provider.as_ref()),
+        query: envelope.shown_query(),
+        path: envelope.path,
+        caller: envelope.caller,
+        secret_index: secret,
+        deduplicated,
+        headers: masking::headers(&headers, provider.as_ref()),
+        body: Body::of(&request, stored.content_type.clone(), &stored.provider),
+        jobs: jobs_sql::jobs(&mut reading, &operator.data_keys, id, ROWS).await?,
+        attempts: jobs_sql::attempts(&mut reading, &operator.data_keys, id, ROWS).await?,
+        answers: jobs_sql::answers(&mut reading, id, ROWS).await?,
+        received_again: sql::copies(&mut reading, id, ROWS).await?,
+        conflicts,
+        timeline: Vec::new(),
+    };
+    let replays = replays::of(&mut reading, id, ROWS).await?;
+    let holds = approval::sql::of(&mut reading, id, ROWS).await?;
+    Ok(Delivery { timeline: timeline::of(&delivery, replays, holds), ..delivery })
+}
+
+/// Returns a 404 error if the delivery does not exist, so that clients can tell this case from an empty list of jobs.
+pub(crate) async fn must_exist(conn: &mut PgConnection, id: Uuid) -> Result<(), ApiError> {
+    if sql::exists(conn, id).await? { Ok(()) } else { Err(NO_DELIVERY) }
+}
+
+pub(crate) const NO_DELIVERY: ApiError =
+    ApiError::NotFound("no delivery has this id, or it was purged after its retention period");
+
+/// A delivery's id in the path.
+#[derive(Debug)]
+pub(crate) struct DeliveryId(pub(crate) Uuid);
+
+impl Segment for DeliveryId {
+    fn schema() -> Value {
+        json!({"type": "string", "format": "uuid"})
+    }
+
+    fn read(text: &str) -> Result<Self, ApiError> {
+        delivery_id(text).map(Self)
+    }
+}
+
+pub(crate) fn delivery_id(text: &str) -> Result<Uuid, ApiError> {
+    Uuid::parse_str(text).map_err(|_| {
+        ApiError::Invalid(
+            "the path needs hookgate's delivery id, a UUID; GET /api/v1/deliveries?id=… looks up a provider's id"
+                .to_owned(),
+        )
+    })
+}

@@ -3,90 +3,44 @@
 //! To keep ingest fast, the only index on `deliveries` is the primary key (retention, id). A search therefore scans a
 //! limited number of rows in descending id order. The caller resumes from the last scanned id.
 
-use schemars::JsonSchema;
-use serde::Serialize;
+use chrono::{DateTime, Utc};
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
+use super::Range;
+use super::api::{DeliverySummary, Duplicate};
 use crate::config::OUTBOX;
 use crate::store::key_queries::has_key;
 use crate::store::partitions::CLASSES;
-use crate::store::search::{STATE, Stamp, like};
-
-/// The summary of a delivery, as shown in lists.
-#[derive(Debug, Clone, PartialEq, Serialize, FromRow, JsonSchema)]
-#[schemars(rename = "DeliverySummary")]
-pub(crate) struct Summary {
-    pub(crate) id: Uuid,
-    pub(crate) source: String,
-    pub(crate) provider: String,
-    pub(crate) tenant: Option<String>,
-    /// The delivery's state: `dead`, `pending`, `done`, `conflict`, `filtered` or `unhandled`. If several apply, the
-    /// first in this list is used.
-    pub(crate) state: String,
-    /// Whether an unfinished job has had a failed attempt. `false` if the jobs are only waiting to start.
-    pub(crate) retrying: bool,
-    /// `halted` or `paused` if one of the delivery's jobs is in a lane with that state. The job does not run until the
-    /// lane is resumed.
-    pub(crate) stopped: Option<String>,
-    /// Whether any of the delivery's jobs awaits approval.
-    pub(crate) held: bool,
-    pub(crate) received_at: Stamp,
-    /// When the delivery was written to the database. This can be much later than `received_at` if the delivery was
-    /// buffered in an intake log. Null for deliveries stored by an older release.
-    pub(crate) recorded_at: Option<Stamp>,
-    pub(crate) event_type: Option<String>,
-    pub(crate) provider_id: Option<String>,
-    pub(crate) ordering_key: Option<String>,
-    pub(crate) version: Option<i64>,
-    pub(crate) events: i32,
-    /// The number of duplicates received for the delivery's events.
-    pub(crate) copies: i64,
-    pub(crate) body_size: i32,
-    pub(crate) content_type: Option<String>,
-    pub(crate) retention: String,
-    /// The earlier delivery that had the same event id but a different body.
-    pub(crate) conflict_with: Option<Uuid>,
-    /// The delivery that had the same signed content under another id.
-    pub(crate) repeats: Option<Uuid>,
-    /// When an operator erased the delivery's content.
-    pub(crate) erased_at: Option<Stamp>,
-}
+use crate::store::search::{STATE, like};
 
 /// Selects the deliveries to list.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Filter {
-    pub(crate) source: Option<String>,
+pub(super) struct Filter {
+    pub(super) source: Option<String>,
     /// A LIKE pattern for the event type.
-    pub(crate) event: Option<String>,
-    pub(crate) state: Option<&'static str>,
-    pub(crate) provider_id: Option<String>,
+    pub(super) event: Option<String>,
+    pub(super) state: Option<&'static str>,
+    pub(super) provider_id: Option<String>,
     /// An ordering key in its stored form.
-    pub(crate) key: Option<String>,
+    pub(super) key: Option<String>,
     /// Text to search for. It can match the provider's event id, the ordering key, part of the event type, or part of
     /// the body.
-    pub(crate) search: Option<String>,
+    pub(super) search: Option<String>,
     /// Selects deliveries that may have this operation id. The filter lets all outbox messages through: their operation
     /// id is in their headers, which may be encrypted, so SQL can't check it.
-    pub(crate) operation: Option<String>,
-    pub(crate) conflicts_only: bool,
-    pub(crate) retrying: Option<bool>,
-    pub(crate) held: Option<bool>,
+    pub(super) operation: Option<String>,
+    pub(super) conflicts_only: bool,
+    pub(super) retrying: Option<bool>,
+    pub(super) held: Option<bool>,
 }
 
 impl Filter {
     /// Whether no filter is set. A search scans a limited number of deliveries, so with a filter, any page may have
     /// fewer results than requested. Without a filter, this happens only on the last page.
-    pub(crate) fn is_open(&self) -> bool {
+    pub(super) fn is_open(&self) -> bool {
         *self == Self::default()
     }
-}
-
-/// A range of ids: `from` included, `below` excluded.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Range {
-    pub(crate) from: Uuid,
-    pub(crate) below: Uuid,
 }
 
 /// SQL condition: a job of the delivery `d` has failed and will be retried.
@@ -107,7 +61,7 @@ const SEARCHED: &str = "($11 = d.provider_id or lower(d.event_type) like $12
                 where $11 = e ->> 'id' or lower(e ->> 'type') like $12)
     or (d.data_key is null and octet_length(d.body) <= 65536 and position(convert_to($11, 'UTF8') in d.body) > 0))";
 
-/// The SQL columns of a `Summary`. The body size is cheap to get, because `octet_length` reads it from the TOAST
+/// The SQL columns of a `DeliverySummary`. The body size is cheap to get, because `octet_length` reads it from the TOAST
 /// pointer. An encrypted body is stored with 40 extra bytes, for the nonce and tag.
 const SUMMARY: &str =
     "d.id, s.name as source, s.provider, s.tenant, v.state, v.retrying, v.held, d.received_at, d.recorded_at, d.event_type,
@@ -142,13 +96,13 @@ pub(crate) async fn nth_newest(conn: &mut PgConnection, range: Range, rows: i64)
 }
 
 /// Scans the newest `examined` deliveries in the range, and returns up to `limit` that match the filter, newest first.
-pub(crate) async fn list(
+pub(super) async fn list(
     conn: &mut PgConnection,
     range: Range,
     examined: i64,
     filter: &Filter,
     limit: i64,
-) -> sqlx::Result<Vec<Summary>> {
+) -> sqlx::Result<Vec<DeliverySummary>> {
     let sql = format!(
         "select {SUMMARY}
            from ({}) d
@@ -192,13 +146,13 @@ pub(crate) async fn list(
 }
 
 /// Returns the deliveries in `ids` that match the filter, newest first.
-pub(crate) async fn among(
+pub(super) async fn among(
     conn: &mut PgConnection,
     ids: &[Uuid],
     range: Range,
     filter: &Filter,
     limit: i64,
-) -> sqlx::Result<Vec<Summary>> {
+) -> sqlx::Result<Vec<DeliverySummary>> {
     let sql = format!(
         "select {SUMMARY}
            from hookgate.deliveries d
@@ -232,7 +186,7 @@ pub(crate) async fn among(
 /// Finds deliveries by an id that may be either a hookgate delivery id or a provider's event id. `own` is the id parsed
 /// as a delivery id. `key` is the id hashed as a dedup key. Each source's receipts and conflicts are searched for that
 /// hash, using their primary key indexes.
-pub(crate) async fn meant_by(conn: &mut PgConnection, own: Option<Uuid>, key: &[u8; 16]) -> sqlx::Result<Vec<Uuid>> {
+pub(super) async fn meant_by(conn: &mut PgConnection, own: Option<Uuid>, key: &[u8; 16]) -> sqlx::Result<Vec<Uuid>> {
     sqlx::query_scalar(
         "select id from hookgate.deliveries where id = $1
           union
@@ -250,16 +204,16 @@ pub(crate) async fn meant_by(conn: &mut PgConnection, own: Option<Uuid>, key: &[
 
 /// A delivery's data without its payload.
 #[derive(Debug, Clone, PartialEq, FromRow)]
-pub(crate) struct Detail {
+pub(super) struct Detail {
     #[sqlx(flatten)]
-    pub(crate) summary: Summary,
-    pub(crate) method: String,
-    pub(crate) secret: i16,
-    pub(crate) deduplicated: bool,
+    pub(super) summary: DeliverySummary,
+    pub(super) method: String,
+    pub(super) secret: i16,
+    pub(super) deduplicated: bool,
 }
 
 /// Returns a delivery's metadata, or `None` if the delivery is unknown or was purged.
-pub(crate) async fn detail(conn: &mut PgConnection, id: Uuid) -> sqlx::Result<Option<Detail>> {
+pub(super) async fn detail(conn: &mut PgConnection, id: Uuid) -> sqlx::Result<Option<Detail>> {
     let sql = format!(
         "select {SUMMARY}, d.method, d.secret, not d.no_dedup as deduplicated
            from hookgate.deliveries d
@@ -271,22 +225,12 @@ pub(crate) async fn detail(conn: &mut PgConnection, id: Uuid) -> sqlx::Result<Op
 }
 
 /// Whether the delivery is stored.
-pub(crate) async fn exists(conn: &mut PgConnection, id: Uuid) -> sqlx::Result<bool> {
+pub(super) async fn exists(conn: &mut PgConnection, id: Uuid) -> sqlx::Result<bool> {
     sqlx::query_scalar("select exists (select from hookgate.deliveries where id = $1)").bind(id).fetch_one(conn).await
 }
 
-/// A record that a duplicate of one of the delivery's events was received.
-#[derive(Debug, Clone, PartialEq, Serialize, FromRow, JsonSchema)]
-#[schemars(rename = "Copy")]
-pub(crate) struct CopyRow {
-    pub(crate) event: i32,
-    pub(crate) received_at: Stamp,
-    pub(crate) act: String,
-    pub(crate) gateway: Option<Uuid>,
-}
-
 /// Returns the newest `limit` duplicates of this delivery's events.
-pub(crate) async fn copies(conn: &mut PgConnection, id: Uuid, limit: i64) -> sqlx::Result<Vec<CopyRow>> {
+pub(super) async fn copies(conn: &mut PgConnection, id: Uuid, limit: i64) -> sqlx::Result<Vec<Duplicate>> {
     sqlx::query_as(
         "select event, received_at, act, gateway from hookgate.copies
           where delivery = $1 order by received_at desc limit $2",
@@ -299,7 +243,7 @@ pub(crate) async fn copies(conn: &mut PgConnection, id: Uuid, limit: i64) -> sql
 
 /// Returns the deliveries that have the same provider id as the delivery `id`, but a different body. `key` is that
 /// delivery's dedup key. Costs two primary key lookups.
-pub(crate) async fn conflicts(conn: &mut PgConnection, id: Uuid, key: &[u8; 16]) -> sqlx::Result<Vec<Uuid>> {
+pub(super) async fn conflicts(conn: &mut PgConnection, id: Uuid, key: &[u8; 16]) -> sqlx::Result<Vec<Uuid>> {
     sqlx::query_scalar(
         "select distinct c.delivery
            from hookgate.deliveries d
@@ -311,6 +255,25 @@ pub(crate) async fn conflicts(conn: &mut PgConnection, id: Uuid, key: &[u8; 16])
     )
     .bind(id)
     .bind(key.as_slice())
+    .fetch_all(conn)
+    .await
+}
+
+/// Returns up to `limit` ids of late deliveries that were recorded at or after `from`. The ids are lower than `below`,
+/// and the highest comes first.
+pub(super) async fn late(
+    conn: &mut PgConnection,
+    from: DateTime<Utc>,
+    below: Uuid,
+    limit: i64,
+) -> sqlx::Result<Vec<Uuid>> {
+    sqlx::query_scalar(
+        "select delivery from hookgate.late_deliveries
+          where recorded_at >= $1 and delivery < $2 order by delivery desc limit $3",
+    )
+    .bind(from)
+    .bind(below)
+    .bind(limit)
     .fetch_all(conn)
     .await
 }
