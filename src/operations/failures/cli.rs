@@ -4,13 +4,16 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::json;
+use uuid::Uuid;
 
 use crate::config::parse_duration;
-use crate::operations::lanes;
+use crate::operations::deliveries::api::{Delivery, DeliverySummary, JobState, LaneStop};
+use crate::store::search::Stamp;
 use crate::terminal::client::{Api, Client, refuse_unknown_source};
 use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::format::{ago, text_of, time_of};
+use crate::terminal::format::{ago, query, text, time};
 use crate::terminal::table::Table;
 use crate::terminal::{Invocation, Run};
 
@@ -23,7 +26,7 @@ const TOGETHER: usize = 8;
     name = "failures",
     after_help = "An event is listed while a handler retries it or its lane is halted, and after the handler has given up."
 )]
-pub(crate) struct Args {
+pub(super) struct Args {
     /// Only events of this source
     #[arg(long)]
     source: Option<String>,
@@ -43,42 +46,39 @@ pub(crate) struct Args {
 impl Run for Args {
     async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
         let client = Client::connect(invocation, &self.api)?;
-        let (mut found, mut more) = (Vec::new(), false);
-        for (key, value) in [("retrying", "true"), ("state", "dead")] {
-            let filters =
-                [("source", self.source.clone()), ("event", self.event.clone()), ("after", self.since.and_then(ago))];
-            let mut query: Vec<_> = filters.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
-            query.push((key, value.to_owned()));
-            let (items, next) = client.list_json("deliveries", &query, self.limit as usize).await?;
-            found.extend(items);
+        let mut ids = BTreeSet::new();
+        let mut more = false;
+        for (name, value) in [("retrying", "true"), ("state", "dead")] {
+            let filters = query([
+                ("source", self.source.clone()),
+                ("event", self.event.clone()),
+                ("after", self.since.and_then(ago)),
+                (name, Some(value.to_owned())),
+            ]);
+            let (items, next) = client.list::<DeliverySummary>("deliveries", &filters, self.limit as usize).await?;
+            ids.extend(items.iter().map(|delivery| delivery.id));
             more |= next.is_some();
         }
-        if found.is_empty() {
+        if ids.is_empty() {
             refuse_unknown_source(&client, self.source.as_deref()).await?;
         }
-        // Ids begin with the arrival time, so a descending sort puts the newest first. A delivery with one retrying job and
-        // one dead job can be in `found` twice, so remove duplicates.
-        let mut ids: Vec<String> = found.iter().map(|delivery| text_of(delivery, "id")).collect();
-        ids.sort_unstable_by(|one, other| other.cmp(one));
-        ids.dedup();
         more |= ids.len() > self.limit as usize;
-        ids.truncate(self.limit as usize);
-        let read = |id: String| {
-            let client = &client;
-            async move { client.get_json(&format!("deliveries/{id}"), &[]).await }
-        };
-        let found: Vec<Value> = stream::iter(ids).map(read).buffered(TOGETHER).try_collect().await?;
-        let items: Vec<Value> = found.iter().flat_map(failures).collect();
+        // Ids begin with the arrival time, so the highest are the newest.
+        let newest = ids.into_iter().rev().take(self.limit as usize);
+        let client = &client;
+        let read = |id| async move { client.get::<Delivery>(&format!("deliveries/{id}"), &[]).await };
+        let found: Vec<_> = stream::iter(newest).map(read).buffered(TOGETHER).try_collect().await?;
+        let items: Vec<_> = found.iter().flat_map(|delivery| failing_jobs(delivery)).collect();
         let screen = invocation.screen;
         if items.is_empty() {
             screen.line("No matching failures.");
         } else {
             screen.table(&table(&items));
             screen.line("\n`hookgate deliveries show ID` shows all attempts.");
-            if items.iter().any(|item| item["stopped"].is_null()) {
+            if items.iter().any(|item| item.stopped.is_none()) {
                 screen.line("After you fix the cause, `hookgate replay ID` runs a dead or retrying event now.");
             }
-            for advice in items.iter().filter_map(lanes::cli::advice).collect::<BTreeSet<_>>() {
+            for advice in items.iter().filter_map(|item| item.advice.as_ref()).collect::<BTreeSet<_>>() {
                 screen.line(advice);
             }
         }
@@ -90,34 +90,65 @@ impl Run for Args {
     }
 }
 
-/// Returns the delivery's jobs that are dead, or that have failed and not succeeded since.
-fn failures(delivery: &Value) -> Vec<Value> {
-    let jobs = delivery["jobs"].as_array().into_iter().flatten();
-    let failing = jobs.filter(|job| job["state"] == "dead" || job["state"] != "done" && job["failures"] != 0);
-    let shown = |job: &Value| {
-        json!({
-            "delivery": delivery["id"], "source": delivery["source"], "event_type": delivery["event_type"],
-            "handler": job["handler"], "event": job["event"], "run": job["run"],
-            "state": if job["state"] == "dead" { "dead" } else { job["stopped"].as_str().unwrap_or("retrying") },
-            "attempts": job["attempt"], "next_try": job["stopped"].is_null().then_some(&job["due"]),
-            "error": job["error"], "lane": job["lane"], "lane_id": job["lane_id"], "stopped": job["stopped"],
-        })
-    };
-    failing.map(shown).collect()
+/// A line of the command's output.
+#[derive(Debug, Serialize)]
+struct FailingJob<'a> {
+    delivery: Uuid,
+    source: &'a str,
+    event_type: Option<&'a str>,
+    handler: &'a str,
+    event: i32,
+    run: i32,
+    /// `dead`, `halted`, `paused` or `retrying`.
+    state: &'a str,
+    attempts: i32,
+    next_try: Option<Stamp>,
+    error: Option<&'a str>,
+    lane: Option<&'a str>,
+    lane_id: Option<&'a str>,
+    stopped: Option<&'a LaneStop>,
+    #[serde(skip)]
+    advice: Option<String>,
 }
 
-fn table(items: &[Value]) -> Table {
+/// Returns the delivery's jobs that are dead, or that have failed and not succeeded since.
+fn failing_jobs(Delivery { summary, jobs, .. }: &Delivery) -> impl Iterator<Item = FailingJob<'_>> {
+    let failing =
+        jobs.iter().filter(|job| job.state == JobState::Dead || job.state != JobState::Done && job.failures != 0);
+    failing.map(|job| FailingJob {
+        delivery: summary.id,
+        source: &summary.source,
+        event_type: summary.event_type.as_deref(),
+        handler: &job.handler,
+        event: job.event,
+        run: job.run,
+        state: if job.state == JobState::Dead {
+            "dead"
+        } else {
+            job.stopped.as_ref().map_or("retrying", LaneStop::as_str)
+        },
+        attempts: job.attempt,
+        next_try: job.due.filter(|_| job.stopped.is_none()),
+        error: job.error.as_deref(),
+        lane: job.lane.as_deref(),
+        lane_id: job.lane_id.as_deref(),
+        stopped: job.stopped.as_ref(),
+        advice: job.advice(),
+    })
+}
+
+fn table(items: &[FailingJob<'_>]) -> Table {
     let mut table = Table::new(["DELIVERY", "SOURCE", "EVENT", "HANDLER", "STATE", "ATTEMPTS", "NEXT TRY", "ERROR"]);
     for item in items {
         table.row([
-            text_of(item, "delivery"),
-            text_of(item, "source"),
-            text_of(item, "event_type"),
-            text_of(item, "handler"),
-            text_of(item, "state"),
-            text_of(item, "attempts"),
-            time_of(item, "next_try"),
-            text_of(item, "error"),
+            text(&item.delivery),
+            text(&item.source),
+            text(&item.event_type),
+            text(&item.handler),
+            text(&item.state),
+            text(&item.attempts),
+            time(item.next_try),
+            text(&item.error),
         ]);
     }
     table
@@ -125,17 +156,21 @@ fn table(items: &[Value]) -> Table {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::Value;
+
     use super::*;
+    use crate::operations::deliveries::samples;
 
     #[test]
     fn jobs_that_failed_and_are_not_done_are_listed_with_their_error() {
-        let job = |handler: &str, state: &str, failures: i64| {
-            json!({"handler": handler, "event": 0, "run": 0, "state": state, "failures": failures, "attempt": 3, "due": null,
-                   "error": (failures > 0).then_some("422")})
+        let job = |handler: &str, state: &str, failures: i64| -> Value {
+            samples::job(
+                json!({"handler": handler, "state": state, "failures": failures, "error": (failures > 0).then_some("422")}),
+            )
         };
         let jobs = [job("a", "waiting", 2), job("b", "done", 1), job("c", "ready", 0), job("d", "dead", 9)];
-        let found = failures(&json!({"id": "i", "source": "s", "event_type": "e", "jobs": jobs}));
-        let found: Vec<_> = found.iter().map(|item| (text_of(item, "handler"), text_of(item, "state"))).collect();
-        assert_eq!(found, [("a".to_owned(), "retrying".to_owned()), ("d".to_owned(), "dead".to_owned())]);
+        let delivery = samples::delivery(json!({"jobs": jobs}));
+        let found: Vec<_> = failing_jobs(&delivery).map(|job| (job.handler, job.state, job.error)).collect();
+        assert_eq!(found, [("a", "retrying", Some("422")), ("d", "dead", Some("422"))]);
     }
 }

@@ -1,6 +1,6 @@
 //! Lists the events whose handlers fail.
 
-pub(crate) mod cli;
+mod cli;
 
 use super::{Command, Feature};
 
