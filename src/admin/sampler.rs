@@ -9,8 +9,9 @@ use sqlx::PgConnection;
 use tokio_util::sync::CancellationToken;
 
 use crate::api::Operator;
+use crate::operations::deliveries::api::JobState;
 use crate::operations::status;
-use crate::operations::traffic::backlog;
+use crate::operations::traffic;
 use crate::store::snapshots::{self, Oldest};
 use crate::store::{breakers, lanes, pauses, unserved, workers};
 use crate::telemetry::{self, outage};
@@ -108,14 +109,14 @@ async fn read_gauges(conn: &mut PgConnection, lease: Duration) -> sqlx::Result<V
     };
     let unserved = unserved::names(conn).await?;
     let mut waiting: BTreeMap<&str, i64> = BTreeMap::new();
-    let rows = backlog::jobs(conn).await?;
+    let rows = traffic::sql::unfinished(conn).await?;
     for row in &rows {
         if unserved.contains(&row.handler) {
             *waiting.entry(&row.handler).or_default() += row.jobs;
         }
         let handler = ("handler", row.handler.as_str());
-        show(telemetry::JOBS, &[handler, ("state", &row.state)], row.jobs as f64);
-        if row.state == "ready" {
+        show(telemetry::JOBS, &[handler, ("state", row.state.as_str())], row.jobs as f64);
+        if row.state == JobState::Ready {
             show(telemetry::OVERDUE_SECONDS, &[handler], row.overdue_seconds.max(0.0));
         }
     }
@@ -127,7 +128,7 @@ async fn read_gauges(conn: &mut PgConnection, lease: Duration) -> sqlx::Result<V
         let count = pauses.iter().filter(|pause| pause.scope == scope).count();
         show(telemetry::PAUSED, &[("scope", scope)], count as f64);
     }
-    for (handler, jobs, _) in backlog::dead(conn).await? {
+    for (handler, jobs, _) in traffic::sql::dead(conn).await? {
         show(telemetry::DEAD, &[("handler", &handler)], jobs as f64);
     }
     for (state, count) in lanes::count_by_state(conn).await? {

@@ -1,7 +1,7 @@
 //! Counts deliveries, attempts and unfinished jobs.
 
-pub(crate) mod backlog;
-pub(crate) mod routes;
+pub(crate) mod api;
+mod routes;
 pub(crate) mod sql;
 
 use super::Feature;

@@ -6,19 +6,18 @@ use std::time::Duration;
 
 use axum::Json;
 use axum::extract::State;
-use schemars::JsonSchema;
-use serde::Serialize;
-use uuid::Uuid;
 
-use super::backlog;
-use super::sql::{self, HandledRow, ReceivedRow};
+use super::api::{Backlog, Traffic};
+use super::sql;
 use crate::api::Operator;
 use crate::api::cursor::{self, Page};
 use crate::api::error::ApiError;
 use crate::api::parameters::{AFTER, BEFORE, CURSOR, Parameter, Parameters};
 use crate::api::routes::Routes;
 use crate::config::parse_duration;
-use crate::operations::deliveries::sql::{Range, nth_newest};
+use crate::operations::deliveries::Range;
+use crate::operations::deliveries::api::JobState;
+use crate::operations::deliveries::sql::nth_newest;
 use crate::store::partitions::stamped_at;
 use crate::store::search::Stamp;
 
@@ -37,31 +36,12 @@ const STEP: Duration = Duration::from_secs(60);
 const SHORTEST: Duration = Duration::from_secs(1);
 const LONGEST: Duration = Duration::from_secs(86_400);
 
-/// A page of counts per time interval. If an interval spans two pages, add up its counts from both.
-#[derive(Debug, Serialize, JsonSchema)]
-pub(crate) struct Traffic {
-    step_seconds: u64,
-    sources: Vec<ReceivedRow>,
-    handlers: Vec<HandledRow>,
-    /// The cursor of the next page, which counts earlier deliveries.
-    next: Option<String>,
-}
-
-pub(crate) const SEARCH: &[Parameter] =
+const SEARCH: &[Parameter] =
     &[AFTER, BEFORE, Parameter::text("step", "The length of each interval, from 1s to 1d; 1m by default"), CURSOR];
 
-pub(crate) async fn show(
-    State(operator): State<Arc<Operator>>,
-    parameters: Parameters,
-) -> Result<Json<Traffic>, ApiError> {
+async fn show(State(operator): State<Arc<Operator>>, parameters: Parameters) -> Result<Json<Traffic>, ApiError> {
     let step = step(parameters.get("step"))?;
-    let mut range = Range {
-        from: parameters.bound("after")?.unwrap_or(Uuid::nil()),
-        below: parameters.bound("before")?.unwrap_or(Uuid::max()),
-    };
-    if let Some(text) = parameters.get("cursor") {
-        range.below = range.below.min(cursor::delivery(text)?);
-    }
+    let mut range = Range::of(&parameters)?;
     let mut reading = operator.read().await?;
     let end = nth_newest(&mut reading, range, COUNTED).await?;
     range.from = end.unwrap_or(range.from);
@@ -82,40 +62,22 @@ fn step(text: Option<&str>) -> Result<Duration, ApiError> {
     Err(ApiError::Invalid("step must be whole seconds from 1s to 1d, such as 15m".to_owned()))
 }
 
-/// Counts of a handler's unfinished and dead jobs.
-#[derive(Debug, Default, Serialize, JsonSchema)]
-pub(crate) struct Backlog {
-    handler: String,
-    /// Unfinished jobs by state.
-    jobs: BTreeMap<String, i64>,
-    /// The number of jobs that have failed at least twice and are still being retried.
-    failing: i64,
-    dead: i64,
-    /// Dead jobs that an operator cancelled. They are included in `dead`.
-    cancelled: i64,
-    /// When the handler's oldest event with an unfinished job was received. Only the 5,000 oldest unfinished jobs of
-    /// all handlers are scanned. Null if this handler has no job among them.
-    oldest_received_at: Option<Stamp>,
-    /// How long the most overdue job has been waiting to run. Null if no job is due.
-    overdue_seconds: Option<f64>,
-}
-
 /// Lists each handler's unfinished and dead jobs as counts. Handlers that have none are left out.
-pub(crate) async fn backlog(State(operator): State<Arc<Operator>>) -> Result<Json<Page<Backlog>>, ApiError> {
+async fn backlog(State(operator): State<Arc<Operator>>) -> Result<Json<Page<Backlog>>, ApiError> {
     let mut reading = operator.read().await?;
     let mut found: BTreeMap<String, Backlog> = BTreeMap::new();
-    for row in backlog::jobs(&mut reading).await? {
+    for row in sql::unfinished(&mut reading).await? {
         let entry = found.entry(row.handler).or_default();
-        if row.state == "ready" && row.overdue_seconds > 0.0 {
+        if row.state == JobState::Ready && row.overdue_seconds > 0.0 {
             entry.overdue_seconds = Some(row.overdue_seconds);
         }
         entry.failing += row.failing;
-        entry.jobs.insert(row.state, row.jobs);
+        entry.jobs.insert(row.state.into(), row.jobs);
     }
-    for (handler, delivery) in backlog::oldest(&mut reading, EXAMINED).await? {
+    for (handler, delivery) in sql::oldest(&mut reading, EXAMINED).await? {
         found.entry(handler).or_default().oldest_received_at = stamped_at(delivery).map(Stamp);
     }
-    for (handler, dead, cancelled) in backlog::dead(&mut reading).await? {
+    for (handler, dead, cancelled) in sql::dead(&mut reading).await? {
         let entry = found.entry(handler).or_default();
         (entry.dead, entry.cancelled) = (dead, cancelled);
     }

@@ -1,30 +1,17 @@
-//! Counts deliveries and attempts per time interval.
+//! Counts deliveries and attempts per time interval, and the jobs that are unfinished or dead.
 //!
-//! The counts are not stored, because updating them would slow down ingest. Each query computes them over a range of
-//! delivery ids, which the caller keeps small.
+//! The counts are not stored, because updating them would slow down ingest. Those per interval are computed over a range
+//! of delivery ids, which the caller keeps small.
 
-use schemars::JsonSchema;
-use serde::Serialize;
 use sqlx::{FromRow, PgConnection};
+use uuid::Uuid;
 
-use crate::operations::deliveries::sql::Range;
-use crate::store::search::Stamp;
-
-/// The traffic that a source received in one time interval.
-#[derive(Debug, Clone, PartialEq, Serialize, FromRow, JsonSchema)]
-#[schemars(rename = "Received")]
-pub(crate) struct ReceivedRow {
-    /// The start of the interval.
-    pub(crate) at: Stamp,
-    pub(crate) source: String,
-    pub(crate) deliveries: i64,
-    /// The number of duplicates received for this interval's deliveries.
-    pub(crate) copies: i64,
-    pub(crate) newest: Stamp,
-}
+use super::api::{Handled, Received};
+use crate::operations::deliveries::Range;
+use crate::operations::deliveries::api::JobState;
 
 /// Counts the deliveries in the range, grouped by source and by time intervals that are `seconds` long.
-pub(crate) async fn received(conn: &mut PgConnection, range: Range, seconds: f64) -> sqlx::Result<Vec<ReceivedRow>> {
+pub(super) async fn received(conn: &mut PgConnection, range: Range, seconds: f64) -> sqlx::Result<Vec<Received>> {
     sqlx::query_as(
         "select date_bin($3 * interval '1 second', d.received_at, timestamptz 'epoch') as at, s.name as source,
                 count(*) as deliveries, coalesce(sum(c.copies), 0)::bigint as copies, max(d.received_at) as newest
@@ -43,21 +30,8 @@ pub(crate) async fn received(conn: &mut PgConnection, range: Range, seconds: f64
     .await
 }
 
-/// The number of attempts that a handler made in one time interval.
-#[derive(Debug, Clone, PartialEq, Serialize, FromRow, JsonSchema)]
-#[schemars(rename = "Handled")]
-pub(crate) struct HandledRow {
-    /// The start of the interval.
-    pub(crate) at: Stamp,
-    pub(crate) handler: String,
-    /// Attempts that succeeded.
-    pub(crate) done: i64,
-    /// Attempts that failed, timed out or panicked.
-    pub(crate) failed: i64,
-}
-
 /// Counts the attempts for the deliveries in the range, grouped by handler and by the interval in which each ended.
-pub(crate) async fn handled(conn: &mut PgConnection, range: Range, seconds: f64) -> sqlx::Result<Vec<HandledRow>> {
+pub(super) async fn handled(conn: &mut PgConnection, range: Range, seconds: f64) -> sqlx::Result<Vec<Handled>> {
     sqlx::query_as(
         "select date_bin($3 * interval '1 second', a.ended_at, timestamptz 'epoch') as at, h.name as handler,
                 count(*) filter (where a.outcome = 'ok') as done,
@@ -72,6 +46,66 @@ pub(crate) async fn handled(conn: &mut PgConnection, range: Range, seconds: f64)
     .bind(range.from)
     .bind(range.below)
     .bind(seconds)
+    .fetch_all(conn)
+    .await
+}
+
+/// The number of a handler's unfinished jobs in one state.
+#[derive(Debug, Clone, PartialEq, FromRow)]
+pub(crate) struct Unfinished {
+    pub(crate) handler: String,
+    pub(crate) state: JobState,
+    pub(crate) jobs: i64,
+    /// How many of these jobs have failed at least twice.
+    pub(crate) failing: i64,
+    /// Seconds since the first of these jobs became due; negative if none is due yet.
+    pub(crate) overdue_seconds: f64,
+}
+
+/// Counts unfinished jobs by handler and state, in one scan of `jobs`.
+pub(crate) async fn unfinished(conn: &mut PgConnection) -> sqlx::Result<Vec<Unfinished>> {
+    sqlx::query_as(
+        "select h.name as handler, w.state, sum(w.jobs)::bigint as jobs,
+                sum(w.failing)::bigint as failing,
+                extract(epoch from clock_timestamp() - min(w.due))::float8 as overdue_seconds
+           from (select subscription, state, count(*) as jobs, count(*) filter (where failures > 1) as failing,
+                        min(due) as due
+                   from hookgate.jobs group by subscription, state) w
+           join hookgate.subscriptions u on u.id = w.subscription
+           join hookgate.handlers h on h.id = u.handler
+          group by h.name, w.state",
+    )
+    .fetch_all(conn)
+    .await
+}
+
+/// Reads the `examined` oldest unfinished jobs, and returns each handler's oldest delivery among them. The scan follows
+/// the primary key, so its cost does not grow with the backlog.
+pub(super) async fn oldest(conn: &mut PgConnection, examined: i64) -> sqlx::Result<Vec<(String, Uuid)>> {
+    sqlx::query_as(
+        "select distinct on (h.name) h.name, o.delivery
+           from (select delivery, subscription from hookgate.jobs
+                  order by delivery, event, subscription, run limit $1) o
+           join hookgate.subscriptions u on u.id = o.subscription
+           join hookgate.handlers h on h.id = u.handler
+          order by h.name, o.delivery",
+    )
+    .bind(examined)
+    .fetch_all(conn)
+    .await
+}
+
+/// Counts each handler's dead jobs, and how many of those an operator cancelled.
+pub(crate) async fn dead(conn: &mut PgConnection) -> sqlx::Result<Vec<(String, i64, i64)>> {
+    sqlx::query_as(
+        "select h.name, sum(w.jobs)::bigint, sum(w.cancelled)::bigint
+           from (select subscription, count(*) as jobs, count(*) filter (where reason = 'cancelled') as cancelled
+                   from hookgate.dead
+                  where redriven_to is null group by subscription) w
+           join hookgate.subscriptions u on u.id = w.subscription
+           join hookgate.handlers h on h.id = u.handler
+          group by h.name",
+    )
     .fetch_all(conn)
     .await
 }
