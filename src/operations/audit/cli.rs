@@ -4,17 +4,18 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
+use super::api::AuditEntry;
 use crate::config::parse_duration;
-use crate::terminal::client::{Api, Client};
+use crate::terminal::client::{Answer, Api, Client};
 use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::format::{ago, at_least_one, text_of, time_of};
+use crate::terminal::format::{ago, at_least_one, query, text, time};
 use crate::terminal::table::Table;
 use crate::terminal::{Invocation, Run};
 
 /// See what operators changed
 #[derive(Debug, clap::Parser)]
 #[command(name = "audit")]
-pub(crate) struct Args {
+pub(super) struct Args {
     /// Only changes made by the token with this name; * matches any characters
     #[arg(long, value_name = "NAME")]
     by: Option<String>,
@@ -43,16 +44,14 @@ pub(crate) struct Args {
 impl Run for Args {
     async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
         let client = Client::connect(invocation, &self.api)?;
-        let after = self.since.and_then(ago).or_else(|| self.after.clone());
-        let filters = [
-            ("actor", &self.by),
-            ("action", &self.action),
-            ("object", &self.object),
-            ("after", &after),
-            ("before", &self.before),
-        ];
-        let filters: Vec<_> = filters.into_iter().filter_map(|(name, value)| Some((name, value.clone()?))).collect();
-        let (items, next) = client.list_json("audit", &filters, self.limit).await?;
+        let filters = query([
+            ("actor", self.by.clone()),
+            ("action", self.action.clone()),
+            ("object", self.object.clone()),
+            ("after", self.since.and_then(ago).or_else(|| self.after.clone())),
+            ("before", self.before.clone()),
+        ]);
+        let (items, next) = client.list("audit", &filters, self.limit).await?;
         if items.is_empty() {
             invocation.screen.line("No audit entries match.");
         } else {
@@ -66,17 +65,18 @@ impl Run for Args {
     }
 }
 
-fn table(items: &[Value]) -> Table {
+fn table(items: &[Answer<AuditEntry>]) -> Table {
     let mut table = Table::new(["WHEN", "WHO", "WHAT", "ON", "BEFORE", "AFTER", "MORE"]);
     for item in items {
-        let detail = &item["detail"];
+        // `detail` is stored as free-form JSON, whose members differ from action to action.
+        let detail = &item.detail;
         table.row([
-            time_of(item, "at"),
-            text_of(item, "actor"),
-            text_of(item, "action"),
-            text_of(item, "object"),
-            text_of(detail, "before"),
-            text_of(detail, "after"),
+            time(item.at),
+            text(&item.actor),
+            text(&item.action),
+            text(&item.object),
+            text(&detail.get("before")),
+            text(&detail.get("after")),
             more(detail),
         ]);
     }
@@ -103,9 +103,9 @@ mod tests {
 
     #[test]
     fn a_line_tells_who_changed_what_from_what_to_what() {
-        let pause = json!({"at": "2026-01-31T12:00:00.000001Z", "actor": "anna", "action": "pause", "object": "handler mail",
+        let pause = json!({"id": 1, "at": "2026-01-31T12:00:00.000001Z", "actor": "anna", "action": "pause", "object": "handler mail",
             "detail": {"reason": "a migration", "before": "running", "after": "paused", "was": "x", "force": false}});
-        let line = &table(&[pause]).lines(None)[1];
+        let line = &table(&[serde_json::from_value(pause).unwrap()]).lines(None)[1];
         assert!(line.ends_with("anna  pause  handler mail  running  paused  reason: a migration"), "{line}");
     }
 }

@@ -1,8 +1,9 @@
 //! Lists what operators changed.
 
-pub(crate) mod cli;
-pub(crate) mod routes;
-pub(crate) mod sql;
+mod api;
+mod cli;
+mod routes;
+mod sql;
 
 use super::{Command, Feature};
 

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State;
 
-use super::sql::{self, AuditRow, Filter};
+use super::api::AuditEntry;
+use super::sql::{self, Filter};
 use crate::api::Operator;
 use crate::api::cursor::{self, Page};
 use crate::api::error::ApiError;
@@ -22,7 +23,7 @@ pub(super) fn table(routes: Routes) -> Routes {
 /// The most audit entries that a filtered search scans for one page.
 const EXAMINED: i64 = 10_000;
 
-pub(crate) const SEARCH: &[Parameter] = &[
+const SEARCH: &[Parameter] = &[
     Parameter::text("actor", "The name of a token, or `local`; `*` matches any characters"),
     Parameter::text("action", "The action, such as `lane.*`"),
     Parameter::text("object", "The changed object, such as `handler billing`; `*` matches any characters"),
@@ -32,10 +33,10 @@ pub(crate) const SEARCH: &[Parameter] = &[
     CURSOR,
 ];
 
-pub(crate) async fn list(
+async fn list(
     State(operator): State<Arc<Operator>>,
     parameters: Parameters,
-) -> Result<Json<Page<AuditRow>>, ApiError> {
+) -> Result<Json<Page<AuditEntry>>, ApiError> {
     let limit = parameters.limit()?;
     let below = parameters.get("cursor").map(cursor::number).transpose()?.unwrap_or(i64::MAX);
     let filter = Filter {
@@ -52,12 +53,10 @@ pub(crate) async fn list(
         true => (None, limit + 1),
         false => (sql::nth(&mut reading, below, EXAMINED).await?, EXAMINED),
     };
-    let mut items = sql::list(&mut reading, below, examined, &filter, limit + 1).await?;
-    let more = items.len() as i64 > limit;
-    items.truncate(limit as usize);
+    let items = sql::list(&mut reading, below, examined, &filter, limit + 1).await?;
+    let page = Page::cut(items, limit, |last| cursor::of_number(last.id));
     // The scan runs from newest to oldest. Once it reaches entries older than `filter.after`, no further entry can
     // match, so there is no next page.
     let end = end.filter(|(_, at)| filter.after.is_none_or(|after| *at >= after)).map(|(id, _)| id);
-    let last = if more { items.last().map(|last| last.id) } else { end };
-    Ok(Json(Page { items, next: last.map(cursor::of_number) }))
+    Ok(Json(Page { next: page.next.or(end.map(cursor::of_number)), ..page }))
 }

@@ -1,11 +1,12 @@
 //! `runs`: lists the calls that services or agents made for one task, and the deliveries that these calls created. A
 //! caller names its task in the header `Hookgate-Task`.
 
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::terminal::client::{Api, Client, segment};
+use super::api::Call;
+use crate::terminal::client::{Answer, Api, Client, segment};
 use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::format::{text_of, time_of};
+use crate::terminal::format::{text, time};
 use crate::terminal::table::Table;
 use crate::terminal::{Invocation, Run};
 
@@ -15,7 +16,7 @@ use crate::terminal::{Invocation, Run};
     name = "runs",
     after_help = "Services and agents name their task in the header Hookgate-Task, and the step in Hookgate-Step."
 )]
-pub(crate) struct Args {
+pub(super) struct Args {
     /// The task's name, as sent in the header Hookgate-Task
     task: String,
     #[command(flatten)]
@@ -26,7 +27,7 @@ impl Run for Args {
     async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
         let client = Client::connect(invocation, &self.api)?;
         let path = format!("runs/{}", segment(&self.task));
-        let (items, _) = client.list_json(&path, &[], usize::MAX).await?;
+        let (items, _) = client.list(&path, &[], usize::MAX).await?;
         if items.is_empty() {
             invocation.screen.line("No calls were recorded for this task.");
         } else {
@@ -37,17 +38,17 @@ impl Run for Args {
     }
 }
 
-fn table(items: &[Value]) -> Table {
+fn table(items: &[Answer<Call>]) -> Table {
     let mut table = Table::new(["CALLED", "STEP", "CALLER", "OPERATION", "OUTCOME", "DELIVERY", "STATE"]);
     for item in items {
         table.row([
-            time_of(item, "called_at"),
-            text_of(item, "step"),
-            text_of(item, "tenant"),
-            format!("{}/{}", text_of(item, "source"), text_of(item, "operation")),
-            text_of(item, "outcome"),
-            text_of(item, "delivery"),
-            text_of(item, "state"),
+            time(item.called_at),
+            text(&item.step),
+            text(&item.tenant),
+            format!("{}/{}", text(&item.source), text(&item.operation)),
+            text(&item.outcome),
+            text(&item.delivery),
+            text(&item.state),
         ]);
     }
     table
@@ -65,12 +66,15 @@ mod tests {
 
     #[test]
     fn calls_are_listed_with_what_they_made() {
-        let made = json!({"called_at": "2026-01-31T12:00:00Z", "step": "charge", "tenant": "acme", "source": "payments",
-            "operation": "charge", "outcome": "accepted", "delivery": "0198", "state": "done"});
-        let refused =
-            json!({"step": "charge", "tenant": "acme", "outcome": "key_reused", "delivery": null, "state": null});
-        let lines = table(&[made, refused]).lines(None);
-        assert!(lines[1].ends_with("charge  acme    payments/charge  accepted    0198      done"), "{lines:?}");
-        assert!(lines[2].contains("key_reused  -         -"), "{lines:?}");
+        let id = "01998f6e-7a11-7c3e-9d0b-2f4c1a7be502";
+        let call = |outcome: &str, delivery: Option<&str>| {
+            let call = json!({"id": id, "called_at": "2026-01-31T12:00:00Z", "step": "charge", "tenant": "acme",
+                "source": "payments", "operation": "charge", "outcome": outcome, "delivery": delivery,
+                "state": delivery.map(|_| "done")});
+            serde_json::from_value(call).unwrap()
+        };
+        let lines = table(&[call("accepted", Some(id)), call("key_reused", None)]).lines(None);
+        assert!(lines[1].ends_with(&format!("charge  acme    payments/charge  accepted    {id}  done")), "{lines:?}");
+        assert!(lines[2].ends_with(&format!("key_reused  {:36}  -", "-")), "{lines:?}");
     }
 }

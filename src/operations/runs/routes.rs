@@ -7,7 +7,8 @@ use axum::Json;
 use axum::extract::State;
 use uuid::Uuid;
 
-use super::sql::{self, CallRow};
+use super::api::Call;
+use super::sql;
 use crate::api::Operator;
 use crate::api::cursor::{self, Page};
 use crate::api::error::ApiError;
@@ -21,17 +22,14 @@ pub(super) fn table(routes: Routes) -> Routes {
         .get("/runs/{task}", "Lists your services' calls for a task, oldest first", &[LIMIT, CURSOR], show)
 }
 
-pub(crate) async fn show(
+async fn show(
     State(operator): State<Arc<Operator>>,
     Path(task): Path<String>,
     parameters: Parameters,
-) -> Result<Json<Page<CallRow>>, ApiError> {
+) -> Result<Json<Page<Call>>, ApiError> {
     let limit = parameters.limit()?;
     let after = parameters.get("cursor").map(cursor::delivery).transpose()?.unwrap_or(Uuid::nil());
     let mut reading = operator.read().await?;
-    let mut items = sql::calls(&mut reading, &task, after, limit + 1).await?;
-    let more = items.len() as i64 > limit;
-    items.truncate(limit as usize);
-    let next = items.last().filter(|_| more).map(|last| cursor::of_delivery(last.id));
-    Ok(Json(Page { items, next }))
+    let items = sql::calls(&mut reading, &task, after, limit + 1).await?;
+    Ok(Json(Page::cut(items, limit, |last| cursor::of_delivery(last.id))))
 }

@@ -1,0 +1,27 @@
+//! The type that `/runs/{task}` sends.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use sqlx::FromRow;
+use uuid::Uuid;
+
+use crate::operations::deliveries::api::DeliveryState;
+use crate::store::search::Stamp;
+
+/// A request that a service or agent sent as part of a task.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, FromRow, JsonSchema)]
+pub(super) struct Call {
+    pub(super) id: Uuid,
+    pub(super) called_at: Stamp,
+    pub(super) step: Option<String>,
+    pub(super) source: String,
+    pub(super) tenant: String,
+    pub(super) operation: String,
+    pub(super) key: Option<String>,
+    /// `accepted` if this call created the delivery, or `duplicate` if it repeated an earlier call. Any other value is
+    /// the reason why the call was refused.
+    pub(super) outcome: String,
+    pub(super) delivery: Option<Uuid>,
+    /// The delivery's state now. `None` if the call was refused, or the delivery is deleted.
+    pub(super) state: Option<DeliveryState>,
+}
