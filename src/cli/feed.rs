@@ -6,12 +6,11 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use chrono::{DateTime, SecondsFormat, TimeDelta, Utc};
-use serde_json::Value;
 use uuid::Uuid;
 
-use crate::terminal::client::Client;
+use crate::operations::deliveries::api::{Delivery, DeliverySummary};
+use crate::terminal::client::{Answer, Client};
 use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::format::text_of;
 use crate::terminal::print_stderr;
 
 /// Time between two requests to the API.
@@ -114,17 +113,17 @@ impl Feed {
     }
 
     /// Waits for the next poll, and calls [`Feed::next`]. Fails only if the token is refused.
-    pub(super) async fn follow(&mut self, api: &Client) -> Result<Vec<Value>, Failure> {
+    pub(super) async fn follow(&mut self, api: &Client) -> Result<Vec<Answer<DeliverySummary>>, Failure> {
         tokio::time::sleep(POLL_INTERVAL).await;
         let polled = self.next(api).await;
         self.contact.keep(polled)
     }
 
     /// The deliveries that are new since the last call, oldest first.
-    pub(super) async fn next(&mut self, api: &Client) -> Result<Vec<Value>, Failure> {
+    pub(super) async fn next(&mut self, api: &Client) -> Result<Vec<Answer<DeliverySummary>>, Failure> {
         if !self.behind.is_nil() && self.behind_recorded.is_none() {
-            let shown = or_nothing(api.get_json(&format!("deliveries/{}", self.behind), &[]).await)?;
-            self.late_from = time(&shown, "recorded_at").unwrap_or(self.late_from);
+            let behind = or_nothing(api.get::<Delivery>(&format!("deliveries/{}", self.behind), &[]).await.map(Some))?;
+            self.late_from = behind.and_then(|behind| behind.summary.recorded_at).map_or(self.late_from, |at| at.0);
             self.behind_recorded = Some(self.late_from);
         }
         let mut found = match self.only_late {
@@ -133,8 +132,8 @@ impl Feed {
         };
         // An older gateway does not have this path.
         found.extend(or_nothing(self.search(api, "late-deliveries", "recorded_after", self.late_from).await)?);
-        found.sort_by_cached_key(|delivery| std::cmp::Reverse(id(delivery)));
-        found.dedup_by_key(|delivery| id(delivery));
+        found.sort_by_key(|delivery| std::cmp::Reverse(delivery.id));
+        found.dedup_by_key(|delivery| delivery.id);
         Ok(self.take(found))
     }
 
@@ -145,39 +144,32 @@ impl Feed {
         path: &str,
         bound: &'static str,
         from: DateTime<Utc>,
-    ) -> Result<Vec<Value>, Failure> {
+    ) -> Result<Vec<Answer<DeliverySummary>>, Failure> {
         let mut query = self.filters.clone();
         query.push((bound, from.to_rfc3339_opts(SecondsFormat::Millis, true)));
-        Ok(api.list_json(path, &query, usize::MAX).await?.0)
+        Ok(api.list(path, &query, usize::MAX).await?.0)
     }
 
     /// Returns the unseen deliveries of `found`, oldest first. `found` must be sorted newest first. The next search
     /// starts `LATE` before the newest delivery.
-    fn take(&mut self, found: Vec<Value>) -> Vec<Value> {
-        let newest = found.first().and_then(|newest| time(newest, "received_at"));
-        let ids = found.iter().map(id).collect();
+    fn take(&mut self, found: Vec<Answer<DeliverySummary>>) -> Vec<Answer<DeliverySummary>> {
+        let newest = found.first().map(|newest| newest.received_at.0);
+        let ids = found.iter().map(|delivery| delivery.id).collect();
         let before = std::mem::replace(&mut self.seen, ids);
         if let Some(newest) = newest {
             self.from = self.from.max(newest - LATE);
         }
         // Pages are not in the order of recording, so this search may have missed what was recorded while it ran. Only
         // the previous search's times are certainly earlier.
-        let recorded = found.iter().filter_map(|delivery| time(delivery, "recorded_at")).max();
+        let recorded = found.iter().filter_map(|delivery| delivery.recorded_at.map(|at| at.0)).max();
         if let Some(last) = std::mem::replace(&mut self.last_recorded, recorded) {
             self.late_from = self.late_from.max(last - LATE);
         }
-        let is_ahead =
-            |delivery: &Value| id(delivery) > self.behind || time(delivery, "recorded_at") > self.behind_recorded;
-        found.into_iter().rev().filter(|delivery| is_ahead(delivery) && !before.contains(&id(delivery))).collect()
+        let is_ahead = |delivery: &DeliverySummary| {
+            delivery.id > self.behind || delivery.recorded_at.map(|at| at.0) > self.behind_recorded
+        };
+        found.into_iter().rev().filter(|delivery| is_ahead(delivery) && !before.contains(&delivery.id)).collect()
     }
-}
-
-fn id(delivery: &Value) -> Uuid {
-    text_of(delivery, "id").parse().unwrap_or_default()
-}
-
-fn time(delivery: &Value, member: &str) -> Option<DateTime<Utc>> {
-    DateTime::parse_from_rfc3339(delivery[member].as_str()?).ok().map(|time| time.to_utc())
 }
 
 /// Treats a 404 as an empty answer.
@@ -190,19 +182,23 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::operations::deliveries::samples;
 
     #[test]
     fn each_delivery_comes_once_in_the_order_received_also_one_that_appears_late() {
-        let delivery = |second: u32| {
+        let delivery = |second: u32| -> Answer<DeliverySummary> {
             let at = format!("2026-01-31T12:00:{second:02}Z");
             let ms = DateTime::parse_from_rfc3339(&at).unwrap().timestamp_millis() as u128;
-            json!({"id": Uuid::from_u128(ms << 80 | 7).to_string(), "received_at": at})
+            samples::delivery(json!({"id": Uuid::from_u128(ms << 80 | 7), "received_at": at}))
         };
-        let start = delivery(1)["id"].as_str().unwrap().parse().unwrap();
-        let mut feed = Feed::new(Vec::new(), start);
-        assert_eq!(feed.take(vec![delivery(5), delivery(3), delivery(1)]), [delivery(3), delivery(5)]);
-        assert_eq!(feed.take(vec![delivery(5), delivery(4), delivery(3), delivery(1)]), [delivery(4)]);
-        assert_eq!(feed.take(vec![delivery(40), delivery(5)]), [delivery(40)]);
+        let mut feed = Feed::new(Vec::new(), delivery(1).id.to_string().parse().unwrap());
+        let mut take = |seconds: &[u32]| -> Vec<i64> {
+            let new = feed.take(seconds.iter().copied().map(delivery).collect());
+            new.iter().map(|delivery| delivery.received_at.0.timestamp() % 60).collect()
+        };
+        assert_eq!(take(&[5, 3, 1]), [3, 5]);
+        assert_eq!(take(&[5, 4, 3, 1]), [4]);
+        assert_eq!(take(&[40, 5]), [40]);
         assert_eq!(feed.from.to_rfc3339(), "2026-01-31T12:00:30+00:00");
         assert!("yesterday".parse::<Start>().is_err());
     }

@@ -6,18 +6,23 @@
 
 use std::time::Instant;
 
-use chrono::{DateTime, TimeDelta, Utc};
+use chrono::{TimeDelta, Utc};
 use hookgate_providers::{Headers, Provider, Secret, Unsigned, find, resign};
 use reqwest::Url;
-use serde_json::{Value, json};
+use serde_json::json;
+use uuid::Uuid;
 
 use super::feed::{Feed, POLL_INTERVAL, Start};
+use super::watch::clock;
+use crate::api::masking::HeaderLine;
 use crate::config::{Name, is_of_a_hop, parse_duration};
 use crate::error::with_causes;
 use crate::handler::envelope::{Envelope, FORM};
+use crate::operations::deliveries::api::{Delivery, DeliveryState};
+use crate::operations::sources::api::SourceDetail;
 use crate::terminal::client::{self, Api, Client};
 use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::format::text_of;
+use crate::terminal::format::text;
 use crate::terminal::{Invocation, print_stderr};
 
 #[derive(Debug, clap::Args)]
@@ -53,7 +58,7 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
         return Err(Failure::usage(format!("--to {} is not an HTTP URL such as http://localhost:3000", args.to)));
     }
     let api = Client::connect(invocation, &args.api)?;
-    let source = api.get_json(&format!("sources/{}", args.source), &[]).await?;
+    let source = api.get::<SourceDetail>(&format!("sources/{}", args.source), &[]).await?;
     let listener =
         Listener { api, http: client::http()?, to: args.to.clone(), signer: signer(invocation, args, &source)? };
     let since = args.since.and_then(|ago| Utc::now().checked_sub_signed(TimeDelta::from_std(ago).ok()?));
@@ -66,35 +71,32 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
     loop {
         // Skip conflicts (a known event id with a different body), because the gateway doesn't pass them to handlers
         // either until an operator acts. Skip erased deliveries too, because they have no body.
-        for delivery in new.iter().filter(|delivery| delivery["state"] != "conflict" && delivery["erased_at"].is_null())
+        for delivery in
+            new.iter().filter(|delivery| delivery.state != DeliveryState::Conflict && delivery.erased_at.is_none())
         {
-            let (status, took) = listener.pass_on(delivery).await?;
-            let at = DateTime::parse_from_rfc3339(&text_of(delivery, "received_at"))
-                .map(|at| at.to_utc())
-                .unwrap_or_default();
+            let (status, took) = listener.pass_on(delivery.id).await?;
             let answer = status.map_or_else(|| "no answer".to_owned(), |status| status.to_string());
             invocation.screen.line(format!(
                 "{}  {:<28} {answer}  {took:.0} ms  (delivery {})",
-                at.format("%H:%M:%SZ"),
-                text_of(delivery, "event_type"),
-                text_of(delivery, "id")
+                clock(delivery.received_at.0),
+                text(&delivery.event_type),
+                delivery.id
             ));
-            if invocation.screen.json {
-                let shown = json!({"delivery": delivery["id"], "event_type": delivery["event_type"], "status": status, "ms": took});
-                invocation.screen.record(&shown);
-            }
+            let record =
+                json!({"delivery": delivery.id, "event_type": delivery.event_type, "status": status, "ms": took});
+            invocation.screen.record(&record);
         }
         new = feed.follow(&listener.api).await?;
     }
 }
 
 /// Returns the provider and secret used to sign requests to the local program, or `None` without `--secret-env`.
-fn signer(invocation: &Invocation, args: &Args, source: &Value) -> Result<Option<(Provider, Secret)>, Failure> {
+fn signer(invocation: &Invocation, args: &Args, detail: &SourceDetail) -> Result<Option<(Provider, Secret)>, Failure> {
     let Some(variable) = &args.secret_env else { return Ok(None) };
     let secret = invocation
         .variable(variable)
         .ok_or_else(|| Failure::usage(format!("--secret-env names {variable}, which is not set")))?;
-    let name = text_of(source, "provider");
+    let name = text(&detail.source.row.provider);
     let provider = find(&name).ok_or_else(|| {
         Failure::usage(format!("requests of provider {name} can't be signed here: leave --secret-env out"))
     })?;
@@ -114,13 +116,12 @@ struct Listener {
 impl Listener {
     /// Posts a delivery to the local program, waiting until the program accepts connections. Returns the response
     /// status and the duration in milliseconds. The status is `None` if the program closed the connection or timed out.
-    async fn pass_on(&self, delivery: &Value) -> Result<(Option<u16>, f64), Failure> {
-        let id = text_of(delivery, "id");
-        let shown = self.api.get_json(&format!("deliveries/{id}"), &[]).await?;
+    async fn pass_on(&self, id: Uuid) -> Result<(Option<u16>, f64), Failure> {
+        let delivery = self.api.get::<Delivery>(&format!("deliveries/{id}"), &[]).await?;
         let body = self.api.bytes(&format!("deliveries/{id}/body")).await?;
-        let mut headers = received(&shown, self.signer.as_ref().map(|(provider, _)| provider));
-        let body = add_envelope(&shown, &mut headers, &body).map_or(body, Into::into);
-        headers.push("hookgate-delivery-id", id.as_str());
+        let mut headers = received(&delivery.headers, self.signer.as_ref().map(|(provider, _)| provider));
+        let body = add_envelope(&delivery, &mut headers, &body).map_or(body, Into::into);
+        headers.push("hookgate-delivery-id", id.to_string());
         if let Some((provider, secret)) = &self.signer {
             let now = Utc::now().timestamp();
             let unsigned =
@@ -157,10 +158,16 @@ impl Listener {
 
 /// Adds the headers with the request's method, path, query, caller and tenant, as a forward does. Returns the body to
 /// post instead of `body`, if the event came by GET.
-fn add_envelope(shown: &Value, headers: &mut Headers, body: &[u8]) -> Option<String> {
-    let envelope: Envelope = serde::Deserialize::deserialize(shown).ok()?;
+fn add_envelope(delivery: &Delivery, headers: &mut Headers, body: &[u8]) -> Option<String> {
+    let envelope = Envelope {
+        method: delivery.method.clone(),
+        path: delivery.path.clone(),
+        query: delivery.query.clone(),
+        caller: delivery.caller.clone(),
+        tenant: delivery.summary.tenant.clone(),
+    };
     headers.extend(envelope.headers());
-    let form = envelope.form(find(&text_of(shown, "provider")).unwrap_or(&Provider::DEFAULT), body)?;
+    let form = envelope.form(find(&delivery.summary.provider).unwrap_or(&Provider::DEFAULT), body)?;
     let others = headers.iter().filter(|(name, _)| !matches!(*name, "content-type" | "content-encoding"));
     *headers = others.chain([("content-type", FORM.as_bytes())]).collect();
     Some(form)
@@ -168,7 +175,7 @@ fn add_envelope(shown: &Value, headers: &mut Headers, body: &[u8]) -> Option<Str
 
 /// Returns the delivery's original headers. Leaves out hop-by-hop headers, `hookgate-*` headers, and headers whose
 /// values the API masks. If the request will be signed again, `signer` is the provider whose signature scheme is used.
-fn received(shown: &Value, signer: Option<&Provider>) -> Headers {
+fn received(lines: &[HeaderLine], signer: Option<&Provider>) -> Headers {
     use base64::Engine as _;
     // If the request will be signed again, keep its signature header, although the API masked the value. `resign`
     // replaces the value. It reads the header's name to decide whether to write `webhook-*` or `svix-*` headers.
@@ -179,10 +186,10 @@ fn received(shown: &Value, signer: Option<&Provider>) -> Headers {
         })
     };
     let mut headers = Headers::new();
-    for line in shown["headers"].as_array().into_iter().flatten() {
-        let name = line["name"].as_str().unwrap_or_default();
-        let binary = line["value_base64"].as_str().and_then(|text| base64::prelude::BASE64_STANDARD.decode(text).ok());
-        let value = line["value"].as_str().map(|value| value.as_bytes().to_vec()).or(binary);
+    for line in lines {
+        let name = line.name.as_str();
+        let binary = line.value_base64.as_ref().and_then(|text| base64::prelude::BASE64_STANDARD.decode(text).ok());
+        let value = line.value.clone().map(String::into_bytes).or(binary);
         if is_of_a_hop(name) || name.starts_with("hookgate-") || name.starts_with("hookgate_") {
             continue;
         }
@@ -200,12 +207,12 @@ mod tests {
 
     #[test]
     fn what_the_gateway_hides_and_what_belongs_to_a_connection_is_left_out() {
-        let shown = json!({"headers": [
+        let shown = json!([
             {"name": "host", "value": "hooks.example.com"}, {"name": "x-github-event", "value": "push"},
             {"name": "x-hub-signature-256", "value": "***"}, {"name": "x", "value_base64": "/w=="},
             {"name": "hookgate-delivery-id", "value": "1"},
-        ]});
-        let headers = received(&shown, None);
+        ]);
+        let headers = received(&serde_json::from_value::<Vec<_>>(shown).unwrap(), None);
         let lines: Vec<(&str, &[u8])> = headers.iter().collect();
         assert_eq!(lines, [("x-github-event", b"push".as_slice()), ("x", b"\xff")]);
     }

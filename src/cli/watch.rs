@@ -7,13 +7,18 @@ use std::collections::{HashMap, HashSet, VecDeque};
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
-use serde_json::Value;
+use uuid::Uuid;
 
 use super::feed::{Contact, Feed};
-use crate::operations::{lanes, quarantine};
+use crate::api::cursor::Page;
+use crate::operations::deliveries::api::{
+    Attempt, AttemptOutcome, Delivery, DeliveryState, DeliverySummary, Job, JobState,
+};
+use crate::operations::quarantine;
+use crate::operations::quarantine::api::RecentRefusals;
 use crate::terminal::client::Client;
 use crate::terminal::exit::Failure;
-use crate::terminal::format::text_of;
+use crate::terminal::format::text;
 use crate::terminal::print_stderr;
 use crate::terminal::screen::Screen;
 
@@ -59,12 +64,12 @@ struct Watch {
     /// Only events of this source are printed.
     source: Option<String>,
     /// Maps each known delivery's id to the number of duplicates received for it.
-    deliveries: HashMap<String, i64>,
+    deliveries: HashMap<Uuid, i64>,
     /// The attempts seen so far, each identified by delivery, handler, event, run and attempt number.
-    attempts: HashSet<[String; 5]>,
+    attempts: HashSet<(Uuid, String, [i32; 3])>,
     refusals: u64,
     /// A queue of the deliveries to poll for new attempts.
-    open: VecDeque<String>,
+    open: VecDeque<Uuid>,
 }
 
 impl Watch {
@@ -72,116 +77,98 @@ impl Watch {
     async fn poll_events(&mut self, api: &Client, late: &mut Feed) -> Result<Vec<String>, Failure> {
         let mut query = vec![("limit", SEEN.to_string())];
         query.extend(self.source.iter().map(|source| ("source", source.clone())));
-        let page = api.get_json("deliveries", &query).await?;
-        let refused = api.get_json("refusals", &[("limit", SEEN.to_string())]).await?;
-        let mut newest = page["items"].as_array().cloned().unwrap_or_default();
-        let mut older = late.next(api).await?;
-        older.retain(|delivery| newest.iter().all(|listed| listed["id"] != delivery["id"]));
-        newest.extend(older.into_iter().rev());
+        let page = api.get::<Page<DeliverySummary>>("deliveries", &query).await?;
+        let refused = api.get::<RecentRefusals>("refusals", &[("limit", SEEN.to_string())]).await?;
+        let older = late.next(api).await?;
+        let older = older.iter().rev().filter(|delivery| page.items.iter().all(|listed| listed.id != delivery.id));
+        let newest: Vec<&DeliverySummary> = page.items.iter().chain(older.map(|delivery| &**delivery)).collect();
         let mut lines = self.refused(&refused);
         lines.extend(self.received(&newest));
         for _ in 0..self.open.len().min(FOLLOWED) {
             let Some(id) = self.open.pop_front() else { break };
-            let Ok(shown) = api.get_json(&format!("deliveries/{id}"), &[]).await else { continue };
-            lines.extend(self.attempted(&shown));
-            if shown["state"] == "pending" {
+            let Ok(delivery) = api.get::<Delivery>(&format!("deliveries/{id}"), &[]).await else { continue };
+            lines.extend(self.attempted(&delivery));
+            if delivery.summary.state == DeliveryState::Pending {
                 self.open.push_back(id);
             }
         }
         Ok(lines)
     }
 
-    fn refused(&mut self, answer: &Value) -> Vec<String> {
-        let counts = answer["counts"].as_array().into_iter().flatten();
-        let all: u64 = counts.filter_map(|count| count["refusals"].as_u64()).sum();
+    fn refused(&mut self, recent: &RecentRefusals) -> Vec<String> {
+        let all: u64 = recent.counts.iter().map(|count| count.refusals).sum();
         let fresh = usize::try_from(all.saturating_sub(self.refusals)).unwrap_or(usize::MAX);
         self.refusals = all;
-        let items = answer["items"].as_array().map(Vec::as_slice).unwrap_or_default();
-        let is_asked = |item: &&Value| self.source.is_none() || item["source"].as_str() == self.source.as_deref();
-        let told = items.iter().take(fresh).rev().filter(is_asked).filter(|item| self.is_since_start(item, "at"));
-        told.map(|item| {
-            line(item, "at", &format!("refused, {}: {}", text_of(item, "reason"), quarantine::cli::help(item)))
-        })
-        .collect()
+        let new = recent.items.iter().take(fresh).rev().filter(|item| item.at.0 >= self.begun);
+        new.filter(|item| self.source.is_none() || item.source == self.source)
+            .map(|item| {
+                let what = format!("refused, {}: {}", text(&item.reason), quarantine::advice(item));
+                line(item.at.0, &text(&item.source), "", &what)
+            })
+            .collect()
     }
 
     /// Records the deliveries of this poll, which must be sorted newest first. Returns output lines for new deliveries
     /// and new duplicates.
-    fn received(&mut self, newest: &[Value]) -> Vec<String> {
+    fn received(&mut self, newest: &[&DeliverySummary]) -> Vec<String> {
         let mut lines = Vec::new();
-        let mut known = HashMap::new();
         for delivery in newest.iter().rev() {
-            let (id, copies) = (text_of(delivery, "id"), delivery["copies"].as_i64().unwrap_or_default());
-            let before = self.deliveries.get(&id).copied();
-            if before.is_none() && ["received_at", "recorded_at"].iter().any(|at| self.is_since_start(delivery, at)) {
-                lines.push(line(delivery, "received_at", &format!("received{}", no_jobs_reason(delivery))));
+            let DeliverySummary { id, state, received_at, recorded_at, .. } = delivery;
+            let before = self.deliveries.get(id);
+            let mut print = |at, what: &str| lines.push(line_of(delivery, at, &format!("{what} (delivery {id})")));
+            if before.is_none() && (received_at.0 >= self.begun || recorded_at.is_some_and(|at| at.0 >= self.begun)) {
+                print(received_at.0, &format!("received{}", no_jobs_reason(delivery)));
             }
-            if before.is_some_and(|before| before < copies) {
-                lines.push(line(delivery, "", "received again: a duplicate, so no handler runs again"));
+            if before.is_some_and(|before| *before < delivery.copies) {
+                print(Utc::now(), "received again: a duplicate, so no handler runs again");
             }
             // A delivery can arrive and finish between two polls, and is then never seen as `pending`. Queue such a
             // delivery too, so that its attempts are printed.
-            let state = text_of(delivery, "state");
-            let has_run = before.is_none() && matches!(state.as_str(), "done" | "dead");
-            if (state == "pending" || has_run) && !self.open.contains(&id) {
-                self.open.push_back(id.clone());
+            let has_run = before.is_none() && matches!(state, DeliveryState::Done | DeliveryState::Dead);
+            if (*state == DeliveryState::Pending || has_run) && !self.open.contains(id) {
+                self.open.push_back(*id);
             }
-            known.insert(id, copies);
         }
-        self.deliveries = known;
+        self.deliveries = newest.iter().map(|delivery| (delivery.id, delivery.copies)).collect();
         lines
-    }
-
-    fn is_since_start(&self, item: &Value, key: &str) -> bool {
-        DateTime::parse_from_rfc3339(&text_of(item, key)).is_ok_and(|at| at.to_utc() >= self.begun)
     }
 
     /// Returns output lines for the attempts of a delivery that were not printed yet.
-    fn attempted(&mut self, shown: &Value) -> Vec<String> {
-        let mut attempts: Vec<&Value> = shown["attempts"].as_array().into_iter().flatten().collect();
-        attempts.sort_by_key(|attempt| text_of(attempt, "ended_at"));
+    fn attempted(&mut self, delivery: &Delivery) -> Vec<String> {
+        let mut attempts: Vec<&Attempt> = delivery.attempts.iter().collect();
+        attempts.sort_by_key(|attempt| attempt.ended_at);
         let mut lines = Vec::new();
         for attempt in attempts {
-            let member = |key| text_of(attempt, key);
-            let key = [text_of(shown, "id"), member("handler"), member("event"), member("run"), member("attempt")];
-            if self.attempts.insert(key) && self.is_since_start(attempt, "ended_at") {
-                let happened = describe_attempt(attempt, shown);
-                lines.push(format!(
-                    "{}  {:<16} {:<28} {happened}",
-                    clock(attempt, "ended_at"),
-                    text_of(shown, "source"),
-                    event(shown)
-                ));
+            let key = (delivery.summary.id, attempt.handler.clone(), [attempt.event, attempt.run, attempt.attempt]);
+            if self.attempts.insert(key) && attempt.ended_at.0 >= self.begun {
+                lines.push(line_of(&delivery.summary, attempt.ended_at.0, &describe_attempt(attempt, delivery)));
             }
         }
         lines
     }
 }
 
-fn line(item: &Value, at: &str, what: &str) -> String {
-    let id = text_of(item, "id");
-    let which = if id.is_empty() { String::new() } else { format!(" (delivery {id})") };
-    format!("{}  {:<16} {:<28} {what}{which}", clock(item, at), text_of(item, "source"), event(item))
+fn line(at: DateTime<Utc>, source: &str, event: &str, what: &str) -> String {
+    format!("{}  {source:<16} {event:<28} {what}", clock(at))
 }
 
-fn event(item: &Value) -> String {
-    text_of(item, "event_type")
+fn line_of(delivery: &DeliverySummary, at: DateTime<Utc>, what: &str) -> String {
+    line(at, &text(&delivery.source), &text(&delivery.event_type), what)
 }
 
-/// Formats `item[key]` as a UTC time of day. Uses the current time if the field is missing or invalid.
-fn clock(item: &Value, key: &str) -> String {
-    let at = DateTime::parse_from_rfc3339(&text_of(item, key)).map_or_else(|_| Utc::now(), |at| at.to_utc());
+/// Formats a UTC time of day.
+pub(super) fn clock(at: DateTime<Utc>) -> String {
     at.format("%H:%M:%SZ").to_string()
 }
 
 /// Explains why a delivery created no jobs. For a conflict, the text includes the replay command. Returns an empty
 /// string if the delivery has jobs.
-fn no_jobs_reason(delivery: &Value) -> String {
-    match text_of(delivery, "state").as_str() {
-        "unhandled" => "; no handler takes this event".to_owned(),
-        "filtered" => "; filtered out by the handlers' conditions".to_owned(),
-        "conflict" => {
-            format!("; parked, since {}: `hookgate replay {}` runs it", why_parked(delivery), text_of(delivery, "id"))
+fn no_jobs_reason(delivery: &DeliverySummary) -> String {
+    match delivery.state {
+        DeliveryState::Unhandled => "; no handler takes this event".to_owned(),
+        DeliveryState::Filtered => "; filtered out by the handlers' conditions".to_owned(),
+        DeliveryState::Conflict => {
+            format!("; parked, since {}: `hookgate replay {}` runs it", why_parked(delivery), delivery.id)
         }
         _ => String::new(),
     }
@@ -192,10 +179,10 @@ fn no_jobs_reason(delivery: &Value) -> String {
 /// If `conflict_with` is the delivery's own id, its event type contradicts its signed body. If `conflict_with` is
 /// another delivery's id, either the event id came before with a different body, or the type contradicts a body that
 /// came before. The API does not say which, so the returned text names both.
-fn why_parked(delivery: &Value) -> &'static str {
-    if !delivery["repeats"].is_null() {
+fn why_parked(delivery: &DeliverySummary) -> &'static str {
+    if delivery.repeats.is_some() {
         "its signed content came before under another id"
-    } else if delivery["conflict_with"] == delivery["id"] {
+    } else if delivery.conflict_with == Some(delivery.id) {
         "its type contradicts its signed body"
     } else {
         "its id came before with another body, or its type contradicts a body that came before"
@@ -203,23 +190,27 @@ fn why_parked(delivery: &Value) -> &'static str {
 }
 
 /// Describes an attempt's outcome and, after a failure, what happens to the job next.
-fn describe_attempt(attempt: &Value, shown: &Value) -> String {
-    let (handler, number) = (text_of(attempt, "handler"), text_of(attempt, "attempt"));
-    let outcome = text_of(attempt, "outcome");
-    if outcome == "ok" {
+fn describe_attempt(attempt: &Attempt, delivery: &Delivery) -> String {
+    let handler = text(&attempt.handler);
+    let number = attempt.attempt;
+    if attempt.outcome == AttemptOutcome::Ok {
         return format!("{handler}: handled (attempt {number})");
     }
-    let same = |job: &&Value| ["handler", "event", "run", "attempt"].iter().all(|key| job[key] == attempt[key]);
-    let job = shown["jobs"].as_array().into_iter().flatten().find(same);
-    let next = match job.map(|job| text_of(job, "state")).as_deref() {
-        Some("dead") => format!("; dead: `hookgate replay {}` tries again", text_of(shown, "id")),
-        Some(_) if job.is_some_and(|job| job["stopped"].is_string()) => {
-            format!(". {}", job.and_then(lanes::cli::advice).unwrap_or_default())
-        }
-        Some("waiting") => format!("; next try at {}", clock(job.unwrap_or(&Value::Null), "due")),
-        _ => String::new(),
+    let same = |job: &&Job| {
+        job.handler == attempt.handler && [job.event, job.run, job.attempt] == [attempt.event, attempt.run, number]
     };
-    format!("{handler}: attempt {number} {outcome}: {}{next}", text_of(attempt, "error"))
+    let next = delivery.jobs.iter().find(same).map(|job| match (&job.state, job.advice()) {
+        (JobState::Dead, _) => format!("; dead: `hookgate replay {}` tries again", delivery.summary.id),
+        (_, Some(advice)) => format!(". {advice}"),
+        (JobState::Waiting, None) => format!("; next try at {}", clock(job.due.map_or_else(Utc::now, |due| due.0))),
+        _ => String::new(),
+    });
+    format!(
+        "{handler}: attempt {number} {}: {}{}",
+        text(&attempt.outcome),
+        text(&attempt.error),
+        next.unwrap_or_default()
+    )
 }
 
 #[cfg(test)]
@@ -227,39 +218,38 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::operations::deliveries::samples::{self, ID};
 
     #[test]
     fn a_delivery_is_told_once_and_its_copy_too() {
         let mut watch = Watch::default();
-        let delivery = |copies: i64| {
-            vec![json!({"id": "a", "source": "github", "event_type": "push", "state": "unhandled", "copies": copies,
-                        "received_at": "2026-01-31T12:00:01Z"})]
-        };
-        let first = watch.received(&delivery(0));
+        let delivery =
+            |copies: i64| -> DeliverySummary { samples::delivery(json!({"state": "unhandled", "copies": copies})) };
+        let first = watch.received(&[&delivery(0)]);
         assert!(first[0].starts_with("12:00:01Z  github ") && first[0].contains("no handler takes"), "{first:?}");
-        assert_eq!(watch.received(&delivery(0)), Vec::<String>::new());
-        assert!(watch.received(&delivery(1))[0].contains("received again"));
+        assert_eq!(watch.received(&[&delivery(0)]), Vec::<String>::new());
+        assert!(watch.received(&[&delivery(1)])[0].contains("received again"));
     }
 
     #[test]
     fn a_failed_attempt_says_when_the_next_one_follows() {
         let mut watch = Watch::default();
-        let attempt = json!({"handler": "billing", "event": 0, "run": 0, "attempt": 1, "outcome": "failed",
-                             "error": "503", "ended_at": "2026-01-31T12:00:01Z"});
-        let shown = json!({"id": "a", "source": "stripe", "event_type": "invoice.paid", "state": "pending",
-            "attempts": [attempt],
-            "jobs": [{"handler": "billing", "event": 0, "run": 0, "attempt": 1, "state": "waiting", "due": "2026-01-31T12:00:05Z"}]});
-        let told = watch.attempted(&shown);
+        let attempt: Attempt = samples::attempt(json!({"outcome": "failed", "error": "503"}));
+        let job: Job = samples::job(json!({"state": "waiting", "due": "2026-01-31T12:00:05Z"}));
+        let delivery = samples::delivery(json!({"state": "pending", "attempts": [attempt], "jobs": [job]}));
+        let told = watch.attempted(&delivery);
         assert!(told[0].ends_with("billing: attempt 1 failed: 503; next try at 12:00:05Z"), "{told:?}");
-        assert_eq!(watch.attempted(&shown), Vec::<String>::new());
+        assert_eq!(watch.attempted(&delivery), Vec::<String>::new());
     }
 
     #[test]
     fn refusals_are_told_in_the_order_they_came() {
         let mut watch = Watch::default();
-        let answer = json!({"counts": [{"refusals": 2}], "items": [
-            {"source": "b", "reason": "signature_mismatch", "at": "2026-01-31T12:00:02Z"},
-            {"source": "a", "reason": "signature_missing", "at": "2026-01-31T12:00:01Z"}]});
+        let refusal = |source: &str, reason: &str, at: &str| json!({"source": source, "reason": reason, "at": at, "size": 0, "headers": [], "released": false});
+        let answer = json!({"counts": [{"reason": "signature_missing", "refusals": 2}], "items": [
+            refusal("b", "signature_mismatch", "2026-01-31T12:00:02Z"),
+            refusal("a", "signature_missing", "2026-01-31T12:00:01Z")]});
+        let answer: RecentRefusals = serde_json::from_value(answer).unwrap();
         let mut late = Watch { begun: "2026-01-31T12:00:02Z".parse().unwrap(), ..Watch::default() };
         assert_eq!(late.refused(&answer).len(), 1, "a refusal from before the start is not printed");
         let told = watch.refused(&answer);
@@ -269,11 +259,15 @@ mod tests {
 
     #[test]
     fn a_parked_delivery_is_told_with_its_own_reason() {
-        for (with, repeats, reason) in
-            [("b", Some("b"), "since its signed content"), ("a", None, "since its type"), ("b", None, "since its id")]
-        {
-            let told =
-                no_jobs_reason(&json!({"id": "a", "state": "conflict", "conflict_with": with, "repeats": repeats}));
+        let other = "01998f6e-7a11-7c3e-9d0b-2f4c1a7be503";
+        for (with, repeats, reason) in [
+            (other, Some(other), "since its signed content"),
+            (ID, None, "since its type"),
+            (other, None, "since its id"),
+        ] {
+            let told = no_jobs_reason(&samples::delivery(
+                json!({"state": "conflict", "conflict_with": with, "repeats": repeats}),
+            ));
             assert!(told.contains(reason), "{told}");
         }
     }

@@ -19,7 +19,7 @@ use crate::terminal::screen::Screen;
 use crate::terminal::{Invocation, local_url};
 use cast::{Secrets, Sender};
 use story::Story;
-use verdict::{Act, Sent, differences};
+use verdict::{RequestKind, Sent, differences};
 
 /// The file to which the demo writes its configuration, so that `send` and other commands can reach the demo.
 const LEFT: &str = "./hookgate-data/demo.toml";
@@ -110,15 +110,15 @@ fn write_config(text: &str) -> std::io::Result<()> {
 }
 
 fn summary(screen: Screen, sent: &[Sent], refusals: usize, differences: &[String]) {
-    let count = |act| sent.iter().filter(|one| one.act == act).count();
+    let count = |kind| sent.iter().filter(|one| one.kind == kind).count();
     screen.line("");
     if differences.is_empty() {
         screen.line(format!(
             "As expected: {} deliveries done, one from each provider; {} copy noted and not run again; \
              {refusals} forgery \
              refused; one handler failed and succeeded on retry.",
-            count(Act::Deliver),
-            count(Act::Copy),
+            count(RequestKind::Deliver),
+            count(RequestKind::Copy),
         ));
     }
     for difference in differences {

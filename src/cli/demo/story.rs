@@ -5,17 +5,18 @@ use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 use reqwest::Url;
-use serde_json::Value;
 use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::cast::{COPIED, Sender};
-use super::verdict::{Act, Sent};
+use super::verdict::{RequestKind, Sent};
 use crate::cli::sample::{Signed, Wish, signed};
 use crate::cli::send;
+use crate::operations::deliveries::api::{Attempt, AttemptOutcome, Delivery, DeliveryState};
+use crate::operations::quarantine::api::RecentRefusals;
 use crate::terminal::client::{self, Client};
 use crate::terminal::exit::Failure;
-use crate::terminal::format::text_of;
+use crate::terminal::format::text;
 use crate::terminal::screen::Screen;
 
 /// How long to wait for the last jobs after everything was sent.
@@ -34,7 +35,7 @@ pub(super) struct Story {
     api: Client,
     begun: DateTime<Utc>,
     sent: Vec<Sent>,
-    told: HashSet<(String, String, i64)>,
+    told: HashSet<(String, String, i32)>,
 }
 
 impl Story {
@@ -48,16 +49,15 @@ impl Story {
     pub(super) async fn run_scenario(mut self, senders: &[Sender]) -> Result<(Vec<Sent>, usize), Failure> {
         for sender in senders {
             let request = self.request(sender)?;
-            self.send(Act::Deliver, sender, request.clone()).await?;
+            self.send(RequestKind::Deliver, sender, request.clone()).await?;
             if sender.source == COPIED {
-                self.send(Act::Copy, sender, request.clone()).await?;
-                self.send(Act::Forge, sender, request.tampered(&sender.provider)).await?;
+                self.send(RequestKind::Copy, sender, request.clone()).await?;
+                self.send(RequestKind::Forge, sender, request.tampered(&sender.provider)).await?;
             }
             self.poll_until_done(PAUSE).await?;
         }
         self.poll_until_done(DEADLINE).await?;
-        let refusals = self.api.get_json("refusals", &[]).await?;
-        let refusals = refusals["items"].as_array().map_or(0, Vec::len);
+        let refusals = self.api.get::<RecentRefusals>("refusals", &[]).await?.items.len();
         Ok((self.sent, refusals))
     }
 
@@ -77,25 +77,25 @@ impl Story {
         signed(&wish, &sender.key).map_err(|unmade| unmade.failure(&sender.provider))
     }
 
-    async fn send(&mut self, act: Act, sender: &Sender, request: Signed) -> Result<(), Failure> {
+    async fn send(&mut self, kind: RequestKind, sender: &Sender, request: Signed) -> Result<(), Failure> {
         let url = send::ingest_url(self.ingest.clone(), &sender.source)?;
         let answer = send::post(&self.http, &url, request).await?;
         let (status, word) = (answer.status.as_u16(), answer.word());
-        let label = match act {
-            Act::Deliver => "",
-            Act::Copy => " (the same request again)",
-            Act::Forge => " (one byte changed after signing)",
+        let label = match kind {
+            RequestKind::Deliver => "",
+            RequestKind::Copy => " (the same request again)",
+            RequestKind::Forge => " (one byte changed after signing)",
         };
         let took = answer.took.as_secs_f64() * 1000.0;
         self.line(Utc::now(), &sender.source, sender.event, &format!("{word}, {status} in {took:.1} ms{label}"));
         self.sent.push(Sent {
-            act,
+            kind,
             source: sender.source.clone(),
             event: sender.event.to_owned(),
             status,
             word,
             delivery: answer.delivery,
-            shown: Value::Null,
+            details: None,
         });
         Ok(())
     }
@@ -115,32 +115,31 @@ impl Story {
     /// Fetches each unfinished delivery from the API, and prints its new attempts.
     async fn poll_attempts(&mut self) -> Result<(), Failure> {
         let mut news = Vec::new();
-        for sent in self.sent.iter_mut().filter(|sent| sent.act == Act::Deliver && sent.state() != "done") {
+        for sent in self
+            .sent
+            .iter_mut()
+            .filter(|sent| sent.kind == RequestKind::Deliver && sent.state() != Some(&DeliveryState::Done))
+        {
             let Some(id) = &sent.delivery else { continue };
-            sent.shown = self.api.get_json(&format!("deliveries/{id}"), &[]).await?;
+            sent.details = Some((*self.api.get::<Delivery>(&format!("deliveries/{id}"), &[]).await?).clone());
             for attempt in sent.attempts() {
-                let number = attempt["attempt"].as_i64().unwrap_or_default();
-                if self.told.insert((id.clone(), text_of(attempt, "handler"), number)) {
-                    news.push((
-                        text_of(attempt, "ended_at"),
-                        sent.source.clone(),
-                        sent.event.clone(),
-                        describe_attempt(attempt),
-                    ));
+                if self.told.insert((id.clone(), attempt.handler.clone(), attempt.attempt)) {
+                    news.push((attempt.ended_at, sent.source.clone(), sent.event.clone(), describe_attempt(attempt)));
                 }
             }
         }
         news.sort();
         for (at, source, event, what) in news {
-            let at = DateTime::parse_from_rfc3339(&at).map_or_else(|_| Utc::now(), |at| at.to_utc());
-            self.line(at, &source, &event, &what);
+            self.line(at.0, &source, &event, &what);
         }
         Ok(())
     }
 
     fn is_over(&self) -> bool {
-        let mut deliveries = self.sent.iter().filter(|sent| sent.act == Act::Deliver);
-        deliveries.all(|sent| matches!(sent.state(), "done" | "dead") || sent.delivery.is_none())
+        let mut deliveries = self.sent.iter().filter(|sent| sent.kind == RequestKind::Deliver);
+        deliveries.all(|sent| {
+            matches!(sent.state(), Some(DeliveryState::Done | DeliveryState::Dead)) || sent.delivery.is_none()
+        })
     }
 
     fn line(&self, at: DateTime<Utc>, source: &str, event: &str, what: &str) {
@@ -150,12 +149,9 @@ impl Story {
 }
 
 /// Describes an attempt's outcome in one line.
-fn describe_attempt(attempt: &Value) -> String {
-    let (handler, number) = (text_of(attempt, "handler"), text_of(attempt, "attempt"));
-    match text_of(attempt, "outcome").as_str() {
-        "ok" => format!("{handler}: attempt {number} ok"),
-        outcome => format!("{handler}: attempt {number} {outcome}: {}", text_of(attempt, "error")),
-    }
+fn describe_attempt(attempt: &Attempt) -> String {
+    let line = format!("{}: attempt {} {}", text(&attempt.handler), attempt.attempt, text(&attempt.outcome));
+    if attempt.outcome == AttemptOutcome::Ok { line } else { format!("{line}: {}", text(&attempt.error)) }
 }
 
 #[cfg(test)]
@@ -163,12 +159,13 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::operations::deliveries::samples;
 
     #[test]
     fn an_attempt_is_told_with_its_number_and_its_error() {
-        let ok = json!({"handler": "a", "attempt": 2, "outcome": "ok", "error": null});
+        let ok = samples::attempt(json!({"handler": "a", "attempt": 2, "outcome": "ok", "error": null}));
         assert_eq!(describe_attempt(&ok), "a: attempt 2 ok");
-        let failed = json!({"handler": "a", "attempt": 1, "outcome": "failed", "error": "away"});
+        let failed = samples::attempt(json!({"handler": "a", "attempt": 1, "outcome": "failed", "error": "away"}));
         assert_eq!(describe_attempt(&failed), "a: attempt 1 failed: away");
     }
 }

@@ -1,12 +1,11 @@
 //! Compares the demo's results with the expected results. This module does no I/O.
 
-use serde_json::Value;
-
 use super::cast::FAILS_ONCE;
+use crate::operations::deliveries::api::{Attempt, Delivery, DeliveryState};
 
 /// The kind of request that the demo sends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Act {
+pub(super) enum RequestKind {
     /// A provider's event.
     Deliver,
     /// An exact duplicate of an earlier request.
@@ -18,7 +17,7 @@ pub(super) enum Act {
 /// A request and its results.
 #[derive(Debug, Clone)]
 pub(super) struct Sent {
-    pub(super) act: Act,
+    pub(super) kind: RequestKind,
     pub(super) source: String,
     pub(super) event: String,
     pub(super) status: u16,
@@ -26,24 +25,22 @@ pub(super) struct Sent {
     /// The delivery id from the gateway's response.
     pub(super) delivery: Option<String>,
     /// The delivery's details, as last fetched from the operator API.
-    pub(super) shown: Value,
+    pub(super) details: Option<Delivery>,
 }
 
 impl Sent {
-    pub(super) fn state(&self) -> &str {
-        self.shown["state"].as_str().unwrap_or("unknown")
+    pub(super) fn state(&self) -> Option<&DeliveryState> {
+        self.details.as_ref().map(|delivery| &delivery.summary.state)
     }
 
-    pub(super) fn attempts(&self) -> &[Value] {
-        self.shown["attempts"].as_array().map_or(&[], Vec::as_slice)
+    pub(super) fn attempts(&self) -> &[Attempt] {
+        self.details.as_ref().map_or(&[], |delivery| delivery.attempts.as_slice())
     }
 
     fn outcomes_of(&self, handler: &str) -> Vec<&str> {
-        let of_handler = self.attempts().iter().filter(|attempt| attempt["handler"] == handler);
-        let mut numbered: Vec<_> =
-            of_handler.map(|a| (a["attempt"].as_i64(), a["outcome"].as_str().unwrap_or("?"))).collect();
-        numbered.sort_unstable();
-        numbered.into_iter().map(|(_, outcome)| outcome).collect()
+        let mut attempts: Vec<_> = self.attempts().iter().filter(|attempt| attempt.handler == handler).collect();
+        attempts.sort_by_key(|attempt| attempt.attempt);
+        attempts.into_iter().map(|attempt| attempt.outcome.as_str()).collect()
     }
 }
 
@@ -55,19 +52,24 @@ pub(super) fn differences(sent: &[Sent], refusals: usize) -> Vec<String> {
             found.push(sentence);
         }
     };
-    let copies = |source: &str| sent.iter().filter(|s| s.act == Act::Copy && s.source == source).count() as u64;
+    let copies =
+        |source: &str| sent.iter().filter(|s| s.kind == RequestKind::Copy && s.source == source).count() as i64;
     let mut failed_once = 0;
     for one in sent {
         let Sent { source, event, status, word, .. } = one;
-        match one.act {
-            Act::Deliver => {
+        match one.kind {
+            RequestKind::Deliver => {
                 expect(
                     (200..300).contains(status),
                     format!("{source} {event} was answered {status} instead of accepted"),
                 );
-                let state = one.state();
-                expect(state == "done", format!("{source} {event} ended {state} instead of done"));
-                let (noted, wanted) = (one.shown["copies"].as_u64().unwrap_or(0), copies(source));
+                let state = one.state().map_or("unknown", DeliveryState::as_str);
+                expect(
+                    one.state() == Some(&DeliveryState::Done),
+                    format!("{source} {event} ended {state} instead of done"),
+                );
+                let noted = one.details.as_ref().map_or(0, |delivery| delivery.summary.copies);
+                let wanted = copies(source);
                 expect(noted == wanted, format!("{source} {event} has {noted} copies noted instead of {wanted}"));
                 failed_once += usize::from(one.outcomes_of(FAILS_ONCE) == ["failed", "ok"]);
                 let archived = one.outcomes_of("archive");
@@ -76,15 +78,15 @@ pub(super) fn differences(sent: &[Sent], refusals: usize) -> Vec<String> {
                     format!("{source} {event} was archived by the attempts {archived:?} instead of one"),
                 );
             }
-            Act::Copy => {
+            RequestKind::Copy => {
                 expect(word == "duplicate", format!("the copy for {source} was answered {word} instead of duplicate"))
             }
-            Act::Forge => {
+            RequestKind::Forge => {
                 expect(*status == 401, format!("the forgery for {source} was answered {status} instead of 401"))
             }
         }
     }
-    let forged = sent.iter().filter(|s| s.act == Act::Forge).count();
+    let forged = sent.iter().filter(|s| s.kind == RequestKind::Forge).count();
     expect(refusals == forged, format!("the API shows {refusals} refusals instead of {forged}"));
     expect(
         failed_once == 1,
@@ -98,33 +100,38 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::operations::deliveries::samples;
 
-    fn attempt(handler: &str, attempt: u32, outcome: &str) -> Value {
-        json!({"handler": handler, "attempt": attempt, "outcome": outcome})
+    fn attempt(handler: &str, attempt: u32, outcome: &str) -> Attempt {
+        samples::attempt(json!({"handler": handler, "attempt": attempt, "outcome": outcome}))
     }
 
-    fn sent(act: Act, source: &str, status: u16, word: &str, copies: u32) -> Sent {
+    fn details(sent: &mut Sent) -> &mut Delivery {
+        sent.details.as_mut().unwrap()
+    }
+
+    fn sent(kind: RequestKind, source: &str, status: u16, word: &str, copies: u32) -> Sent {
         let mut attempts = vec![attempt("archive", 1, "ok")];
         if source == "stripe" {
             attempts.extend([attempt("billing", 2, "ok"), attempt("billing", 1, "failed")]);
         }
         Sent {
-            act,
+            kind,
             source: source.to_owned(),
             event: "x".to_owned(),
             status,
             word: word.to_owned(),
             delivery: None,
-            shown: json!({"state": "done", "copies": copies, "attempts": attempts}),
+            details: Some(samples::delivery(json!({"state": "done", "copies": copies, "attempts": attempts}))),
         }
     }
 
     fn as_told() -> Vec<Sent> {
         vec![
-            sent(Act::Deliver, "github", 202, "accepted", 1),
-            sent(Act::Deliver, "stripe", 202, "accepted", 0),
-            sent(Act::Copy, "github", 202, "duplicate", 1),
-            sent(Act::Forge, "github", 401, "refused", 0),
+            sent(RequestKind::Deliver, "github", 202, "accepted", 1),
+            sent(RequestKind::Deliver, "stripe", 202, "accepted", 0),
+            sent(RequestKind::Copy, "github", 202, "duplicate", 1),
+            sent(RequestKind::Forge, "github", 401, "refused", 0),
         ]
     }
 
@@ -138,14 +145,14 @@ mod tests {
         type Change = fn(&mut Vec<Sent>);
         let changes: [(Change, &str); 7] = [
             (|s| s[0].status = 503, "answered 503"),
-            (|s| s[0].shown["state"] = json!("pending"), "ended pending"),
-            (|s| s[0].shown["copies"] = json!(0), "0 copies"),
+            (|s| details(&mut s[0]).summary.state = DeliveryState::Pending, "ended pending"),
+            (|s| details(&mut s[0]).summary.copies = 0, "0 copies"),
             (
-                |s| s[0].shown["attempts"] = json!([attempt("archive", 1, "ok"), attempt("archive", 2, "ok")]),
+                |s| details(&mut s[0]).attempts = vec![attempt("archive", 1, "ok"), attempt("archive", 2, "ok")],
                 "archived",
             ),
             (
-                |s| s[1].shown["attempts"] = json!([attempt("archive", 1, "ok"), attempt("billing", 1, "ok")]),
+                |s| details(&mut s[1]).attempts = vec![attempt("archive", 1, "ok"), attempt("billing", 1, "ok")],
                 "failed once",
             ),
             (|s| s[2].word = "accepted".into(), "instead of duplicate"),
