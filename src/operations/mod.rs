@@ -6,16 +6,19 @@
 
 pub(crate) mod approval;
 pub(crate) mod audit;
+mod batch;
 pub(crate) mod breakers;
 pub(crate) mod bulk_replay;
 pub(crate) mod configuration;
 pub(crate) mod deliveries;
 pub(crate) mod erasure;
 pub(crate) mod failures;
+mod filter;
 pub(crate) mod handlers;
 pub(crate) mod jobs;
 pub(crate) mod lanes;
 pub(crate) mod legal_hold;
+mod numbered;
 pub(crate) mod pauses;
 pub(crate) mod pull;
 pub(crate) mod quarantine;
