@@ -20,7 +20,7 @@ pub(crate) enum WorkState {
 
 /// The state of the job that handles one event for one subscription. That job may handle other events too.
 #[derive(Debug, Clone, PartialEq, Eq, FromRow)]
-pub(crate) struct Standing {
+pub(crate) struct ExistingJob {
     pub(crate) delivery: Uuid,
     pub(crate) event: i32,
     pub(crate) subscription: i32,
@@ -28,7 +28,6 @@ pub(crate) struct Standing {
     pub(crate) job: i32,
     /// The job's state. A job may have rows in several of the tables `jobs`, `dead` and `attempts`. In that case, the
     /// state that is declared first in [`WorkState`] is used.
-    #[sqlx(rename = "standing")]
     pub(crate) state: WorkState,
     /// The job's position in its lane, if it had a lane.
     pub(crate) seq: Option<i64>,
@@ -36,11 +35,11 @@ pub(crate) struct Standing {
 
 /// Returns the state of each subscription's past and present jobs for these deliveries. All tables are read in one
 /// snapshot, so a job that finishes concurrently is not missed.
-pub(crate) async fn standings(conn: &mut PgConnection, deliveries: &[Uuid]) -> sqlx::Result<Vec<Standing>> {
+pub(crate) async fn existing_jobs(conn: &mut PgConnection, deliveries: &[Uuid]) -> sqlx::Result<Vec<ExistingJob>> {
     sqlx::query_as(
         "select delivery, e.event, subscription, (array_agg(w.event order by rank, w.event))[1] as job,
-                (array_agg(standing order by rank))[1] as standing, max(seq) as seq
-           from (select delivery, event, subscription, 'job' as standing, 0 as rank, seq, elements
+                (array_agg(state order by rank))[1] as state, max(seq) as seq
+           from (select delivery, event, subscription, 'job' as state, 0 as rank, seq, elements
                    from hookgate.jobs where delivery = any($1)
                  union all
                  -- A job that was moved to another handler counts as ended for its original handler.
@@ -60,7 +59,7 @@ pub(crate) async fn standings(conn: &mut PgConnection, deliveries: &[Uuid]) -> s
 
 /// SQL condition: the delivery `d` has a call that may have taken effect, nobody has said whether it did, and the call's
 /// handler no longer subscribes or has no live worker. That handler may now run under another name, with another key.
-pub(super) const ORPHANED_CALL: &str = "exists (
+pub(crate) const ORPHANED_CALL: &str = "exists (
     select from hookgate.holds o
       join hookgate.subscriptions ou on ou.id = o.subscription
       join hookgate.handlers oh on oh.id = ou.handler

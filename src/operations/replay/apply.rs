@@ -1,11 +1,14 @@
-//! Applies a replay to locked deliveries: creates jobs, requeues dead jobs, and makes waiting jobs due now.
+//! Decides what a replay acts on, and applies it to locked deliveries: creates jobs, requeues dead jobs, and makes
+//! waiting jobs due now. A bulk replay's plan and search follow the same rules, through [`states_to_run`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use sqlx::PgConnection;
 use uuid::Uuid;
 
-use super::{Only, Part, Replayed, Request};
+use super::Part;
+use super::api::{Only, ReplayRequest, Replayed};
+use crate::states::states;
 use crate::store::dead::{self, Requester};
 use crate::store::replays::{self, Queued, WorkState};
 use crate::store::{holds, lanes, waiting};
@@ -15,50 +18,89 @@ const HELD: &str = "waits for a person, and a replay decides nothing: see `hookg
 
 /// The action that a replay takes for one handler and event, depending on the job's state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Act {
+enum Action {
     Redrive,
-    Hasten,
+    RunNow,
     /// Do nothing: the job is finished, and the replay is not forced.
     Leave,
     /// Create the first job: the handler never received the event.
     Begin,
     /// Run a finished job again, at its original position in the lane.
-    Repeat {
-        seq: Option<i64>,
-    },
+    Repeat,
+}
+
+impl Action {
+    /// `job` is `None` if the handler never received the event.
+    fn on(job: Option<WorkState>, force: bool) -> Self {
+        match job {
+            None => Self::Begin,
+            Some(WorkState::Dead) => Self::Redrive,
+            Some(WorkState::Unfinished) => Self::RunNow,
+            Some(WorkState::Ended) if force => Self::Repeat,
+            Some(WorkState::Ended) => Self::Leave,
+        }
+    }
 }
 
 impl Only {
-    fn allows(self, act: Act) -> bool {
+    fn allows(self, action: Action) -> bool {
         match self {
-            Self::Failed => act == Act::Redrive,
-            Self::Unfinished => matches!(act, Act::Redrive | Act::Hasten),
-            Self::Unhandled => act == Act::Begin,
+            Self::Failed => action == Action::Redrive,
+            Self::Unfinished => matches!(action, Action::Redrive | Action::RunNow),
+            Self::Unhandled => action == Action::Begin,
             Self::All => true,
         }
     }
 }
 
-impl Part<'_> {
-    fn act(&self, force: bool) -> Act {
-        let Some(standing) = self.standing else {
-            return Act::Begin;
-        };
-        match standing.state {
-            WorkState::Dead => Act::Redrive,
-            WorkState::Unfinished => Act::Hasten,
-            WorkState::Ended if force => Act::Repeat { seq: standing.seq },
-            WorkState::Ended => Act::Leave,
-        }
+impl ReplayRequest {
+    /// Whether a handler runs although its condition filtered the event out.
+    pub(super) fn runs_filtered(&self) -> bool {
+        self.force || self.handlers.is_some()
     }
+
+    /// Whether a handler runs although it may be the new name of a handler that already had the event.
+    pub(super) fn runs_taken(&self) -> bool {
+        self.handlers.is_some()
+    }
+}
+
+states! {
+    /// What has become of a delivery for one handler.
+    enum PartState {
+        Dead = "dead",
+        Waiting = "waiting",
+        Queued = "queued",
+        Done = "done",
+        Conflict = "conflict",
+        Filtered = "filtered",
+        Taken = "taken",
+        Unhandled = "unhandled",
+    }
+}
+
+/// Returns the states in which a bulk replay runs a handler.
+pub(crate) fn states_to_run(request: &ReplayRequest, only: Only, runs_conflicts: bool) -> Vec<PartState> {
+    let states = [
+        (PartState::Dead, Some(WorkState::Dead), true),
+        (PartState::Waiting, Some(WorkState::Unfinished), true),
+        (PartState::Done, Some(WorkState::Ended), true),
+        (PartState::Unhandled, None, true),
+        (PartState::Taken, None, request.runs_taken()),
+        (PartState::Filtered, None, request.runs_filtered()),
+        (PartState::Conflict, None, runs_conflicts),
+    ];
+    let runs = |action| action != Action::Leave && only.allows(action);
+    let states = states.into_iter().filter(|(_, job, is_asked)| *is_asked && runs(Action::on(*job, request.force)));
+    states.map(|(state, ..)| state).collect()
 }
 
 /// Applies the planned `parts` in order. Locks all lanes before changing any job. Otherwise this could deadlock with a
 /// transaction that holds a lane's lock and waits for a job's lock.
-pub(crate) async fn apply(
+pub(super) async fn apply(
     tx: &mut PgConnection,
     parts: &[Part<'_>],
-    request: &Request,
+    request: &ReplayRequest,
     bulk: Option<Only>,
     actor: &str,
     done: &mut Replayed,
@@ -66,23 +108,25 @@ pub(crate) async fn apply(
     let (mut events, mut queued, mut unfinished, mut numbered) = (Vec::new(), Vec::new(), Vec::new(), None);
     let mut dead: BTreeMap<i32, Vec<Uuid>> = BTreeMap::new();
     for part in parts {
-        let (act, job, handler) = (part.act(request.force), &part.job, part.subscription.handler.clone());
-        if bulk.is_some_and(|only| !only.allows(act)) {
+        let action = Action::on(part.existing.map(|existing| existing.state), request.force);
+        let job = &part.job;
+        let handler = part.subscription.handler.clone();
+        if bulk.is_some_and(|only| !only.allows(action)) {
             continue;
         }
         events.push((job.delivery, job.event));
-        match act {
-            Act::Leave => done.skipped.push((handler, "done")),
-            Act::Hasten => unfinished.push((job, handler)),
-            Act::Redrive => {
+        match action {
+            Action::Leave => done.skip(&handler, "done"),
+            Action::RunNow => unfinished.push((job, handler)),
+            Action::Redrive => {
                 dead.entry(job.subscription).or_default().push(job.delivery);
                 done.redriven.push(handler);
             }
-            Act::Begin => {
+            Action::Begin => {
                 queued.push(Queued::first(job));
                 done.queued.push(handler);
             }
-            Act::Repeat { seq } => {
+            Action::Repeat => {
                 // When a forced replay reruns several jobs of one delivery, they all get the same run number.
                 let run = match numbered {
                     Some((delivery, run)) if delivery == job.delivery => run,
@@ -92,7 +136,7 @@ pub(crate) async fn apply(
                     }
                 };
                 (numbered, done.run) = (Some((job.delivery, run)), Some(run));
-                queued.push(Queued { job, run, seq });
+                queued.push(Queued { job, run, seq: part.existing.and_then(|existing| existing.seq) });
                 done.queued.push(handler);
             }
         }
@@ -106,17 +150,37 @@ pub(crate) async fn apply(
     }
     let (events, subscriptions): (Vec<_>, BTreeSet<_>) =
         unfinished.iter().map(|(job, _)| ((job.delivery, job.event), job.subscription)).unzip();
-    let hastened = waiting::hasten(&mut *tx, &events, Some(&Vec::from_iter(subscriptions)), asking).await?;
+    let hastened = waiting::run_now(&mut *tx, &events, Some(&Vec::from_iter(subscriptions)), asking).await?;
     for (job, handler) in unfinished {
         let key = (job.delivery, job.event, job.subscription);
         if hastened.contains(&key) {
             done.hastened.push(handler);
         } else if bulk.is_none() && holds::is_waiting(&mut *tx, key).await? {
-            done.skipped.push((handler, HELD));
+            done.skip(&handler, HELD);
         } else {
-            done.skipped.push((handler, "queued already"));
+            done.skip(&handler, "queued already");
         }
     }
     replays::queue(tx, &queued).await?;
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_bulk_replay_runs_only_what_it_was_asked_for() {
+        let runs = |request: &ReplayRequest, only, conflicts| {
+            states_to_run(request, only, conflicts).iter().map(PartState::as_str).collect::<Vec<_>>().join(" ")
+        };
+        let plain = ReplayRequest::default();
+        let named = ReplayRequest { handlers: Some(vec!["billing".to_owned()]), force: false };
+        let forced = ReplayRequest { handlers: None, force: true };
+        assert_eq!(runs(&named, Only::Failed, true), "dead");
+        assert_eq!(runs(&named, Only::Unfinished, true), "dead waiting");
+        assert_eq!(runs(&named, Only::Unhandled, true), "unhandled taken filtered conflict");
+        assert_eq!(runs(&plain, Only::All, false), "dead waiting unhandled");
+        assert_eq!(runs(&forced, Only::All, false), "dead waiting done unhandled filtered");
+    }
 }

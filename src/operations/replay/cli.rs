@@ -1,27 +1,33 @@
-//! `replay`: runs a delivery's handlers again. [`crate::operations::bulk_replay::start_cli`] replays many deliveries.
+//! `replay`: runs a delivery's handlers again. With a filter instead of an id, it starts a bulk replay.
 
 use std::collections::BTreeSet;
 
-use serde_json::{Value, json};
+use serde::Serialize;
 use uuid::Uuid;
 
-use crate::operations::bulk_replay::start_cli::{self, FILTERS, Many};
-use crate::operations::lanes;
-use crate::terminal::client::{Api, Client};
+use super::OTHER_TYPE;
+use super::api::{ReplayRequest, Replayed};
+use crate::operations::breakers::api::{Breaker, BreakerState};
+use crate::operations::bulk_replay::cli::{FILTERS, StartArgs};
+use crate::operations::deliveries::api::{DeliverySummary, Job};
+use crate::operations::handlers::api::Handler;
+use crate::store::pauses::PauseRow;
+use crate::terminal::client::{Answer, Api, Client};
 use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::format::text_of;
+use crate::terminal::format::text;
 use crate::terminal::id::Id;
 use crate::terminal::table::Table;
 use crate::terminal::{Invocation, Run};
 
 /// Run the handlers of one delivery again, or of many
 #[derive(Debug, clap::Parser)]
-#[command(name = "replay", 
+#[command(
+    name = "replay",
     group(clap::ArgGroup::new("which").required(true).multiple(true).arg("id").args(FILTERS)),
     after_help = "By default, only unfinished handlers run. Finished handlers run again only with --force. Events \
                   that a condition filtered out run with --handler or --force."
 )]
-pub(crate) struct Args {
+pub(super) struct Args {
     /// The delivery's id, or the provider's id of the event
     #[arg(conflicts_with_all = FILTERS)]
     id: Option<Id>,
@@ -33,23 +39,31 @@ pub(crate) struct Args {
     #[arg(long)]
     force: bool,
     #[command(flatten)]
-    many: Many,
+    many: StartArgs,
     #[command(flatten)]
     api: Api,
+}
+
+/// What `--json` prints.
+#[derive(Serialize)]
+struct Output<'a> {
+    #[serde(flatten)]
+    done: &'a Answer<Replayed>,
+    delivery: Uuid,
+    /// Why the jobs can't start yet.
+    held: Vec<String>,
 }
 
 impl Run for Args {
     async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
         let client = Client::connect(invocation, &self.api)?;
+        let handlers = (!self.handlers.is_empty()).then(|| self.handlers.clone());
+        let request = ReplayRequest { handlers, force: self.force };
         let Some(id) = &self.id else {
-            return start_cli::run(invocation, &client, &self.many, &self.handlers, self.force).await;
+            return self.many.run(invocation, &client, request).await;
         };
-        let mut wanted = json!({"force": self.force});
-        if !self.handlers.is_empty() {
-            wanted["handlers"] = json!(self.handlers);
-        }
         let id = id.delivery(&client).await?;
-        let mut done = client.post_json(&format!("deliveries/{id}/replay"), &wanted).await?;
+        let done = client.post::<Replayed>(&format!("deliveries/{id}/replay"), &request).await?;
         invocation.screen.line(format!("delivery {id}"));
         if is_empty(&done) {
             invocation.screen.line(NOBODY);
@@ -60,56 +74,53 @@ impl Run for Args {
         for sentence in &reasons {
             invocation.screen.line(sentence);
         }
-        done["delivery"] = json!(id);
-        done["held"] = json!(reasons);
-        invocation.screen.value(&done);
+        invocation.screen.value(&Output { done: &done, delivery: id, held: reasons });
         Ok(Exit::Done)
     }
 }
 
 const NOBODY: &str =
     "Nothing was queued: no handler takes this event. Add one whose source and events match, then replay it again.";
-const OTHER_TYPE: &str = "does not take this event type";
+
+/// The handlers that the replay runs.
+fn to_run(done: &Replayed) -> Vec<&str> {
+    [&done.queued, &done.redriven, &done.hastened].into_iter().flatten().map(String::as_str).collect()
+}
 
 /// Whether the replay's response shows that no handler subscribes to the event.
-fn is_empty(done: &Value) -> bool {
-    let none = |key: &str| done[key].as_array().is_none_or(Vec::is_empty);
-    let skipped = done["skipped"].as_array().map(Vec::as_slice).unwrap_or_default();
-    ["queued", "redriven", "hastened"].into_iter().all(none) && skipped.iter().all(|one| one["why"] == OTHER_TYPE)
+fn is_empty(done: &Replayed) -> bool {
+    to_run(done).is_empty() && done.skipped.iter().all(|one| one.why == OTHER_TYPE)
 }
 
 /// Returns messages that explain why the delivery's queued jobs can't start yet, and which command unblocks them.
-async fn blockers(client: &Client, id: Uuid, done: &Value) -> Result<Vec<String>, Failure> {
-    let queued: Vec<&str> = ["queued", "redriven", "hastened"]
-        .iter()
-        .flat_map(|key| done[*key].as_array().into_iter().flatten().filter_map(Value::as_str))
-        .collect();
+async fn blockers(client: &Client, id: Uuid, done: &Replayed) -> Result<Vec<String>, Failure> {
+    let queued = to_run(done);
     // Look for halted or paused lanes among all of the delivery's jobs, not only those in `queued`. A job that was
     // queued before this replay can be blocked too.
-    let jobs = client.get_json(&format!("deliveries/{id}/jobs"), &[]).await?;
-    let stopped: BTreeSet<String> =
-        jobs["items"].as_array().into_iter().flatten().filter_map(lanes::cli::advice).collect();
+    let jobs = client.all::<Job>(&format!("deliveries/{id}/jobs")).await?;
+    let stopped: BTreeSet<String> = jobs.iter().filter_map(|job| job.advice()).collect();
     let mut reasons: Vec<String> = stopped.into_iter().collect();
     if queued.is_empty() {
         return Ok(reasons);
     }
-    let found = client.get_json("deliveries", &[("id", id.to_string())]).await?;
-    let source = text_of(&found["items"][0], "source");
-    let list = async |path: &str| {
-        Ok::<_, Failure>(client.get_json(path, &[]).await?["items"].as_array().cloned().unwrap_or_default())
-    };
-    let (pauses, breakers, handlers) = (list("pauses").await?, list("breakers").await?, list("handlers").await?);
-    reasons.extend(pauses.iter().filter_map(|pause| paused(pause, &source, &queued)));
-    reasons.extend(breakers.iter().filter_map(|breaker| breaker_warning(breaker, &queued)));
-    reasons.extend(handlers.iter().filter_map(|handler| unserved(handler, &queued)));
+    let found = client.all::<DeliverySummary>(&format!("deliveries?id={id}")).await?;
+    let source = found.first().map_or("", |delivery| delivery.source.as_str());
+    for pause in client.all::<PauseRow>("pauses").await? {
+        reasons.extend(paused(pause.source.as_deref(), pause.handler.as_deref(), source, &queued));
+    }
+    for breaker in client.all::<Breaker>("breakers").await? {
+        reasons.extend(breaker_warning(&breaker, &queued));
+    }
+    for handler in client.all::<Handler>("handlers").await? {
+        reasons.extend(unserved(&handler.row.name, handler.row.live_workers, &queued));
+    }
     Ok(reasons)
 }
 
-fn paused(pause: &Value, source: &str, queued: &[&str]) -> Option<String> {
-    let handler = pause["handler"].as_str();
-    let is_about = pause["source"].as_str().is_none_or(|paused| paused == source)
-        && handler.is_none_or(|handler| queued.contains(&handler));
-    let (of_source, of_handler) = (pause["source"].as_str(), handler);
+/// Returns a warning if the pause of this source and handler covers one of the `queued` handlers on `source`.
+fn paused(of_source: Option<&str>, of_handler: Option<&str>, source: &str, queued: &[&str]) -> Option<String> {
+    let is_about =
+        of_source.is_none_or(|paused| paused == source) && of_handler.is_none_or(|handler| queued.contains(&handler));
     let (what, scope) = match (of_source, of_handler) {
         (None, None) => ("everything is paused".to_owned(), "--all".to_owned()),
         (Some(source), None) => (format!("source {source} is paused"), format!("--source {source}")),
@@ -122,43 +133,43 @@ fn paused(pause: &Value, source: &str, queued: &[&str]) -> Option<String> {
 }
 
 /// Returns a warning if this breaker blocks one of the `queued` forwards. A forward's breaker is named `HOST#FORWARD`.
-fn breaker_warning(breaker: &Value, queued: &[&str]) -> Option<String> {
-    let name = breaker["name"].as_str()?;
-    let (_, forward) = name.rsplit_once('#')?;
-    (breaker["state"] != "closed" && queued.contains(&forward)).then(|| {
-        let name = text_of(breaker, "name");
+fn breaker_warning(breaker: &Breaker, queued: &[&str]) -> Option<String> {
+    let (_, forward) = breaker.name.rsplit_once('#')?;
+    (breaker.state != BreakerState::Closed && queued.contains(&forward)).then(|| {
+        let name = text(&breaker.name);
         format!(
             "The job can't start yet: the destination of {forward} is failing and gets no calls until \
              {}. `hookgate breakers close \
              '{name}'` tries it at once.",
-            text_of(breaker, "open_until")
+            text(&breaker.open_until)
         )
     })
 }
 
-fn unserved(handler: &Value, queued: &[&str]) -> Option<String> {
-    let name = handler["name"].as_str().filter(|name| queued.contains(name))?;
-    (handler["live_workers"] == 0)
+fn unserved(name: &str, live_workers: i64, queued: &[&str]) -> Option<String> {
+    (queued.contains(&name) && live_workers == 0)
         .then(|| format!("The job can't start yet: no running worker has the handler {name}."))
 }
 
-fn table(done: &Value) -> Table {
+fn table(done: &Replayed) -> Table {
     let mut table = Table::new(["HANDLER", "WHAT"]);
-    for (key, what) in
-        [("queued", "queued"), ("redriven", "was dead, queued again"), ("hastened", "was waiting, due now")]
+    for (handlers, what) in
+        [(&done.queued, "queued"), (&done.redriven, "was dead, queued again"), (&done.hastened, "was waiting, due now")]
     {
-        for handler in done[key].as_array().into_iter().flatten() {
-            table.row([handler.as_str().unwrap_or_default().to_owned(), what.to_owned()]);
+        for handler in handlers {
+            table.row([text(handler), what.to_owned()]);
         }
     }
-    for skipped in done["skipped"].as_array().into_iter().flatten() {
-        table.row([text_of(skipped, "handler"), format!("left alone: {}", text_of(skipped, "why"))]);
+    for skipped in &done.skipped {
+        table.row([text(&skipped.handler), format!("left alone: {}", text(&skipped.why))]);
     }
     table
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value, from_value, json};
+
     use super::*;
 
     #[test]
@@ -168,7 +179,7 @@ mod tests {
             "skipped": [{"handler": "d", "why": "done"}],
         });
         assert_eq!(
-            table(&done).lines(None),
+            table(&from_value(done).unwrap()).lines(None),
             [
                 "HANDLER  WHAT",
                 "a        queued",
@@ -181,23 +192,24 @@ mod tests {
 
     #[test]
     fn what_keeps_a_job_from_starting_is_told_with_the_command_that_helps() {
-        let pause = |source: Option<&str>, handler: Option<&str>| json!({"source": source, "handler": handler});
-        let told = |pause: &Value| paused(pause, "stripe", &["billing"]).unwrap_or_default();
-        assert!(told(&pause(None, None)).contains("hookgate resume --all"));
-        assert!(told(&pause(Some("stripe"), None)).contains("hookgate resume --source stripe"));
-        assert!(told(&pause(None, Some("billing"))).contains("hookgate resume --handler billing"));
-        assert_eq!(told(&pause(None, Some("mail"))) + &told(&pause(Some("github"), None)), "");
-        let breaker = |state: &str| json!({"name": "http://a:80#billing", "state": state, "open_until": "T"});
+        let told = |source, handler| paused(source, handler, "stripe", &["billing"]).unwrap_or_default();
+        assert!(told(None, None).contains("hookgate resume --all"));
+        assert!(told(Some("stripe"), None).contains("hookgate resume --source stripe"));
+        assert!(told(None, Some("billing")).contains("hookgate resume --handler billing"));
+        assert_eq!(told(None, Some("mail")) + &told(Some("github"), None), "");
+        let breaker = |state: &str| -> Breaker {
+            from_value(json!({"name": "http://a:80#billing", "state": state, "failures": 5, "openings": 1})).unwrap()
+        };
         let told = breaker_warning(&breaker("open"), &["billing"]).unwrap_or_default();
         assert!(told.contains("hookgate breakers close 'http://a:80#billing'"), "{told}");
         assert_eq!(breaker_warning(&breaker("open"), &["mail"]), None);
         assert_eq!(breaker_warning(&breaker("closed"), &["billing"]), None);
-        assert!(unserved(&json!({"name": "billing", "live_workers": 0}), &["billing"]).is_some());
+        assert!(unserved("billing", 0, &["billing"]).is_some());
     }
 
     #[test]
     fn a_delivery_that_no_handler_takes_is_told_from_one_whose_handlers_are_done() {
-        let done = |skipped: Value| json!({"queued": [], "redriven": [], "hastened": [], "skipped": skipped});
+        let done = |skipped: Value| Replayed { skipped: from_value(skipped).unwrap(), ..Replayed::default() };
         assert!(is_empty(&done(json!([]))));
         assert!(is_empty(&done(json!([{"handler": "a", "why": OTHER_TYPE}]))));
         assert!(!is_empty(&done(json!([{"handler": "a", "why": "done"}]))));

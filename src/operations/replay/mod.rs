@@ -7,15 +7,14 @@
 //! If a handler has already received a command (`provider = "api"`), other handlers get that command only if the replay
 //! request names them.
 
-pub(crate) mod apply;
-pub(crate) mod cli;
-pub(crate) mod routes;
+pub(crate) mod api;
+mod apply;
+mod cli;
+mod routes;
 
 use std::collections::HashMap;
 
 use chrono::{DateTime, Utc};
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
 use serde_json::json;
 use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
@@ -31,50 +30,13 @@ use crate::store::audit::audit;
 use crate::store::deliveries::{self, Locked, Stored};
 use crate::store::record::NewJob;
 use crate::store::registry_queries::{self, SubscriptionRow};
-use crate::store::replays::{self, Standing};
+use crate::store::replays::{self, ExistingJob};
 use crate::store::{commands, session};
 use crate::telemetry;
+use api::{Only, ReplayRequest, Replayed};
+pub(super) use apply::{PartState, states_to_run};
 
 pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Args>()] };
-
-/// The options of an operator's request to replay a delivery.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Request {
-    /// The handlers to run. `None` selects all of the source's handlers that subscribe to the event.
-    pub(crate) handlers: Option<Vec<String>>,
-    /// Also run finished jobs again.
-    pub(crate) force: bool,
-}
-
-/// Selects which kinds of job a bulk replay runs.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum Only {
-    /// Dead jobs are queued again.
-    Failed,
-    /// Dead jobs are queued again, and waiting jobs become due.
-    Unfinished,
-    /// Jobs are created for handlers that never received the event.
-    Unhandled,
-    /// Combines `failed`, `unfinished` and `unhandled`.
-    #[default]
-    All,
-}
-
-/// The result of a replay: handler names, grouped by the action taken.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
-pub(crate) struct Replayed {
-    /// The replay's run number. It is set only if finished jobs run again.
-    pub(crate) run: Option<i32>,
-    /// The handlers that got a new job, either for a first run or for a forced rerun.
-    pub(crate) queued: Vec<String>,
-    /// The handlers whose dead jobs were requeued.
-    pub(crate) redriven: Vec<String>,
-    /// The handlers whose waiting jobs can now run immediately.
-    pub(crate) hastened: Vec<String>,
-    /// The handlers that the replay skipped, each with the reason.
-    pub(crate) skipped: Vec<(String, &'static str)>,
-}
 
 /// Why a delivery could not be replayed.
 #[derive(Debug, thiserror::Error)]
@@ -88,6 +50,8 @@ pub(crate) enum ReplayError {
     #[error("the database did not answer")]
     Database(#[from] sqlx::Error),
 }
+
+const OTHER_TYPE: &str = "does not take this event type";
 
 /// The reason shown when a replay skips a handler whose condition filtered the event out. Such a handler runs only with
 /// `force`, or if the request names the handler.
@@ -104,7 +68,7 @@ const UNDECIDED: &str = "a call of a handler that no longer runs may have had it
 /// A handler's work on one event, or on several events of a delivery if they share a job.
 struct Part<'a> {
     subscription: &'a SubscriptionRow,
-    standing: Option<&'a Standing>,
+    existing: Option<&'a ExistingJob>,
     job: NewJob,
 }
 
@@ -113,12 +77,15 @@ pub(crate) async fn replay_delivery(
     pool: &PgPool,
     keys: &DataKeys,
     delivery: Uuid,
-    request: &Request,
+    request: &ReplayRequest,
     actor: &str,
 ) -> Result<Replayed, ReplayError> {
     let mut tx = begin(pool).await?;
     let done = replay_in_transaction(&mut tx, keys, &[delivery], request, None, actor).await?;
-    let detail = json!({ "force": request.force, "result": &done });
+    let Replayed { run, queued, redriven, hastened, skipped } = &done;
+    let skipped: Vec<_> = skipped.iter().map(|one| [&one.handler, &one.why]).collect();
+    let result = json!({"run": run, "queued": queued, "redriven": redriven, "hastened": hastened, "skipped": skipped});
+    let detail = json!({ "force": request.force, "result": result });
     audit(&mut tx, actor, "delivery.replay", &delivery.to_string(), &detail).await?;
     tx.commit().await?;
     done.count();
@@ -128,11 +95,11 @@ pub(crate) async fn replay_delivery(
 /// Replays deliveries within the caller's transaction, oldest first. In a bulk replay (`bulk` is set), requeued dead
 /// jobs run in the share of the handler's concurrency that is set aside for replays. A bulk replay also skips missing
 /// deliveries and handlers, instead of returning an error.
-pub(crate) async fn replay_in_transaction(
+pub(super) async fn replay_in_transaction(
     tx: &mut PgConnection,
     keys: &DataKeys,
     ids: &[Uuid],
-    request: &Request,
+    request: &ReplayRequest,
     bulk: Option<Only>,
     actor: &str,
 ) -> Result<Replayed, ReplayError> {
@@ -148,17 +115,17 @@ pub(crate) async fn replay_in_transaction(
     }
     stored_keys::read_locked(&mut *tx, keys, ids).await?;
     let snapshot = registry_queries::snapshot(&mut *tx).await?;
-    let standings = replays::standings(&mut *tx, ids).await?;
+    let jobs = replays::existing_jobs(&mut *tx, ids).await?;
 
-    let (mut done, mut all) = (Replayed::default(), Vec::new());
+    let mut done = Replayed::default();
+    let mut all = Vec::new();
     for locked in locked.iter().filter(|locked| locked.erased_at.is_none()) {
-        let standings: Vec<_> = standings.iter().filter(|standing| standing.delivery == locked.id).collect();
+        let jobs: Vec<_> = jobs.iter().filter(|existing| existing.delivery == locked.id).collect();
         // A handler that has left the source, as after a rename of the source, still has the deliveries that it got.
         // It gets another one only if the replay of that one delivery names it.
         let is_named = bulk.is_none() && request.handlers.is_some();
-        let takes_part = |s: &&SubscriptionRow| {
-            s.active || is_named || standings.iter().any(|standing| standing.subscription == s.id)
-        };
+        let takes_part =
+            |s: &&SubscriptionRow| s.active || is_named || jobs.iter().any(|existing| existing.subscription == s.id);
         let on_source: Vec<_> =
             snapshot.subscriptions.iter().filter(|s| s.source == locked.source).filter(takes_part).collect();
         let chosen = choose(&on_source, request, bulk.is_some())?;
@@ -171,16 +138,17 @@ pub(crate) async fn replay_in_transaction(
             None
         };
 
-        let mut parts = select_parts(locked, stored.as_ref(), &chosen, &standings, request, &mut done);
-        if request.handlers.is_none() && !standings.is_empty() && parts.iter().any(|part| part.standing.is_none()) {
+        let mut parts = select_parts(locked, stored.as_ref(), &chosen, &jobs, request, &mut done);
+        if !request.runs_taken() && !jobs.is_empty() && parts.iter().any(|part| part.existing.is_none()) {
             let why = if commands::come_from(&mut *tx, locked.source).await? {
                 Some(TAKEN)
             } else {
                 replays::has_orphaned_call(&mut *tx, locked.id).await?.then_some(UNDECIDED)
             };
             if let Some(why) = why {
-                let new = parts.extract_if(.., |part| part.standing.is_none());
-                done.skipped.extend(new.map(|part| (part.subscription.handler.clone(), why)));
+                for part in parts.extract_if(.., |part| part.existing.is_none()) {
+                    done.skip(&part.subscription.handler, why);
+                }
             }
         }
         all.extend(parts);
@@ -191,7 +159,7 @@ pub(crate) async fn replay_in_transaction(
 
 impl Replayed {
     /// Updates the metrics. Called after the commit.
-    pub(crate) fn count(&self) {
+    pub(super) fn count(&self) {
         for (how, handlers) in [("queued", &self.queued), ("redriven", &self.redriven), ("hastened", &self.hastened)] {
             metrics::counter!(telemetry::REPLAYED, "how" => how).increment(handlers.len() as u64);
         }
@@ -204,42 +172,41 @@ fn select_parts<'a>(
     locked: &Locked,
     stored: Option<&Stored>,
     chosen: &[&'a SubscriptionRow],
-    standings: &[&'a Standing],
-    request: &Request,
+    jobs: &[&'a ExistingJob],
+    request: &ReplayRequest,
     done: &mut Replayed,
 ) -> Vec<Part<'a>> {
-    let asks_for_filtered = request.force || request.handlers.is_some();
-    let by_place: HashMap<_, _> = standings.iter().map(|s| ((s.event, s.subscription), *s)).collect();
+    let by_place: HashMap<_, _> = jobs.iter().map(|s| ((s.event, s.subscription), *s)).collect();
     let mut parts: Vec<Part<'a>> = Vec::new();
     for event in 0..locked.events {
         let is_own = locked.own.as_ref().is_none_or(|own| own.contains(&event));
         let (event_type, ..) = facts(locked, event);
         for &subscription in chosen {
             if !is_own {
-                done.skipped.push((subscription.handler.clone(), "this event is a duplicate from an earlier delivery"));
+                done.skip(&subscription.handler, "this event is a duplicate from an earlier delivery");
                 continue;
             }
             if !wants(subscription, event_type.as_deref()) {
-                done.skipped.push((subscription.handler.clone(), "does not take this event type"));
+                done.skip(&subscription.handler, OTHER_TYPE);
                 continue;
             }
-            let standing = by_place.get(&(event, subscription.id)).copied();
+            let existing = by_place.get(&(event, subscription.id)).copied();
             // Use the filter result stored when the event arrived. A changed condition applies to new events only.
-            if standing.is_none() && !asks_for_filtered && is_filtered(locked, event, subscription.id) {
-                done.skipped.push((subscription.handler.clone(), FILTERED));
+            if existing.is_none() && !request.runs_filtered() && is_filtered(locked, event, subscription.id) {
+                done.skip(&subscription.handler, FILTERED);
                 continue;
             }
             let whole = subscription.whole && locked.events > 1;
-            let named = standing.map(|standing| standing.job);
+            let named = existing.map(|existing| existing.job);
             let is_mine = |part: &&mut Part<'_>| {
-                part.subscription.id == subscription.id && part.standing.map(|standing| standing.job) == named
+                part.subscription.id == subscription.id && part.existing.map(|existing| existing.job) == named
             };
             if whole && let Some(part) = parts.iter_mut().find(is_mine) {
                 part.job.elements.get_or_insert_default().push(event);
                 continue;
             }
             let job = job(stored, locked, event, subscription);
-            parts.push(Part { subscription, standing, job: NewJob { event: named.unwrap_or(event), ..job } });
+            parts.push(Part { subscription, existing, job: NewJob { event: named.unwrap_or(event), ..job } });
         }
     }
     parts
@@ -247,7 +214,7 @@ fn select_parts<'a>(
 
 fn choose<'a>(
     on_source: &[&'a SubscriptionRow],
-    request: &Request,
+    request: &ReplayRequest,
     is_bulk: bool,
 ) -> Result<Vec<&'a SubscriptionRow>, ReplayError> {
     let Some(names) = &request.handlers else {
@@ -260,7 +227,7 @@ fn choose<'a>(
 }
 
 /// Returns the type, ordering key and version of one event in a delivery.
-pub(crate) fn facts(locked: &Locked, event: i32) -> (Option<String>, Option<String>, Option<i64>) {
+pub(super) fn facts(locked: &Locked, event: i32) -> (Option<String>, Option<String>, Option<i64>) {
     let Some(element) = locked.batch.as_ref().and_then(|batch| batch.get(event as usize)) else {
         return (locked.event_type.clone(), locked.ordering_key.clone(), locked.version);
     };
@@ -270,7 +237,7 @@ pub(crate) fn facts(locked: &Locked, event: i32) -> (Option<String>, Option<Stri
 
 /// Builds the job that runs a subscription's handler on an event of a stored delivery. The ordering key and version are
 /// extracted in the same way as when the event first arrived.
-pub(crate) fn job(stored: Option<&Stored>, locked: &Locked, event: i32, subscription: &SubscriptionRow) -> NewJob {
+pub(super) fn job(stored: Option<&Stored>, locked: &Locked, event: i32, subscription: &SubscriptionRow) -> NewJob {
     let (_, key, version) = facts(locked, event);
     let placed = stored.zip(subscription.routing.placement()).map(|(stored, placement)| {
         let element = locked.batch.as_ref().and_then(|batch| batch.get(event as usize)?.get("pointer")?.as_str());
@@ -293,7 +260,7 @@ fn is_filtered(locked: &Locked, event: i32, subscription: i32) -> bool {
     }
 }
 
-pub(crate) fn wants(subscription: &SubscriptionRow, event_type: Option<&str>) -> bool {
+pub(super) fn wants(subscription: &SubscriptionRow, event_type: Option<&str>) -> bool {
     subscription
         .patterns
         .iter()

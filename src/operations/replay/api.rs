@@ -1,0 +1,62 @@
+//! The request and the response of a replay.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::api::body::RequestBody;
+
+/// The options of a replay. With `{}` or an empty body, the replay runs the handlers that have not succeeded yet.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ReplayRequest {
+    /// Run only these handlers. A handler named here runs even if its condition filtered the event out.
+    pub(crate) handlers: Option<Vec<String>>,
+    /// Also run the handlers that have already finished this delivery.
+    #[serde(default)]
+    pub(crate) force: bool,
+}
+
+impl RequestBody for ReplayRequest {
+    const EXAMPLE: &'static str = r#"{"handlers": ["billing"], "force": true}"#;
+    const IS_OPTIONAL: bool = true;
+}
+
+/// Selects which kinds of job a bulk replay runs.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Only {
+    /// Dead jobs are queued again.
+    Failed,
+    /// Dead jobs are queued again, and waiting jobs become due.
+    Unfinished,
+    /// Jobs are created for handlers that never received the event.
+    Unhandled,
+    /// Combines `failed`, `unfinished` and `unhandled`.
+    #[default]
+    All,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct Replayed {
+    /// The replay's run number. It is set only if `force` made a finished job run again.
+    pub(crate) run: Option<i32>,
+    /// Handlers that got a new job.
+    pub(crate) queued: Vec<String>,
+    /// Handlers whose dead job was queued again.
+    pub(crate) redriven: Vec<String>,
+    /// Handlers whose waiting job was rescheduled to run now.
+    pub(crate) hastened: Vec<String>,
+    pub(crate) skipped: Vec<Skipped>,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct Skipped {
+    pub(crate) handler: String,
+    pub(crate) why: String,
+}
+
+impl Replayed {
+    pub(super) fn skip(&mut self, handler: &str, why: &str) {
+        self.skipped.push(Skipped { handler: handler.to_owned(), why: why.to_owned() });
+    }
+}
