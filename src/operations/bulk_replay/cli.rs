@@ -1,17 +1,32 @@
-//! `replays`: lists the replays of many deliveries, and pauses, resumes or cancels one.
+//! `replay` with a filter, which starts a bulk replay and shows its progress, and `replays`, which lists and controls
+//! bulk replays.
 
-use serde_json::Value;
+use std::io::{self, IsTerminal, Write};
+use std::time::Duration;
 
+use chrono::{DateTime, DurationRound, SecondsFormat, TimeDelta, Utc};
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+
+use super::api::{BulkReplay, BulkReplayRequest, ReplayPlan};
+use crate::api::confirmation::UNCONFIRMED;
+use crate::operations::batch::{self, BulkOperation, BulkState, Control};
+use crate::operations::deliveries::api::DeliveryState;
+use crate::operations::filter::{DeliveryFilter, FilterArgs};
+use crate::operations::replay::api::{Only, ReplayRequest};
+use crate::plural::counted;
 use crate::terminal::client::{Api, Client};
 use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::format::text_of;
+use crate::terminal::format::text;
 use crate::terminal::table::Table;
 use crate::terminal::{Invocation, Run};
+
+/// The width of the progress bar.
+const BAR: usize = 30;
 
 /// See bulk replays, and pause, resume or cancel one
 #[derive(Debug, clap::Parser)]
 #[command(name = "replays")]
-pub(crate) enum Command {
+pub(super) enum Command {
     /// List the newest replays of many deliveries, with their progress
     List {
         #[command(flatten)]
@@ -26,7 +41,7 @@ pub(crate) enum Command {
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct One {
+pub(super) struct One {
     /// The replay's number
     number: u32,
     #[command(flatten)]
@@ -35,40 +50,190 @@ pub(crate) struct One {
 
 impl Run for Command {
     async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
-        let (one, act) = match self {
-            Command::List { api } => return list(invocation, api).await,
-            Command::Pause(one) => (one, "pause"),
-            Command::Resume(one) => (one, "resume"),
-            Command::Cancel(one) => (one, "cancel"),
+        let (one, control) = match self {
+            Command::List { api } => return batch::list_command(invocation, api, table).await,
+            Command::Pause(one) => (one, Control::Pause),
+            Command::Resume(one) => (one, Control::Resume),
+            Command::Cancel(one) => (one, Control::Cancel),
         };
-        let client = Client::connect(invocation, &one.api)?;
-        let replay = client.post_json(&format!("replays/{}/{act}", one.number), &Value::Null).await?;
-        invocation.screen.table(&table(std::slice::from_ref(&replay)));
-        invocation.screen.value(&replay);
-        Ok(Exit::Done)
+        batch::control_command(invocation, &one.api, one.number, control, table).await
     }
 }
 
-async fn list(invocation: &Invocation, api: &Api) -> Result<Exit, Failure> {
-    let page = Client::connect(invocation, api)?.get_json("replays", &[]).await?;
-    invocation.screen.table(&table(page["items"].as_array().map(Vec::as_slice).unwrap_or_default()));
-    invocation.screen.value(&page);
-    Ok(Exit::Done)
-}
-
-fn table(items: &[Value]) -> Table {
+fn table(replays: &[BulkReplay]) -> Table {
     let mut table = Table::new(["REPLAY", "STATE", "DELIVERIES", "OF", "RATE", "ASKED AT", "BY", "REASON"]);
-    for replay in items {
+    for replay in replays {
         table.row([
-            replay["id"].to_string(),
-            text_of(replay, "state"),
-            replay["replayed"].to_string(),
-            replay["expected"].to_string(),
-            replay["rate"].to_string(),
-            text_of(replay, "asked_at"),
-            text_of(replay, "asked_by"),
-            text_of(replay, "reason"),
+            text(&replay.id),
+            text(&replay.state),
+            text(&replay.replayed),
+            text(&replay.expected),
+            text(&replay.rate),
+            text(&replay.asked_at),
+            text(&replay.asked_by),
+            text(&replay.reason),
         ]);
     }
     table
+}
+
+#[derive(Debug, clap::Args)]
+#[command(
+    next_help_heading = "Many deliveries",
+    mut_arg("key", |key| key.help("Deliveries with this ordering key"))
+)]
+pub(crate) struct StartArgs {
+    #[command(flatten)]
+    filter: FilterArgs,
+    // `--help` lists it after `--event`.
+    /// Deliveries in this state
+    #[arg(long, value_parser = PossibleValuesParser::new(DeliveryState::NAMES.iter().copied()), display_order = 3)]
+    state: Option<String>,
+    /// Which jobs to run: "failed" runs dead jobs; "unfinished" runs dead and waiting jobs; "unhandled" creates jobs
+    /// for handlers that never got the event
+    #[arg(long, value_parser = only(), conflicts_with = "id")]
+    only: Option<Only>,
+    /// How many deliveries to replay per second [default: 50]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..), conflicts_with = "id")]
+    rate: Option<i32>,
+    /// The reason, shown with the replay
+    #[arg(long, value_name = "TEXT", conflicts_with = "id")]
+    reason: Option<String>,
+    /// Only count what would be done
+    #[arg(long, conflicts_with = "id")]
+    plan: bool,
+    /// The number of deliveries that you expect; required with --force, or if more than 1,000 match
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(0..), conflicts_with_all = ["id", "plan"])]
+    count: Option<i64>,
+}
+
+/// The options that select deliveries. Without an id, at least one of them is required.
+pub(crate) const FILTERS: [&str; 7] = ["source", "event", "state", "since", "after", "before", "key"];
+
+fn only() -> impl TypedValueParser<Value = Only> {
+    PossibleValuesParser::new(["failed", "unfinished", "unhandled", "all"])
+        .try_map(|word| serde_json::from_value::<Only>(word.into()))
+}
+
+impl StartArgs {
+    fn request(&self, each: ReplayRequest, now: DateTime<Utc>) -> BulkReplayRequest {
+        let state = self.state.clone().map(DeliveryState::from);
+        BulkReplayRequest {
+            filter: DeliveryFilter { state, ..self.filter.filter(|ago| whole_minute(now, ago)) },
+            only: self.only.unwrap_or_default(),
+            handlers: each.handlers,
+            force: each.force,
+            reason: self.reason.clone(),
+            rate: self.rate,
+            plan: self.plan,
+            count: self.count,
+        }
+    }
+
+    /// Plans a replay, or starts one and shows the progress until it ends or is paused.
+    pub(crate) async fn run(
+        &self,
+        invocation: &Invocation,
+        client: &Client,
+        each: ReplayRequest,
+    ) -> Result<Exit, Failure> {
+        let screen = invocation.screen;
+        let request = self.request(each, Utc::now());
+        if self.plan {
+            let plan = client.post::<ReplayPlan>(BulkReplay::PATH, &request).await?;
+            screen.table(&plan_table(&plan));
+            screen.line(summary(&plan, request.force));
+            screen.value(&plan);
+            return Ok(Exit::Done);
+        }
+        let replay = client.post::<BulkReplay>(BulkReplay::PATH, &request).await?;
+        screen.line(format!("Replay {} continues in the gateway if this command exits.", replay.id));
+        let draws = !screen.json && io::stderr().is_terminal();
+        batch::follow(invocation, client, replay, |replay| {
+            let is_last = replay.state != BulkState::Running;
+            if draws {
+                let end = if is_last { "\n" } else { "" };
+                let _ = write!(io::stderr(), "\r{}{end}", bar(replay.replayed, replay.expected));
+            }
+            if is_last {
+                screen.line(result(replay));
+            }
+        })
+        .await
+    }
+}
+
+/// Returns `now` minus `ago`, rounded down to the minute. Because of the rounding, a command that is run twice in the
+/// same minute sends two identical requests. The gateway then starts no second replay while the first is unfinished.
+fn whole_minute(now: DateTime<Utc>, ago: Duration) -> Option<String> {
+    let moment = now.checked_sub_signed(TimeDelta::from_std(ago).ok()?)?.duration_trunc(TimeDelta::minutes(1)).ok()?;
+    Some(moment.to_rfc3339_opts(SecondsFormat::Secs, true))
+}
+
+fn result(replay: &BulkReplay) -> String {
+    format!(
+        "Replay {} is {}: {}; {} new, {} dead, {} waiting.",
+        replay.id,
+        text(&replay.state),
+        counted(replay.replayed, "delivery", "deliveries"),
+        counted(replay.queued, "job is", "jobs are"),
+        counted(replay.redriven, "was", "were"),
+        counted(replay.hastened, "was", "were")
+    )
+}
+
+fn bar(replayed: i64, expected: i64) -> String {
+    let replayed = usize::try_from(replayed).unwrap_or_default();
+    let expected = usize::try_from(expected).unwrap_or_default().max(replayed);
+    let filled = (replayed * BAR).checked_div(expected).unwrap_or(BAR);
+    format!("[{}{}] {replayed} of {expected}", "#".repeat(filled), " ".repeat(BAR - filled))
+}
+
+fn plan_table(plan: &ReplayPlan) -> Table {
+    let mut table = Table::new(["HANDLER", "STATE", "DELIVERIES", "WHAT"]);
+    for part in &plan.handlers {
+        let what = if part.replayed { "replayed" } else { "left alone" };
+        table.row([text(&part.handler), text(&part.state), text(&part.deliveries), what.to_owned()]);
+    }
+    table
+}
+
+fn summary(plan: &ReplayPlan, force: bool) -> String {
+    let how = match plan.deliveries {
+        0 => return "There is nothing to replay.".to_owned(),
+        deliveries if force || deliveries > UNCONFIRMED => format!("with --count {deliveries} instead of"),
+        _ => "without".to_owned(),
+    };
+    format!(
+        "\n{} from {} to {}, in about {} s. Run it {how} --plan.",
+        counted(plan.deliveries, "delivery", "deliveries"),
+        text(&plan.oldest),
+        text(&plan.newest),
+        plan.seconds
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{Args, FromArgMatches};
+
+    use super::*;
+
+    #[test]
+    fn the_same_command_within_a_minute_asks_for_the_same() {
+        let command = StartArgs::augment_args(clap::Command::new("replay").arg(clap::Arg::new("id")));
+        let given = command.get_matches_from(["replay", "--since", "1h", "--only", "failed"]);
+        let start = StartArgs::from_arg_matches(&given).unwrap();
+        let request = |now: &str| start.request(ReplayRequest::default(), now.parse().expect("a time"));
+        assert_eq!(request("2026-11-30T12:00:01Z"), request("2026-11-30T12:00:59Z"));
+        assert_eq!(request("2026-11-30T12:00:01Z").filter.after.as_deref(), Some("2026-11-30T11:00:00Z"));
+        assert_eq!(request("2026-11-30T12:00:01Z").only, Only::Failed);
+    }
+
+    #[test]
+    fn a_bar_is_full_when_all_is_replayed() {
+        assert_eq!(bar(3, 3), format!("[{}] 3 of 3", "#".repeat(BAR)));
+        assert!(bar(0, 3).starts_with("[ "));
+        assert!(bar(0, 0).ends_with("0 of 0"));
+    }
 }

@@ -1,88 +1,60 @@
-//! `/replays`: starts, lists and controls replays of many deliveries. `operations/bulk_replay/mod.rs` does the work and writes
-//! the audit entries.
+//! `/replays`: starts, lists and controls replays of many deliveries.
 
 use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::{FromRequestParts, State};
-use axum::response::{IntoResponse, Response};
-use chrono::TimeDelta;
 use hookgate_idempotency::{Problem, contract};
-use http::StatusCode;
 use http::request::Parts;
-use schemars::JsonSchema;
-use serde::Deserialize;
 use serde_json::{Value, json};
-use uuid::Uuid;
 
-use super::preview::{Preview, preview};
-use super::sql::{self, BulkReplay};
-use super::{Act, Filter, STATES, Start, Unknown, Wanted};
+use super::Selection;
+use super::api::{BulkReplay, BulkReplayRequest, ReplayPlan};
+use super::plan::plan;
+use super::sql::{self, NewBulkReplay};
 use crate::api::Operator;
 use crate::api::auth::{MayOperate, Role};
-use crate::api::body::{Body, RequestBody};
+use crate::api::body::Body;
 use crate::api::confirmation::{UNCONFIRMED, is_confirmed, reason};
-use crate::api::cursor::{Page, limits, page};
 use crate::api::error::ApiError;
-use crate::api::openapi::{Accepted, Answers, Description, Reads};
-use crate::api::parameters::{CURSOR, LIMIT, Parameters, bound};
-use crate::api::path::{Acted, Number, Path, Segment};
+use crate::api::openapi::{Description, Reads};
+use crate::api::parameters::{CURSOR, LIMIT};
+use crate::api::path::{Acted, Number, Segment};
 use crate::api::routes::Routes;
-use crate::operations::erasure::routes::{ordering_key, read_range};
-use crate::operations::replay::Only;
-use crate::store::partitions::{first_id_at, now};
-use crate::store::search::replayable::Range;
+use crate::operations::batch::{self, Control, Started};
+use crate::operations::deliveries::api::DeliveryState;
+use crate::operations::filter::{DeliveryFilter, end_of_arrived, read_keys, stored_key};
+use crate::operations::numbered;
+use crate::operations::replay::api::Only;
 
 #[rustfmt::skip]
 pub(super) fn table(routes: Routes) -> Routes {
     routes
-        .get("/replays", "Lists bulk replays, newest first", &[LIMIT, CURSOR], list)
+        .get("/replays", "Lists bulk replays, newest first", &[LIMIT, CURSOR], numbered::list::<BulkReplay>)
         .post(Role::Operate, "/replays", "Replays many deliveries, or counts them", start)
-        .get("/replays/{id}", "Shows a bulk replay with its progress", &[], show)
-        .post(Role::Operate, "/replays/{id}/{act}", "Pauses, resumes or cancels a replay", act)
+        .get("/replays/{id}", "Shows a bulk replay with its progress", &[], numbered::show::<BulkReplay>)
+        .post(Role::Operate, "/replays/{id}/{act}", "Pauses, resumes or cancels a replay", control)
 }
 
 /// The default rate of a replay, in deliveries per second.
 const RATE: i32 = 50;
 /// The highest rate that a request may set.
 const HIGHEST_RATE: i32 = 1_000;
-pub(crate) const MOST_IDS: usize = 1_000;
 
-#[derive(Debug, Default, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields, default)]
-pub(crate) struct BulkReplayRequest {
-    /// Selects the deliveries. Set at least one field.
-    filter: Filter,
-    /// Selects the jobs to run by their state.
-    only: Only,
-    /// Only these handlers run.
-    handlers: Option<Vec<String>>,
-    /// Also run the handlers that have already finished a delivery. This option requires `count`.
-    force: bool,
-    /// Text for the audit trail, at most 500 characters.
-    reason: Option<String>,
-    /// The number of deliveries to replay per second, from 1 to 1,000. The default is 50.
-    rate: Option<i32>,
-    /// Only count the affected deliveries, without changing anything.
-    plan: bool,
-    /// The number of deliveries that you expect, accurate to within 10%. Required with `force`, or if more than 1,000
-    /// match.
-    count: Option<i64>,
-}
-
-pub(crate) async fn start(
+async fn start(
     State(operator): State<Arc<Operator>>,
     caller: MayOperate,
     key: IdempotencyKey,
     Body(asked): Body<BulkReplayRequest>,
-) -> Result<Started, ApiError> {
+) -> Result<Started<ReplayPlan, BulkReplay>, ApiError> {
     let asked = asked.checked()?;
-    let (reason, rate) = (reason(asked.reason.as_deref())?, asked.rate.unwrap_or(RATE));
+    let reason = reason(asked.reason.as_deref())?;
+    let rate = asked.rate.unwrap_or(RATE);
     let key = key.0.as_deref();
     let BulkReplayRequest { mut filter, only, handlers, force, .. } = asked;
-    filter.ordering_key = ordering_key(filter.ordering_key.as_deref())?;
-    let wanted = Wanted { filter, only, handlers, force };
-    let request = wanted.to_json();
+    filter.ordering_key = stored_key(filter.ordering_key.as_deref())?;
+    let selection = Selection { filter, only, handlers, force };
+    let request = json!(selection);
 
     let mut reading = operator.read().await?;
     if !asked.plan
@@ -90,30 +62,26 @@ pub(crate) async fn start(
     {
         return existing_replay(there, &request);
     }
-    if let Some(Unknown { field, name }) = wanted.unknown(&mut reading).await? {
-        let what = if field == "filter.source" { "source has this name" } else { "handler of this name takes events" };
-        return Err(ApiError::Invalid(format!("{field}: no {what}: '{}'", name.escape_debug())));
-    }
-    let moment = now(&mut reading).await?.checked_add_signed(TimeDelta::milliseconds(1)).unwrap_or_default();
-    let range = range(&wanted.filter, first_id_at(moment))?;
-    if wanted.filter.ordering_key.is_some() {
+    selection.check_names(&mut reading).await?;
+    let range = selection.filter.range(end_of_arrived(&mut reading).await?)?;
+    if selection.filter.ordering_key.is_some() {
         drop(reading);
-        read_range(&operator, range).await?;
+        read_keys(&operator, range).await?;
         reading = operator.read().await?;
     }
-    let Some(preview) = preview(&mut reading, &wanted, range, rate).await? else {
+    let Some(plan) = plan(&mut reading, &selection, range, rate).await? else {
         return Err(ApiError::Invalid(
             "filter: it matches too many deliveries to count in 20 s; narrow it with after and before".to_owned(),
         ));
     };
     drop(reading);
     if asked.plan {
-        return Ok(Started::Previewed(preview));
+        return Ok(Started::Planned(plan));
     }
-    let expected = preview.deliveries;
+    let expected = plan.deliveries;
     confirm(expected, force, asked.count)?;
-    let how = Start { actor: &caller.name, reason, key, rate, expected };
-    match super::start(&operator.pool, &wanted, range, how).await? {
+    let new = NewBulkReplay { asked_by: &caller.name, reason, request: &request, key, rate, expected, range };
+    match super::start(&operator.pool, &new).await? {
         Some(started) => Ok(Started::New(started)),
         // A concurrent request has just started the same replay.
         None => {
@@ -128,7 +96,7 @@ pub(crate) async fn start(
 
 /// Responds to a repeated request by returning `there`, the replay that already exists. Fails if that replay has the
 /// same `Idempotency-Key` but different parameters.
-fn existing_replay(there: BulkReplay, request: &Value) -> Result<Started, ApiError> {
+fn existing_replay(there: BulkReplay, request: &Value) -> Result<Started<ReplayPlan, BulkReplay>, ApiError> {
     if there.request == *request {
         return Ok(Started::Same(there));
     }
@@ -138,24 +106,18 @@ fn existing_replay(there: BulkReplay, request: &Value) -> Result<Started, ApiErr
     )))
 }
 
-impl RequestBody for BulkReplayRequest {
-    const EXAMPLE: &'static str = r#"{"filter": {"source": "stripe", "state": "dead"}, "plan": true}"#;
-}
-
 impl BulkReplayRequest {
     fn checked(self) -> Result<Self, ApiError> {
         let invalid = |text: &str| Err(ApiError::Invalid(text.to_owned()));
-        if self.filter == Filter::default() {
+        if self.filter == DeliveryFilter::default() {
             return invalid(
                 "filter: select deliveries by source, event, handler, state, after, before, ordering_key or ids",
             );
         }
-        if self.filter.state.as_deref().is_some_and(|state| !STATES.contains(&state)) {
-            return Err(ApiError::Invalid(format!("filter.state must be one of: {}", STATES.join(", "))));
+        if matches!(self.filter.state, Some(DeliveryState::Unknown(_))) {
+            return Err(ApiError::Invalid(format!("filter.state must be one of: {}", DeliveryState::NAMES.join(", "))));
         }
-        if self.filter.ids.as_ref().is_some_and(|ids| ids.is_empty() || ids.len() > MOST_IDS) {
-            return Err(ApiError::Invalid(format!("filter.ids must have 1 to {MOST_IDS} delivery ids")));
-        }
+        self.filter.check_ids()?;
         if self.handlers.as_ref().is_some_and(Vec::is_empty) {
             return invalid("handlers must name at least one; without it, all handlers run");
         }
@@ -171,7 +133,7 @@ impl BulkReplayRequest {
 
 /// The request's `Idempotency-Key`.
 #[derive(Debug)]
-pub(crate) struct IdempotencyKey(Option<String>);
+struct IdempotencyKey(Option<String>);
 
 impl<S: Sync> FromRequestParts<S> for IdempotencyKey {
     type Rejection = ApiError;
@@ -191,57 +153,6 @@ impl Reads for IdempotencyKey {
     }
 }
 
-/// The answer to a request for a replay.
-#[derive(Debug)]
-pub(crate) enum Started {
-    /// The deliveries were only counted.
-    Previewed(Preview),
-    /// An identical replay already exists, so no new one was started.
-    Same(BulkReplay),
-    New(BulkReplay),
-}
-
-impl IntoResponse for Started {
-    fn into_response(self) -> Response {
-        match self {
-            Self::Previewed(preview) => Json(preview).into_response(),
-            Self::Same(replay) => Json(replay).into_response(),
-            Self::New(replay) => Accepted(replay).into_response(),
-        }
-    }
-}
-
-impl Answers for Started {
-    fn describe(route: &mut Description<'_>) {
-        let either = json!({"anyOf": [route.schema::<Preview>(), route.schema::<BulkReplay>()]});
-        let says = "The counts if `plan` is set; otherwise an identical replay that was started earlier";
-        route.answers(StatusCode::OK, says, Some(("application/json", either)));
-        route.answers_json::<BulkReplay>(StatusCode::ACCEPTED);
-    }
-}
-
-/// Converts the filter's time range to a range of delivery ids. Only ids below `end` are included.
-///
-/// Every filter of a replay, an erasure or a legal hold passes through here, so this also refuses empty values.
-pub(crate) fn range(filter: &Filter, end: Uuid) -> Result<Range, ApiError> {
-    let values = [
-        ("source", &filter.source),
-        ("event", &filter.event),
-        ("handler", &filter.handler),
-        ("state", &filter.state),
-        ("after", &filter.after),
-        ("before", &filter.before),
-        ("ordering_key", &filter.ordering_key),
-    ];
-    if let Some((name, _)) = values.iter().find(|(_, value)| value.as_deref() == Some("")) {
-        return Err(ApiError::Invalid(format!("filter.{name} is empty: give it a value, or leave it out")));
-    }
-    let of = |name: &str, text: &Option<String>| text.as_deref().map(|text| bound(name, text)).transpose();
-    let (from, below) = (of("filter.after", &filter.after)?, of("filter.before", &filter.before)?);
-    let just_before = |id: Uuid| Uuid::from_u128(id.as_u128().saturating_sub(1));
-    Ok(Range { after: from.map_or(Uuid::nil(), just_before), last: just_before(below.map_or(end, |id| id.min(end))) })
-}
-
 /// Refuses a large or forced replay unless the operator's `count` is within 10% of `expected`, the number of matching
 /// deliveries. The margin is needed because a filter can select by job state, and jobs may have changed state since the
 /// operator counted.
@@ -255,53 +166,31 @@ fn confirm(expected: i64, force: bool, count: Option<i64>) -> Result<(), ApiErro
     )))
 }
 
-const NO_REPLAY: ApiError = ApiError::NotFound("there is no replay with this number; GET /api/v1/replays lists them");
-
-impl Segment for Act {
+impl Segment for Control {
     fn schema() -> Value {
-        json!({"type": "string", "enum": ["pause", "resume", "cancel"]})
+        json!({"type": "string", "enum": Self::ALL.map(Self::verb)})
     }
 
     fn read(text: &str) -> Result<Self, ApiError> {
-        match text {
-            "pause" => Ok(Self::Pause),
-            "resume" => Ok(Self::Resume),
-            "cancel" => Ok(Self::Cancel),
-            _ => Err(ApiError::NotFound("the action on a replay must be pause, resume or cancel")),
-        }
+        let control = Self::ALL.into_iter().find(|control| control.verb() == text);
+        control.ok_or(ApiError::NotFound("the action on a replay must be pause, resume or cancel"))
     }
 }
 
-pub(crate) async fn list(
-    State(operator): State<Arc<Operator>>,
-    parameters: Parameters,
-) -> Result<Json<Page<BulkReplay>>, ApiError> {
-    let (limit, below) = limits(&parameters)?;
-    let items = sql::list(&mut *operator.read().await?, below, limit + 1).await?;
-    Ok(Json(page(items, limit, |replay| replay.id)))
-}
-
-pub(crate) async fn show(
-    State(operator): State<Arc<Operator>>,
-    Path(Number(id)): Path<Number>,
-) -> Result<Json<BulkReplay>, ApiError> {
-    sql::one(&mut *operator.read().await?, id).await?.map(Json).ok_or(NO_REPLAY)
-}
-
-pub(crate) async fn act(
+async fn control(
     State(operator): State<Arc<Operator>>,
     caller: MayOperate,
-    Acted(Number(id), act): Acted<Number, Act>,
+    Acted(Number(id), control): Acted<Number, Control>,
 ) -> Result<Json<BulkReplay>, ApiError> {
-    match super::act(&operator.pool, id, act, &caller.name).await?.ok_or(NO_REPLAY)? {
-        (replay, true) => Ok(Json(replay)),
-        (replay, false) => Err(ApiError::Conflict(format!("replay {} is {}", replay.id, replay.state))),
-    }
+    batch::control(&operator.pool, id, control, &caller.name, |before, after| json!({"before": before, "after": after}))
+        .await
+        .map(Json)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::api::body::RequestBody;
 
     #[test]
     fn large_and_forced_replays_want_their_count() {

@@ -1,57 +1,49 @@
-//! Queries for the table `bulk_replays`, which stores each replay of many deliveries and its progress.
+//! Queries for the table `bulk_replays`, which stores each bulk replay and its progress, and the search for the
+//! deliveries that a bulk replay selects.
 
-use schemars::JsonSchema;
-use serde::Serialize;
 use serde_json::Value;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
+use super::api::BulkReplay;
+use crate::api::error::ApiError;
+use crate::operations::numbered::Numbered;
+use crate::operations::replay::PartState;
+use crate::store::key_queries::has_key;
+use crate::store::replays::ORPHANED_CALL;
 use crate::store::search::Stamp;
-
-/// A bulk replay as the API shows it.
-#[derive(Debug, Clone, PartialEq, Serialize, FromRow, JsonSchema)]
-pub(crate) struct BulkReplay {
-    pub(crate) id: i64,
-    pub(crate) state: String,
-    pub(crate) asked_at: Stamp,
-    pub(crate) asked_by: String,
-    pub(crate) reason: Option<String>,
-    #[serde(flatten)]
-    pub(crate) request: Value,
-    /// The rate limit, in deliveries per second.
-    pub(crate) rate: i32,
-    /// The number of matching deliveries when the replay started.
-    pub(crate) expected: i64,
-    /// The number of deliveries that were replayed so far.
-    pub(crate) replayed: i64,
-    /// The number of jobs created so far. `redriven` counts requeued dead jobs, and `hastened` counts waiting jobs
-    /// whose retry delay was cut short.
-    pub(crate) queued: i64,
-    pub(crate) redriven: i64,
-    pub(crate) hastened: i64,
-    pub(crate) ended_at: Option<Stamp>,
-}
+use crate::store::search::replayable::{Range, oldest_first, takes};
 
 const COLUMNS: &str =
     "id, state, asked_at, asked_by, reason, request, rate, expected, replayed, queued, redriven, hastened,
     ended_at";
 
+impl Numbered for BulkReplay {
+    const TABLE: &str = "hookgate.bulk_replays";
+    const COLUMNS: &str = COLUMNS;
+    const NOT_FOUND: ApiError =
+        ApiError::NotFound("there is no replay with this number; GET /api/v1/replays lists them");
+
+    fn id(&self) -> i64 {
+        self.id
+    }
+}
+
 /// A bulk replay to start.
 #[derive(Debug)]
-pub(crate) struct NewBulkReplay<'a> {
-    pub(crate) asked_by: &'a str,
-    pub(crate) reason: Option<&'a str>,
-    pub(crate) request: &'a Value,
-    pub(crate) key: Option<&'a str>,
-    pub(crate) rate: i32,
-    pub(crate) expected: i64,
-    pub(crate) after: Uuid,
-    pub(crate) last: Uuid,
+pub(super) struct NewBulkReplay<'a> {
+    pub(super) asked_by: &'a str,
+    pub(super) reason: Option<&'a str>,
+    pub(super) request: &'a Value,
+    pub(super) key: Option<&'a str>,
+    pub(super) rate: i32,
+    pub(super) expected: i64,
+    pub(super) range: Range,
 }
 
 /// Stores a bulk replay. Returns `None` if its idempotency key was already used, or an identical replay is running or
 /// paused.
-pub(crate) async fn insert(conn: &mut PgConnection, new: &NewBulkReplay<'_>) -> sqlx::Result<Option<BulkReplay>> {
+pub(super) async fn insert(conn: &mut PgConnection, new: &NewBulkReplay<'_>) -> sqlx::Result<Option<BulkReplay>> {
     let sql = format!(
         "insert into hookgate.bulk_replays (asked_by, reason, request, key, rate, expected, cursor, last)
          values ($1, $2, $3, $4, $5, $6, $7, $8) on conflict do nothing returning {COLUMNS}"
@@ -63,15 +55,15 @@ pub(crate) async fn insert(conn: &mut PgConnection, new: &NewBulkReplay<'_>) -> 
         .bind(new.key)
         .bind(new.rate)
         .bind(new.expected)
-        .bind(new.after)
-        .bind(new.last)
+        .bind(new.range.after)
+        .bind(new.range.last)
         .fetch_optional(conn)
         .await
 }
 
 /// Returns the bulk replay with this idempotency key. If there is none, returns a running or paused replay with an
 /// identical request.
-pub(crate) async fn same(
+pub(super) async fn same(
     conn: &mut PgConnection,
     key: Option<&str>,
     request: &Value,
@@ -84,63 +76,28 @@ pub(crate) async fn same(
     sqlx::query_as(AssertSqlSafe(sql)).bind(key).bind(request).fetch_optional(conn).await
 }
 
-/// Reads the bulk replay with this id.
-pub(crate) async fn one(conn: &mut PgConnection, id: i64) -> sqlx::Result<Option<BulkReplay>> {
-    let sql = format!("select {COLUMNS} from hookgate.bulk_replays where id = $1");
-    sqlx::query_as(AssertSqlSafe(sql)).bind(id).fetch_optional(conn).await
-}
-
-/// Returns up to `limit` bulk replays with ids less than `below`, newest first.
-pub(crate) async fn list(conn: &mut PgConnection, below: i64, limit: i64) -> sqlx::Result<Vec<BulkReplay>> {
-    let sql = format!("select {COLUMNS} from hookgate.bulk_replays where id < $1 order by id desc limit $2");
-    sqlx::query_as(AssertSqlSafe(sql)).bind(below).bind(limit).fetch_all(conn).await
-}
-
-/// Sets a bulk replay's state to `to`, if its current state is in `from`. Returns the previous state, or `None` if
-/// nothing was changed.
-pub(crate) async fn change(conn: &mut PgConnection, id: i64, from: &[&str], to: &str) -> sqlx::Result<Option<String>> {
-    // Lock the row first, so that the returned state is the one that this update replaced.
-    sqlx::query_scalar(
-        "with old as (select id, state from hookgate.bulk_replays where id = $1 and state = any($2) for update)
-         update hookgate.bulk_replays r
-            set state = $3, ended_at = case when $3 = 'cancelled' then clock_timestamp() end
-           from old where r.id = old.id
-         returning old.state",
-    )
-    .bind(id)
-    .bind(from)
-    .bind(to)
-    .fetch_optional(conn)
-    .await
-}
-
 /// A running bulk replay.
 #[derive(Debug, Clone, FromRow)]
-pub(crate) struct Due {
-    pub(crate) id: i64,
-    pub(crate) asked_by: String,
-    pub(crate) request: Value,
-    pub(crate) cursor: Uuid,
-    pub(crate) last: Uuid,
+pub(super) struct RunningReplay {
+    pub(super) id: i64,
+    pub(super) asked_by: String,
+    pub(super) request: Value,
+    pub(super) cursor: Uuid,
+    pub(super) last: Uuid,
     /// The number of deliveries that the replay's rate limit allows right now.
-    pub(crate) allowed: i64,
+    pub(super) allowed: i64,
 }
 
-/// Returns the running bulk replays. After a pause or a crash, `allowed` is capped at one second's worth of deliveries.
-pub(crate) async fn running(conn: &mut PgConnection) -> sqlx::Result<Vec<Due>> {
-    sqlx::query_as(
-        "select id, asked_by, request, cursor, last,
-                floor(least(extract(epoch from clock_timestamp() - paced_at), 1) * rate)::bigint as allowed
-           from hookgate.bulk_replays where state = 'running' order by id",
-    )
-    .fetch_all(conn)
-    .await
-}
+/// Selects each [`RunningReplay`]. After a pause or a crash, `allowed` is capped at one second's worth of deliveries.
+pub(super) const RUNNING: &str = "
+    select id, asked_by, request, cursor, last,
+           floor(least(extract(epoch from clock_timestamp() - paced_at), 1) * rate)::bigint as allowed
+      from hookgate.bulk_replays where state = 'running' order by id";
 
 /// Advances a bulk replay's cursor from `from` to `to`. In the same transaction, the caller replays the `count`
 /// deliveries whose ids lie between `from` and `to`. Returns `false` if the replay is no longer running, or another
 /// gateway moved the cursor.
-pub(crate) async fn advance(
+pub(super) async fn advance(
     conn: &mut PgConnection,
     id: i64,
     from: Uuid,
@@ -163,7 +120,7 @@ pub(crate) async fn advance(
 }
 
 /// Moves the cursor past deliveries that need no replay. If `to` is `None`, marks the replay as done.
-pub(crate) async fn pass(conn: &mut PgConnection, id: i64, from: Uuid, to: Option<Uuid>) -> sqlx::Result<()> {
+pub(super) async fn pass(conn: &mut PgConnection, id: i64, from: Uuid, to: Option<Uuid>) -> sqlx::Result<()> {
     sqlx::query(
         "update hookgate.bulk_replays
             set cursor = coalesce($3, last), state = case when $3 is null then 'done' else state end,
@@ -179,7 +136,7 @@ pub(crate) async fn pass(conn: &mut PgConnection, id: i64, from: Uuid, to: Optio
 }
 
 /// Increases a bulk replay's `queued`, `redriven` and `hastened` counters by the three numbers in `jobs`.
-pub(crate) async fn tally(conn: &mut PgConnection, id: i64, jobs: [usize; 3]) -> sqlx::Result<()> {
+pub(super) async fn tally(conn: &mut PgConnection, id: i64, jobs: [usize; 3]) -> sqlx::Result<()> {
     let [queued, redriven, hastened] = jobs.map(|jobs| jobs as i64);
     sqlx::query(
         "update hookgate.bulk_replays
@@ -193,4 +150,167 @@ pub(crate) async fn tally(conn: &mut PgConnection, id: i64, jobs: [usize; 3]) ->
     .execute(conn)
     .await?;
     Ok(())
+}
+
+/// The criteria by which a bulk replay selects deliveries and jobs, with names resolved to ids.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Criteria {
+    pub(super) source: Option<i32>,
+    /// A LIKE pattern for the event type.
+    pub(super) event: Option<String>,
+    pub(super) ordering_key: Option<String>,
+    pub(super) ids: Option<Vec<Uuid>>,
+    pub(super) states: Option<Vec<String>>,
+    /// If set, only these subscriptions' jobs are considered when a delivery's state is compared with `states`.
+    pub(super) of: Option<Vec<i32>>,
+    /// The event types that the replay's handlers subscribe to, as tuples of (subscription id, source id, LIKE
+    /// pattern).
+    pub(super) takes: Vec<(i32, i32, String)>,
+    /// The job states to replay. A delivery is replayed to a handler if that handler's job has one of these states.
+    pub(super) replayed: Vec<String>,
+}
+
+/// Returns SQL that filters the deliveries in `rows` (alias `d`). Each delivery is joined with one row (alias `w`) per
+/// subscribed handler, which holds the state of that handler's job.
+fn matching(rows: &str) -> String {
+    format!(
+        "from ({rows}) d
+         cross join lateral (
+               select t.subscription,
+                      case when exists (select from hookgate.dead x
+                                         where x.delivery = d.id and x.subscription = t.subscription
+                                           and x.redriven_to is null) then 'dead'
+                           when exists (select from hookgate.jobs x
+                                         where x.delivery = d.id and x.subscription = t.subscription
+                                           and x.state = 'waiting') then 'waiting'
+                           when exists (select from hookgate.jobs x
+                                         where x.delivery = d.id and x.subscription = t.subscription) then 'queued'
+                           when exists (select from hookgate.attempts x
+                                         where x.retention = d.retention and x.delivery = d.id
+                                           and x.subscription = t.subscription)
+                             or exists (select from hookgate.dead x
+                                         where x.delivery = d.id and x.subscription = t.subscription) then 'done'
+                           -- The delivery is held back as a conflict, and no operator has released it.
+                           when d.conflict_with is not null
+                            and not exists (select from hookgate.jobs x where x.delivery = d.id)
+                            and not exists (select from hookgate.dead x where x.delivery = d.id)
+                            and not exists (select from hookgate.attempts x
+                                             where x.retention = d.retention and x.delivery = d.id) then 'conflict'
+                           when t.subscription = any(d.filtered) then 'filtered'
+                           -- The delivery is a command (a request to an `api` source) that another handler has already
+                           -- received.
+                           when d.source in (select id from hookgate.sources where provider = 'api')
+                            and (exists (select from hookgate.jobs x where x.delivery = d.id)
+                                 or exists (select from hookgate.attempts x
+                                             where x.retention = d.retention and x.delivery = d.id)) then 'taken'
+                           when {ORPHANED_CALL} then 'taken'
+                           else 'unhandled' end as state
+                 from unnest($10::int[], $11::int[], $12::text[]) as t(subscription, source, pattern)
+                where t.source = d.source and {}
+                group by t.subscription) w
+         where d.erased_at is null
+           -- A handler that has left a source keeps only the deliveries that it got.
+           and (w.state in ('dead', 'waiting', 'queued', 'done')
+                or w.subscription in (select id from hookgate.subscriptions where active))
+           and ($4::int is null or d.source = $4)
+           and ($5::text is null or {})
+           and ($6::text is null or {})
+           and ($7::uuid[] is null or d.id = any($7))
+           and ($8::text[] is null or
+                case when exists (select from hookgate.dead x
+                                   where x.delivery = d.id and x.redriven_to is null
+                                     and ($9::int[] is null or x.subscription = any($9))) then 'dead'
+                     when exists (select from hookgate.jobs x
+                                   where x.delivery = d.id
+                                     and ($9::int[] is null or x.subscription = any($9))) then 'pending'
+                     when exists (select from hookgate.attempts x
+                                   where x.retention = d.retention and x.delivery = d.id
+                                     and ($9::int[] is null or x.subscription = any($9))) then 'done'
+                     when d.conflict_with is not null then 'conflict'
+                     when d.filtered is not null and ($9::int[] is null or d.filtered && $9) then 'filtered'
+                     else 'unhandled' end = any($8))",
+        takes("t.pattern"),
+        takes("$5"),
+        has_key("$6")
+    )
+}
+
+/// Binds the parameters of [`matching`] in their order.
+macro_rules! bound {
+    ($query:expr, $range:expr, $examined:expr, $criteria:expr) => {{
+        let (mut subscriptions, mut sources, mut patterns) = (Vec::new(), Vec::new(), Vec::new());
+        for (subscription, source, pattern) in &$criteria.takes {
+            subscriptions.push(*subscription);
+            sources.push(*source);
+            patterns.push(pattern.as_str());
+        }
+        $query
+            .bind($range.after)
+            .bind($range.last)
+            .bind($examined)
+            .bind($criteria.source)
+            .bind(&$criteria.event)
+            .bind(&$criteria.ordering_key)
+            .bind(&$criteria.ids)
+            .bind(&$criteria.states)
+            .bind(&$criteria.of)
+            .bind(subscriptions)
+            .bind(sources)
+            .bind(patterns)
+            .bind(&$criteria.replayed)
+    }};
+}
+
+/// Scans the first `examined` deliveries of the range. Returns up to `limit` deliveries that need a replay, oldest
+/// first, each as its id and its number of events.
+pub(super) async fn next(
+    conn: &mut PgConnection,
+    range: Range,
+    examined: i64,
+    criteria: &Criteria,
+    limit: i64,
+) -> sqlx::Result<Vec<(Uuid, i32)>> {
+    let sql = format!(
+        "select distinct on (d.id) d.id, d.events {} and w.state = any($13::text[]) order by d.id limit $14",
+        matching(&oldest_first(SEARCHED))
+    );
+    bound!(sqlx::query_as(AssertSqlSafe(sql)), range, examined, criteria).bind(limit).fetch_all(conn).await
+}
+
+/// The columns of `deliveries` that the search reads. Headers and bodies are left out.
+const SEARCHED: &str =
+    "id, retention, source, received_at, event_type, ordering_key, events, batch, filtered, conflict_with, erased_at,
+     handler_keys";
+
+/// A row of the result of `count`. It covers either one subscription and state, or the total.
+#[derive(Debug, Clone, PartialEq, FromRow)]
+pub(super) struct Count {
+    /// The subscription that this row counts, or `None` if the row is the total for all handlers.
+    pub(super) subscription: Option<i32>,
+    pub(super) state: Option<PartState>,
+    /// The number of matching deliveries.
+    pub(super) deliveries: i64,
+    /// How many of the matching deliveries would be replayed.
+    pub(super) replayed: i64,
+    pub(super) oldest: Option<Stamp>,
+    pub(super) newest: Option<Stamp>,
+}
+
+/// Scans the first `examined` deliveries of the range and counts the matches. Returns one row per subscription and job
+/// state, plus a total. `oldest` and `newest` cover only the deliveries that would be replayed.
+pub(super) async fn count(
+    conn: &mut PgConnection,
+    range: Range,
+    examined: i64,
+    criteria: &Criteria,
+) -> sqlx::Result<Vec<Count>> {
+    let sql = format!(
+        "select subscription, state, count(distinct id) as deliveries,
+                count(distinct id) filter (where runs) as replayed,
+                min(received_at) filter (where runs) as oldest, max(received_at) filter (where runs) as newest
+           from (select d.id, d.received_at, w.subscription, w.state, w.state = any($13::text[]) as runs {}) f
+          group by grouping sets ((subscription, state), ())",
+        matching(&oldest_first(SEARCHED))
+    );
+    bound!(sqlx::query_as(AssertSqlSafe(sql)), range, examined, criteria).fetch_all(conn).await
 }

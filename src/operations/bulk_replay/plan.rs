@@ -1,0 +1,60 @@
+//! Counts the deliveries that a bulk replay would cover, without changing anything.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use sqlx::PgConnection;
+
+use super::api::{ReplayPart, ReplayPlan};
+use super::{Selection, sql};
+use crate::operations::batch::EXAMINED;
+use crate::operations::filter::COUNTING;
+use crate::operations::replay::PartState;
+use crate::store::registry_queries;
+use crate::store::search::replayable::{self, Range};
+
+/// Counts the deliveries that a bulk replay would cover. Returns `None` if counting times out.
+pub(super) async fn plan(
+    conn: &mut PgConnection,
+    selection: &Selection,
+    mut range: Range,
+    rate: i32,
+) -> sqlx::Result<Option<ReplayPlan>> {
+    let started = Instant::now();
+    let names: BTreeMap<i32, String> =
+        registry_queries::snapshot(&mut *conn).await?.subscriptions.into_iter().map(|s| (s.id, s.handler)).collect();
+    let criteria = selection.criteria(&mut *conn).await?;
+    let mut plan = ReplayPlan::default();
+    let mut parts = BTreeMap::new();
+    loop {
+        let end = replayable::nth(&mut *conn, range, EXAMINED).await?;
+        for count in sql::count(&mut *conn, range, EXAMINED, &criteria).await? {
+            match (count.subscription.and_then(|id| names.get(&id)), count.state) {
+                (Some(handler), Some(state)) => {
+                    let part = parts.entry((handler, state.to_string())).or_insert_with(|| ReplayPart {
+                        handler: handler.clone(),
+                        state,
+                        deliveries: 0,
+                        replayed: false,
+                    });
+                    part.deliveries += count.deliveries;
+                    part.replayed |= count.replayed > 0;
+                }
+                _ => {
+                    plan.deliveries += count.replayed;
+                    plan.oldest = plan.oldest.or(count.oldest);
+                    plan.newest = count.newest.or(plan.newest);
+                }
+            }
+        }
+        match end {
+            Some(_) if started.elapsed() > COUNTING => return Ok(None),
+            Some(end) => range.after = end,
+            None => break,
+        }
+    }
+    plan.seconds = plan.deliveries.div_euclid(i64::from(rate.max(1))) + 1;
+    plan.handlers = parts.into_values().collect();
+    plan.done = plan.handlers.iter().filter(|part| part.state == PartState::Done).map(|part| part.deliveries).sum();
+    Ok(Some(plan))
+}
