@@ -18,7 +18,7 @@ use crate::store::scope::Scope;
 
 /// The families of some deliveries that match an erasure's filter. Erased deliveries are left out.
 #[derive(Debug, Default)]
-pub(crate) struct Families {
+pub(super) struct Families {
     roots: Vec<Uuid>,
     members: BTreeMap<Uuid, Member>,
     children: BTreeMap<Uuid, Vec<Uuid>>,
@@ -28,19 +28,19 @@ pub(crate) struct Families {
 
 /// What an erasure does with some families.
 #[derive(Debug, Default)]
-pub(crate) struct Verdict {
-    pub(crate) erased: BTreeSet<Uuid>,
+pub(super) struct Verdict {
+    pub(super) erased: BTreeSet<Uuid>,
     /// The deliveries in `erased` whose jobs must be cancelled first.
-    pub(crate) cancelled: Vec<Uuid>,
+    pub(super) cancelled: Vec<Uuid>,
     /// The number of deliveries that stay because of a legal hold.
-    pub(crate) held: usize,
+    pub(super) held: usize,
     /// The number of deliveries that stay because of unfinished work.
-    pub(crate) unfinished: usize,
+    pub(super) unfinished: usize,
 }
 
 impl Families {
     /// Reads the families of `roots`.
-    pub(crate) async fn of(conn: &mut PgConnection, scope: &Scope, roots: &[Uuid]) -> sqlx::Result<Self> {
+    pub(super) async fn of(conn: &mut PgConnection, scope: &Scope, roots: &[Uuid]) -> sqlx::Result<Self> {
         let (mut families, mut level) = (Self { roots: roots.to_vec(), ..Self::default() }, roots.to_vec());
         let mut seen: BTreeSet<Uuid> = roots.iter().copied().collect();
         while !level.is_empty() {
@@ -62,33 +62,33 @@ impl Families {
         Ok(families)
     }
 
-    pub(crate) fn members(&self) -> impl Iterator<Item = &Member> {
+    pub(super) fn members(&self) -> impl Iterator<Item = &Member> {
         self.members.values()
     }
 
-    pub(crate) fn ids(&self) -> Vec<Uuid> {
+    pub(super) fn ids(&self) -> Vec<Uuid> {
         self.members.keys().copied().collect()
     }
 
     /// The deliveries that count as held, whether they are members or ancestors.
-    pub(crate) fn held(&self) -> Vec<Uuid> {
+    pub(super) fn held(&self) -> Vec<Uuid> {
         self.held.iter().copied().collect()
     }
 
     /// Treats these deliveries as erased already.
-    pub(crate) fn leave_out(&mut self, erased: &BTreeSet<Uuid>) {
+    pub(super) fn leave_out(&mut self, erased: &BTreeSet<Uuid>) {
         self.members.retain(|id, _| !erased.contains(id));
     }
 
     /// Treats the members that are not in `locked` as busy, because a job can be queued for them at any moment.
-    pub(crate) fn trust_only(&mut self, locked: &[Uuid]) {
+    pub(super) fn trust_only(&mut self, locked: &[Uuid]) {
         for member in self.members.values_mut().filter(|member| !locked.contains(&member.id)) {
             (member.busy, member.cancellable) = (true, false);
         }
     }
 
     /// Decides on each family. With `cancels`, waiting jobs are no reason to stay.
-    pub(crate) fn judge(&self, cancels: bool) -> Verdict {
+    pub(super) fn judge(&self, cancels: bool) -> Verdict {
         let (mut erased, mut left) = (BTreeSet::new(), BTreeMap::new());
         for root in &self.roots {
             let family = self.descend(*root, |_| true);
@@ -136,7 +136,7 @@ async fn children(conn: &mut PgConnection, ids: &[Uuid]) -> sqlx::Result<Vec<(Uu
 /// delivery that is.
 async fn held(conn: &mut PgConnection, scope: &Scope, mut level: Vec<Member>) -> sqlx::Result<BTreeSet<Uuid>> {
     let (mut held, mut links) = (BTreeSet::new(), Vec::new());
-    let holds = legal_hold::sql::standing(&mut *conn).await?;
+    let holds = legal_hold::counts(&mut *conn).await?;
     if holds.made == holds.released {
         return Ok(held);
     }

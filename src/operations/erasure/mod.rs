@@ -1,12 +1,14 @@
-//! Erases the content of deliveries on an operator's order, in small batches.
+//! Erases the content of deliveries at an operator's request, in small batches.
 //!
 //! Promise: every selected delivery is examined, even if gateways crash or work on the same erasure concurrently. One
 //! transaction erases a batch and stores how far the erasure has got. Deliveries under a legal hold are never changed.
 
-pub(crate) mod cli;
-pub(crate) mod families;
-pub(crate) mod plan;
-pub(crate) mod routes;
+mod api;
+mod cli;
+mod families;
+mod plan;
+mod routes;
+mod sql;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,39 +18,45 @@ use serde_json::{Value, json};
 use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
 
+use super::batch::{self, BulkOperation, BulkState, EXAMINED};
+use super::jobs::{JobFilter, cancel};
 use super::{ActionError, Command, Feature, legal_hold};
 use crate::config::OUTBOX;
-use crate::database::{begin, polled, single, with_timeout};
-use crate::operations::jobs::{Chosen, cancel};
+use crate::database::{begin, single};
 use crate::receive::arrival::lane;
 use crate::receive::stored_keys;
 use crate::sealing::DataKeys;
 use crate::store::audit::audit;
-use crate::store::erasures::{self as store, Due, Erasure, NewErasure, Progress};
 use crate::store::scope::Scope;
 use crate::store::search::replayable::{self, Range};
 use crate::store::{LaneKey, deliveries, erase as content, key_queries, refusals, registry_queries};
-use crate::telemetry::outage;
+use api::Erasure;
 use families::Families;
-pub(crate) use plan::{Preview, preview};
+pub(super) use plan::plan;
+use sql::{NewErasure, RunningErasure};
 
 pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Args>()] };
 
-/// The background task pauses for `TICK` between rounds while an erasure is running, and for `IDLE` otherwise.
+/// The pause between two rounds while an erasure is running.
 const TICK: Duration = Duration::from_millis(50);
-const IDLE: Duration = Duration::from_secs(1);
-/// The timeout for one round over all running erasures.
-const TIME_LIMIT: Duration = Duration::from_secs(60);
 /// The number of deliveries erased per transaction. Their rows stay locked for a few milliseconds.
 const BATCH: i64 = 100;
-/// The maximum number of deliveries that one query examines when looking for deliveries to erase.
-const EXAMINED: i64 = 5_000;
 /// How long one round reads the missing keys of deliveries for an erasure.
 const READING: Duration = Duration::from_secs(10);
 
+impl BulkOperation for Erasure {
+    const NOUN: &str = "erasure";
+    const PATH: &str = "erasures";
+    const SAME: &str = "an identical erasure that is already running";
+
+    fn state(&self) -> &BulkState {
+        &self.state
+    }
+}
+
 /// Starts an erasure. The audit record omits the ordering key, because the key may identify a person and audit records
 /// are never deleted. Transaction: the erasure, its audit record and the cleared labels of idle lanes commit together.
-pub(crate) async fn start(pool: &PgPool, scope: &Scope, new: &NewErasure<'_>) -> sqlx::Result<Erasure> {
+async fn start(pool: &PgPool, scope: &Scope, new: &NewErasure<'_>) -> sqlx::Result<Erasure> {
     let mut request = new.request.clone();
     if let Some(key) = request.pointer_mut("/filter/ordering_key").filter(|key| !key.is_null()) {
         *key = Value::from("(not kept)");
@@ -57,64 +65,35 @@ pub(crate) async fn start(pool: &PgPool, scope: &Scope, new: &NewErasure<'_>) ->
     let mut tx = begin(pool).await?;
     let idle = idle_lanes(&mut tx, scope).await?;
     content::unname(&mut tx, &idle).await?;
-    let started = store::insert(&mut tx, scope, new, idle.len()).await?;
+    let started = sql::insert(&mut tx, scope, new, idle.len()).await?;
     audit(&mut tx, new.asked_by, "erasure.start", &started.id.to_string(), &detail).await?;
     tx.commit().await?;
     Ok(started)
 }
 
-/// Stops an erasure. Erased content is not restored. Returns the erasure, and whether it is cancelled now. Transaction:
-/// the change and its audit record commit together.
-pub(crate) async fn stop(pool: &PgPool, id: i64, actor: &str) -> sqlx::Result<Option<(Erasure, bool)>> {
-    let mut tx = begin(pool).await?;
-    if store::cancel(&mut tx, id).await? {
-        audit(&mut tx, actor, "erasure.cancel", &id.to_string(), &json!({})).await?;
-    }
-    let erasure = store::one(&mut tx, id).await?;
-    tx.commit().await?;
-    Ok(erasure.map(|erasure| {
-        let is_cancelled = erasure.state == "cancelled";
-        (erasure, is_cancelled)
-    }))
-}
-
-/// Processes the running erasures until the future is dropped. Every gateway does this, so an erasure continues after a
-/// crash.
+/// Works on the running erasures until the future is dropped.
 pub(crate) async fn run(pool: PgPool, keys: Arc<DataKeys>) {
-    loop {
-        let turn = with_timeout(TIME_LIMIT, advance_all(&pool, &keys)).await;
-        outage::noted("erasures", &turn);
-        tokio::time::sleep(if matches!(turn, Ok(true)) { TICK } else { IDLE }).await;
-    }
-}
-
-/// Advances each running erasure once, even if another erasure fails. Returns whether any erasure was running.
-async fn advance_all(pool: &PgPool, keys: &DataKeys) -> sqlx::Result<bool> {
-    let running = polled(async { store::running(&mut *single(pool).await?).await }).await?;
-    let mut failed = None;
-    for due in &running {
-        if let Err(error) = advance_erasure(pool, keys, due).await {
-            failed = Some(error);
-        }
-    }
-    failed.map_or(Ok(!running.is_empty()), Err)
+    let pool = &pool;
+    let keys = &*keys;
+    let advance = |running: RunningErasure| async move { advance(pool, keys, &running).await.map(|()| true) };
+    batch::run::<Erasure, _, _>(pool, sql::RUNNING, TICK, advance).await;
 }
 
 /// Erases the next batch of deliveries. If no deliveries remain, finishes the erasure.
-async fn advance_erasure(pool: &PgPool, keys: &DataKeys, due: &Due) -> sqlx::Result<()> {
-    let range = Range { after: due.cursor, last: due.scope.last };
-    let Some(found) = search(pool, keys, &due.scope, (range, BATCH), Instant::now() + READING).await? else {
+async fn advance(pool: &PgPool, keys: &DataKeys, running: &RunningErasure) -> sqlx::Result<()> {
+    let range = Range { after: running.cursor, last: running.scope.last };
+    let Some(found) = search(pool, keys, &running.scope, (range, BATCH), Instant::now() + READING).await? else {
         return Ok(());
     };
     if found.ids.is_empty() && found.end.is_none() {
-        return finish_erasure(pool, due).await;
+        return finish(pool, running).await;
     }
-    if due.unfinished {
-        cancel_jobs(pool, &found.families.judge(true).cancelled, &due.asked_by).await?;
+    if running.unfinished {
+        cancel_jobs(pool, &found.families.judge(true).cancelled, &running.asked_by).await?;
     }
     // The keys of handlers are needed to find their lanes.
     stored_keys::read(pool, keys, &found.families.ids()).await?;
-    step(pool, due, &found).await
+    erase_batch(pool, running, &found).await
 }
 
 /// The next deliveries that match an erasure's filter.
@@ -164,7 +143,7 @@ async fn search(
 /// finish or undo them.
 async fn cancel_jobs(pool: &PgPool, ids: &[Uuid], actor: &str) -> sqlx::Result<()> {
     for &id in ids {
-        let jobs = Chosen { delivery: Some(id), ..Chosen::default() };
+        let jobs = JobFilter { delivery: Some(id), ..JobFilter::default() };
         let cancelled = cancel(pool, &jobs, Some("the delivery is erased"), actor, false).await;
         // Only a database error is possible. The other errors of `cancel` report an unknown handler or source, and this
         // call names neither.
@@ -176,11 +155,11 @@ async fn cancel_jobs(pool: &PgPool, ids: &[Uuid], actor: &str) -> sqlx::Result<(
 }
 
 /// Erases one batch of deliveries. The same transaction advances the erasure's cursor and updates its progress.
-async fn step(pool: &PgPool, due: &Due, found: &Found) -> sqlx::Result<()> {
+async fn erase_batch(pool: &PgPool, running: &RunningErasure, found: &Found) -> sqlx::Result<()> {
     let mut tx = begin(pool).await?;
     key_queries::without_jit(&mut tx).await?;
-    legal_hold::sql::keep_out(&mut tx).await?;
-    if !store::advance(&mut tx, due.id, due.cursor, found.end.unwrap_or(due.scope.last)).await? {
+    legal_hold::keep_out(&mut tx).await?;
+    if !sql::advance(&mut tx, running.id, running.cursor, found.end.unwrap_or(running.scope.last)).await? {
         return Ok(());
     }
     // While the deliveries are locked, no replay can queue jobs for them, and no redelivery can requeue their dead
@@ -188,10 +167,10 @@ async fn step(pool: &PgPool, due: &Due, found: &Found) -> sqlx::Result<()> {
     let locked = found.families.ids();
     deliveries::lock(&mut tx, &locked).await?;
     content::lock_dead(&mut tx, &locked).await?;
-    let mut families = Families::of(&mut tx, &due.scope, &found.ids).await?;
+    let mut families = Families::of(&mut tx, &running.scope, &found.ids).await?;
     families.trust_only(&locked);
     let verdict = families.judge(false);
-    let free: Vec<Uuid> = verdict.erased.into_iter().collect();
+    let free: Vec<Uuid> = verdict.erased.iter().copied().collect();
     if !free.is_empty() {
         let mut keys: BTreeMap<i32, Vec<String>> = BTreeMap::new();
         for (source, key) in key_queries::of(&mut tx, &free).await? {
@@ -200,8 +179,7 @@ async fn step(pool: &PgPool, due: &Due, found: &Found) -> sqlx::Result<()> {
         let lanes = lanes(&mut tx, |source| keys.get(&source).map_or(&[][..], Vec::as_slice)).await?;
         content::erase(&mut tx, &free, &lanes).await?;
     }
-    let done = Progress { erased: free.len(), held: verdict.held, unfinished: verdict.unfinished };
-    store::tally(&mut tx, due.id, done).await?;
+    sql::tally(&mut tx, running.id, &verdict).await?;
     tx.commit().await
 }
 
@@ -227,27 +205,27 @@ async fn idle_lanes(conn: &mut PgConnection, scope: &Scope) -> sqlx::Result<Vec<
     content::idle_lanes(conn, &lanes).await
 }
 
-/// Finishes an erasure. First deletes the refused requests that match the erasure's filter. If `due.unfinished` is set,
+/// Finishes an erasure. First deletes the refused requests that match the erasure's filter. If `unfinished` is set,
 /// also deletes matching outbox messages that have not become deliveries yet. Transaction: each batch of refused
 /// requests commits together with the progress counter.
-async fn finish_erasure(pool: &PgPool, due: &Due) -> sqlx::Result<()> {
+async fn finish(pool: &PgPool, running: &RunningErasure) -> sqlx::Result<()> {
     let mut after = Uuid::nil();
     loop {
         let mut tx = begin(pool).await?;
         key_queries::without_jit(&mut tx).await?;
-        legal_hold::sql::keep_out(&mut tx).await?;
-        let covered = content::refusals(&mut tx, &due.scope, after, BATCH).await?;
+        legal_hold::keep_out(&mut tx).await?;
+        let covered = content::refusals(&mut tx, &running.scope, after, BATCH).await?;
         if let Some(last) = covered.last() {
             after = *last;
             let gone = refusals::delete(&mut tx, &covered).await?;
-            store::tally_refusals(&mut tx, due.id, gone).await?;
+            sql::tally_refusals(&mut tx, running.id, gone).await?;
             tx.commit().await?;
             continue;
         }
-        let messages = if due.unfinished { content::messages(&mut tx, &due.scope, OUTBOX).await? } else { 0 };
-        let (_, held) = content::count_refusals(&mut tx, &due.scope).await?;
-        store::tally_rest(&mut tx, due.id, messages, held).await?;
-        store::finish(&mut tx, due.id, due.cursor).await?;
+        let messages = if running.unfinished { content::messages(&mut tx, &running.scope, OUTBOX).await? } else { 0 };
+        let (_, held) = content::count_refusals(&mut tx, &running.scope).await?;
+        sql::tally_rest(&mut tx, running.id, messages, held).await?;
+        sql::finish(&mut tx, running.id, running.cursor).await?;
         return tx.commit().await;
     }
 }

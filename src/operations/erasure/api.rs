@@ -1,0 +1,92 @@
+//! The requests and responses of `/erasures`. Older gateways do not send the counts that have a default.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use sqlx::FromRow;
+
+use crate::api::body::RequestBody;
+use crate::operations::batch::BulkState;
+use crate::operations::filter::DeliveryFilter;
+use crate::store::search::Stamp;
+
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub(super) struct ErasureRequest {
+    /// Selects the deliveries. Set at least one field; `handler` and `state` are not allowed.
+    pub(super) filter: DeliveryFilter,
+    /// Also erase deliveries with waiting jobs, and cancel these jobs.
+    pub(super) unfinished: bool,
+    pub(super) reason: Option<String>,
+    /// Only count the affected deliveries, without changing anything.
+    pub(super) plan: bool,
+    /// The number of deliveries that you expect, accurate to within 10%. Required if more than 1,000 match.
+    pub(super) count: Option<i64>,
+}
+
+impl RequestBody for ErasureRequest {
+    const EXAMPLE: &'static str = r#"{"filter": {"ordering_key": "cus_1"}, "plan": true}"#;
+}
+
+/// The preview of an erasure.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct ErasurePlan {
+    /// The number of deliveries to erase, including the messages and compensations that came from them.
+    pub(super) deliveries: i64,
+    /// The number of deliveries with unfinished jobs. They are skipped, unless the request sets `unfinished` to cancel
+    /// those jobs.
+    pub(super) unfinished: i64,
+    /// How many of `unfinished` are skipped. If the request sets `unfinished`, these are the deliveries whose work
+    /// can't be cancelled.
+    #[serde(default)]
+    pub(super) left_unfinished: i64,
+    /// Deliveries that are left alone because of a legal hold.
+    pub(crate) held: i64,
+    /// Refused requests to delete from the quarantine.
+    #[serde(default)]
+    pub(super) refusals: i64,
+    /// Refused requests that are left alone because of a legal hold.
+    #[serde(default)]
+    pub(crate) held_refusals: i64,
+    /// Published messages to delete before they become deliveries. Always 0 unless the request sets `unfinished`.
+    #[serde(default)]
+    pub(super) messages: i64,
+    /// Idle lanes that show the filter's ordering key, and lose it.
+    #[serde(default)]
+    pub(super) lanes: i64,
+    /// When the oldest and the newest of the matching deliveries were received.
+    pub(super) oldest: Option<Stamp>,
+    pub(super) newest: Option<Stamp>,
+}
+
+/// An erasure as the API shows it.
+#[derive(Debug, Serialize, Deserialize, FromRow, JsonSchema)]
+pub(super) struct Erasure {
+    pub(super) id: i64,
+    pub(super) state: BulkState,
+    pub(super) asked_at: Stamp,
+    pub(super) asked_by: String,
+    pub(super) reason: Option<String>,
+    // Passed on as it is stored, because a gateway of another release may have written it.
+    #[serde(flatten)]
+    pub(super) request: Value,
+    /// The number of matching deliveries when the erasure started.
+    pub(super) expected: i64,
+    /// The number of deliveries erased so far. The next two fields count the deliveries that were skipped because of
+    /// unfinished jobs or a legal hold.
+    pub(super) erased: i64,
+    pub(super) left_unfinished: i64,
+    pub(super) left_held: i64,
+    /// Refused requests that were deleted.
+    pub(super) refusals: i64,
+    /// Refused requests that were skipped because of a legal hold.
+    #[serde(default)]
+    pub(super) held_refusals: i64,
+    /// Published messages that were deleted before they became deliveries.
+    #[serde(default)]
+    pub(super) messages: i64,
+    /// Idle lanes that showed the filter's ordering key, and lost it.
+    #[serde(default)]
+    pub(super) lanes: i64,
+    pub(super) ended_at: Option<Stamp>,
+}

@@ -1,0 +1,150 @@
+//! Queries for the table `erasures`, which stores each erasure that an operator requested, and its progress.
+//! `store/erase.rs` has the statements that erase content.
+
+use serde_json::Value;
+use sqlx::{AssertSqlSafe, FromRow, PgConnection};
+use uuid::Uuid;
+
+use super::api::Erasure;
+use super::families::Verdict;
+use crate::api::error::ApiError;
+use crate::operations::numbered::Numbered;
+use crate::store::scope::{Scope, bound};
+
+const COLUMNS: &str =
+    "id, state, asked_at, asked_by, reason, request, expected, erased, left_unfinished, left_held, refusals,
+    held_refusals, messages, lanes, ended_at";
+
+impl Numbered for Erasure {
+    const TABLE: &str = "hookgate.erasures";
+    const COLUMNS: &str = COLUMNS;
+    const NOT_FOUND: ApiError =
+        ApiError::NotFound("there is no erasure with this number; GET /api/v1/erasures lists them");
+
+    fn id(&self) -> i64 {
+        self.id
+    }
+}
+
+/// An erasure to start.
+#[derive(Debug)]
+pub(super) struct NewErasure<'a> {
+    pub(super) asked_by: &'a str,
+    pub(super) reason: Option<&'a str>,
+    pub(super) request: &'a Value,
+    pub(super) unfinished: bool,
+    pub(super) expected: i64,
+}
+
+/// Stores an erasure that has cleared the labels of this many `lanes`.
+pub(super) async fn insert(
+    conn: &mut PgConnection,
+    scope: &Scope,
+    new: &NewErasure<'_>,
+    lanes: usize,
+) -> sqlx::Result<Erasure> {
+    let sql = format!(
+        "insert into hookgate.erasures
+                (source, event, ordering_key, ids, after, last, asked_by, reason, request, unfinished, expected, cursor, lanes)
+         values ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $5, $12) returning {COLUMNS}"
+    );
+    bound!(sqlx::query_as(AssertSqlSafe(sql)), scope)
+        .bind(new.asked_by)
+        .bind(new.reason)
+        .bind(new.request)
+        .bind(new.unfinished)
+        .bind(new.expected)
+        .bind(lanes as i64)
+        .fetch_one(conn)
+        .await
+}
+
+/// Returns the running erasure that was started with an identical request, if there is one.
+pub(super) async fn same(conn: &mut PgConnection, request: &Value) -> sqlx::Result<Option<Erasure>> {
+    let sql =
+        format!("select {COLUMNS} from hookgate.erasures where state = 'running' and request = $1 order by id limit 1");
+    sqlx::query_as(AssertSqlSafe(sql)).bind(request).fetch_optional(conn).await
+}
+
+/// A running erasure.
+#[derive(Debug, Clone, FromRow)]
+pub(super) struct RunningErasure {
+    pub(super) id: i64,
+    pub(super) asked_by: String,
+    pub(super) unfinished: bool,
+    pub(super) cursor: Uuid,
+    #[sqlx(flatten)]
+    pub(super) scope: Scope,
+}
+
+/// Selects each [`RunningErasure`].
+pub(super) const RUNNING: &str = "
+    select id, asked_by, unfinished, cursor, source, event, ordering_key, ids, after, last
+      from hookgate.erasures where state = 'running' order by id";
+
+/// Moves the cursor from `from` to `to`. Returns `false` if the erasure is no longer running, or another gateway moved
+/// the cursor.
+pub(super) async fn advance(conn: &mut PgConnection, id: i64, from: Uuid, to: Uuid) -> sqlx::Result<bool> {
+    let done =
+        sqlx::query("update hookgate.erasures set cursor = $3 where id = $1 and cursor = $2 and state = 'running'")
+            .bind(id)
+            .bind(from)
+            .bind(to)
+            .execute(conn)
+            .await?;
+    Ok(done.rows_affected() == 1)
+}
+
+/// Adds a batch's counts to the erasure's progress counters.
+pub(super) async fn tally(conn: &mut PgConnection, id: i64, done: &Verdict) -> sqlx::Result<()> {
+    sqlx::query(
+        "update hookgate.erasures
+            set erased = erased + $2, left_unfinished = left_unfinished + $3, left_held = left_held + $4 where id = $1",
+    )
+    .bind(id)
+    .bind(done.erased.len() as i64)
+    .bind(done.unfinished as i64)
+    .bind(done.held as i64)
+    .execute(conn)
+    .await?;
+    Ok(())
+}
+
+/// Adds `refusals` to the number of refused requests that the erasure has deleted.
+pub(super) async fn tally_refusals(conn: &mut PgConnection, id: i64, refusals: u64) -> sqlx::Result<()> {
+    sqlx::query("update hookgate.erasures set refusals = refusals + $2 where id = $1")
+        .bind(id)
+        .bind(refusals as i64)
+        .execute(conn)
+        .await?;
+    Ok(())
+}
+
+/// Adds to the number of messages that the erasure has deleted, and sets the number of refused requests that it left.
+pub(super) async fn tally_rest(
+    conn: &mut PgConnection,
+    id: i64,
+    messages: u64,
+    held_refusals: i64,
+) -> sqlx::Result<()> {
+    sqlx::query("update hookgate.erasures set messages = messages + $2, held_refusals = $3 where id = $1")
+        .bind(id)
+        .bind(messages as i64)
+        .bind(held_refusals)
+        .execute(conn)
+        .await?;
+    Ok(())
+}
+
+/// Marks an erasure as done, if its cursor still equals `cursor`.
+pub(super) async fn finish(conn: &mut PgConnection, id: i64, cursor: Uuid) -> sqlx::Result<()> {
+    sqlx::query(
+        "update hookgate.erasures set state = 'done', ended_at = clock_timestamp()
+          where id = $1 and cursor = $2 and state = 'running'",
+    )
+    .bind(id)
+    .bind(cursor)
+    .execute(conn)
+    .await?;
+    Ok(())
+}
