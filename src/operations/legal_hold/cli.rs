@@ -1,19 +1,20 @@
 //! `legal-holds`: adds, lists and releases holds, which protect deliveries from expiry and erasure.
 
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::operations::erasure::cli::{FILTERS, Which};
+use super::api::{LegalHold, LegalHoldRequest, NewLegalHold};
+use crate::operations::filter::ScopeArgs;
 use crate::plural::counted;
 use crate::terminal::client::{Api, Client};
 use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::format::{text_of, time_of};
+use crate::terminal::format::{text, time};
 use crate::terminal::table::Table;
 use crate::terminal::{Invocation, Run};
 
 /// Protect deliveries from expiry and erasure
 #[derive(Debug, clap::Parser)]
 #[command(name = "legal-holds")]
-pub(crate) enum Command {
+pub(super) enum Command {
     /// Keep matching deliveries, including future ones, until the hold is released
     Add(Add),
     /// List the legal holds, newest first
@@ -31,10 +32,9 @@ pub(crate) enum Command {
 }
 
 #[derive(Debug, clap::Args)]
-#[command(group(clap::ArgGroup::new("which").required(true).multiple(true).args(FILTERS)))]
-pub(crate) struct Add {
+pub(super) struct Add {
     #[command(flatten)]
-    which: Which,
+    scope: ScopeArgs,
     /// Why the deliveries must be kept, such as the number of a case
     #[arg(long, value_name = "TEXT")]
     reason: String,
@@ -44,35 +44,38 @@ pub(crate) struct Add {
 
 impl Run for Command {
     async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
-        let answer = match self {
+        let screen = invocation.screen;
+        match self {
             Command::Add(add) => {
-                let asked = json!({"filter": add.which.filter(), "reason": add.reason});
-                Client::connect(invocation, &add.api)?.post_json("legal-holds", &asked).await?
+                let request = LegalHoldRequest { filter: add.scope.filter(), reason: Some(add.reason.clone()) };
+                let added =
+                    Client::connect(invocation, &add.api)?.post::<NewLegalHold>("legal-holds", &request).await?;
+                screen.table(&table([&added.hold]));
+                if let Some(counts) = added.deliveries.zip(added.refusals) {
+                    screen.line(protected(counts));
+                }
+                screen.value(&added);
             }
             Command::List { api } => {
-                let (items, next) = Client::connect(invocation, api)?.list_json("legal-holds", &[], usize::MAX).await?;
-                json!({"items": items, "next": next})
+                let client = Client::connect(invocation, api)?;
+                let (items, next) = client.list::<LegalHold>("legal-holds", &[], usize::MAX).await?;
+                screen.table(&table(items.iter().map(|hold| &**hold)));
+                screen.value(&json!({"items": items, "next": next}));
             }
             Command::Release { number, api } => {
-                Client::connect(invocation, api)?
-                    .post_json(&format!("legal-holds/{number}/release"), &Value::Null)
-                    .await?
+                let path = format!("legal-holds/{number}/release");
+                let hold = Client::connect(invocation, api)?.post::<LegalHold>(&path, &()).await?;
+                screen.table(&table([&*hold]));
+                screen.value(&hold);
             }
-        };
-        invocation
-            .screen
-            .table(&table(answer["items"].as_array().map_or(std::slice::from_ref(&answer), Vec::as_slice)));
-        if let Some(line) = protected(&answer) {
-            invocation.screen.line(line);
         }
-        invocation.screen.value(&answer);
         Ok(Exit::Done)
     }
 }
 
-/// Says what a new hold protects, if the gateway has counted it.
-fn protected(hold: &Value) -> Option<String> {
-    Some(match (hold["deliveries"].as_i64()?, hold["refusals"].as_i64()?) {
+/// Says how many deliveries and refused requests a new hold protects.
+fn protected(counts: (i64, i64)) -> String {
+    match counts {
         (0, 0) => {
             "The hold protects nothing yet: no stored request matches its filter. Keys are compared exactly.".to_owned()
         }
@@ -81,22 +84,21 @@ fn protected(hold: &Value) -> Option<String> {
             counted(deliveries, "delivery", "deliveries"),
             counted(refusals, "refused request", "refused requests")
         ),
-    })
+    }
 }
 
-fn table(items: &[Value]) -> Table {
+fn table<'a>(holds: impl IntoIterator<Item = &'a LegalHold>) -> Table {
     let mut table = Table::new(["HOLD", "FILTER", "MADE AT", "BY", "RELEASED AT", "REASON"]);
-    for hold in items {
-        let filter = hold["filter"].as_object().into_iter().flatten().filter(|(_, value)| !value.is_null());
-        let filter: Vec<String> =
-            filter.map(|(name, _)| format!("{name} {}", text_of(&hold["filter"], name))).collect();
+    for hold in holds {
+        let filter = hold.filter.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null());
+        let filter: Vec<String> = filter.map(|(name, value)| format!("{name} {}", text(value))).collect();
         table.row([
-            text_of(hold, "id"),
+            text(&hold.id),
             filter.join(", "),
-            time_of(hold, "made_at"),
-            text_of(hold, "made_by"),
-            time_of(hold, "released_at"),
-            text_of(hold, "reason"),
+            time(hold.made_at),
+            text(&hold.made_by),
+            time(hold.released_at),
+            text(&hold.reason),
         ]);
     }
     table
@@ -108,15 +110,17 @@ mod tests {
 
     #[test]
     fn a_hold_that_protects_nothing_says_so() {
-        assert!(protected(&json!({"deliveries": 0, "refusals": 0})).unwrap().contains("nothing yet"));
-        assert!(protected(&json!({"deliveries": 0, "refusals": 1})).unwrap().contains("1 refused request so far"));
-        assert_eq!(protected(&json!({"deliveries": null})), None);
+        assert!(protected((0, 0)).contains("nothing yet"));
+        assert!(protected((0, 1)).contains("1 refused request so far"));
     }
 
     #[test]
     fn a_hold_is_shown_with_its_filter() {
-        let hold = json!({"id": 7, "filter": {"ordering_key": "cus_1", "source": null}, "reason": "case 12"});
-        let lines = table(&[hold]).lines(None);
+        let hold = json!({
+            "id": 7, "made_at": "2026-01-31T12:00:00Z", "made_by": "ana", "reason": "case 12",
+            "filter": {"ordering_key": "cus_1", "source": null},
+        });
+        let lines = table([&serde_json::from_value::<LegalHold>(hold).unwrap()]).lines(None);
         assert!(lines[1].contains("7") && lines[1].contains("ordering_key cus_1 ") && lines[1].contains("case 12"));
     }
 }

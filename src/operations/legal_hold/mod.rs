@@ -1,28 +1,24 @@
 //! Creates and releases legal holds, which protect deliveries from expiry and erasure.
 
-pub(crate) mod cli;
-pub(crate) mod routes;
-pub(crate) mod sql;
+mod api;
+mod cli;
+mod routes;
+mod sql;
 
 use serde_json::{Value, json};
 use sqlx::PgPool;
 
-use super::{Command, Feature};
+use super::{Command, Feature, numbered};
 use crate::database::begin;
 use crate::store::audit::audit;
 use crate::store::scope::Scope;
-use sql::LegalHold;
+use api::LegalHold;
+pub(crate) use sql::{HoldCounts, counts, keep_out};
 
 pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Command>()] };
 
 /// Creates a legal hold. Transaction: the hold and its audit record commit together.
-pub(crate) async fn add(
-    pool: &PgPool,
-    scope: &Scope,
-    filter: &Value,
-    reason: &str,
-    actor: &str,
-) -> sqlx::Result<LegalHold> {
+async fn add(pool: &PgPool, scope: &Scope, filter: &Value, reason: &str, actor: &str) -> sqlx::Result<LegalHold> {
     let mut tx = begin(pool).await?;
     let hold = sql::insert(&mut tx, scope, (actor, reason, filter)).await?;
     let detail = json!({ "filter": filter, "reason": reason });
@@ -33,12 +29,12 @@ pub(crate) async fn add(
 
 /// Releases a legal hold. Releasing it again changes nothing. Returns `None` if no hold has this id. Transaction: the
 /// change and its audit record commit together.
-pub(crate) async fn release(pool: &PgPool, id: i64, actor: &str) -> sqlx::Result<Option<LegalHold>> {
+async fn release(pool: &PgPool, id: i64, actor: &str) -> sqlx::Result<Option<LegalHold>> {
     let mut tx = begin(pool).await?;
     if sql::release(&mut tx, id, actor).await? {
         audit(&mut tx, actor, "legal_hold.release", &id.to_string(), &json!({})).await?;
     }
-    let hold = sql::one(&mut tx, id).await?;
+    let hold = numbered::read(&mut tx, id).await?;
     tx.commit().await?;
     Ok(hold)
 }

@@ -1,27 +1,26 @@
 //! Queries for the table `legal_holds`. An operator creates a legal hold to protect deliveries from expiry and erasure.
 
-use schemars::JsonSchema;
-use serde::Serialize;
 use serde_json::Value;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
+use super::api::LegalHold;
+use crate::api::error::ApiError;
+use crate::operations::numbered::Numbered;
 use crate::store::scope::{Scope, bound};
-use crate::store::search::Stamp;
-
-/// A legal hold as the API shows it.
-#[derive(Debug, Clone, PartialEq, Serialize, FromRow, JsonSchema)]
-pub(crate) struct LegalHold {
-    pub(crate) id: i64,
-    pub(crate) made_at: Stamp,
-    pub(crate) made_by: String,
-    pub(crate) reason: String,
-    pub(crate) filter: Value,
-    pub(crate) released_at: Option<Stamp>,
-    pub(crate) released_by: Option<String>,
-}
 
 const COLUMNS: &str = "id, made_at, made_by, reason, filter, released_at, released_by";
+
+impl Numbered for LegalHold {
+    const TABLE: &str = "hookgate.legal_holds";
+    const COLUMNS: &str = COLUMNS;
+    const NOT_FOUND: ApiError =
+        ApiError::NotFound("there is no legal hold with this number; GET /api/v1/legal-holds lists them");
+
+    fn id(&self) -> i64 {
+        self.id
+    }
+}
 
 /// How many legal holds were ever created, and how many were released. If neither count has changed between two reads,
 /// the set of active holds has not changed either.
@@ -40,7 +39,7 @@ pub(crate) async fn keep_out(conn: &mut PgConnection) -> sqlx::Result<()> {
 }
 
 /// Creates a legal hold. Waits for transactions that called [`keep_out`].
-pub(crate) async fn insert(
+pub(super) async fn insert(
     conn: &mut PgConnection,
     scope: &Scope,
     (made_by, reason, filter): (&str, &str, &Value),
@@ -55,7 +54,7 @@ pub(crate) async fn insert(
 }
 
 /// Returns the first id in `ids` for which no delivery exists.
-pub(crate) async fn missing(conn: &mut PgConnection, ids: &[Uuid]) -> sqlx::Result<Option<Uuid>> {
+pub(super) async fn missing(conn: &mut PgConnection, ids: &[Uuid]) -> sqlx::Result<Option<Uuid>> {
     sqlx::query_scalar(
         "select n.id from unnest($1::uuid[]) as n(id)
           where n.id <> all(array(select id from hookgate.deliveries where id = any($1))) limit 1",
@@ -66,7 +65,7 @@ pub(crate) async fn missing(conn: &mut PgConnection, ids: &[Uuid]) -> sqlx::Resu
 }
 
 /// Releases a legal hold. Returns `false` if no active hold has this id.
-pub(crate) async fn release(conn: &mut PgConnection, id: i64, released_by: &str) -> sqlx::Result<bool> {
+pub(super) async fn release(conn: &mut PgConnection, id: i64, released_by: &str) -> sqlx::Result<bool> {
     let done = sqlx::query(
         "update hookgate.legal_holds set released_at = clock_timestamp(), released_by = $2
           where id = $1 and released_at is null",
@@ -78,20 +77,8 @@ pub(crate) async fn release(conn: &mut PgConnection, id: i64, released_by: &str)
     Ok(done.rows_affected() == 1)
 }
 
-/// Reads the legal hold with this id.
-pub(crate) async fn one(conn: &mut PgConnection, id: i64) -> sqlx::Result<Option<LegalHold>> {
-    let sql = format!("select {COLUMNS} from hookgate.legal_holds where id = $1");
-    sqlx::query_as(AssertSqlSafe(sql)).bind(id).fetch_optional(conn).await
-}
-
-/// Returns up to `limit` legal holds with ids less than `below`, newest first.
-pub(crate) async fn list(conn: &mut PgConnection, below: i64, limit: i64) -> sqlx::Result<Vec<LegalHold>> {
-    let sql = format!("select {COLUMNS} from hookgate.legal_holds where id < $1 order by id desc limit $2");
-    sqlx::query_as(AssertSqlSafe(sql)).bind(below).bind(limit).fetch_all(conn).await
-}
-
 /// Counts the legal holds that were ever made, and those that were released.
-pub(crate) async fn standing(conn: &mut PgConnection) -> sqlx::Result<HoldCounts> {
+pub(crate) async fn counts(conn: &mut PgConnection) -> sqlx::Result<HoldCounts> {
     sqlx::query_as("select count(*) as made, count(released_at) as released from hookgate.legal_holds")
         .fetch_one(conn)
         .await
