@@ -3,9 +3,11 @@
 
 mod layouts;
 
+use std::borrow::Cow;
+
 use hookgate_providers::{ALL, Coding, Finding, Keys, Provider, Refused, Request, Secret, Verdict, explain, verify};
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::config::show_size;
 
@@ -33,10 +35,10 @@ pub(crate) enum Answer {
 }
 
 /// A possible reason for the refusal, with advice on how to fix it.
-#[derive(Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct Reason {
     /// A stable, machine-readable identifier for this kind of reason.
-    pub(crate) code: &'static str,
+    pub(crate) code: Cow<'static, str>,
     pub(crate) sentence: String,
     /// Whether this reason is proven: the signature verifies once the fault is corrected.
     #[serde(rename = "certain")]
@@ -128,15 +130,15 @@ fn description(asked: &Asked<'_>) -> Reason {
                  `signs` with the sender's documentation (`hookgate providers show hmac`)"
             .to_owned(),
     };
-    Reason { code: "description", sentence, is_certain }
+    Reason { code: "description".into(), sentence, is_certain }
 }
 
 fn refused(code: &'static str, sentence: String) -> Answer {
-    Answer::Refused(code, vec![Reason { code, sentence, is_certain: true }])
+    Answer::Refused(code, vec![Reason { code: code.into(), sentence, is_certain: true }])
 }
 
 fn reason(finding: &Finding) -> Reason {
-    Reason { code: code(finding), sentence: finding.to_string(), is_certain: finding.is_certain() }
+    Reason { code: code(finding).into(), sentence: finding.to_string(), is_certain: finding.is_certain() }
 }
 
 /// Returns the machine-readable code for a kind of finding. Scripts rely on these codes, so they must never change.

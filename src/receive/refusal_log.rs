@@ -3,13 +3,14 @@
 //! This process keeps the last 500 refusals in memory, and a count for each source and reason. Payloads and header
 //! values are never kept. Header names are kept, but limited in length and number, because senders control them.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
 
 use chrono::{DateTime, Utc};
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::store::search::Stamp;
 use crate::telemetry;
@@ -22,13 +23,13 @@ const NAME_BYTES: usize = 64;
 const NO_SOURCE: &str = "unknown";
 
 /// A refused request.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct Refusal {
-    at: Stamp,
-    source: Option<String>,
-    reason: &'static str,
-    peer: Option<IpAddr>,
-    size: u64,
+    pub(crate) at: Stamp,
+    pub(crate) source: Option<String>,
+    pub(crate) reason: Cow<'static, str>,
+    pub(crate) peer: Option<IpAddr>,
+    pub(crate) size: u64,
     headers: Vec<String>,
     /// Whether an operator has since released the request from the quarantine, using this gateway process.
     released: bool,
@@ -49,11 +50,11 @@ struct Inner {
 }
 
 /// The number of refusals of one source for one reason.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "RefusalCount")]
 pub(crate) struct Count {
     pub(crate) source: Option<String>,
-    pub(crate) reason: &'static str,
+    pub(crate) reason: Cow<'static, str>,
     pub(crate) refusals: u64,
 }
 
@@ -75,7 +76,15 @@ impl Refusals {
         metrics::counter!(telemetry::REFUSALS, "source" => label, "reason" => reason).increment(1);
         let headers = headers.into_iter().take(NAMES).map(cut).collect();
         let source = source.map(str::to_owned);
-        let refusal = Refusal { at: Stamp(at), source: source.clone(), reason, peer, size, headers, released: false };
+        let refusal = Refusal {
+            at: Stamp(at),
+            source: source.clone(),
+            reason: reason.into(),
+            peer,
+            size,
+            headers,
+            released: false,
+        };
 
         // Ignore lock poisoning: the counts are still valid after a panic in another thread.
         let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
@@ -126,7 +135,7 @@ impl Refusals {
         inner
             .counts
             .iter()
-            .map(|((source, reason), n)| Count { source: source.clone(), reason, refusals: *n })
+            .map(|((source, reason), n)| Count { source: source.clone(), reason: Cow::Borrowed(reason), refusals: *n })
             .collect()
     }
 }

@@ -1,10 +1,49 @@
 //! Lists refused requests, and releases them from the quarantine.
 
-pub(crate) mod cli;
-pub(crate) mod recent;
-pub(crate) mod routes;
-pub(crate) mod sql;
+pub(crate) mod api;
+mod cli;
+mod routes;
+mod sql;
 
 use super::{Command, Feature};
+use crate::receive::refusal_log::Refusal;
+use crate::terminal::format::text;
 
 pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Args>()] };
+
+/// Returns advice on how to fix the cause of a refusal. For signature errors, the most common cause, the advice is to
+/// run `hookgate explain` on a captured request.
+pub(crate) fn advice(refusal: &Refusal) -> String {
+    let source = text(&refusal.source);
+    match &*refusal.reason {
+        "unknown_source" | "unknown_path" => {
+            "no source has this path; `hookgate sources list` lists the sources".to_owned()
+        }
+        "wrong_url_key" => format!("the URL lacks the `url_key` of {source}, or has a wrong one"),
+        "address_not_allowed" => format!("the sender is not in `source.{source}.allow_from`"),
+        "too_large" => format!("the body is larger than `max_body` allows: `hookgate check` shows it for {source}"),
+        "too_many_events" => "the request has too many events: have the provider send smaller batches".to_owned(),
+        "too_slow" | "broken" => {
+            "the body is incomplete: check the network or the proxy in front of hookgate".to_owned()
+        }
+        "no_memory" => "`server.bytes_in_flight` was reached: raise it, or let the sender retry".to_owned(),
+        "not_durable" => {
+            "the database did not store the request in time, so the sender must retry; see /readyz".to_owned()
+        }
+        "rate" | "peer_rate" | "handshake_limited" => format!("a rate limit of {source} was exceeded"),
+        "pairing_closed" | "pairing_used" => format!("run `hookgate sources pair {source}`, then subscribe again"),
+        "pairing_no_key" => "set `secrets.sealing_key`, so that the offered secret can be kept".to_owned(),
+        "pairing_full" => format!("forget a paired secret first: `hookgate sources show {source}`"),
+        "key_reused" => "a caller reused its Idempotency-Key for a different request and got an error".to_owned(),
+        "key_missing" | "key_invalid" | "operation_invalid" => {
+            "the error response to the caller has details".to_owned()
+        }
+        "circle" => "the event came through too many gateways: the forwards form a loop".to_owned(),
+        "key_unavailable" => "a key of the provider can't be fetched: see key.fetch_failed in the log".to_owned(),
+        _ if source.is_empty() => "see `hookgate explain --help`".to_owned(),
+        _ => format!(
+            "`hookgate refusals list --source {source}` has the requests, and `hookgate refusals show ID` says what is wrong; for \
+             a captured one, run `hookgate explain --source {source} --request captured.http`"
+        ),
+    }
+}
