@@ -15,7 +15,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use sqlx::postgres::PgRow;
-use sqlx::{AssertSqlSafe, FromRow, PgPool};
+use sqlx::{AssertSqlSafe, FromRow, PgConnection, PgPool};
+use uuid::Uuid;
 
 use super::numbered::{self, Numbered};
 use crate::api::cursor::Page;
@@ -49,7 +50,7 @@ states! {
     }
 }
 
-/// A bulk operation as the API shows it. Its table has the columns `state` and `ended_at`.
+/// A bulk operation as the API shows it. Its table has the columns `state`, `ended_at`, `cursor` and `last`.
 pub(super) trait BulkOperation: Numbered + Serialize + DeserializeOwned + JsonSchema {
     /// What messages and the audit trail call it.
     const NOUN: &str;
@@ -91,6 +92,23 @@ pub(super) async fn run<B: BulkOperation, Row, Advance>(
         outage::noted(B::PATH, &round);
         tokio::time::sleep(if matches!(round, Ok(true)) { tick } else { IDLE }).await;
     }
+}
+
+/// Moves an operation's cursor from `from` to `to`. If `to` is `None`, the operation is done. Returns `false` if it is
+/// no longer running, or another gateway moved the cursor.
+pub(super) async fn move_cursor<B: BulkOperation>(
+    conn: &mut PgConnection,
+    id: i64,
+    from: Uuid,
+    to: Option<Uuid>,
+) -> sqlx::Result<bool> {
+    let sql = format!(
+        "update {} set cursor = coalesce($3, last), state = case when $3 is null then 'done' else state end,
+                       ended_at = case when $3 is null then clock_timestamp() end
+          where id = $1 and cursor = $2 and state = 'running'",
+        B::TABLE
+    );
+    Ok(sqlx::query(AssertSqlSafe(sql)).bind(id).bind(from).bind(to).execute(conn).await?.rows_affected() == 1)
 }
 
 /// What an operator can do to a bulk operation. Batches that have committed are not undone.

@@ -168,7 +168,7 @@ async fn advance(pool: &PgPool, keys: &DataKeys, wake: &Wake, running: RunningRe
     }
     if (ids.len() as i64) < limit {
         let mut conn = single(pool).await?;
-        sql::pass(&mut conn, running.id, cursor, end).await?;
+        batch::move_cursor::<BulkReplay>(&mut conn, running.id, cursor, end).await?;
         conn.done().await?;
     }
     Ok(true)
@@ -223,7 +223,7 @@ async fn replay(
     (request, only): (&ReplayRequest, Only),
 ) -> sqlx::Result<bool> {
     let mut tx = begin(pool).await?;
-    if !sql::advance(&mut tx, running.id, from, to, batch.len()).await? {
+    if !batch::move_cursor::<BulkReplay>(&mut tx, running.id, from, Some(to)).await? {
         return Ok(false);
     }
     let done = match replay_in_transaction(&mut tx, keys, batch, request, Some(only), &running.asked_by).await {
@@ -231,8 +231,7 @@ async fn replay(
         Err(ReplayError::Database(error)) => return Err(error),
         Err(refused) => return Err(sqlx::Error::Protocol(refused.to_string())),
     };
-    let jobs = [&done.queued, &done.redriven, &done.hastened].map(Vec::len);
-    sql::tally(&mut tx, running.id, jobs).await?;
+    sql::tally(&mut tx, running.id, batch.len(), &done).await?;
     tx.commit().await?;
     done.count();
     Ok(true)

@@ -9,6 +9,7 @@ use super::api::BulkReplay;
 use crate::api::error::ApiError;
 use crate::operations::numbered::Numbered;
 use crate::operations::replay::PartState;
+use crate::operations::replay::api::Replayed;
 use crate::store::key_queries::has_key;
 use crate::store::replays::ORPHANED_CALL;
 use crate::store::search::Stamp;
@@ -94,61 +95,16 @@ pub(super) const RUNNING: &str = "
            floor(least(extract(epoch from clock_timestamp() - paced_at), 1) * rate)::bigint as allowed
       from hookgate.bulk_replays where state = 'running' order by id";
 
-/// Advances a bulk replay's cursor from `from` to `to`. In the same transaction, the caller replays the `count`
-/// deliveries whose ids lie between `from` and `to`. Returns `false` if the replay is no longer running, or another
-/// gateway moved the cursor.
-pub(super) async fn advance(
-    conn: &mut PgConnection,
-    id: i64,
-    from: Uuid,
-    to: Uuid,
-    count: usize,
-) -> sqlx::Result<bool> {
-    let done = sqlx::query(
+/// Adds a batch of `deliveries` to a bulk replay's counters, and charges it to the rate limit.
+pub(super) async fn tally(conn: &mut PgConnection, id: i64, deliveries: usize, done: &Replayed) -> sqlx::Result<()> {
+    let query = sqlx::query(
         "update hookgate.bulk_replays
-            set cursor = $3, replayed = replayed + $4,
-                paced_at = greatest(paced_at, clock_timestamp() - interval '1 second') + interval '1 second' * $4 / rate
-          where id = $1 and cursor = $2 and state = 'running'",
-    )
-    .bind(id)
-    .bind(from)
-    .bind(to)
-    .bind(count as i64)
-    .execute(conn)
-    .await?;
-    Ok(done.rows_affected() == 1)
-}
-
-/// Moves the cursor past deliveries that need no replay. If `to` is `None`, marks the replay as done.
-pub(super) async fn pass(conn: &mut PgConnection, id: i64, from: Uuid, to: Option<Uuid>) -> sqlx::Result<()> {
-    sqlx::query(
-        "update hookgate.bulk_replays
-            set cursor = coalesce($3, last), state = case when $3 is null then 'done' else state end,
-                ended_at = case when $3 is null then clock_timestamp() end
-          where id = $1 and cursor = $2 and state = 'running'",
-    )
-    .bind(id)
-    .bind(from)
-    .bind(to)
-    .execute(conn)
-    .await?;
-    Ok(())
-}
-
-/// Increases a bulk replay's `queued`, `redriven` and `hastened` counters by the three numbers in `jobs`.
-pub(super) async fn tally(conn: &mut PgConnection, id: i64, jobs: [usize; 3]) -> sqlx::Result<()> {
-    let [queued, redriven, hastened] = jobs.map(|jobs| jobs as i64);
-    sqlx::query(
-        "update hookgate.bulk_replays
-            set queued = queued + $2, redriven = redriven + $3, hastened = hastened + $4
+            set replayed = replayed + $2, queued = queued + $3, redriven = redriven + $4, hastened = hastened + $5,
+                paced_at = greatest(paced_at, clock_timestamp() - interval '1 second') + interval '1 second' * $2 / rate
           where id = $1",
-    )
-    .bind(id)
-    .bind(queued)
-    .bind(redriven)
-    .bind(hastened)
-    .execute(conn)
-    .await?;
+    );
+    let counts = [deliveries, done.queued.len(), done.redriven.len(), done.hastened.len()];
+    counts.into_iter().fold(query.bind(id), |query, count| query.bind(count as i64)).execute(conn).await?;
     Ok(())
 }
 
@@ -238,12 +194,7 @@ fn matching(rows: &str) -> String {
 /// Binds the parameters of [`matching`] in their order.
 macro_rules! bound {
     ($query:expr, $range:expr, $examined:expr, $criteria:expr) => {{
-        let (mut subscriptions, mut sources, mut patterns) = (Vec::new(), Vec::new(), Vec::new());
-        for (subscription, source, pattern) in &$criteria.takes {
-            subscriptions.push(*subscription);
-            sources.push(*source);
-            patterns.push(pattern.as_str());
-        }
+        let (subscriptions, sources, patterns): (Vec<_>, Vec<_>, Vec<_>) = $criteria.takes.iter().cloned().collect();
         $query
             .bind($range.after)
             .bind($range.last)

@@ -159,7 +159,8 @@ async fn erase_batch(pool: &PgPool, running: &RunningErasure, found: &Found) -> 
     let mut tx = begin(pool).await?;
     key_queries::without_jit(&mut tx).await?;
     legal_hold::keep_out(&mut tx).await?;
-    if !sql::advance(&mut tx, running.id, running.cursor, found.end.unwrap_or(running.scope.last)).await? {
+    let end = found.end.unwrap_or(running.scope.last);
+    if !batch::move_cursor::<Erasure>(&mut tx, running.id, running.cursor, Some(end)).await? {
         return Ok(());
     }
     // While the deliveries are locked, no replay can queue jobs for them, and no redelivery can requeue their dead
@@ -218,14 +219,14 @@ async fn finish(pool: &PgPool, running: &RunningErasure) -> sqlx::Result<()> {
         if let Some(last) = covered.last() {
             after = *last;
             let gone = refusals::delete(&mut tx, &covered).await?;
-            sql::tally_refusals(&mut tx, running.id, gone).await?;
+            sql::tally_rest(&mut tx, running.id, gone, 0, None).await?;
             tx.commit().await?;
             continue;
         }
         let messages = if running.unfinished { content::messages(&mut tx, &running.scope, OUTBOX).await? } else { 0 };
         let (_, held) = content::count_refusals(&mut tx, &running.scope).await?;
-        sql::tally_rest(&mut tx, running.id, messages, held).await?;
-        sql::finish(&mut tx, running.id, running.cursor).await?;
+        sql::tally_rest(&mut tx, running.id, 0, messages, Some(held)).await?;
+        batch::move_cursor::<Erasure>(&mut tx, running.id, running.cursor, None).await?;
         return tx.commit().await;
     }
 }

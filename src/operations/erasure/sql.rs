@@ -82,19 +82,6 @@ pub(super) const RUNNING: &str = "
     select id, asked_by, unfinished, cursor, source, event, ordering_key, ids, after, last
       from hookgate.erasures where state = 'running' order by id";
 
-/// Moves the cursor from `from` to `to`. Returns `false` if the erasure is no longer running, or another gateway moved
-/// the cursor.
-pub(super) async fn advance(conn: &mut PgConnection, id: i64, from: Uuid, to: Uuid) -> sqlx::Result<bool> {
-    let done =
-        sqlx::query("update hookgate.erasures set cursor = $3 where id = $1 and cursor = $2 and state = 'running'")
-            .bind(id)
-            .bind(from)
-            .bind(to)
-            .execute(conn)
-            .await?;
-    Ok(done.rows_affected() == 1)
-}
-
 /// Adds a batch's counts to the erasure's progress counters.
 pub(super) async fn tally(conn: &mut PgConnection, id: i64, done: &Verdict) -> sqlx::Result<()> {
     sqlx::query(
@@ -110,41 +97,20 @@ pub(super) async fn tally(conn: &mut PgConnection, id: i64, done: &Verdict) -> s
     Ok(())
 }
 
-/// Adds `refusals` to the number of refused requests that the erasure has deleted.
-pub(super) async fn tally_refusals(conn: &mut PgConnection, id: i64, refusals: u64) -> sqlx::Result<()> {
-    sqlx::query("update hookgate.erasures set refusals = refusals + $2 where id = $1")
-        .bind(id)
-        .bind(refusals as i64)
-        .execute(conn)
-        .await?;
-    Ok(())
-}
-
-/// Adds to the number of messages that the erasure has deleted, and sets the number of refused requests that it left.
+/// Adds to the numbers of refused requests and of messages that the erasure has deleted. `held` is the number of
+/// refused requests that it left, once that is known.
 pub(super) async fn tally_rest(
     conn: &mut PgConnection,
     id: i64,
+    refusals: u64,
     messages: u64,
-    held_refusals: i64,
+    held: Option<i64>,
 ) -> sqlx::Result<()> {
-    sqlx::query("update hookgate.erasures set messages = messages + $2, held_refusals = $3 where id = $1")
-        .bind(id)
-        .bind(messages as i64)
-        .bind(held_refusals)
-        .execute(conn)
-        .await?;
-    Ok(())
-}
-
-/// Marks an erasure as done, if its cursor still equals `cursor`.
-pub(super) async fn finish(conn: &mut PgConnection, id: i64, cursor: Uuid) -> sqlx::Result<()> {
-    sqlx::query(
-        "update hookgate.erasures set state = 'done', ended_at = clock_timestamp()
-          where id = $1 and cursor = $2 and state = 'running'",
-    )
-    .bind(id)
-    .bind(cursor)
-    .execute(conn)
-    .await?;
+    let query = sqlx::query(
+        "update hookgate.erasures
+            set refusals = refusals + $2, messages = messages + $3, held_refusals = coalesce($4, held_refusals)
+          where id = $1",
+    );
+    query.bind(id).bind(refusals as i64).bind(messages as i64).bind(held).execute(conn).await?;
     Ok(())
 }
