@@ -138,12 +138,12 @@ impl SealingKeys {
     }
 
     /// Classifies a key id as the current sealing key, an older configured key, or an unknown key.
-    pub(crate) fn key_state(&self, key: &[u8]) -> &'static str {
+    pub(crate) fn age_of(&self, key: &[u8]) -> KeyAge {
         let is = |known: &SealingKey| known.id == key;
         match (self.newest.as_ref().is_some_and(is), self.older.iter().any(is)) {
-            (true, _) => "current",
-            (false, true) => "old",
-            (false, false) => "unknown",
+            (true, _) => KeyAge::Current,
+            (false, true) => KeyAge::Old,
+            (false, false) => KeyAge::Missing,
         }
     }
 
@@ -172,6 +172,15 @@ impl SealingKeys {
     /// Re-encrypts a stored secret with the newest sealing key.
     pub(crate) fn reseal(&self, key: &[u8], sealed: &[u8], row: &str) -> Result<Sealed, Unopened> {
         self.seal(&self.open(key, sealed, row)?, row).ok_or(Unopened::Altered)
+    }
+}
+
+crate::states::states! {
+    /// Which of this process's sealing keys has a given id.
+    enum KeyAge {
+        Current = "current",
+        Old = "old",
+        Missing = "unknown",
     }
 }
 

@@ -14,6 +14,7 @@ macro_rules! states {
             Unknown(String),
         }
 
+        #[allow(dead_code, reason = "not every enum is used in every way")]
         impl $name {
             /// The texts of the known variants.
             pub(crate) const NAMES: &[&str] = &[$($text),+];

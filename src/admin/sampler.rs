@@ -71,7 +71,8 @@ impl Sampler {
         }
         drop(reading);
         for finding in status::routes::findings(operator).await? {
-            let labels = [("kind", finding.kind), ("about", &finding.about), ("severity", finding.severity)];
+            let labels =
+                [("kind", finding.kind.as_str()), ("about", &finding.about), ("severity", finding.severity.as_str())];
             let labels = labels.map(|(name, label)| (name, label.to_owned())).into();
             found.push((Series { metric: telemetry::ATTENTION, labels }, finding.count as f64));
         }
@@ -124,8 +125,8 @@ async fn read_gauges(conn: &mut PgConnection, lease: Duration) -> sqlx::Result<V
         show(telemetry::UNSERVED_JOBS, &[("handler", handler)], jobs as f64);
     }
     let pauses = pauses::list(conn).await?;
-    for scope in ["all", "source", "handler", "subscription"] {
-        let count = pauses.iter().filter(|pause| pause.scope == scope).count();
+    for &scope in pauses::PauseKind::NAMES {
+        let count = pauses.iter().filter(|pause| pause.scope.as_str() == scope).count();
         show(telemetry::PAUSED, &[("scope", scope)], count as f64);
     }
     for (handler, jobs, _) in traffic::sql::dead(conn).await? {

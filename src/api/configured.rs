@@ -6,7 +6,7 @@ use std::time::Duration;
 use hookgate_providers::Provider;
 use reqwest::Url;
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::config::{self, Config};
 use crate::destination::forward;
@@ -36,7 +36,7 @@ pub(crate) struct ConfiguredSource {
 }
 
 /// Where providers send their webhooks.
-#[derive(Debug, Clone, Serialize, JsonSchema)]
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct Address {
     /// The source's public URL. Null if neither the source nor the server has a `public_url`.
     url: Option<String>,

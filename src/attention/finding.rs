@@ -1,23 +1,30 @@
 //! One thing that an operator should know.
 
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::config::builtin_source;
+use crate::states::states;
 
-/// The severities, the highest first. Only `info` needs no attention.
-const SEVERITIES: [&str; 5] = ["critical", "error", "warning", NOTICE, INFO];
-const NOTICE: &str = "notice";
-const INFO: &str = "info";
+states! {
+    /// The severities, the highest first. Only `info` needs no attention.
+    enum Severity {
+        Critical = "critical",
+        Error = "error",
+        Warning = "warning",
+        Notice = "notice",
+        Info = "info",
+    }
+}
 
 /// Something that an operator should know. No two findings have the same `kind` and `about`.
-#[derive(Debug, Clone, PartialEq, Serialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct Finding {
     /// The kind of finding, such as `job.dead`. Later releases may add kinds.
-    pub(crate) kind: &'static str,
+    pub(crate) kind: String,
     /// `critical`, `error` or `warning` deserve an alert. A `notice` needs attention, but no alert. `info` needs neither.
-    pub(crate) severity: &'static str,
+    pub(crate) severity: Severity,
     /// The name of the handler, source, breaker or check that the finding is about.
     pub(crate) about: String,
     /// The number of jobs, lanes or requests concerned, or 1.
@@ -37,7 +44,8 @@ impl Finding {
     /// Creates a finding that needs attention and becomes an alert event. `summary` and `advice` are sentences without
     /// a full stop, and must not contain anything from a payload.
     pub(crate) fn new(kind: &'static str, about: &str, summary: impl Into<String>, advice: impl Into<String>) -> Self {
-        let (severity, about) = (builtin_source::severity(kind), about.to_owned());
+        let severity = builtin_source::severity(kind).to_owned().into();
+        let (kind, about) = (kind.to_owned(), about.to_owned());
         let (summary, advice) = (summary.into(), advice.into());
         Self { kind, severity, about, count: 1, summary, advice, detail: json!({}), is_event: true }
     }
@@ -57,12 +65,12 @@ impl Finding {
 
     /// Marks something that is intended or may pass by itself. It needs attention, but causes no alert.
     pub(crate) fn notice(self) -> Self {
-        Self { severity: NOTICE, is_event: false, ..self }
+        Self { severity: Severity::Notice, is_event: false, ..self }
     }
 
     /// Marks something that is listed, but needs no attention.
     pub(crate) fn info(self) -> Self {
-        Self { severity: INFO, ..self }
+        Self { severity: Severity::Info, ..self }
     }
 
     /// Prevents the alert event unless `condition` holds.
@@ -71,7 +79,7 @@ impl Finding {
     }
 
     pub(crate) fn needs_attention(&self) -> bool {
-        self.severity != INFO
+        self.severity != Severity::Info
     }
 
     /// The summary and the advice as one text.
@@ -81,6 +89,6 @@ impl Finding {
 
     /// The key for sorting the most severe findings first.
     pub(crate) fn rank(&self) -> Option<usize> {
-        SEVERITIES.iter().position(|severity| *severity == self.severity)
+        Severity::NAMES.iter().position(|severity| *severity == self.severity.as_str())
     }
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 use sqlx::{PgConnection, PgPool};
@@ -20,7 +20,7 @@ use crate::store::search::Stamp;
 const NAMED: usize = 10;
 
 /// A shorter retention that a file asks for, and that is not in force yet.
-#[derive(Debug, Clone, Serialize, JsonSchema)]
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct Announcement {
     /// Names exactly these changes. `POST /api/v1/configuration/confirm` takes it.
     pub(crate) code: String,
@@ -28,7 +28,7 @@ pub(crate) struct Announcement {
 }
 
 /// A setting with which less would be kept.
-#[derive(Debug, Clone, Serialize, JsonSchema)]
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct LowerLimit {
     /// Its name in the file, such as `retention.standard`.
     pub(crate) setting: String,

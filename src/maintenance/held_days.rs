@@ -9,8 +9,7 @@ use sqlx::PgPool;
 use uuid::Uuid;
 
 use crate::database::{begin, single};
-use crate::operations::legal_hold;
-use crate::operations::legal_hold::sql::HoldCounts;
+use crate::operations::legal_hold::{self, HoldCounts};
 use crate::receive::stored_keys;
 use crate::sealing::DataKeys;
 use crate::store::expired::Day;
@@ -89,7 +88,7 @@ async fn delete_others(pool: &PgPool, day: &Day, mut after: Uuid) -> sqlx::Resul
     let started = Instant::now();
     while started.elapsed() < TIME {
         let mut tx = begin(pool).await?;
-        legal_hold::sql::keep_out(&mut tx).await?;
+        legal_hold::keep_out(&mut tx).await?;
         let next = day.next(&mut tx, after, BATCH).await?;
         let Some((last, _)) = next.last() else { return Ok(None) };
         after = *last;

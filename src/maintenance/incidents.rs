@@ -66,7 +66,7 @@ async fn detect_and_report(pool: &PgPool, process: &Process) -> sqlx::Result<()>
 }
 
 fn problem(finding: Finding) -> Found {
-    Found { kind: finding.kind.to_owned(), text: Some(finding.text()), about: finding.about, detail: finding.detail }
+    Found { text: Some(finding.text()), kind: finding.kind, about: finding.about, detail: finding.detail }
 }
 
 /// Builds the event's id and body. Both depend only on the incident's row, so reports from two gateways are

@@ -15,8 +15,7 @@ use super::held_days::Held;
 use super::kept_days::{Keeper, Kept};
 use crate::config::{Retention, RetentionClass};
 use crate::database::{begin, query, single};
-use crate::operations::legal_hold;
-use crate::operations::legal_hold::sql::HoldCounts;
+use crate::operations::legal_hold::{self, HoldCounts};
 use crate::sqlstate::Refusal;
 use crate::store::expired::{self, Attachment, Day};
 use crate::store::partitions::{self, first_id_at};
@@ -109,7 +108,7 @@ async fn drop_day(pool: &PgPool, day: &Day, held: &mut Held) -> sqlx::Result<Exp
         if attachment == Attachment::Attached && is_wanted(pool, day).await? {
             return Ok(Expiry::Kept);
         }
-        let holds = legal_hold::sql::standing(&mut *single(pool).await?).await?;
+        let holds = legal_hold::counts(&mut *single(pool).await?).await?;
         if holds.made > holds.released {
             let mut tx = begin(pool).await?;
             partitions::allow_deletes(&mut tx, day.class, day.day).await?;
@@ -151,8 +150,8 @@ async fn drop_day(pool: &PgPool, day: &Day, held: &mut Held) -> sqlx::Result<Exp
 /// Transaction: blocks new legal holds until the partition is dropped.
 async fn drop_unless_held(pool: &PgPool, day: &Day, holds: HoldCounts) -> sqlx::Result<bool> {
     let mut tx = begin(pool).await?;
-    legal_hold::sql::keep_out(&mut tx).await?;
-    if legal_hold::sql::standing(&mut tx).await?.made != holds.made {
+    legal_hold::keep_out(&mut tx).await?;
+    if legal_hold::counts(&mut tx).await?.made != holds.made {
         return Ok(false);
     }
     day.drop(&mut tx, PARENTS[0]).await?;

@@ -2,10 +2,11 @@
 //! workers check only that column when they claim jobs.
 
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
 use super::search::Stamp;
+use crate::states::states;
 
 /// The scope of a pause.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -101,12 +102,22 @@ pub(crate) async fn resolve(conn: &mut PgConnection) -> sqlx::Result<()> {
     Ok(())
 }
 
+states! {
+    /// What a pause covers.
+    enum PauseKind {
+        All = "all",
+        Source = "source",
+        Handler = "handler",
+        Subscription = "subscription",
+    }
+}
+
 /// An active pause.
-#[derive(Debug, Clone, PartialEq, Serialize, FromRow, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, FromRow, JsonSchema)]
 #[schemars(rename = "Pause")]
 pub(crate) struct PauseRow {
     /// The kind of pause: `all`, `source`, `handler` or `subscription`.
-    pub(crate) scope: String,
+    pub(crate) scope: PauseKind,
     pub(crate) source: Option<String>,
     pub(crate) handler: Option<String>,
     pub(crate) paused_at: Stamp,

@@ -2,7 +2,7 @@
 //! are in force.
 
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
@@ -12,7 +12,7 @@ use super::search::Stamp;
 pub(super) const RUNNING: &str = "seen_at > clock_timestamp() - interval '20 seconds'";
 
 /// A running process.
-#[derive(Debug, Clone, Serialize, FromRow, JsonSchema)]
+#[derive(Debug, Clone, Serialize, Deserialize, FromRow, JsonSchema)]
 #[schemars(rename = "Process")]
 pub(crate) struct ProcessRow {
     pub(crate) id: Uuid,

@@ -65,5 +65,3 @@ pub(crate) async fn run_now(
     };
     Ok(made_due.into_iter().flat_map(each).collect())
 }
-
-pub(crate) use run_now as hasten;

@@ -109,6 +109,11 @@ impl Client {
         json(self.send(self.request(Method::GET, path)?, query).await?).await
     }
 
+    /// Fetches the items of a list that has only one page.
+    pub(crate) async fn all<T: DeserializeOwned>(&self, path: &str) -> Result<Vec<Answer<T>>, Failure> {
+        Ok(json::<Page<Answer<T>>>(self.send(self.request(Method::GET, path)?, &[]).await?).await?.items)
+    }
+
     /// Fetches up to `most` items of a paginated list. Returns the items and, if more may exist, the next page's
     /// cursor.
     pub(crate) async fn list<T: DeserializeOwned>(
@@ -148,48 +153,6 @@ impl Client {
         path: &str,
         body: &impl Serialize,
     ) -> Result<Answer<T>, Failure> {
-        json(self.send(self.request(Method::POST, path)?.json(body), &[]).await?).await
-    }
-
-    pub(crate) async fn get_json(&self, path: &str, query: &[(&str, String)]) -> Result<Value, Failure> {
-        json(self.send(self.request(Method::GET, path)?, query).await?).await
-    }
-
-    /// Fetches up to `most` items of a paginated list. Returns the items and, if more may exist, the next page's
-    /// cursor.
-    pub(crate) async fn list_json(
-        &self,
-        path: &str,
-        filters: &[(&str, String)],
-        most: usize,
-    ) -> Result<(Vec<Value>, Option<String>), Failure> {
-        self.list_while_json(path, filters, most, || true).await
-    }
-
-    /// Like [`Client::list_json`], but reads no further page once `goes_on` returns false.
-    pub(crate) async fn list_while_json(
-        &self,
-        path: &str,
-        filters: &[(&str, String)],
-        most: usize,
-        goes_on: impl Fn() -> bool,
-    ) -> Result<(Vec<Value>, Option<String>), Failure> {
-        let (mut items, mut next) = (Vec::new(), None);
-        // A short or empty page need not be the last one. The list ends only at a page without `next`.
-        loop {
-            let mut query = filters.to_vec();
-            query.push(("limit", PAGE.min(most - items.len()).to_string()));
-            query.extend(next.take().map(|cursor: String| ("cursor", cursor)));
-            let page = self.get_json(path, &query).await?;
-            items.extend(page["items"].as_array().cloned().unwrap_or_default());
-            next = page["next"].as_str().map(str::to_owned);
-            if next.is_none() || items.len() >= most || !goes_on() {
-                return Ok((items, next));
-            }
-        }
-    }
-
-    pub(crate) async fn post_json(&self, path: &str, body: &impl serde::Serialize) -> Result<Value, Failure> {
         json(self.send(self.request(Method::POST, path)?.json(body), &[]).await?).await
     }
 

@@ -23,25 +23,11 @@ pub(crate) fn at_least_one(text: &str) -> Result<usize, String> {
     text.parse().ok().filter(|n| *n > 0).ok_or_else(|| "give a number of at least 1, or use --all".to_owned())
 }
 
-/// Formats `value[key]` as text that is safe for a terminal. The text is empty if the field is null or missing.
-pub(crate) fn text_of(value: &Value, key: &str) -> String {
-    word(&value[key])
-}
-
 pub(crate) fn word(value: &Value) -> String {
     match value {
         Value::Null => String::new(),
         Value::String(text) => sanitize(text),
         other => other.to_string(),
-    }
-}
-
-/// Formats `value[key]` as a UTC time with milliseconds.
-pub(crate) fn time_of(value: &Value, key: &str) -> String {
-    let text = text_of(value, key);
-    match chrono::DateTime::parse_from_rfc3339(&text) {
-        Ok(time) => time.to_utc().format("%Y-%m-%d %H:%M:%S%.3fZ").to_string(),
-        Err(_) => text,
     }
 }
 

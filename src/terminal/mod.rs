@@ -8,6 +8,8 @@ pub(crate) mod exit;
 pub(crate) mod format;
 pub(crate) mod id;
 pub(crate) mod job_count;
+#[cfg(test)]
+pub(crate) mod samples;
 pub(crate) mod screen;
 pub(crate) mod table;
 

@@ -1,12 +1,13 @@
 //! `held`: lists the jobs that wait for approval, and approves, confirms or rejects them.
 
+use serde_json::json;
 use serde_json::value::RawValue;
-use serde_json::{Value, json};
 
+use super::api::{DecisionMade, DecisionRequest, HeldJob, HeldState};
 use crate::config::Name;
-use crate::terminal::client::{Api, Client};
+use crate::terminal::client::{Answer, Api, Client};
 use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::format::text_of;
+use crate::terminal::format::text;
 use crate::terminal::table::Table;
 use crate::terminal::{Invocation, Run};
 
@@ -27,7 +28,7 @@ pub(crate) enum Command {
 #[derive(Debug, clap::Args)]
 pub(crate) struct List {
     /// Only jobs in this state
-    #[arg(long, value_parser = super::sql::STATES, default_value = "waiting")]
+    #[arg(long, value_parser = HeldState::NAMES.to_vec(), default_value = "waiting")]
     state: String,
     /// Only jobs of this handler
     #[arg(long)]
@@ -65,58 +66,52 @@ fn result(text: &str) -> Result<Box<RawValue>, String> {
         .map_err(|error| format!(r#"write JSON, such as '{{"id": "ch_1"}}' or '"ch_1"': {error}"#))
 }
 
-#[derive(serde::Serialize)]
-struct Said<'a> {
-    reason: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    result: Option<&'a RawValue>,
-}
-
 impl Run for Command {
     async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
         let (verb, told, Decision { id, reason, api }, result) = match self {
-            Command::List(wanted) => return list(invocation, wanted).await,
+            Command::List(args) => return list(invocation, args).await,
             Command::Approve(decision) => ("approve", "is approved, and runs", decision, None),
             Command::Confirm(Confirmation { decision, result }) => {
-                ("confirm", "is confirmed: its call is not made again", decision, result.as_deref())
+                ("confirm", "is confirmed: its call is not made again", decision, result.clone())
             }
             Command::Reject(decision) => ("reject", "is rejected", decision, None),
         };
         let client = Client::connect(invocation, api)?;
-        let done = client.post_json(&format!("held/{id}/{verb}"), &Said { reason, result }).await?;
+        let done = client
+            .post::<DecisionMade>(&format!("held/{id}/{verb}"), &DecisionRequest { reason: reason.clone(), result })
+            .await?;
         invocation.screen.line(format!("Job {id} {told}."));
         invocation.screen.value(&done);
         Ok(Exit::Done)
     }
 }
 
-async fn list(invocation: &Invocation, wanted: &List) -> Result<Exit, Failure> {
-    let client = Client::connect(invocation, &wanted.api)?;
-    let mut filters = vec![("state", wanted.state.clone())];
-    filters.extend(wanted.handler.as_ref().map(|name| ("handler", name.as_str().to_owned())));
-    let (items, next) = client.list_json("held", &filters, wanted.limit as usize).await?;
+async fn list(invocation: &Invocation, args: &List) -> Result<Exit, Failure> {
+    let client = Client::connect(invocation, &args.api)?;
+    let mut filters = vec![("state", args.state.clone())];
+    filters.extend(args.handler.as_ref().map(|name| ("handler", name.as_str().to_owned())));
+    let (items, next) = client.list::<HeldJob>("held", &filters, args.limit as usize).await?;
     invocation.screen.table(&table(&items));
     // The table cuts long cells short, and a person must see all of a call before deciding on it.
-    for job in items.iter().filter(|job| job["state"] == "waiting" && job["why"].is_string()) {
-        invocation.screen.line(format!("\nJob {}: {}", text_of(job, "id"), text_of(job, "why")));
+    for job in items.iter().filter(|job| job.state == HeldState::Waiting && job.why.is_some()) {
+        invocation.screen.line(format!("\nJob {}: {}", text(&job.id), text(&job.why)));
     }
     invocation.screen.value(&json!({"items": items, "more": next.is_some()}));
     Ok(Exit::Done)
 }
 
-fn table(items: &[Value]) -> Table {
+fn table(items: &[Answer<HeldJob>]) -> Table {
     let mut table = Table::new(["ID", "HELD AT", "HANDLER", "EVENT", "DELIVERY", "STATE", "BY", "WHY"]);
     for job in items {
-        let why = if job["reason"].is_null() { text_of(job, "why") } else { text_of(job, "reason") };
         table.row([
-            text_of(job, "id"),
-            text_of(job, "held_at"),
-            text_of(job, "handler"),
-            text_of(job, "event_type"),
-            text_of(job, "delivery"),
-            text_of(job, "state"),
-            text_of(job, "decided_by"),
-            why,
+            text(&job.id),
+            text(&job.held_at),
+            text(&job.handler),
+            text(&job.event_type),
+            text(&job.delivery),
+            text(&job.state),
+            text(&job.decided_by),
+            text(&job.reason.as_ref().or(job.why.as_ref())),
         ]);
     }
     table
@@ -125,23 +120,20 @@ fn table(items: &[Value]) -> Table {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::terminal::samples::{ID, TIME, answer, cells};
 
     #[test]
     fn a_row_tells_what_happened_or_who_decided() {
-        let job = |id: u32, more: Value| {
-            let mut job = json!({"id": id, "held_at": "T", "handler": "pay", "event_type": "order", "delivery": "d", "state": "waiting"});
-            job.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
-            job
-        };
-        let tried = job(1, json!({"why": "no answer came"}));
+        let job = json!({"id": 1, "delivery": ID, "event": 0, "run": 0, "source": "shop", "handler": "pay",
+                         "event_type": "order", "state": "waiting", "held_at": TIME, "why": "no answer came"});
         let decided =
-            job(2, json!({"state": "rejected", "decided_by": "ann", "why": "no answer came", "reason": "a test"}));
+            answer(job.clone(), json!({"id": 2, "state": "rejected", "decided_by": "ann", "reason": "a test"}));
         assert_eq!(
-            table(&[tried, decided]).lines(None),
+            cells(&table(&[answer(job, json!({})), decided])),
             [
-                "ID  HELD AT  HANDLER  EVENT  DELIVERY  STATE     BY   WHY",
-                "1   T        pay      order  d         waiting   -    no answer came",
-                "2   T        pay      order  d         rejected  ann  a test",
+                "ID|HELD AT|HANDLER|EVENT|DELIVERY|STATE|BY|WHY",
+                "1|T|pay|order|ID|waiting|-|no answer came",
+                "2|T|pay|order|ID|rejected|ann|a test",
             ]
         );
     }

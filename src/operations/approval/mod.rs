@@ -4,8 +4,9 @@
 //! Promise: if several people decide at once, only one decision takes effect. The decision, the job's new state and the
 //! audit record commit together.
 
-pub(crate) mod cli;
-pub(crate) mod routes;
+pub(crate) mod api;
+mod cli;
+mod routes;
 pub(crate) mod sql;
 
 use serde_json::json;

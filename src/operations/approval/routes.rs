@@ -1,19 +1,17 @@
-//! `/held`: jobs that wait for a person to approve or reject them. `operations/approval/mod.rs` applies the decisions.
+//! `/held`: jobs that wait for a person to approve or reject them.
 
 use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
-use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-use super::sql::{self, HoldRow, STATES};
+use super::api::{DecisionMade, DecisionRequest, HeldJob, HeldState};
+use super::sql;
 use super::{CONFIRMED, Decision, HeldError};
 use crate::api::Operator;
 use crate::api::auth::{MayOperate, Role};
-use crate::api::body::{Body, RequestBody};
+use crate::api::body::Body;
 use crate::api::confirmation::reason;
 use crate::api::cursor::{self, Page};
 use crate::api::error::ApiError;
@@ -29,38 +27,21 @@ pub(super) fn table(routes: Routes) -> Routes {
         .post(Role::Operate, "/held/{id}/{act}", "Approves or rejects a held job, or confirms that its call did happen", decide)
 }
 
-pub(crate) const SEARCH: &[Parameter] =
-    &[Parameter::word("state", &STATES, "Held jobs in this state; `waiting` by default"), HANDLER, LIMIT, CURSOR];
+const SEARCH: &[Parameter] = &[
+    Parameter::word("state", HeldState::NAMES, "Held jobs in this state; `waiting` by default"),
+    HANDLER,
+    LIMIT,
+    CURSOR,
+];
 
-pub(crate) async fn list(
-    State(operator): State<Arc<Operator>>,
-    parameters: Parameters,
-) -> Result<Json<Page<HoldRow>>, ApiError> {
+async fn list(State(operator): State<Arc<Operator>>, parameters: Parameters) -> Result<Json<Page<HeldJob>>, ApiError> {
     let limit = parameters.limit()?;
-    let state = parameters.word("state")?.unwrap_or(STATES[0]);
+    let state = parameters.word("state")?.unwrap_or("waiting");
     let below = parameters.get("cursor").map(cursor::number).transpose()?.unwrap_or(i64::MAX);
     let mut reading = operator.read().await?;
     let handler = parameters.get("handler");
-    let mut items = sql::list(&mut reading, &operator.data_keys, state, handler, below, limit + 1).await?;
-    let more = items.len() as i64 > limit;
-    items.truncate(limit as usize);
-    let next = items.last().filter(|_| more).map(|last| cursor::of_number(last.id));
-    Ok(Json(Page { items, next }))
-}
-
-#[derive(Debug, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct DecisionRequest {
-    /// The reason to store with the decision, at most 500 characters.
-    reason: String,
-    /// Only for `confirm`: the result of the call that did happen, as any JSON value. A durable step returns it to its
-    /// handler. For a forward, it takes the place of the destination's response.
-    #[schemars(with = "Option<Value>")]
-    result: Option<Box<RawValue>>,
-}
-
-impl RequestBody for DecisionRequest {
-    const EXAMPLE: &'static str = r#"{"reason": "agreed by phone"}"#;
+    let items = sql::list(&mut reading, &operator.data_keys, state, handler, below, limit + 1).await?;
+    Ok(Json(Page::cut(items, limit, |last| cursor::of_number(last.id))))
 }
 
 /// What a person says about a held job.
@@ -86,19 +67,12 @@ impl Segment for Verb {
     }
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
-#[schemars(rename = "DecisionMade")]
-pub(crate) struct Answer {
-    id: i64,
-    state: &'static str,
-}
-
-pub(crate) async fn decide(
+async fn decide(
     State(operator): State<Arc<Operator>>,
     caller: MayOperate,
     Acted(Number(id), verb): Acted<Number, Verb>,
     Body(asked): Body<DecisionRequest>,
-) -> Result<Json<Answer>, ApiError> {
+) -> Result<Json<DecisionMade>, ApiError> {
     let Some(reason) = reason(Some(&asked.reason))? else {
         return Err(ApiError::Invalid("the reason is empty: explain the decision for other operators".to_owned()));
     };
@@ -120,7 +94,7 @@ pub(crate) async fn decide(
         }
     };
     (operator.work_queued)();
-    Ok(Json(Answer { id, state }))
+    Ok(Json(DecisionMade { id, state: state.to_owned().into() }))
 }
 
 fn explain(error: HeldError) -> ApiError {

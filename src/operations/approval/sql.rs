@@ -1,41 +1,12 @@
 //! Lists jobs that await approval, and past approval decisions.
 
-use schemars::JsonSchema;
-use serde::Serialize;
 use sqlx::{FromRow, PgConnection};
 use uuid::Uuid;
 
+use super::api::HeldJob;
 use crate::sealing::DataKeys;
 use crate::store::data_keys;
 use crate::store::search::Stamp;
-
-/// The hold states that a list can be filtered by. `waiting` means that there is no decision yet.
-pub(crate) const STATES: [&str; 5] = ["waiting", "approved", "confirmed", "rejected", "expired"];
-
-#[derive(Debug, Clone, PartialEq, Serialize, FromRow, JsonSchema)]
-pub(crate) struct HoldRow {
-    pub(crate) id: i64,
-    pub(crate) delivery: Uuid,
-    pub(crate) event: i32,
-    /// The run number: 0 for the original job, and higher for a rerun by a replay.
-    pub(crate) run: i32,
-    pub(crate) source: String,
-    pub(crate) handler: String,
-    pub(crate) event_type: Option<String>,
-    /// The event's id at its provider.
-    pub(crate) provider_id: Option<String>,
-    pub(crate) state: String,
-    pub(crate) held_at: Stamp,
-    pub(crate) expires_at: Option<Stamp>,
-    /// Why the job needs approval after an attempt that may have taken effect. Null if the job is waiting for approval
-    /// of its first run.
-    pub(crate) why: Option<String>,
-    /// The name of the durable step whose call may have taken effect. A decision applies to that call alone.
-    pub(crate) step: Option<String>,
-    pub(crate) decided_at: Option<Stamp>,
-    pub(crate) decided_by: Option<String>,
-    pub(crate) reason: Option<String>,
-}
 
 /// Lists the holds that are in `state` and have ids less than `below`, newest first.
 pub(crate) async fn list(
@@ -45,8 +16,8 @@ pub(crate) async fn list(
     handler: Option<&str>,
     below: i64,
     limit: i64,
-) -> sqlx::Result<Vec<HoldRow>> {
-    let mut rows: Vec<HoldRow> = sqlx::query_as(
+) -> sqlx::Result<Vec<HeldJob>> {
+    let mut rows: Vec<HeldJob> = sqlx::query_as(
         "select o.id, o.delivery, o.event, o.run, o.source, o.handler, coalesce(d.element ->> 'type', d.event_type) as event_type,
                 coalesce(d.element ->> 'id', d.provider_id) as provider_id, coalesce(o.decision, 'waiting') as state, o.held_at,
                 o.expires_at, o.why, o.decided_at, o.decided_by, o.reason,

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use serde_json::json;
 
+use super::api::{Breaker, BreakerChange, BreakerRequest, BreakerState};
 use crate::config::{parse_duration, show_duration};
-use crate::terminal::client::{Api, Client};
+use crate::terminal::client::{Answer, Api, Client};
 use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::format::text_of;
+use crate::terminal::format::text;
 use crate::terminal::screen::Screen;
 use crate::terminal::table::Table;
 use crate::terminal::{Invocation, Run};
@@ -45,65 +46,55 @@ pub(crate) enum Command {
 impl Run for Command {
     async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
         let screen = invocation.screen;
-        let done = match self {
+        match self {
             Command::List { api } => {
-                let page = Client::connect(invocation, api)?.get_json("breakers", &[]).await?;
-                let items = page["items"].as_array().cloned().unwrap_or_default();
+                let items = Client::connect(invocation, api)?.all("breakers").await?;
                 screen.table(&table(&items));
-                json!({ "items": items })
+                screen.value(&json!({ "items": items }));
             }
             Command::Close { name, api } => {
-                let done =
-                    Client::connect(invocation, api)?.post_json("breakers/close", &json!({ "name": name })).await?;
+                let request = BreakerRequest { name: name.clone(), r#for: None };
+                let done = Client::connect(invocation, api)?.post("breakers/close", &request).await?;
                 screen.line(format!("{name} is called again. Every gateway applies this within a second."));
-                list(screen, &done);
-                done
+                print_change(screen, &done);
             }
             Command::Open { name, length, api } => {
-                let asked = json!({ "name": name, "for": show_duration(*length) });
+                let request = BreakerRequest { name: name.clone(), r#for: Some(show_duration(*length)) };
                 let client = Client::connect(invocation, api)?;
-                let before = client.get_json("breakers", &[]).await?;
-                let done = client.post_json("breakers/open", &asked).await?;
-                screen.line(format!(
-                    "{name} gets no calls until {}; then one job tries it.",
-                    text_of(&done, "open_until")
-                ));
-                list(screen, &done);
-                let is_known = |known: &Value| known["name"] == name.as_str();
-                if done["breakers"] == json!([name]) && !before["items"].as_array().into_iter().flatten().any(is_known)
-                {
+                let known = client.all::<Breaker>("breakers").await?;
+                let done = client.post::<BreakerChange>("breakers/open", &request).await?;
+                screen.line(format!("{name} gets no calls until {}; then one job tries it.", text(&done.open_until)));
+                print_change(screen, &done);
+                if done.breakers.iter().eq([name]) && !known.iter().any(|known| known.name == *name) {
                     screen.line(
-                    "No forward has this name, and no dependency with it has failed yet. If no handler calls one, this has no effect: \
-                     `hookgate handlers list` shows the forwards.",
-                );
+                        "No forward has this name, and no dependency with it has failed yet. If no handler calls one, \
+                         this has no effect: `hookgate handlers list` shows the forwards.",
+                    );
                 }
-                done
             }
-        };
-        screen.value(&done);
+        }
         Ok(Exit::Done)
     }
 }
 
 /// Lists the breakers that changed, if the given name matched more than one.
-fn list(screen: Screen, done: &Value) {
-    let names: Vec<&str> = done["breakers"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
-    if names.len() > 1 {
-        screen.line(format!("Breakers: {}", names.join(", ")));
+fn print_change(screen: Screen, done: &Answer<BreakerChange>) {
+    if done.breakers.len() > 1 {
+        screen.line(format!("Breakers: {}", done.breakers.iter().map(text).collect::<Vec<_>>().join(", ")));
     }
+    screen.value(done);
 }
 
-fn table(items: &[Value]) -> Table {
+fn table(items: &[Answer<Breaker>]) -> Table {
     let mut table = Table::new(["BREAKER", "STATE", "FAILURES", "OPENED", "UNTIL"]);
     for breaker in items {
-        let is_closed = breaker["state"] == "closed";
-        let while_open = |key: &str| if is_closed { String::new() } else { text_of(breaker, key) };
+        let is_open = breaker.state != BreakerState::Closed;
         table.row([
-            text_of(breaker, "name"),
-            text_of(breaker, "state"),
-            text_of(breaker, "failures"),
-            while_open("opened_at"),
-            while_open("open_until"),
+            text(&breaker.name),
+            text(&breaker.state),
+            text(&breaker.failures),
+            text(&breaker.opened_at.filter(|_| is_open)),
+            text(&breaker.open_until.filter(|_| is_open)),
         ]);
     }
     table
@@ -112,19 +103,15 @@ fn table(items: &[Value]) -> Table {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::terminal::samples::{TIME, answer, cells};
 
     #[test]
     fn a_row_tells_until_when_it_is_left_alone() {
-        let open =
-            json!({"name": "http://a:80#app", "state": "open", "failures": 10, "opened_at": "T", "open_until": "U"});
-        let closed = json!({"name": "ledger", "state": "closed", "failures": 2, "opened_at": "T", "open_until": null});
+        let open = json!({"name": "http://a:80#app", "state": "open", "failures": 10, "openings": 1, "opened_at": TIME, "open_until": TIME});
+        let closed = answer(open.clone(), json!({"name": "ledger", "state": "closed", "failures": 2}));
         assert_eq!(
-            table(&[open, closed]).lines(None),
-            [
-                "BREAKER          STATE   FAILURES  OPENED  UNTIL",
-                "http://a:80#app  open    10        T       U",
-                "ledger           closed  2         -       -",
-            ]
+            cells(&table(&[answer(open, json!({})), closed])),
+            ["BREAKER|STATE|FAILURES|OPENED|UNTIL", "http://a:80#app|open|10|T|T", "ledger|closed|2|-|-"]
         );
     }
 }

@@ -2,9 +2,10 @@
 //!
 //! Promise: each change commits together with its audit record.
 
-pub(crate) mod cli;
-pub(crate) mod routes;
-pub(crate) mod sql;
+pub(crate) mod api;
+mod cli;
+mod routes;
+mod sql;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -25,14 +26,14 @@ pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &
 
 /// The breakers that an operator wants to open or close, and the operator's name.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Order<'a> {
+pub(crate) struct Selection<'a> {
     pub(crate) meant: &'a Meant,
     /// The breakers of all forwards in this gateway's configuration.
     pub(crate) forwards: &'a BTreeSet<String>,
     pub(crate) actor: &'a str,
 }
 
-impl Order<'_> {
+impl Selection<'_> {
     /// The names of the breakers that the command applies to, in lock order. A forward's name selects that forward's
     /// breaker. A host selects the breakers of all forwards to that host, whether they are configured in this gateway
     /// or only stored in the database. A host also selects the breaker of a dependency that is named after the host.
@@ -64,9 +65,9 @@ pub(crate) struct Opened {
 
 /// Opens the breakers for the duration `length`, creating any missing rows. Transaction: the rows and the audit record
 /// commit together.
-pub(crate) async fn open(pool: &PgPool, order: Order<'_>, length: Duration) -> sqlx::Result<Opened> {
+pub(crate) async fn open(pool: &PgPool, selection: Selection<'_>, length: Duration) -> sqlx::Result<Opened> {
     let mut tx = begin(pool).await?;
-    let names = order.names(&mut tx).await?;
+    let names = selection.names(&mut tx).await?;
     let (mut until, mut was) = (None, State::Closed);
     for name in &names {
         let named = breakers::lock(&mut tx, name).await?;
@@ -78,17 +79,17 @@ pub(crate) async fn open(pool: &PgPool, order: Order<'_>, length: Duration) -> s
     let detail = json!({
         "for": show_duration(length), "breakers": names, "before": was.as_str(), "after": State::Open.as_str(),
     });
-    audit(&mut tx, order.actor, "breaker.open", order.meant.name(), &detail).await?;
+    audit(&mut tx, selection.actor, "breaker.open", selection.meant.name(), &detail).await?;
     tx.commit().await?;
     Ok(Opened { names, until })
 }
 
 /// Closes the selected circuit breakers that exist in the database, and returns their names. Transaction: the changes
 /// and the audit record commit together.
-pub(crate) async fn close(pool: &PgPool, order: Order<'_>) -> sqlx::Result<BTreeSet<String>> {
+pub(crate) async fn close(pool: &PgPool, selection: Selection<'_>) -> sqlx::Result<BTreeSet<String>> {
     let mut tx = begin(pool).await?;
     let (mut closed, mut was) = (BTreeSet::new(), State::Closed);
-    for name in order.names(&mut tx).await? {
+    for name in selection.names(&mut tx).await? {
         let Some(named) = breakers::lock_known(&mut tx, &name).await? else { continue };
         breakers::write(&mut tx, &name, &named.breaker.closed(named.now)).await?;
         closed.insert(name);
@@ -100,7 +101,7 @@ pub(crate) async fn close(pool: &PgPool, order: Order<'_>) -> sqlx::Result<BTree
         let detail = json!({
             "was": was.as_str(), "breakers": closed, "before": was.as_str(), "after": State::Closed.as_str(),
         });
-        audit(&mut tx, order.actor, "breaker.close", order.meant.name(), &detail).await?;
+        audit(&mut tx, selection.actor, "breaker.close", selection.meant.name(), &detail).await?;
         tx.commit().await?;
     }
     Ok(closed)

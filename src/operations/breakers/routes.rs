@@ -1,19 +1,17 @@
 //! `/breakers`: lists the circuit breakers of destinations and dependencies, and lets an operator open or close them.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Json;
 use axum::extract::State;
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
 
-use super::Order;
-use super::sql::{self, BreakerRow};
+use super::Selection;
+use super::api::{Breaker, BreakerChange, BreakerRequest, BreakerState};
+use super::sql;
 use crate::api::Operator;
 use crate::api::auth::{MayOperate, Role};
-use crate::api::body::{Body, RequestBody};
+use crate::api::body::Body;
 use crate::api::cursor::Page;
 use crate::api::error::ApiError;
 use crate::api::routes::Routes;
@@ -35,22 +33,9 @@ const OPEN: Duration = Duration::from_secs(600);
 const SHORTEST: Duration = Duration::from_secs(1);
 const LONGEST: Duration = Duration::from_secs(30 * 86_400);
 
-pub(crate) async fn list(State(operator): State<Arc<Operator>>) -> Result<Json<Page<BreakerRow>>, ApiError> {
+async fn list(State(operator): State<Arc<Operator>>) -> Result<Json<Page<Breaker>>, ApiError> {
     let items = sql::all(&mut *operator.read().await?).await?;
     Ok(Json(Page { items, next: None }))
-}
-
-#[derive(Debug, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct BreakerRequest {
-    /// A name from GET /api/v1/breakers, or an origin (scheme, host and port) to select all forwards to that origin.
-    name: String,
-    /// How long the breaker stays open: 1s to 30d, 10m by default. Omit it when closing a breaker.
-    r#for: Option<String>,
-}
-
-impl RequestBody for BreakerRequest {
-    const EXAMPLE: &'static str = r#"{"name": "https://app.example.com:443"}"#;
 }
 
 impl BreakerRequest {
@@ -65,52 +50,42 @@ impl BreakerRequest {
 }
 
 impl Settings {
-    fn order<'a>(&'a self, meant: &'a Meant, caller: &'a MayOperate) -> Order<'a> {
-        Order { meant, forwards: &self.configured.breakers, actor: &caller.name }
+    fn selection<'a>(&'a self, meant: &'a Meant, caller: &'a MayOperate) -> Selection<'a> {
+        Selection { meant, forwards: &self.configured.breakers, actor: &caller.name }
     }
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
-#[schemars(rename = "BreakerChange")]
-pub(crate) struct Answer {
-    name: String,
-    state: &'static str,
-    open_until: Option<Stamp>,
-    /// Every breaker that was opened or closed. One host can have several.
-    breakers: BTreeSet<String>,
-}
-
 /// Opens a circuit breaker, which stops calls to its destination for the requested duration.
-pub(crate) async fn open(
+async fn open(
     State(operator): State<Arc<Operator>>,
     caller: MayOperate,
     Body(asked): Body<BreakerRequest>,
-) -> Result<Json<Answer>, ApiError> {
+) -> Result<Json<BreakerChange>, ApiError> {
     let (meant, asked_for) = asked.meant()?;
     let length = length(asked_for.as_deref())?;
-    let opened = super::open(&operator.pool, operator.settings().order(&meant, &caller), length).await?;
+    let opened = super::open(&operator.pool, operator.settings().selection(&meant, &caller), length).await?;
     let (name, open_until) = (meant.name().to_owned(), opened.until.map(Stamp));
-    Ok(Json(Answer { name, state: "open", open_until, breakers: opened.names }))
+    Ok(Json(BreakerChange { name, state: BreakerState::Open, open_until, breakers: opened.names }))
 }
 
 /// Closes a breaker: its destination is called again.
-pub(crate) async fn close(
+async fn close(
     State(operator): State<Arc<Operator>>,
     caller: MayOperate,
     Body(asked): Body<BreakerRequest>,
-) -> Result<Json<Answer>, ApiError> {
+) -> Result<Json<BreakerChange>, ApiError> {
     let (meant, asked_for) = asked.meant()?;
     if asked_for.is_some() {
         return Err(ApiError::Invalid(
             "a closed breaker stays closed until something fails: leave `for` out".to_owned(),
         ));
     }
-    let breakers = super::close(&operator.pool, operator.settings().order(&meant, &caller)).await?;
+    let breakers = super::close(&operator.pool, operator.settings().selection(&meant, &caller)).await?;
     if breakers.is_empty() {
         return Err(ApiError::NotFound("there is no such breaker; GET /api/v1/breakers lists them"));
     }
     (operator.work_queued)();
-    Ok(Json(Answer { name: meant.name().to_owned(), state: "closed", open_until: None, breakers }))
+    Ok(Json(BreakerChange { name: meant.name().to_owned(), state: BreakerState::Closed, open_until: None, breakers }))
 }
 
 fn length(text: Option<&str>) -> Result<Duration, ApiError> {
@@ -125,6 +100,7 @@ fn length(text: Option<&str>) -> Result<Duration, ApiError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::api::body::RequestBody;
 
     #[test]
     fn a_breaker_is_opened_for_a_while_and_by_a_name() {

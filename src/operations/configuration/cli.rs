@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use serde_json::{Value, json};
-
+use super::api::{Configuration, ConfirmRequest};
 use crate::config::{show_duration, show_size};
+use crate::in_force::announcement::Announcement;
 use crate::terminal::client::{Api, Client};
 use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::format::text_of;
+use crate::terminal::format::text;
 use crate::terminal::screen::Screen;
 use crate::terminal::table::Table;
 use crate::terminal::{Invocation, Run};
@@ -33,75 +33,71 @@ pub(crate) enum Command {
 impl Run for Command {
     async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
         let screen = invocation.screen;
-        let answer = match self {
+        match self {
             Command::Show { api } => {
-                let shown = Client::connect(invocation, api)?.get_json("configuration", &[]).await?;
+                let shown = Client::connect(invocation, api)?.get::<Configuration>("configuration", &[]).await?;
                 show(screen, &shown);
-                shown
+                screen.value(&shown);
             }
             Command::Confirm { code, api } => {
-                let done = Client::connect(invocation, api)?
-                    .post_json("configuration/confirm", &json!({"code": code}))
-                    .await?;
+                let client = Client::connect(invocation, api)?;
+                let request = ConfirmRequest { code: code.clone() };
+                let done = client.post::<Announcement>("configuration/confirm", &request).await?;
                 screen.table(&changes(&done));
                 screen.line("These limits are in force. What is past them is being deleted.");
-                done
+                screen.value(&done);
             }
-        };
-        screen.value(&answer);
+        }
         Ok(Exit::Done)
     }
 }
 
-fn show(screen: Screen, shown: &Value) {
-    if !shown["fingerprint"].is_null() {
-        screen.line(format!(
-            "Release {} is in force (fingerprint {}).",
-            shown["release"],
-            text_of(shown, "fingerprint")
-        ));
+fn show(screen: Screen, shown: &Configuration) {
+    if let Some(fingerprint) = &shown.fingerprint {
+        screen.line(format!("Release {} is in force (fingerprint {}).", text(&shown.release), text(fingerprint)));
     }
-    let kept = &shown["retention"];
-    if kept.is_null() {
-        screen.line("No retention is in force yet, so nothing is deleted.");
-    } else {
-        for setting in ["receipts", "short", "standard", "long"] {
-            let seconds = kept[format!("{setting}_seconds")].as_u64().unwrap_or_default();
+    if let Some(kept) = &shown.retention {
+        for (setting, seconds) in [
+            ("receipts", kept.receipts_seconds),
+            ("short", kept.short_seconds),
+            ("standard", kept.standard_seconds),
+            ("long", kept.long_seconds),
+        ] {
             screen.line(format!("retention.{setting} = {}", show_duration(Duration::from_secs(seconds))));
         }
-        screen.line(format!("quarantine.requests = {}", kept["quarantine_requests"]));
-        let bytes = kept["quarantine_bytes"].as_u64().and_then(|bytes| usize::try_from(bytes).ok());
-        screen.line(format!("quarantine.size = {}", show_size(bytes.unwrap_or_default())));
+        screen.line(format!("quarantine.requests = {}", kept.quarantine_requests));
+        screen.line(format!("quarantine.size = {}", show_size(kept.quarantine_bytes.try_into().unwrap_or_default())));
+    } else {
+        screen.line("No retention is in force yet, so nothing is deleted.");
     }
     let mut processes = Table::new(["HOST", "PID", "ROLES", "RELEASE", "FINGERPRINT", "FILE"]);
-    for process in items(&shown["processes"]) {
-        let roles: Vec<&str> = items(&process["roles"]).filter_map(Value::as_str).collect();
-        let is_in_force = items(&process["differences"]).next().is_none() && process["asks_for_less"] != true;
-        let file = if is_in_force { "in force" } else { "not in force" };
-        let [host, pid, release, fingerprint] =
-            ["host", "pid", "release", "fingerprint"].map(|key| text_of(process, key));
-        processes.row([host, pid, roles.join(","), release, fingerprint, file.to_owned()]);
+    for process in &shown.processes {
+        let is_in_force = process.differences.is_empty() && !process.asks_for_less;
+        processes.row([
+            text(&process.host),
+            text(&process.pid),
+            process.roles.join(","),
+            text(&process.release),
+            text(&process.fingerprint),
+            if is_in_force { "in force" } else { "not in force" }.to_owned(),
+        ]);
     }
     screen.line("");
     screen.table(&processes);
-    if !shown["announced"].is_null() {
+    if let Some(announced) = &shown.announced {
         screen.line("");
-        screen.table(&changes(&shown["announced"]));
+        screen.table(&changes(announced));
     }
-    for warning in items(&shown["warnings"]).filter_map(Value::as_str) {
+    for warning in &shown.warnings {
         screen.line("");
         screen.line(format!("warning: {warning}"));
     }
 }
 
-fn changes(announcement: &Value) -> Table {
+fn changes(announcement: &Announcement) -> Table {
     let mut table = Table::new(["SETTING", "FROM", "TO"]);
-    for change in items(&announcement["changes"]) {
-        table.row(["setting", "from", "to"].map(|key| text_of(change, key)));
+    for change in &announcement.changes {
+        table.row([text(&change.setting), text(&change.from), text(&change.to)]);
     }
     table
-}
-
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
 }

@@ -1,7 +1,8 @@
 //! Shows the configuration in force, and confirms a shorter retention.
 
-pub(crate) mod cli;
-pub(crate) mod routes;
+pub(crate) mod api;
+mod cli;
+mod routes;
 
 use super::{Command, Feature};
 

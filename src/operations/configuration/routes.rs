@@ -4,19 +4,17 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
 
+use super::api::{Configuration, ConfirmRequest, KeptLimits};
 use crate::api::Operator;
 use crate::api::auth::{MayAdmin, Role};
-use crate::api::body::{Body, RequestBody};
+use crate::api::body::Body;
 use crate::api::error::ApiError;
 use crate::api::routes::Routes;
 use crate::in_force::announcement::{self, Announcement};
 use crate::in_force::report::{self, Notice};
 use crate::store::configuration as store;
-use crate::store::processes::{self, ProcessRow};
-use crate::store::search::Stamp;
+use crate::store::processes;
 
 #[rustfmt::skip]
 pub(super) fn table(routes: Routes) -> Routes {
@@ -25,39 +23,11 @@ pub(super) fn table(routes: Routes) -> Routes {
         .post(Role::Admin, "/configuration/confirm", "Puts an announced shorter retention in force", confirm)
 }
 
-/// The configuration in force.
-#[derive(Debug, Serialize, JsonSchema)]
-#[schemars(rename = "Configuration")]
-pub(crate) struct InForce {
-    /// The `registry.release` of the file in force. Null until a process has received webhooks.
-    release: Option<i64>,
-    /// The fingerprint of that file, as `hookgate check` prints it.
-    fingerprint: Option<String>,
-    since: Option<Stamp>,
-    /// Null while no limits are in force, so that nothing is deleted.
-    retention: Option<KeptLimits>,
-    announced: Option<Announcement>,
-    processes: Vec<ProcessRow>,
-    /// What needs attention, each with its next step.
-    warnings: Vec<String>,
-}
-
-/// How long and how much is kept.
-#[derive(Debug, Serialize, JsonSchema)]
-struct KeptLimits {
-    receipts_seconds: u64,
-    short_seconds: u64,
-    standard_seconds: u64,
-    long_seconds: u64,
-    quarantine_requests: i64,
-    quarantine_bytes: i64,
-}
-
-pub(crate) async fn show(State(operator): State<Arc<Operator>>) -> Result<Json<InForce>, ApiError> {
+async fn show(State(operator): State<Arc<Operator>>) -> Result<Json<Configuration>, ApiError> {
     let mut reading = operator.read().await?;
     let (leading, limits) = (store::leading(&mut reading).await?, store::limits(&mut reading).await?);
     let (kept, (quarantine_requests, quarantine_bytes)) = (limits.retention(), limits.quarantine());
-    Ok(Json(InForce {
+    Ok(Json(Configuration {
         release: leading.release,
         fingerprint: leading.fingerprint,
         since: leading.since,
@@ -75,18 +45,7 @@ pub(crate) async fn show(State(operator): State<Arc<Operator>>) -> Result<Json<I
     }))
 }
 
-#[derive(Debug, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct ConfirmRequest {
-    /// The `code` of the announcement, from `GET /api/v1/configuration`.
-    code: String,
-}
-
-impl RequestBody for ConfirmRequest {
-    const EXAMPLE: &'static str = r#"{"code": "5d41402a"}"#;
-}
-
-pub(crate) async fn confirm(
+async fn confirm(
     State(operator): State<Arc<Operator>>,
     caller: MayAdmin,
     Body(asked): Body<ConfirmRequest>,

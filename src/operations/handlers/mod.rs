@@ -1,11 +1,11 @@
 //! Lists handlers and workers, retires a handler, and moves its jobs to another.
 
-pub(crate) mod cli;
-pub(crate) mod lists;
-pub(crate) mod redrive;
+pub(crate) mod api;
+mod cli;
+mod redrive;
 pub(crate) mod retire;
-pub(crate) mod routes;
-pub(crate) mod sql;
+mod routes;
+mod sql;
 
 use super::{Command, Feature};
 

@@ -4,7 +4,7 @@ use serde_json::json;
 use sqlx::PgPool;
 
 use crate::database::{begin, single};
-use crate::operations::jobs::{Cancelled, Order, end};
+use crate::operations::jobs::{Cancellation, Cancelled, end};
 use crate::operations::{ActionError, must_exist};
 use crate::store::audit::audit;
 use crate::store::cancel::{Selection, count};
@@ -59,7 +59,7 @@ async fn end_all(pool: &PgPool, handler: &str, actor: &str) -> sqlx::Result<Canc
     let subscriptions = Some(places.iter().map(|place| place.subscription).collect());
     let wanted = Selection { subscriptions, ..Selection::default() };
     let asked = json!({ "handler": handler });
-    let order = Order { text: "its handler was retired", actor, asked: &asked, retired: Some(handler) };
+    let order = Cancellation { text: "its handler was retired", actor, asked: &asked, retired: Some(handler) };
     let mut done = end(pool, &wanted, order).await?;
     done.running = count(&mut *single(pool).await?, &wanted).await?.1;
     Ok(done)

@@ -1,12 +1,13 @@
 //! `jobs`: lists unfinished jobs, and cancels them.
 
-use serde_json::{Value, json};
+use serde_json::json;
 
+use super::api::{CancelRequest, CancelResult, QueuedJob, QueuedState};
 use crate::config::Name;
 use crate::plural::counted;
-use crate::terminal::client::{Api, Client};
+use crate::terminal::client::{Answer, Api, Client};
 use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::format::text_of;
+use crate::terminal::format::{query, text};
 use crate::terminal::id::Id;
 use crate::terminal::job_count::JobCount;
 use crate::terminal::table::Table;
@@ -25,7 +26,7 @@ pub(crate) enum Command {
 #[derive(Debug, clap::Args)]
 pub(crate) struct List {
     /// Only jobs in this state
-    #[arg(long, value_parser = ["ready", "running", "waiting", "held"])]
+    #[arg(long, value_parser = QueuedState::NAMES.to_vec())]
     state: Option<String>,
     /// Only jobs of this handler
     #[arg(long)]
@@ -96,15 +97,15 @@ struct Which {
 impl Run for Command {
     async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
         match self {
-            Command::List(wanted) => list(invocation, wanted).await,
-            Command::Cancel(wanted) => cancel(invocation, wanted).await,
+            Command::List(args) => list(invocation, args).await,
+            Command::Cancel(args) => cancel(invocation, args).await,
         }
     }
 }
 
-async fn list(invocation: &Invocation, wanted: &List) -> Result<Exit, Failure> {
-    let client = Client::connect(invocation, &wanted.api)?;
-    let (items, next) = client.list_json("jobs", &wanted.filters(), wanted.limit as usize).await?;
+async fn list(invocation: &Invocation, args: &List) -> Result<Exit, Failure> {
+    let client = Client::connect(invocation, &args.api)?;
+    let (items, next) = client.list("jobs", &args.filters(), args.limit as usize).await?;
     invocation.screen.table(&table(&items));
     if next.is_some() {
         invocation.screen.line(format!("\nThere may be more than these {}: --limit N shows them.", items.len()));
@@ -116,81 +117,74 @@ async fn list(invocation: &Invocation, wanted: &List) -> Result<Exit, Failure> {
 impl List {
     fn filters(&self) -> Vec<(&'static str, String)> {
         let name = |name: &Option<Name>| name.as_ref().map(|name| name.as_str().to_owned());
-        let filters = [
+        query([
             ("state", self.state.clone()),
             ("handler", name(&self.handler)),
             ("source", name(&self.source)),
             ("lane", self.lane.clone()),
             ("due", self.due.clone()),
-        ];
-        filters.into_iter().filter_map(|(key, value)| Some((key, value?))).collect()
+        ])
     }
 }
 
-async fn cancel(invocation: &Invocation, wanted: &Cancel) -> Result<Exit, Failure> {
-    let client = Client::connect(invocation, &wanted.api)?;
-    let delivery = match &wanted.which.delivery {
+async fn cancel(invocation: &Invocation, args: &Cancel) -> Result<Exit, Failure> {
+    let client = Client::connect(invocation, &args.api)?;
+    let delivery = match &args.which.delivery {
         Some(id) => Some(id.delivery(&client).await?),
         None => None,
     };
-    let asked = json!({
-        "delivery": delivery,
-        "handler": wanted.which.handler.as_ref().map(Name::as_str),
-        "source": wanted.which.source.as_ref().map(Name::as_str),
-        "event": wanted.event, "run": wanted.run, "running": wanted.running, "reason": wanted.reason,
-        "dry_run": !wanted.yes,
-    });
-    let mut done = client.post_json("jobs/cancel", &wanted.count.added_to(&asked)).await?;
-    if !wanted.yes {
-        let count = &done["cancelled"];
-        if !wanted.dry_run {
-            let advice = format!("add --yes --count {count} to confirm");
-            return Err(Failure::usage(format!("this would cancel {}", jobs(count.as_i64()))).advise(advice));
+    let number = |number: Option<u32>| number.map(|number| i32::try_from(number).unwrap_or(i32::MAX));
+    let mut request = CancelRequest {
+        delivery: delivery.map(|delivery| delivery.to_string()),
+        event: number(args.event),
+        run: number(args.run),
+        handler: args.which.handler.as_ref().map(Name::to_string),
+        source: args.which.source.as_ref().map(Name::to_string),
+        running: args.running,
+        dry_run: !args.yes,
+        count: args.count.expected(),
+        reason: args.reason.clone(),
+    };
+    let mut done = CancelResult::clone(&*client.post("jobs/cancel", &request).await?);
+    request.count = None;
+    while args.yes && done.more {
+        let next = client.post::<CancelResult>("jobs/cancel", &request).await?;
+        done = CancelResult { cancelled: done.cancelled + next.cancelled, ..*next };
+    }
+    let jobs = counted(done.cancelled, "job", "jobs");
+    let mut line = match (args.yes, args.dry_run) {
+        (true, _) => format!("{} cancelled.", counted(done.cancelled, "job is", "jobs are")),
+        (false, true) => format!("{jobs} would be cancelled."),
+        (false, false) => {
+            let advice = format!("add --yes --count {} to confirm", done.cancelled);
+            return Err(Failure::usage(format!("this would cancel {jobs}")).advise(advice));
         }
-        invocation.screen.line(format!("{} would be cancelled.{}", jobs(count.as_i64()), left(&done)));
-        invocation.screen.value(&done);
-        return Ok(Exit::Done);
+    };
+    if done.running > 0 {
+        line += &format!(" {} still running: --running cancels them too.", done.running);
     }
-    let mut cancelled = done["cancelled"].as_i64().unwrap_or(0);
-    while done["more"] == true {
-        done = client.post_json("jobs/cancel", &asked).await?;
-        cancelled += done["cancelled"].as_i64().unwrap_or(0);
-    }
-    done["cancelled"] = json!(cancelled);
-    invocation.screen.line(format!("{} cancelled.{}", counted(cancelled, "job is", "jobs are"), left(&done)));
+    invocation.screen.line(line);
     invocation.screen.value(&done);
     Ok(Exit::Done)
 }
 
-fn jobs(count: Option<i64>) -> String {
-    counted(count.unwrap_or(0), "job", "jobs")
-}
-
-/// Returns a message saying how many jobs were not cancelled because they are running. Empty if there are none.
-fn left(done: &Value) -> String {
-    match done["running"].as_i64() {
-        Some(running) if running > 0 => format!(" {running} still running: --running cancels them too."),
-        _ => String::new(),
-    }
-}
-
-fn table(items: &[Value]) -> Table {
+fn table(items: &[Answer<QueuedJob>]) -> Table {
     let mut table = Table::new(["DELIVERY", "EVENT", "RUN", "SOURCE", "HANDLER", "STATE", "DUE", "FAILURES", "LANE"]);
     for job in items {
-        let state = match job["paused"] == true && job["state"] != "running" {
-            true => format!("{} (paused)", text_of(job, "state")),
-            false => text_of(job, "state"),
+        let state = match job.paused && job.state != QueuedState::Running {
+            true => format!("{} (paused)", text(&job.state)),
+            false => text(&job.state),
         };
         table.row([
-            text_of(job, "delivery"),
-            job["event"].to_string(),
-            job["run"].to_string(),
-            text_of(job, "source"),
-            text_of(job, "handler"),
+            text(&job.delivery),
+            text(&job.event),
+            text(&job.run),
+            text(&job.source),
+            text(&job.handler),
             state,
-            text_of(job, "due"),
-            job["failures"].to_string(),
-            text_of(job, "lane"),
+            text(&job.due),
+            text(&job.failures),
+            text(&job.lane),
         ]);
     }
     table
@@ -199,19 +193,18 @@ fn table(items: &[Value]) -> Table {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::terminal::samples::{ID, TIME, answer, cells};
 
     #[test]
     fn a_job_that_a_pause_holds_says_so() {
-        let job = |state: &str| {
-            json!({"delivery": "d", "event": 0, "run": 0, "source": "stripe", "handler": "mail", "state": state,
-                   "paused": true, "due": "T", "failures": 2, "lane": null})
-        };
+        let job = json!({"delivery": ID, "event": 0, "run": 0, "source": "stripe", "handler": "mail", "paused": true,
+                         "attempt": 2, "failures": 2, "rescues": 0, "due": TIME, "out_of_order": false});
         assert_eq!(
-            table(&[job("ready"), job("running")]).lines(None),
+            cells(&table(&["ready", "running"].map(|state| answer(job.clone(), json!({"state": state}))))),
             [
-                "DELIVERY  EVENT  RUN  SOURCE  HANDLER  STATE           DUE  FAILURES  LANE",
-                "d         0      0    stripe  mail     ready (paused)  T    2         -",
-                "d         0      0    stripe  mail     running         T    2         -",
+                "DELIVERY|EVENT|RUN|SOURCE|HANDLER|STATE|DUE|FAILURES|LANE",
+                "ID|0|0|stripe|mail|ready (paused)|T|2|-",
+                "ID|0|0|stripe|mail|running|T|2|-",
             ]
         );
     }

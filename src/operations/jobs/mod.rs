@@ -1,9 +1,9 @@
 //! Cancels unfinished jobs. Cancelled jobs are kept as dead jobs, so an operator can requeue them.
 
-pub(crate) mod cli;
-pub(crate) mod dead;
-pub(crate) mod routes;
-pub(crate) mod sql;
+pub(crate) mod api;
+mod cli;
+mod routes;
+mod sql;
 
 use serde_json::{Value, json};
 use sqlx::PgPool;
@@ -21,7 +21,7 @@ pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &
 /// Selects the jobs to cancel: those of a delivery, or all queued jobs of a handler, a source, or a handler on a
 /// source.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Chosen {
+pub(crate) struct JobFilter {
     pub(crate) delivery: Option<Uuid>,
     pub(crate) event: Option<i32>,
     pub(crate) run: Option<i32>,
@@ -31,7 +31,7 @@ pub(crate) struct Chosen {
     pub(crate) running: bool,
 }
 
-impl Chosen {
+impl JobFilter {
     fn describe(&self) -> Value {
         let Self { delivery, event, run, handler, source, running } = self;
         json!({ "delivery": delivery, "event": event, "run": run, "handler": handler, "source": source, "running": running })
@@ -40,7 +40,7 @@ impl Chosen {
 
 /// The actor and the reason of a cancellation.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Order<'a> {
+pub(crate) struct Cancellation<'a> {
     /// The explanation that is stored with each cancelled job.
     pub(crate) text: &'a str,
     pub(crate) actor: &'a str,
@@ -69,36 +69,36 @@ pub(crate) struct Cancelled {
 /// their writes through `cx.tx()` are rolled back. Other side effects are not undone.
 pub(crate) async fn cancel(
     pool: &PgPool,
-    chosen: &Chosen,
+    filter: &JobFilter,
     reason: Option<&str>,
     actor: &str,
     dry_run: bool,
 ) -> Result<Cancelled, ActionError> {
     if dry_run {
-        return count_cancellable(pool, chosen).await;
+        return count_cancellable(pool, filter).await;
     }
-    let wanted = select(pool, chosen).await?;
+    let selection = select(pool, filter).await?;
     let text = match reason {
         Some(reason) => format!("cancelled by {actor}: {reason}"),
         None => format!("cancelled by {actor}"),
     };
-    let order = Order { text: &text, actor, asked: &chosen.describe(), retired: None };
-    let mut done = end(pool, &wanted, order).await?;
-    if !chosen.running {
-        done.running = store::count(&mut *single(pool).await?, &wanted).await?.1;
+    let order = Cancellation { text: &text, actor, asked: &filter.describe(), retired: None };
+    let mut done = end(pool, &selection, order).await?;
+    if !filter.running {
+        done.running = store::count(&mut *single(pool).await?, &selection).await?.1;
     }
     Ok(done)
 }
 
 /// Counts the jobs that [`cancel`] would cancel, and the running ones that it would leave alone.
-pub(crate) async fn count_cancellable(pool: &PgPool, chosen: &Chosen) -> Result<Cancelled, ActionError> {
-    let wanted = select(pool, chosen).await?;
-    let (cancelled, running) = store::count(&mut *single(pool).await?, &wanted).await?;
-    Ok(Cancelled { cancelled, running: if chosen.running { 0 } else { running }, more: false })
+pub(crate) async fn count_cancellable(pool: &PgPool, filter: &JobFilter) -> Result<Cancelled, ActionError> {
+    let selection = select(pool, filter).await?;
+    let (cancelled, running) = store::count(&mut *single(pool).await?, &selection).await?;
+    Ok(Cancelled { cancelled, running: if filter.running { 0 } else { running }, more: false })
 }
 
-async fn select(pool: &PgPool, chosen: &Chosen) -> Result<Selection, ActionError> {
-    let (handler, source) = (chosen.handler.as_deref(), chosen.source.as_deref());
+async fn select(pool: &PgPool, filter: &JobFilter) -> Result<Selection, ActionError> {
+    let (handler, source) = (filter.handler.as_deref(), filter.source.as_deref());
     let mut conn = single(pool).await?;
     must_exist(&mut conn, handler, source).await?;
     let subscriptions = match (handler, source) {
@@ -111,25 +111,25 @@ async fn select(pool: &PgPool, chosen: &Chosen) -> Result<Selection, ActionError
                 .collect(),
         ),
     };
-    let Chosen { delivery, event, run, running, .. } = *chosen;
+    let JobFilter { delivery, event, run, running, .. } = *filter;
     Ok(Selection { subscriptions, delivery, event, run, running })
 }
 
 /// Selects the next jobs to cancel, without locking them. A transaction is needed only to keep the planner settings
 /// local to this query.
-async fn pick(pool: &PgPool, wanted: &Selection, after: JobKey) -> sqlx::Result<Vec<Picked>> {
+async fn pick(pool: &PgPool, selection: &Selection, after: JobKey) -> sqlx::Result<Vec<Picked>> {
     let mut tx = begin(pool).await?;
     session::plan_by_index(&mut tx).await?;
-    store::pick(&mut tx, wanted, after, BATCH).await
+    store::pick(&mut tx, selection, after, BATCH).await
 }
 
 /// Cancels the selected jobs in batches. Transaction: each batch commits together with its audit record.
-pub(crate) async fn end(pool: &PgPool, wanted: &Selection, order: Order<'_>) -> sqlx::Result<Cancelled> {
-    let Order { text, actor, asked, retired } = order;
+pub(crate) async fn end(pool: &PgPool, selection: &Selection, order: Cancellation<'_>) -> sqlx::Result<Cancelled> {
+    let Cancellation { text, actor, asked, retired } = order;
     let mut done = Cancelled::default();
     let mut after = FIRST;
     for _ in 0..BATCHES {
-        let picked = pick(pool, wanted, after).await?;
+        let picked = pick(pool, selection, after).await?;
         let Some(last) = picked.last() else {
             return Ok(done);
         };
@@ -145,7 +145,7 @@ pub(crate) async fn end(pool: &PgPool, wanted: &Selection, order: Order<'_>) -> 
         let lanes: Vec<&[u8]> = picked.iter().filter_map(|job| job.lane.as_deref()).collect();
         store::lock(&mut tx, &lanes).await?;
         let epitaph = Epitaph { text, redriven_to: None };
-        let ended = store::cancel(&mut tx, &keys, &lanes, wanted.running, epitaph).await?.len() as i64;
+        let ended = store::cancel(&mut tx, &keys, &lanes, selection.running, epitaph).await?.len() as i64;
         if ended > 0 {
             let detail = json!({ "asked": asked, "cancelled": ended, "text": text });
             audit(&mut tx, actor, "jobs.cancel", "jobs", &detail).await?;

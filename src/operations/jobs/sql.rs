@@ -1,12 +1,10 @@
-//! Lists the unfinished jobs of all handlers.
+//! Lists the unfinished and the dead jobs of all handlers.
 
-use schemars::JsonSchema;
-use serde::Serialize;
-use sqlx::{FromRow, PgConnection};
-use uuid::Uuid;
+use sqlx::PgConnection;
 
-use crate::store::JobKey;
-use crate::store::search::Stamp;
+use super::api::{DeadJob, QueuedJob};
+use crate::sealing::DataKeys;
+use crate::store::{JobKey, data_keys};
 
 /// Selects jobs. `None` matches any value.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -25,39 +23,6 @@ impl Filter {
     }
 }
 
-/// An unfinished job.
-#[derive(Debug, Clone, PartialEq, Serialize, FromRow, JsonSchema)]
-#[schemars(rename = "QueuedJob")]
-pub(crate) struct QueuedRow {
-    pub(crate) delivery: Uuid,
-    pub(crate) event: i32,
-    #[serde(skip)]
-    pub(crate) subscription: i32,
-    /// The run number: 0 for the original job, and higher for a rerun by a replay.
-    pub(crate) run: i32,
-    pub(crate) source: String,
-    pub(crate) handler: String,
-    pub(crate) state: String,
-    /// Whether the job can't start because its handler, source or subscription is paused, or a global pause is active.
-    pub(crate) paused: bool,
-    pub(crate) attempt: i32,
-    pub(crate) failures: i32,
-    pub(crate) rescues: i32,
-    pub(crate) due: Stamp,
-    pub(crate) snoozed_until: Option<Stamp>,
-    pub(crate) started_at: Option<Stamp>,
-    pub(crate) worker: Option<Uuid>,
-    pub(crate) lane: Option<String>,
-    pub(crate) seq: Option<i64>,
-    pub(crate) out_of_order: bool,
-}
-
-impl QueuedRow {
-    pub(crate) fn key(&self) -> JobKey {
-        JobKey { delivery: self.delivery, event: self.event, subscription: self.subscription, run: self.run }
-    }
-}
-
 /// Scans jobs in descending primary key order, starting at the first key less than `below`. Returns the matches, newest
 /// delivery first. The scan stops after `examined` rows, so even a filter with few matches can't cause a full table
 /// scan.
@@ -67,7 +32,7 @@ pub(crate) async fn list(
     examined: i64,
     filter: &Filter,
     limit: i64,
-) -> sqlx::Result<Vec<QueuedRow>> {
+) -> sqlx::Result<Vec<QueuedJob>> {
     sqlx::query_as(
         "select j.delivery, j.event, j.subscription, j.run, s.name as source, h.name as handler, j.state, u.paused,
                 j.attempt, j.failures, j.rescues, j.due, j.snoozed_until, j.started_at,
@@ -105,11 +70,7 @@ pub(crate) async fn list(
 
 /// Returns the key at which a scan of `rows` jobs stops, or `None` if fewer jobs remain. The scan goes in descending
 /// key order, starting at the first key less than `below`.
-pub(crate) async fn nth_newest(
-    conn: &mut PgConnection,
-    below: JobKey,
-    rows: i64,
-) -> sqlx::Result<Option<(Uuid, i32, i32, i32)>> {
+pub(crate) async fn nth_newest(conn: &mut PgConnection, below: JobKey, rows: i64) -> sqlx::Result<Option<JobKey>> {
     sqlx::query_as(
         "select delivery, event, subscription, run from hookgate.jobs
           where (delivery, event, subscription, run) < ($1, $2, $3, $4)
@@ -123,4 +84,38 @@ pub(crate) async fn nth_newest(
     .bind(rows)
     .fetch_optional(conn)
     .await
+}
+
+/// Lists dead jobs with keys less than `below`, newest delivery first. The query scans the primary key backwards.
+pub(crate) async fn dead(
+    conn: &mut PgConnection,
+    keys: &DataKeys,
+    below: JobKey,
+    handler: Option<&str>,
+    limit: i64,
+) -> sqlx::Result<Vec<DeadJob>> {
+    let mut dead: Vec<DeadJob> = sqlx::query_as(
+        "select d.delivery, d.event, d.subscription, d.run, s.name as source, h.name as handler, d.attempt, d.reason,
+                d.error, d.redriven_to, d.died_at, d.lane_label as lane, d.seq
+           from hookgate.dead d
+           join hookgate.subscriptions u on u.id = d.subscription
+           join hookgate.handlers h on h.id = u.handler
+           join hookgate.sources s on s.id = u.source
+          where (d.delivery, d.event, d.subscription, d.run) < ($1, $2, $3, $4)
+            and ($5::text is null or h.name = $5)
+          order by d.delivery desc, d.event desc, d.subscription desc, d.run desc
+          limit $6",
+    )
+    .bind(below.delivery)
+    .bind(below.event)
+    .bind(below.subscription)
+    .bind(below.run)
+    .bind(handler)
+    .bind(limit)
+    .fetch_all(&mut *conn)
+    .await?;
+    for one in &mut dead {
+        data_keys::open_text(&mut *conn, keys, one.delivery, &mut one.error).await;
+    }
+    Ok(dead)
 }

@@ -4,9 +4,10 @@
 //! table `dead`, and a redrive restores their position in the lane. Only an operator can resume a stopped lane. Each
 //! command is written to the audit trail.
 
-pub(crate) mod cli;
-pub(crate) mod routes;
-pub(crate) mod sql;
+pub(crate) mod api;
+mod cli;
+mod routes;
+mod sql;
 
 use serde_json::json;
 use sqlx::{PgConnection, PgPool, Postgres, Transaction};
@@ -23,7 +24,7 @@ pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &
 
 /// A command for a lane.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Act {
+pub(crate) enum LaneAction {
     /// Start no more jobs of this lane.
     Pause,
     /// Continue after a pause or a halt. The job that halted the lane runs first, even if it is dead.
@@ -34,7 +35,7 @@ pub(crate) enum Act {
     Cancel,
 }
 
-impl Act {
+impl LaneAction {
     /// The command's name in the audit trail and the API.
     pub(crate) fn as_str(self) -> &'static str {
         match self {
@@ -87,39 +88,41 @@ pub(crate) enum LaneError {
 }
 
 /// Decides what a command does, given the lane's current state.
-fn decide(act: Act, locked: &LockedLane) -> Result<Change, LaneError> {
+fn decide(act: LaneAction, locked: &LockedLane) -> Result<Change, LaneError> {
     let state = locked.state.as_str();
     Ok(match (act, state) {
-        (Act::Pause, "halted") => return Err(LaneError::Halted),
-        (Act::Pause, "claimed") => Change::PauseLater,
-        (Act::Pause, "paused") => Change::Nothing,
-        (Act::Pause, _) => Change::Pause,
-        (Act::Resume, "halted" | "paused") => Change::Resume,
-        (Act::Resume, "claimed") if locked.pausing => Change::PauseNotAfterAll,
-        (Act::Resume, _) => Change::Nothing,
-        (Act::Skip, "claimed") => return Err(LaneError::Running),
-        (Act::Skip, _) => Change::SkipHead { resumes: state == "halted" },
-        (Act::Cancel, _) => Change::CancelAll,
+        (LaneAction::Pause, "halted") => return Err(LaneError::Halted),
+        (LaneAction::Pause, "claimed") => Change::PauseLater,
+        (LaneAction::Pause, "paused") => Change::Nothing,
+        (LaneAction::Pause, _) => Change::Pause,
+        (LaneAction::Resume, "halted" | "paused") => Change::Resume,
+        (LaneAction::Resume, "claimed") if locked.pausing => Change::PauseNotAfterAll,
+        (LaneAction::Resume, _) => Change::Nothing,
+        (LaneAction::Skip, "claimed") => return Err(LaneError::Running),
+        (LaneAction::Skip, _) => Change::SkipHead { resumes: state == "halted" },
+        (LaneAction::Cancel, _) => Change::CancelAll,
     })
 }
 
 /// Executes an operator's command on a lane, and returns how many jobs were removed from the lane. Transaction: the
 /// changes to the lane and its jobs commit together with the audit record.
-pub(crate) async fn act(pool: &PgPool, lane: &LaneKey, act: Act, actor: &str) -> Result<i64, LaneError> {
+pub(crate) async fn act(pool: &PgPool, lane: &LaneKey, act: LaneAction, actor: &str) -> Result<i64, LaneError> {
     let (mut tx, locked, dead_head) = lock(pool, lane, act).await?;
     let change = match (act, dead_head) {
-        (Act::Resume, Some(DeadHead { job, has_escaped: true })) => return Err(LaneError::Escaped(job.delivery)),
-        (Act::Resume, Some(DeadHead { job, .. })) => {
+        (LaneAction::Resume, Some(DeadHead { job, has_escaped: true })) => {
+            return Err(LaneError::Escaped(job.delivery));
+        }
+        (LaneAction::Resume, Some(DeadHead { job, .. })) => {
             let (events, subscriptions) = ([job.event], [job.subscription]);
             dead::redrive(&mut tx, &[job.delivery], Some(&events), Some(&subscriptions), Requester::Operator).await?;
             Change::Resume
         }
         // The job to skip is dead already.
-        (Act::Skip, Some(_)) => Change::Resume,
+        (LaneAction::Skip, Some(_)) => Change::Resume,
         _ => decide(act, &locked)?,
     };
     let left = carry_out(&mut tx, lane, change, locked.latest).await?;
-    let name: String = lane.iter().map(|byte| format!("{byte:02x}")).collect();
+    let name = hex::encode(lane);
     let after = lane_acts::lock(&mut tx, lane).await?.ok_or(LaneError::NotFound)?;
     let detail = json!({ "was": locked.state, "left": left, "before": locked.as_text(), "after": after.as_text() });
     audit(&mut tx, actor, &format!("lane.{}", act.as_str()), &name, &detail).await?;
@@ -132,7 +135,7 @@ pub(crate) async fn act(pool: &PgPool, lane: &LaneKey, act: Act, actor: &str) ->
 async fn lock(
     pool: &PgPool,
     lane: &LaneKey,
-    act: Act,
+    act: LaneAction,
 ) -> Result<(Transaction<'static, Postgres>, LockedLane, Option<DeadHead>), LaneError> {
     let mut known: Option<DeadHead> = None;
     loop {
@@ -147,7 +150,7 @@ async fn lock(
         }
         key_queries::without_jit(&mut tx).await?;
         let head = lane_acts::dead_head(&mut tx, lane).await?;
-        if act != Act::Resume || head.is_none() || head == known {
+        if act != LaneAction::Resume || head.is_none() || head == known {
             return Ok((tx, locked, head));
         }
         tx.rollback().await?;
@@ -182,7 +185,7 @@ async fn carry_out(tx: &mut PgConnection, lane: &LaneKey, change: Change, latest
 mod tests {
     use super::*;
 
-    fn change_for(act: Act, state: &str, pausing: bool) -> Option<Change> {
+    fn change_for(act: LaneAction, state: &str, pausing: bool) -> Option<Change> {
         decide(act, &LockedLane { state: state.to_owned(), pausing, latest: false }).ok()
     }
 
@@ -192,12 +195,12 @@ mod tests {
         let of = |act| STATES.map(|state| change_for(act, state, false));
         let (nothing, resume) = (Some(Change::Nothing), Some(Change::Resume));
         let pause = Some(Change::Pause);
-        assert_eq!(of(Act::Pause), [pause, pause, Some(Change::PauseLater), None, nothing]);
-        assert_eq!(of(Act::Resume), [nothing, nothing, nothing, resume, resume]);
-        assert_eq!(change_for(Act::Resume, "claimed", true), Some(Change::PauseNotAfterAll));
+        assert_eq!(of(LaneAction::Pause), [pause, pause, Some(Change::PauseLater), None, nothing]);
+        assert_eq!(of(LaneAction::Resume), [nothing, nothing, nothing, resume, resume]);
+        assert_eq!(change_for(LaneAction::Resume, "claimed", true), Some(Change::PauseNotAfterAll));
         let (skip, skip_and_resume) =
             (Some(Change::SkipHead { resumes: false }), Some(Change::SkipHead { resumes: true }));
-        assert_eq!(of(Act::Skip), [skip, skip, None, skip_and_resume, skip]);
-        assert_eq!(of(Act::Cancel), [Some(Change::CancelAll); 5]);
+        assert_eq!(of(LaneAction::Skip), [skip, skip, None, skip_and_resume, skip]);
+        assert_eq!(of(LaneAction::Cancel), [Some(Change::CancelAll); 5]);
     }
 }

@@ -7,6 +7,7 @@
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
+use super::api::{LaneState, Ordering};
 use crate::sealing::DataKeys;
 use crate::store::lane_acts::DEAD_HEAD;
 use crate::store::search::Stamp;
@@ -19,8 +20,8 @@ pub(crate) struct LaneRow {
     pub(crate) key: String,
     pub(crate) handler: String,
     pub(crate) source: String,
-    pub(crate) order: String,
-    pub(crate) state: String,
+    pub(crate) order: Ordering,
+    pub(crate) state: LaneState,
     pub(crate) pausing: bool,
     pub(crate) pending: i32,
     pub(crate) due: Stamp,

@@ -1,11 +1,11 @@
 //! `pause` and `resume`: stop and restart handlers. The gateway still receives webhooks while handlers are paused.
 
-use serde_json::{Value, json};
-
+use super::api::{PauseChange, PauseRequest};
 use crate::config::Name;
-use crate::terminal::client::{Api, Client};
+use crate::store::pauses::{PauseKind, PauseRow};
+use crate::terminal::client::{Answer, Api, Client};
 use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::format::text_of;
+use crate::terminal::format::text;
 use crate::terminal::table::Table;
 use crate::terminal::{Invocation, Run};
 
@@ -19,7 +19,7 @@ use crate::terminal::{Invocation, Run};
 )]
 pub(crate) struct Pause {
     #[command(flatten)]
-    what: What,
+    what: Target,
     /// The reason, shown with the pause
     #[arg(long, value_name = "TEXT")]
     reason: Option<String>,
@@ -35,14 +35,14 @@ pub(crate) struct Pause {
 )]
 pub(crate) struct Resume {
     #[command(flatten)]
-    what: What,
+    what: Target,
     #[command(flatten)]
     api: Api,
 }
 
 #[derive(Debug, clap::Args)]
 #[group(required = true, multiple = true)]
-struct What {
+struct Target {
     /// Every handler on every source
     #[arg(long, conflicts_with_all = ["source", "handler"])]
     all: bool,
@@ -54,14 +54,10 @@ struct What {
     handler: Option<Name>,
 }
 
-impl What {
-    fn asked(&self) -> Value {
-        match self.all {
-            true => json!({"all": true}),
-            false => json!({
-                "source": self.source.as_ref().map(Name::as_str), "handler": self.handler.as_ref().map(Name::as_str),
-            }),
-        }
+impl Target {
+    fn request(&self, reason: Option<String>) -> PauseRequest {
+        let name = |name: &Option<Name>| name.as_ref().map(Name::to_string);
+        PauseRequest { all: self.all, source: name(&self.source), handler: name(&self.handler), reason }
     }
 
     fn subject(&self) -> String {
@@ -76,10 +72,9 @@ impl What {
 
 impl Run for Pause {
     async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
-        let mut asked = self.what.asked();
-        asked["reason"] = json!(self.reason);
-        let done = Client::connect(invocation, &self.api)?.post_json("pause", &asked).await?;
-        let what = match done["changed"] == true {
+        let request = self.what.request(self.reason.clone());
+        let done = Client::connect(invocation, &self.api)?.post::<PauseChange>("pause", &request).await?;
+        let what = match done.changed {
             true => "is paused",
             false => "was paused already",
         };
@@ -90,8 +85,9 @@ impl Run for Pause {
 
 impl Run for Resume {
     async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
-        let done = Client::connect(invocation, &self.api)?.post_json("resume", &self.what.asked()).await?;
-        let what = match done["changed"] == true {
+        let done =
+            Client::connect(invocation, &self.api)?.post::<PauseChange>("resume", &self.what.request(None)).await?;
+        let what = match done.changed {
             true => "is resumed",
             false => "was not paused",
         };
@@ -100,31 +96,30 @@ impl Run for Resume {
     }
 }
 
-fn print_result(invocation: &Invocation, sentence: &str, done: &Value) {
+fn print_result(invocation: &Invocation, sentence: &str, done: &Answer<PauseChange>) {
     let screen = invocation.screen;
     screen.line(sentence);
-    let pauses = done["pauses"].as_array().cloned().unwrap_or_default();
-    match pauses.is_empty() {
+    match done.pauses.is_empty() {
         true => screen.line("Nothing is paused now."),
         false => {
             screen.line("Paused now:\n");
-            screen.table(&table(&pauses));
+            screen.table(&table(&done.pauses));
         }
     }
     screen.value(done);
 }
 
-fn table(pauses: &[Value]) -> Table {
+fn table(pauses: &[PauseRow]) -> Table {
     let mut table = Table::new(["WHAT", "SINCE", "BY", "REASON"]);
     for pause in pauses {
-        let (source, handler) = (text_of(pause, "source"), text_of(pause, "handler"));
-        let what = match text_of(pause, "scope").as_str() {
-            "source" => format!("source {source}"),
-            "handler" => format!("handler {handler}"),
-            "subscription" => format!("handler {handler} on source {source}"),
+        let (source, handler) = (text(&pause.source), text(&pause.handler));
+        let what = match pause.scope {
+            PauseKind::Source => format!("source {source}"),
+            PauseKind::Handler => format!("handler {handler}"),
+            PauseKind::Subscription => format!("handler {handler} on source {source}"),
             _ => "everything".to_owned(),
         };
-        table.row([what, text_of(pause, "paused_at"), text_of(pause, "paused_by"), text_of(pause, "reason")]);
+        table.row([what, text(&pause.paused_at), text(&pause.paused_by), text(&pause.reason)]);
     }
     table
 }
@@ -132,20 +127,17 @@ fn table(pauses: &[Value]) -> Table {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::terminal::samples::{TIME, cells};
 
     #[test]
     fn every_pause_in_force_is_shown_with_who_and_why() {
-        let pauses = [
-            json!({"scope": "all", "paused_at": "T", "paused_by": "ops", "reason": "migration"}),
-            json!({"scope": "subscription", "source": "stripe", "handler": "mail", "paused_at": "U", "paused_by": "ops"}),
-        ];
+        let pauses = serde_json::json!([
+            {"scope": "all", "paused_at": TIME, "paused_by": "ops", "reason": "migration"},
+            {"scope": "subscription", "source": "stripe", "handler": "mail", "paused_at": TIME, "paused_by": "ops"},
+        ]);
         assert_eq!(
-            table(&pauses).lines(None),
-            [
-                "WHAT                           SINCE  BY   REASON",
-                "everything                     T      ops  migration",
-                "handler mail on source stripe  U      ops  -",
-            ]
+            cells(&table(&serde_json::from_value::<Vec<_>>(pauses).unwrap())),
+            ["WHAT|SINCE|BY|REASON", "everything|T|ops|migration", "handler mail on source stripe|T|ops|-"]
         );
     }
 }

@@ -5,8 +5,9 @@
 //! after the commit. Running jobs finish. A worker that has already claimed a lane stops starting its jobs once the
 //! worker sees the pause.
 
-pub(crate) mod cli;
-pub(crate) mod routes;
+pub(crate) mod api;
+mod cli;
+mod routes;
 
 use serde_json::json;
 use sqlx::PgPool;
@@ -14,19 +15,11 @@ use sqlx::PgPool;
 use super::{ActionError, Command, Feature, must_exist};
 use crate::database::begin;
 use crate::store::audit::audit;
-use crate::store::pauses::{self, PauseRow, Scope};
+use crate::store::pauses::{self, Scope};
+use api::PauseChange;
 
 pub(super) const FEATURE: Feature =
     Feature { routes: routes::table, commands: &[Command::of::<cli::Pause>(), Command::of::<cli::Resume>()] };
-
-/// The result of a pause or resume.
-#[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Paused {
-    /// Whether this command changed anything: `false` if exactly this scope was paused or resumed already.
-    pub(crate) changed: bool,
-    /// All pauses in force now.
-    pub(crate) pauses: Vec<PauseRow>,
-}
 
 /// Pauses a scope. Transaction: the pause, the updated subscriptions and the audit record commit together.
 pub(crate) async fn pause(
@@ -34,13 +27,13 @@ pub(crate) async fn pause(
     scope: Scope<'_>,
     reason: Option<&str>,
     actor: &str,
-) -> Result<Paused, ActionError> {
+) -> Result<PauseChange, ActionError> {
     set_paused(pool, scope, Some(reason), actor).await
 }
 
 /// Removes the pause with exactly this scope. Other pauses still apply, even if their scopes overlap it. Transaction:
 /// the same as in [`pause`].
-pub(crate) async fn resume(pool: &PgPool, scope: Scope<'_>, actor: &str) -> Result<Paused, ActionError> {
+pub(crate) async fn resume(pool: &PgPool, scope: Scope<'_>, actor: &str) -> Result<PauseChange, ActionError> {
     set_paused(pool, scope, None, actor).await
 }
 
@@ -49,7 +42,7 @@ async fn set_paused(
     scope: Scope<'_>,
     pausing: Option<Option<&str>>,
     actor: &str,
-) -> Result<Paused, ActionError> {
+) -> Result<PauseChange, ActionError> {
     let mut tx = begin(pool).await?;
     must_exist(&mut tx, scope.handler(), scope.source()).await?;
     pauses::raise(&mut tx).await?;
@@ -71,5 +64,5 @@ async fn set_paused(
         audit(&mut tx, actor, action, &object, &detail).await?;
     }
     tx.commit().await?;
-    Ok(Paused { changed, pauses })
+    Ok(PauseChange { changed, pauses })
 }

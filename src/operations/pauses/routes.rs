@@ -5,13 +5,11 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
 
-use super::Paused;
+use super::api::{PauseChange, PauseRequest};
 use crate::api::Operator;
 use crate::api::auth::{MayOperate, Role};
-use crate::api::body::{Body, RequestBody};
+use crate::api::body::Body;
 use crate::api::confirmation::reason;
 use crate::api::cursor::Page;
 use crate::api::error::ApiError;
@@ -26,67 +24,35 @@ pub(super) fn table(routes: Routes) -> Routes {
         .post(Role::Operate, "/resume", "Ends the pause with the same scope", resume)
 }
 
-/// The scope to pause or resume. An empty body is refused, so that nobody pauses everything by accident.
-#[derive(Debug, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct PauseRequest {
-    /// Selects every handler on every source. Can't be combined with `source` or `handler`.
-    #[serde(default)]
-    all: bool,
-    source: Option<String>,
-    handler: Option<String>,
-    /// The reason for the pause, at most 500 characters. Omit it when resuming.
-    reason: Option<String>,
-}
-
-impl RequestBody for PauseRequest {
-    const EXAMPLE: &'static str = r#"{"source": "stripe", "handler": "billing"}"#;
-}
-
-#[derive(Debug, Serialize, JsonSchema)]
-#[schemars(rename = "PauseChange")]
-pub(crate) struct Answer {
-    /// Whether the request changed anything. False if the scope was already in the requested state.
-    changed: bool,
-    /// All pauses in force after the request.
-    pauses: Vec<PauseRow>,
-}
-
-impl From<Paused> for Answer {
-    fn from(done: Paused) -> Self {
-        Self { changed: done.changed, pauses: done.pauses }
-    }
-}
-
-pub(crate) async fn list(State(operator): State<Arc<Operator>>) -> Result<Json<Page<PauseRow>>, ApiError> {
+async fn list(State(operator): State<Arc<Operator>>) -> Result<Json<Page<PauseRow>>, ApiError> {
     let items = pauses::list(&mut *operator.read().await?).await?;
     Ok(Json(Page { items, next: None }))
 }
 
-pub(crate) async fn pause(
+async fn pause(
     State(operator): State<Arc<Operator>>,
     caller: MayOperate,
     Body(asked): Body<PauseRequest>,
-) -> Result<Json<Answer>, ApiError> {
+) -> Result<Json<PauseChange>, ApiError> {
     let reason = reason(asked.reason.as_deref())?;
     let done = super::pause(&operator.pool, scope(&asked)?, reason, &caller.name).await?;
     // Wake the workers so that they see the pause at once. (`work_queued` does that, although no job was queued.) A
     // worker that is running a lane then stops before the lane's next job.
     (operator.work_queued)();
-    Ok(Json(done.into()))
+    Ok(Json(done))
 }
 
-pub(crate) async fn resume(
+async fn resume(
     State(operator): State<Arc<Operator>>,
     caller: MayOperate,
     Body(asked): Body<PauseRequest>,
-) -> Result<Json<Answer>, ApiError> {
+) -> Result<Json<PauseChange>, ApiError> {
     if asked.reason.is_some() {
         return Err(ApiError::Invalid("a resume takes no reason: leave it out".to_owned()));
     }
     let done = super::resume(&operator.pool, scope(&asked)?, &caller.name).await?;
     (operator.work_queued)();
-    Ok(Json(done.into()))
+    Ok(Json(done))
 }
 
 fn scope(asked: &PauseRequest) -> Result<Scope<'_>, ApiError> {
@@ -105,6 +71,7 @@ fn scope(asked: &PauseRequest) -> Result<Scope<'_>, ApiError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::api::body::RequestBody;
 
     #[test]
     fn everything_is_paused_only_when_it_is_asked_for_by_name() {

@@ -1,6 +1,6 @@
 //! Gives jobs to external workers, and takes their results.
 
-pub(crate) mod routes;
+mod routes;
 
 use super::Feature;
 

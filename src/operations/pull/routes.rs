@@ -71,8 +71,7 @@ impl Reads for Wait {}
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[schemars(rename = "ClaimRequest")]
-pub(crate) struct Claim {
+pub(crate) struct ClaimRequest {
     /// An id that you choose for this claim. Repeating the request with the same id returns the same jobs.
     claim: String,
     /// The most jobs to claim, from 1 to 100.
@@ -80,7 +79,7 @@ pub(crate) struct Claim {
     max: usize,
 }
 
-impl RequestBody for Claim {
+impl RequestBody for ClaimRequest {
     const EXAMPLE: &'static str = r#"{"claim": "an id of your own", "max": 10}"#;
 }
 
@@ -89,17 +88,15 @@ fn one() -> usize {
 }
 
 #[derive(Serialize, JsonSchema)]
-#[schemars(rename = "ClaimedJobs")]
-pub(crate) struct Claimed {
+pub(crate) struct ClaimedJobs {
     /// When the lease on the claimed jobs expires. Null if no jobs were claimed.
     until: Option<Stamp>,
-    jobs: Vec<Job>,
+    jobs: Vec<ClaimedJob>,
 }
 
 /// A job that an external worker has claimed.
 #[derive(Serialize, JsonSchema)]
-#[schemars(rename = "ClaimedJob")]
-struct Job {
+struct ClaimedJob {
     /// The id to send back when you report on this job.
     job: String,
     /// The number of this attempt, from 1.
@@ -123,7 +120,7 @@ struct Job {
     encoding: &'static str,
 }
 
-impl Job {
+impl ClaimedJob {
     fn of(operator: &Operator, ticket: Ticket, Pulled { delivery, idempotency_key, body }: Pulled) -> Self {
         let provider = operator.settings().configured.provider(&delivery.source, delivery.provider.name);
         let (encoding, body) = match std::str::from_utf8(&body) {
@@ -150,13 +147,13 @@ impl Job {
     }
 }
 
-pub(crate) async fn claim(
+async fn claim(
     State(operator): State<Arc<Operator>>,
     _: MayWork,
     Path(name): Path<String>,
     Wait(wait, line): Wait,
-    Body(Claim { claim, max }): Body<Claim>,
-) -> Result<Json<Claimed>, ApiError> {
+    Body(ClaimRequest { claim, max }): Body<ClaimRequest>,
+) -> Result<Json<ClaimedJobs>, ApiError> {
     if claim.is_empty() || claim.len() > LONGEST_ID || claim.chars().any(char::is_control) {
         return Err(ApiError::Invalid(format!(
             "claim must be an id that this worker chose for this one claim, of at most {LONGEST_ID} bytes, such as a UUID"
@@ -166,14 +163,13 @@ pub(crate) async fn claim(
         return Err(ApiError::Invalid(format!("max must be a whole number from 1 to {MOST}")));
     }
     let given = worker(&operator)?.lend(&name, &claim, max, wait, || line.has_hung_up()).await?;
-    let jobs = given.jobs.into_iter().map(|(ticket, event)| Job::of(&operator, ticket, event)).collect();
-    Ok(Json(Claimed { until: given.until.map(Stamp), jobs }))
+    let jobs = given.jobs.into_iter().map(|(ticket, event)| ClaimedJob::of(&operator, ticket, event)).collect();
+    Ok(Json(ClaimedJobs { until: given.until.map(Stamp), jobs }))
 }
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[schemars(rename = "JobDone")]
-pub(crate) struct Done {
+pub(crate) struct JobDone {
     claim: String,
     job: String,
     /// The job's result, as any JSON value. If the job belongs to a command, the command's caller receives this result.
@@ -181,17 +177,17 @@ pub(crate) struct Done {
     result: Option<Box<RawValue>>,
 }
 
-impl RequestBody for Done {
+impl RequestBody for JobDone {
     const EXAMPLE: &'static str = r#"{"claim": "id", "job": "id"}"#;
     const LARGEST: usize = LARGEST_REPORT;
 }
 
-pub(crate) async fn ack(
+async fn ack(
     State(operator): State<Arc<Operator>>,
     _: MayWork,
     Path(name): Path<String>,
-    Body(Done { claim, job, result }): Body<Done>,
-) -> Result<Json<Reported>, ApiError> {
+    Body(JobDone { claim, job, result }): Body<JobDone>,
+) -> Result<Json<JobReported>, ApiError> {
     // The job is done even if its result can't be stored. The attempt then says why there is no result.
     let (answer, reason) = match result.map(|result| pull::result(&result)).transpose() {
         Ok(answer) => (answer, None),
@@ -199,13 +195,12 @@ pub(crate) async fn ack(
     };
     let result = AttemptResult { answer, ..AttemptResult::new(Outcome::Ok, reason) };
     worker(&operator)?.report(&name, &claim, read(&job)?, result).await?;
-    Ok(Json(Reported {}))
+    Ok(Json(JobReported {}))
 }
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[schemars(rename = "JobFailed")]
-pub(crate) struct Failed {
+pub(crate) struct JobFailed {
     claim: String,
     job: String,
     delay: Option<String>,
@@ -217,22 +212,21 @@ pub(crate) struct Failed {
     permanent: bool,
 }
 
-impl RequestBody for Failed {
+impl RequestBody for JobFailed {
     const EXAMPLE: &'static str = r#"{"claim": "id", "job": "id", "delay": "5m", "reason": "text"}"#;
     const LARGEST: usize = LARGEST_REPORT;
 }
 
 /// Confirms that the job's result is stored, by this request or by an earlier one.
 #[derive(Serialize, JsonSchema)]
-#[schemars(rename = "JobReported")]
-pub(crate) struct Reported {}
+pub(crate) struct JobReported {}
 
-pub(crate) async fn nack(
+async fn nack(
     State(operator): State<Arc<Operator>>,
     _: MayWork,
     Path(name): Path<String>,
-    Body(Failed { claim, job, delay, reason: why, permanent }): Body<Failed>,
-) -> Result<Json<Reported>, ApiError> {
+    Body(JobFailed { claim, job, delay, reason: why, permanent }): Body<JobFailed>,
+) -> Result<Json<JobReported>, ApiError> {
     let retry_after = delay.as_deref().map(|text| length("delay", text)).transpose()?;
     if permanent && retry_after.is_some() {
         return Err(ApiError::Invalid(
@@ -243,37 +237,35 @@ pub(crate) async fn nack(
     let reason = why.and_then(Reason::into_text).unwrap_or_else(|| "its worker gave no reason".to_owned());
     let result = AttemptResult::new(outcome, Some(reason));
     worker(&operator)?.report(&name, &claim, read(&job)?, result).await?;
-    Ok(Json(Reported {}))
+    Ok(Json(JobReported {}))
 }
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[schemars(rename = "LeaseRequest")]
-pub(crate) struct Longer {
+pub(crate) struct LeaseRequest {
     claim: String,
     #[serde(rename = "for")]
     length: Option<String>,
 }
 
-impl RequestBody for Longer {
+impl RequestBody for LeaseRequest {
     const EXAMPLE: &'static str = r#"{"claim": "id", "for": "10m"}"#;
 }
 
 #[derive(Serialize, JsonSchema)]
-#[schemars(rename = "LeaseExtended")]
-pub(crate) struct Extended {
+pub(crate) struct LeaseExtended {
     until: Stamp,
 }
 
-pub(crate) async fn extend(
+async fn extend(
     State(operator): State<Arc<Operator>>,
     _: MayWork,
     Path(name): Path<String>,
-    Body(Longer { claim, length: text }): Body<Longer>,
-) -> Result<Json<Extended>, ApiError> {
+    Body(LeaseRequest { claim, length: text }): Body<LeaseRequest>,
+) -> Result<Json<LeaseExtended>, ApiError> {
     let length = text.as_deref().map(|text| length("for", text)).transpose()?;
     let until = worker(&operator)?.extend(&name, &claim, length).await?;
-    Ok(Json(Extended { until: Stamp(until) }))
+    Ok(Json(LeaseExtended { until: Stamp(until) }))
 }
 
 fn worker(operator: &Operator) -> Result<&Worker, ApiError> {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
+use hookgate_providers::Request;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
@@ -104,10 +105,12 @@ async fn show(
     let provider = operator.settings().configured.provider(&refusal.source, &refusal.provider);
     let headers = headers::decode(&refusal.headers);
     let content_type = headers.single("content-type").ok().flatten().map(|value| value.escape_ascii().to_string());
+    let request = Request { method: &refusal.method, url: &refusal.target, headers: &headers, body: &refusal.body };
+    let body = deliveries::api::Body::of(&request, content_type, &refusal.provider);
     Ok(Json(KeptRefusal {
         method: refusal.method,
         target: masking::target(&refusal.target, provider.as_ref()),
-        body: deliveries::api::Body::of(&refusal.body, content_type, &refusal.provider, &headers),
+        body,
         headers: masking::headers(&headers, provider.as_ref()),
         explanation,
         summary: RefusalSummary {

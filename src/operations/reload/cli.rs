@@ -1,7 +1,6 @@
 //! `reload`: asks a running gateway to reload its configuration.
 
-use serde_json::{Value, json};
-
+use super::api::{ReloadRequest, Reloaded};
 use crate::terminal::client::{Api, Client};
 use crate::terminal::exit::{Exit, Failure};
 use crate::terminal::{Invocation, Run};
@@ -27,22 +26,19 @@ pub(crate) struct Args {
 
 impl Run for Args {
     async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
-        // Send only the flags that are set, because a gateway of an earlier release refuses members that it does not know.
-        let flags = [("force", self.force), ("yes", self.yes)].into_iter().filter(|(_, is_set)| *is_set);
-        let asked = Value::Object(flags.map(|(flag, _)| (flag.to_owned(), json!(true))).collect());
-        let done = Client::connect(invocation, &self.api)?.post_json("reload", &asked).await?;
-        let changes: Vec<&str> = done["changes"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
-        if changes.is_empty() {
+        let request = ReloadRequest { force: self.force, yes: self.yes };
+        let done = Client::connect(invocation, &self.api)?.post::<Reloaded>("reload", &request).await?;
+        if done.changes.is_empty() {
             invocation.screen.line(if self.force { "The file had not changed." } else { "Nothing had changed." });
         }
-        changes.iter().for_each(|line| invocation.screen.line(line));
-        for warning in done["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str) {
+        done.changes.iter().for_each(|line| invocation.screen.line(line));
+        for warning in &done.warnings {
             invocation.screen.line(format!("warning: {warning}"));
         }
-        if self.force && done["in_force"] == true {
+        if self.force && done.in_force {
             invocation.screen.line("The file is in force.");
         }
         invocation.screen.value(&done);
-        Ok(if done["routed_otherwise"] == true { Exit::No } else { Exit::Done })
+        Ok(if done.routed_otherwise { Exit::No } else { Exit::Done })
     }
 }

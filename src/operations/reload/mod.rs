@@ -1,6 +1,7 @@
 //! Reloads a running gateway's configuration.
 
-pub(crate) mod cli;
+pub(crate) mod api;
+mod cli;
 pub(crate) mod routes;
 
 use super::{Command, Feature};

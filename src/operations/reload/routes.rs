@@ -5,13 +5,12 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::{Extension, Json};
 use futures_util::future::BoxFuture;
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
 
+use super::api::{ReloadRequest, Reloaded};
 use crate::Error;
 use crate::api::Operator;
 use crate::api::auth::{MayOperate, Role};
-use crate::api::body::{Body, RequestBody};
+use crate::api::body::Body;
 use crate::api::error::ApiError;
 use crate::api::openapi::Reads;
 use crate::api::routes::Routes;
@@ -30,32 +29,6 @@ pub(crate) struct Reloader(pub(crate) Arc<dyn Fn(String, ReloadRequest) -> Reloa
 type Reloading = BoxFuture<'static, Result<Reloaded, Error>>;
 
 impl Reads for Option<Extension<Reloader>> {}
-
-#[derive(Debug, Clone, Copy, Default, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields, default)]
-pub(crate) struct ReloadRequest {
-    /// Puts this process's file in force, even if it has not changed or a higher release is in force.
-    pub(crate) force: bool,
-    /// Applies changes that turn senders away or open the operator API.
-    pub(crate) yes: bool,
-}
-
-impl RequestBody for ReloadRequest {
-    const EXAMPLE: &'static str = "{}";
-    const IS_OPTIONAL: bool = true;
-}
-
-#[derive(Debug, Serialize, JsonSchema)]
-pub(crate) struct Reloaded {
-    /// A line for each change, such as `+ forward mail`. Empty if nothing had changed.
-    pub(crate) changes: Vec<String>,
-    /// Whether all of this process's file is in force. If not, `warnings` says why, and what to do.
-    pub(crate) in_force: bool,
-    /// Whether events are routed otherwise than the file says.
-    pub(crate) routed_otherwise: bool,
-    /// What the operator must know about the result.
-    pub(crate) warnings: Vec<String>,
-}
 
 pub(crate) async fn reload(
     State(operator): State<Arc<Operator>>,

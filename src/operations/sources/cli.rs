@@ -2,12 +2,16 @@
 
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use serde_json::json;
 
+use super::api::{
+    ForgetRequest, PairRequest, PairingOpened, SecretForgotten, Signed, Source, SourceDetail, secret_name,
+};
 use crate::config::{Name, parse_duration, show_duration};
-use crate::terminal::client::{Api, Client};
+use crate::sealing::KeyAge;
+use crate::terminal::client::{Answer, Api, Client};
 use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::format::text_of;
+use crate::terminal::format::text;
 use crate::terminal::table::Table;
 use crate::terminal::{Invocation, Run};
 
@@ -67,22 +71,24 @@ impl Run for Command {
         let screen = invocation.screen;
         match self {
             Command::List { api } => {
-                let page = Client::connect(invocation, api)?.get_json("sources", &[]).await?;
-                let items = page["items"].as_array().cloned().unwrap_or_default();
+                let items = Client::connect(invocation, api)?.all("sources").await?;
                 screen.table(&table(&items));
                 screen.value(&json!({ "items": items }));
                 Ok(Exit::Done)
             }
             Command::Show { name, api } => {
-                let source = Client::connect(invocation, api)?.get_json(&format!("sources/{name}"), &[]).await?;
+                let source =
+                    Client::connect(invocation, api)?.get::<SourceDetail>(&format!("sources/{name}"), &[]).await?;
                 details(&source).iter().for_each(|line| screen.line(line));
                 screen.value(&source);
                 Ok(Exit::Done)
             }
-            Command::Pair(wanted) => pair(invocation, wanted).await,
+            Command::Pair(args) => pair(invocation, args).await,
             Command::Forget { name, secret, api } => {
                 let client = Client::connect(invocation, api)?;
-                let done = client.post_json(&format!("sources/{name}/forget"), &json!({ "secret": secret })).await?;
+                let done = client
+                    .post::<SecretForgotten>(&format!("sources/{name}/forget"), &ForgetRequest { secret: *secret })
+                    .await?;
                 screen.line(format!(
                     "Secret {secret} of {name} is wiped. Every gateway stops accepting it within seconds."
                 ));
@@ -93,27 +99,28 @@ impl Run for Command {
     }
 }
 
-async fn pair(invocation: &Invocation, wanted: &Pair) -> Result<Exit, Failure> {
-    let (screen, name) = (invocation.screen, &wanted.name);
-    let client = Client::connect(invocation, &wanted.api)?;
-    let length = show_duration(wanted.length);
-    let opened = client.post_json(&format!("sources/{name}/pair"), &json!({ "for": length })).await?;
+async fn pair(invocation: &Invocation, args: &Pair) -> Result<Exit, Failure> {
+    let (screen, name) = (invocation.screen, &args.name);
+    let client = Client::connect(invocation, &args.api)?;
+    let request = PairRequest { r#for: Some(show_duration(args.length)) };
+    let opened = client.post::<PairingOpened>(&format!("sources/{name}/pair"), &request).await?;
     screen.line(format!(
         "{name} takes one secret until {}. Create the webhook at the provider now.",
-        text_of(&opened, "closes_at")
+        text(&opened.closes_at)
     ));
-    if !wanted.wait {
+    if !args.wait {
         screen.value(&opened);
         return Ok(Exit::Done);
     }
     loop {
-        let window = client.get_json(&format!("sources/{name}"), &[]).await?["window"].take();
-        if !window["secret"].is_null() {
-            screen.line(format!("Paired: secret {} of {name} is live.", window["secret"]));
+        let source = client.get::<SourceDetail>(&format!("sources/{name}"), &[]).await?;
+        let window = source.window.as_ref();
+        if let Some(secret) = window.and_then(|window| window.secret) {
+            screen.line(format!("Paired: secret {secret} of {name} is live."));
             screen.value(&window);
             return Ok(Exit::Done);
         }
-        if window["open"] != true {
+        if !window.is_some_and(|window| window.open) {
             screen.value(&window);
             return Err(Failure::no(format!("no secret came for {name} while the window was open"))
                 .advise("open it again, and look at the refusals: does the provider reach this URL?"));
@@ -122,14 +129,14 @@ async fn pair(invocation: &Invocation, wanted: &Pair) -> Result<Exit, Failure> {
     }
 }
 
-fn table(items: &[Value]) -> Table {
+fn table(items: &[Answer<Source>]) -> Table {
     let mut table = Table::new(["SOURCE", "PROVIDER", "SECRETS", "PAIRED", "SIGNED", "PAIRING", "SECRETS LAST USED"]);
     for source in items {
         table.row([
-            text_of(source, "name"),
-            text_of(source, "provider"),
+            text(&source.row.name),
+            text(&source.row.provider),
             live(source).to_string(),
-            text_of(source, "paired_at"),
+            text(&source.row.paired_at),
             signed(source),
             pairing(source),
             last_uses(source),
@@ -138,86 +145,63 @@ fn table(items: &[Value]) -> Table {
     table
 }
 
-/// Formats an item's `secret_index`. A configured secret is shown as an ordinal (`1st`), because a bare number could
-/// count from 0 or from 1. A paired secret is shown with the number that `sources forget` accepts.
-pub(crate) fn secret_name(item: &Value) -> String {
-    match item["secret_index"].as_i64() {
-        Some(0) => "1st".to_owned(),
-        Some(1) => "2nd".to_owned(),
-        Some(2) => "3rd".to_owned(),
-        Some(index @ 3..100) => format!("{}th", index + 1),
-        _ => text_of(item, "secret_index"),
-    }
-}
-
 /// Formats the time at which each of the source's secrets last verified a request, ordered by secret number.
-fn last_uses(source: &Value) -> String {
-    let uses = source["secret_uses"].as_array().into_iter().flatten();
-    let each = uses.map(|one| match text_of(one, "last_used_at").split_once('T') {
-        Some((day, time)) => format!("{}: {day} {}Z", secret_name(one), time.get(..5).unwrap_or(time)),
-        None => format!("{}: never", secret_name(one)),
+fn last_uses(source: &Source) -> String {
+    let each = source.secret_uses.iter().map(|one| match one.last_used_at {
+        Some(at) => format!("{}: {}", secret_name(one.secret_index), at.0.format("%Y-%m-%d %H:%MZ")),
+        None => format!("{}: never", secret_name(one.secret_index)),
     });
     each.collect::<Vec<_>>().join(", ")
 }
 
 /// Counts the source's active secrets: those in the configuration, plus those received from the provider by pairing.
-fn live(source: &Value) -> u64 {
-    let count = |key: &str| source[key].as_u64().unwrap_or(0);
-    count("configured_secrets") + count("paired_secrets")
+fn live(source: &Source) -> i64 {
+    source.configured_secrets.unwrap_or(0) as i64 + source.row.paired_secrets
 }
 
-fn signed(source: &Value) -> String {
-    let parts = [("body", "body"), ("id", "id"), ("event_type", "type"), ("time", "time")];
-    let signed: Vec<&str> =
-        parts.iter().filter(|(key, _)| source["signed"][key] == true).map(|(_, shown)| *shown).collect();
-    match (source["signed"].is_null(), signed.is_empty()) {
-        (true, _) => String::new(),
-        (false, true) => "nothing".to_owned(),
-        (false, false) => signed.join(" "),
-    }
+fn signed(source: &Source) -> String {
+    let Some(Signed { body, id, event_type, time }) = source.signed else { return String::new() };
+    let parts = [(body, "body"), (id, "id"), (event_type, "type"), (time, "time")];
+    let signed: Vec<&str> = parts.into_iter().filter_map(|(is_signed, part)| is_signed.then_some(part)).collect();
+    if signed.is_empty() { "nothing".to_owned() } else { signed.join(" ") }
 }
 
-fn pairing(source: &Value) -> String {
-    match (source["pairing_until"].as_str(), source["offers_secrets"] == true && live(source) == 0) {
-        (Some(until), _) => format!("open until {until}"),
+fn pairing(source: &Source) -> String {
+    match (source.row.pairing_until, source.offers_secrets && live(source) == 0) {
+        (Some(until), _) => format!("open until {}", text(&until)),
         (None, true) => "waits for `hookgate sources pair`".to_owned(),
         (None, false) => String::new(),
     }
 }
 
-fn details(source: &Value) -> Vec<String> {
+fn details(SourceDetail { source, secrets, .. }: &SourceDetail) -> Vec<String> {
     let mut lines = vec![
-        format!("source     {}", text_of(source, "name")),
-        format!("provider   {}", text_of(source, "provider")),
+        format!("source     {}", text(&source.row.name)),
+        format!("provider   {}", text(&source.row.provider)),
         format!("signed     {}", signed(source)),
-        format!("secrets    {} configured, {} paired", source["configured_secrets"], source["paired_secrets"]),
+        format!("secrets    {} configured, {} paired", json!(source.configured_secrets), source.row.paired_secrets),
     ];
     let pairing = pairing(source);
     if !pairing.is_empty() {
         lines.push(format!("pairing    {pairing}"));
     }
-    for secret in source["secret_uses"].as_array().into_iter().flatten() {
-        let last = match text_of(secret, "last_used_at") {
-            never if never.is_empty() => "never verified a request".to_owned(),
-            at => format!("last verified a request {at}"),
+    for secret in &source.secret_uses {
+        let last = match &secret.last_used_at {
+            None => "never verified a request".to_owned(),
+            Some(at) => format!("last verified a request {}", text(at)),
         };
-        let name = text_of(secret, "name");
-        let name = if name.is_empty() { name } else { format!(" ({name})") };
-        lines.push(format!("secret     {}{name}  {last}", secret_name(secret)));
+        let name = secret.name.as_ref().map(|name| format!(" ({})", text(name))).unwrap_or_default();
+        lines.push(format!("secret     {}{name}  {last}", secret_name(secret.secret_index)));
     }
-    for secret in source["secrets"].as_array().into_iter().flatten() {
-        let state = match (secret["forgotten_at"].as_str(), secret["sealed_with"].as_str()) {
-            (Some(at), _) => format!("forgotten {at}"),
-            (None, Some("current")) => "live".to_owned(),
-            (None, Some("old")) => "live, sealed with an old key".to_owned(),
+    for secret in secrets {
+        let state = match (&secret.row.forgotten_at, &secret.sealed_with) {
+            (Some(at), _) => format!("forgotten {}", text(at)),
+            (None, KeyAge::Current) => "live".to_owned(),
+            (None, KeyAge::Old) => "live, sealed with an old key".to_owned(),
             (None, _) => "sealed with a key this gateway does not have".to_owned(),
         };
-        lines.push(format!(
-            "secret     {}  paired {} by {}: {state}",
-            secret["number"],
-            text_of(secret, "paired_at"),
-            text_of(secret, "opened_by")
-        ));
+        let paired = format!("paired {} by {}", text(&secret.row.paired_at), text(&secret.row.opened_by));
+        lines.push(format!("secret     {}  {paired}: {state}", secret.row.number));
     }
     lines
 }
@@ -225,43 +209,42 @@ fn details(source: &Value) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::terminal::samples::{TIME, answer, cells};
 
-    fn asana() -> Value {
+    fn asana() -> serde_json::Value {
         json!({
-            "name": "asana", "provider": "asana", "configured_secrets": 0, "paired_secrets": 1, "offers_secrets": true,
-            "paired_at": "2026-11-30T22:00:00.000000Z", "pairing_until": null,
+            "name": "asana", "provider": "asana", "retention": "standard", "on_conflict": "park", "release": 0,
+            "handlers": [], "paused": [], "configured_secrets": 0, "paired_secrets": 1, "offers_secrets": true,
+            "paired_at": TIME,
             "secret_uses": [{"secret_index": 0, "name": "old", "last_used_at": null},
                             {"secret_index": 101, "name": null, "last_used_at": "2026-11-30T22:05:06.000000Z"}],
             "signed": {"body": true, "id": false, "event_type": true, "time": false},
             "secrets": [
-                {"number": 101, "paired_at": "T", "opened_by": "ops", "forgotten_at": null, "sealed_with": "unknown"},
-                {"number": 100, "paired_at": "T", "opened_by": "ops", "forgotten_at": "U", "sealed_with": "current"},
+                {"number": 101, "paired_at": TIME, "opened_by": "ops", "forgotten_at": null, "sealed_with": "unknown"},
+                {"number": 100, "paired_at": TIME, "opened_by": "ops", "forgotten_at": TIME, "sealed_with": "current"},
             ],
         })
     }
 
     #[test]
     fn a_row_tells_what_is_signed_and_whether_it_is_paired() {
-        let waiting = json!({"name": "n", "provider": "notion", "configured_secrets": 0, "paired_secrets": 0,
-                             "offers_secrets": true, "signed": {"body": false}});
+        let waiting = json!({"name": "n", "provider": "notion", "paired_secrets": 0, "paired_at": null, "secret_uses": [],
+                             "signed": {"body": false, "id": false, "event_type": false, "time": false}});
         assert_eq!(
-            table(&[asana(), waiting]).lines(None),
+            cells(&table(&[answer(asana(), json!({})), answer(asana(), waiting)])),
             [
-                "SOURCE  PROVIDER  SECRETS  PAIRED                       SIGNED     PAIRING                            SECRETS LAST USED",
-                "asana   asana     1        2026-11-30T22:00:00.000000Z  body type  -                                  1st: never, 101: 2026-11-30 22:05Z",
-                "n       notion    0        -                            nothing    waits for `hookgate sources pair`  -",
+                "SOURCE|PROVIDER|SECRETS|PAIRED|SIGNED|PAIRING|SECRETS LAST USED",
+                "asana|asana|1|T|body type|-|1st: never, 101: 2026-11-30 22:05Z",
+                "n|notion|0|-|nothing|waits for `hookgate sources pair`|-",
             ]
         );
     }
 
     #[test]
     fn each_paired_secret_is_shown_by_number_and_state() {
-        let lines = details(&asana()).join("\n");
-        assert!(
-            lines.contains("secret     101  paired T by ops: sealed with a key this gateway does not have"),
-            "{lines}"
-        );
-        assert!(lines.contains("secret     100  paired T by ops: forgotten U"), "{lines}");
+        let lines = details(&answer(asana(), json!({}))).join("\n").replace(TIME, "T");
+        assert!(lines.contains("101  paired T by ops: sealed with a key this gateway does not have"), "{lines}");
+        assert!(lines.contains("secret     100  paired T by ops: forgotten T"), "{lines}");
         assert!(lines.contains("secret     1st (old)  never verified a request"), "{lines}");
     }
 }

@@ -1,8 +1,9 @@
 //! Shows sources, and pairs them with providers that send the secret themselves.
 
-pub(crate) mod cli;
-pub(crate) mod provider;
-pub(crate) mod routes;
+pub(crate) mod api;
+mod cli;
+mod routes;
+mod sql;
 
 use super::{Command, Feature};
 

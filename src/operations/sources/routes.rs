@@ -1,33 +1,31 @@
 //! `/sources`: shows sources and manages pairing, the handshake in which a provider sends its secret. Operators can
 //! list paired secrets, forget them, and allow pairing for a limited time.
-//!
-//! No response contains a secret, not even an encrypted one.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Json;
 use axum::extract::State;
-use hookgate_providers::{Coverage, MAX_SECRETS};
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use hookgate_providers::MAX_SECRETS;
 
-use super::provider::Facts;
+use super::api::{
+    DeclaredSource, ForgetRequest, PairRequest, PairedSecret, PairingOpened, ProviderFacts, SecretForgotten, SecretUse,
+    Source, SourceDetail,
+};
+use super::sql;
 use crate::api::Operator;
 use crate::api::auth::{MayOperate, Role};
-use crate::api::body::{Body, RequestBody};
-use crate::api::configured::{Address, Configured};
+use crate::api::body::Body;
+use crate::api::configured::Configured;
 use crate::api::cursor::Page;
 use crate::api::error::ApiError;
 use crate::api::path::Path;
 use crate::api::routes::Routes;
 use crate::config::{RetentionClass, parse_duration};
-use crate::operations::handlers;
-use crate::operations::handlers::sql::SourceRow;
 use crate::receive::pairing_window;
 use crate::store::configuration::{self, Limits};
 use crate::store::search::Stamp;
-use crate::store::search::pairing_queries::{self, SecretRow, WindowRow};
+use crate::store::search::pairing_queries;
 use crate::store::secret_uses::{self, UseRow};
 
 #[rustfmt::skip]
@@ -46,103 +44,32 @@ const LONGEST: Duration = Duration::from_secs(86_400);
 
 const NO_SOURCE: ApiError = ApiError::NotFound("there is no such source");
 
-/// A source in an API response.
-#[derive(Debug, Serialize, JsonSchema)]
-#[schemars(rename = "Source")]
-pub(crate) struct Shown {
-    #[serde(flatten)]
-    row: SourceRow,
-    /// The number of secrets that are configured for the source. Null if this process does not configure the source.
-    configured_secrets: Option<usize>,
-    /// The address to which the provider sends webhooks. Null if the source is not configured in this process.
-    address: Option<Address>,
-    /// How long payloads are kept. Null if this process does not configure the source.
-    retention_seconds: Option<u64>,
-    /// Whether the provider sends the secret in a handshake.
-    offers_secrets: bool,
-    /// The parts of a request that the signature protects. Null for a provider that this release does not know.
-    signed: Option<Signed>,
-    /// When each active secret last verified a request. Secrets from this process's configuration come first, then
-    /// paired secrets.
-    secret_uses: Vec<SecretUse>,
-}
-
-#[derive(Debug, Serialize, JsonSchema)]
-struct SecretUse {
-    /// The secret's number, as shown on deliveries. Configured secrets are numbered by position from 0, and paired
-    /// secrets from 100.
-    secret_index: i32,
-    /// The secret's name in the configuration.
-    name: Option<String>,
-    /// When the secret last verified a request. Null if no use has been recorded.
-    last_used_at: Option<Stamp>,
-}
-
-#[derive(Debug, Serialize, JsonSchema)]
-struct Signed {
-    body: bool,
-    id: bool,
-    event_type: bool,
-    time: bool,
-}
-
-impl From<Coverage> for Signed {
-    fn from(covers: Coverage) -> Self {
-        let Coverage { body, id, event_type, time } = covers;
-        Self { body, id, event_type, time }
-    }
-}
-
-/// A source with its paired secrets. Forgotten secrets are listed too, because stored deliveries refer to them.
-#[derive(Debug, Serialize, JsonSchema)]
-#[schemars(rename = "SourceDetail")]
-pub(crate) struct Detail {
-    #[serde(flatten)]
-    source: Shown,
-    /// Details about the source's provider. Null if this release does not know the provider.
-    provider_facts: Option<Facts>,
-    window: Option<WindowRow>,
-    secrets: Vec<ShownSecret>,
-}
-
-#[derive(Debug, Serialize, JsonSchema)]
-#[schemars(rename = "PairedSecret")]
-struct ShownSecret {
-    #[serde(flatten)]
-    row: SecretRow,
-    /// Which of this process's sealing keys encrypted the secret: `current`, `old` or `unknown`.
-    sealed_with: &'static str,
-}
-
-pub(crate) async fn list(State(operator): State<Arc<Operator>>) -> Result<Json<Page<Shown>>, ApiError> {
+async fn list(State(operator): State<Arc<Operator>>) -> Result<Json<Page<Source>>, ApiError> {
     let mut reading = operator.read().await?;
-    let rows = handlers::sql::sources(&mut reading).await?;
+    let rows = sql::sources(&mut reading).await?;
     let uses = secret_uses::all(&mut reading).await?;
     let (settings, limits) = (operator.settings(), configuration::limits(&mut reading).await?);
     let items = rows.into_iter().map(|row| shown(&settings.configured, row, &uses, &limits)).collect();
     Ok(Json(Page { items, next: None }))
 }
 
-pub(crate) async fn show(
-    State(operator): State<Arc<Operator>>,
-    Path(name): Path<String>,
-) -> Result<Json<Detail>, ApiError> {
+async fn show(State(operator): State<Arc<Operator>>, Path(name): Path<String>) -> Result<Json<SourceDetail>, ApiError> {
     let mut reading = operator.read().await?;
-    let row = handlers::sql::sources(&mut reading).await?.into_iter().find(|row| row.name == name).ok_or(NO_SOURCE)?;
+    let row = sql::sources(&mut reading).await?.into_iter().find(|row| row.name == name).ok_or(NO_SOURCE)?;
     let window = pairing_queries::window(&mut reading, &name).await?;
     let rows = pairing_queries::secrets(&mut reading, &name).await?;
     let uses = secret_uses::all(&mut reading).await?;
     let (settings, limits) = (operator.settings(), configuration::limits(&mut reading).await?);
     let secrets = rows.into_iter().map(|row| {
-        let sealed_with = settings.configured.sealing.key_state(&row.key_id);
-        ShownSecret { row, sealed_with }
+        let sealed_with = settings.configured.sealing.age_of(&row.key_id);
+        PairedSecret { row, sealed_with }
     });
     let secrets = secrets.collect();
-    let provider_facts = settings.configured.provider(&row.name, &row.provider).map(Facts::from);
-    Ok(Json(Detail { source: shown(&settings.configured, row, &uses, &limits), provider_facts, window, secrets }))
+    let provider_facts = settings.configured.provider(&row.name, &row.provider).map(ProviderFacts::from);
+    Ok(Json(SourceDetail { source: shown(&settings.configured, row, &uses, &limits), provider_facts, window, secrets }))
 }
 
-fn shown(configured: &Configured, row: SourceRow, uses: &[UseRow], limits: &Limits) -> Shown {
+fn shown(configured: &Configured, row: DeclaredSource, uses: &[UseRow], limits: &Limits) -> Source {
     let class = RetentionClass::ALL.into_iter().find(|class| class.as_str() == row.retention);
     let kept = class.filter(|_| limits.are_set()).map(|class| limits.retention().of(class));
     let provider = configured.provider(&row.name, &row.provider);
@@ -157,7 +84,7 @@ fn shown(configured: &Configured, row: SourceRow, uses: &[UseRow], limits: &Limi
     });
     let paired = uses.iter().filter(|one| one.usage_id <= i16::MAX.into());
     let paired = paired.map(|one| SecretUse { secret_index: one.usage_id, name: None, last_used_at: one.used_at });
-    Shown {
+    Source {
         secret_uses: own.chain(paired).collect(),
         configured_secrets: here.map(|source| source.secrets.len()),
         retention_seconds: here.map(|source| kept.unwrap_or(source.kept).as_secs()),
@@ -168,36 +95,17 @@ fn shown(configured: &Configured, row: SourceRow, uses: &[UseRow], limits: &Limi
     }
 }
 
-#[derive(Debug, Default, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct PairRequest {
-    /// How long the pairing window stays open: 1s to 1d, 10m by default.
-    r#for: Option<String>,
-}
-
-impl RequestBody for PairRequest {
-    const EXAMPLE: &'static str = r#"{"for": "10m"}"#;
-    const IS_OPTIONAL: bool = true;
-}
-
-#[derive(Debug, Serialize, JsonSchema)]
-#[schemars(rename = "PairingOpened")]
-pub(crate) struct Opened {
-    source: String,
-    closes_at: Stamp,
-}
-
 /// Opens a pairing window: a limited time during which the provider can send the source one signing secret in a
 /// handshake.
-pub(crate) async fn pair(
+async fn pair(
     State(operator): State<Arc<Operator>>,
     caller: MayOperate,
     Path(name): Path<String>,
     Body(asked): Body<PairRequest>,
-) -> Result<Json<Opened>, ApiError> {
+) -> Result<Json<PairingOpened>, ApiError> {
     let length = length(asked)?;
     let row = {
-        let rows = handlers::sql::sources(&mut *operator.read().await?).await?;
+        let rows = sql::sources(&mut *operator.read().await?).await?;
         rows.into_iter().find(|row| row.name == name).ok_or(NO_SOURCE)?
     };
     let settings = operator.settings();
@@ -222,7 +130,7 @@ pub(crate) async fn pair(
         )));
     }
     let closes_at = pairing_window::open(&operator.pool, &name, length, &caller.name).await?.ok_or(NO_SOURCE)?;
-    Ok(Json(Opened { source: name, closes_at: Stamp(closes_at) }))
+    Ok(Json(PairingOpened { source: name, closes_at: Stamp(closes_at) }))
 }
 
 fn length(asked: PairRequest) -> Result<Duration, ApiError> {
@@ -234,42 +142,24 @@ fn length(asked: PairRequest) -> Result<Duration, ApiError> {
     Err(ApiError::Invalid(format!("a pairing window must last between 1s and 1d; `{text}` is outside this range")))
 }
 
-#[derive(Debug, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-#[schemars(rename = "ForgetRequest")]
-pub(crate) struct Named {
-    /// The number that identifies the paired secret. Numbering starts at 100.
-    secret: i16,
-}
-
-impl RequestBody for Named {
-    const EXAMPLE: &'static str = r#"{"secret": 100}"#;
-}
-
-#[derive(Debug, Serialize, JsonSchema)]
-#[schemars(rename = "SecretForgotten")]
-pub(crate) struct Forgotten {
-    source: String,
-    secret: i16,
-}
-
 /// Erases a secret that the provider sent during pairing.
-pub(crate) async fn forget(
+async fn forget(
     State(operator): State<Arc<Operator>>,
     caller: MayOperate,
     Path(name): Path<String>,
-    Body(asked): Body<Named>,
-) -> Result<Json<Forgotten>, ApiError> {
-    let Named { secret } = asked;
+    Body(asked): Body<ForgetRequest>,
+) -> Result<Json<SecretForgotten>, ApiError> {
+    let ForgetRequest { secret } = asked;
     if !pairing_window::forget(&operator.pool, &name, secret, &caller.name).await? {
         return Err(ApiError::NotFound("the source has no paired secret of this number, or it is forgotten already"));
     }
-    Ok(Json(Forgotten { source: name, secret }))
+    Ok(Json(SecretForgotten { source: name, secret }))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::api::body::RequestBody;
 
     #[test]
     fn a_window_is_neither_endless_nor_over_at_once() {

@@ -2,12 +2,15 @@
 
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use serde_json::json;
 
+use super::api::Attention;
 use crate::config::show_duration;
-use crate::terminal::client::{Api, Client};
+use crate::operations::breakers::api::{Breaker, BreakerState};
+use crate::operations::traffic::api::Backlog;
+use crate::terminal::client::{Answer, Api, Client};
 use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::format::text_of;
+use crate::terminal::format::text;
 use crate::terminal::table::Table;
 use crate::terminal::{Invocation, Run};
 
@@ -23,40 +26,39 @@ impl Run for Args {
     async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
         let client = Client::connect(invocation, &self.api)?;
         let (attention, backlog, breakers) =
-            tokio::try_join!(attention(&client), client.get_json("backlog", &[]), client.get_json("breakers", &[]))?;
-        let (findings, backlog) = (list(&attention["findings"]), list(&backlog["items"]));
-        let (screen, is_ok) = (invocation.screen, attention["ok"] == true);
+            tokio::try_join!(attention(&client), client.all::<Backlog>("backlog"), client.all::<Breaker>("breakers"))?;
+        let findings = &attention.findings;
+        let screen = invocation.screen;
         if backlog.is_empty() {
             screen.line("No job waits, and none is dead.");
         } else {
-            screen.table(&table(backlog));
+            screen.table(&table(&backlog));
         }
         screen.line("");
         for finding in findings {
-            let note = if finding["severity"] == "info" { "Note: " } else { "" };
-            screen.line(format!("{note}{}. {}", text_of(finding, "summary"), text_of(finding, "advice")));
+            let note = if finding.needs_attention() { "" } else { "Note: " };
+            screen.line(format!("{note}{}. {}", text(&finding.summary), text(&finding.advice)));
         }
-        if is_ok {
+        if attention.ok {
             screen.line("Nothing needs attention.");
         }
-        let of = |kind: &'static str| findings.iter().filter(move |finding| finding["kind"] == kind);
-        let count = |kind| of(kind).filter_map(|finding| finding["count"].as_i64()).sum::<i64>();
-        let dead: i64 = backlog.iter().filter_map(|handler| handler["dead"].as_i64()).sum();
-        let open: Vec<&Value> =
-            list(&breakers["items"]).iter().filter(|breaker| breaker["state"] != "closed").collect();
-        let pauses: Vec<&Value> = of("pause.active").map(|finding| &finding["detail"]).collect();
+        let of = |kind: &'static str| findings.iter().filter(move |finding| finding.kind == kind);
+        let count = |kind| of(kind).map(|finding| finding.count).sum::<i64>();
+        let dead: i64 = backlog.iter().map(|handler| handler.dead).sum();
+        let open: Vec<_> = breakers.iter().filter(|breaker| breaker.state != BreakerState::Closed).collect();
+        let pauses: Vec<_> = of("pause.active").map(|finding| &finding.detail).collect();
         screen.value(&json!({
-            "ok": is_ok, "findings": findings, "handlers": backlog, "retrying": count("job.retrying"), "dead": dead,
+            "ok": attention.ok, "findings": findings, "handlers": backlog, "retrying": count("job.retrying"), "dead": dead,
             "held": count("job.held"), "refused": count("request.refused") + count("refusals.burst"),
             "halted_lanes": count("lane.halted"), "paused_lanes": count("lane.paused"),
             "open_breakers": open, "pauses": pauses,
         }));
-        Ok(if is_ok { Exit::Done } else { Exit::No })
+        Ok(if attention.ok { Exit::Done } else { Exit::No })
     }
 }
 
-async fn attention(client: &Client) -> Result<Value, Failure> {
-    client.get_json("attention", &[]).await.map_err(|failure| match failure.exit {
+async fn attention(client: &Client) -> Result<Answer<Attention>, Failure> {
+    client.get("attention", &[]).await.map_err(|failure| match failure.exit {
         Exit::NotFound => {
             failure.advise("check --api; if that gateway is older than this command, use its own program")
         }
@@ -64,21 +66,17 @@ async fn attention(client: &Client) -> Result<Value, Failure> {
     })
 }
 
-fn list(value: &Value) -> &[Value] {
-    value.as_array().map(Vec::as_slice).unwrap_or_default()
-}
-
-fn table(backlog: &[Value]) -> Table {
+fn table(backlog: &[Answer<Backlog>]) -> Table {
     let mut table = Table::new(["HANDLER", "READY", "RUNNING", "WAITING", "DEAD", "LATE BY"]);
     for handler in backlog {
-        let jobs = |state: &str| handler["jobs"][state].as_i64().unwrap_or(0).to_string();
-        let late = handler["overdue_seconds"].as_f64().filter(|late| *late >= 1.0);
+        let jobs = |state: &str| handler.jobs.get(state).unwrap_or(&0).to_string();
+        let late = handler.overdue_seconds.filter(|late| *late >= 1.0);
         table.row([
-            text_of(handler, "handler"),
+            text(&handler.handler),
             jobs("ready"),
             jobs("running"),
             jobs("waiting"),
-            text_of(handler, "dead"),
+            text(&handler.dead),
             late.map(|late| show_duration(Duration::from_secs(late as u64))).unwrap_or_default(),
         ]);
     }
@@ -88,14 +86,11 @@ fn table(backlog: &[Value]) -> Table {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::terminal::samples::{answer, cells};
 
     #[test]
     fn each_handler_with_work_is_a_row() {
-        let backlog =
-            [json!({"handler": "mail", "jobs": {"ready": 3, "running": 1}, "dead": 2, "overdue_seconds": 90.5})];
-        assert_eq!(
-            table(&backlog).lines(None)[1].split_whitespace().collect::<Vec<_>>(),
-            ["mail", "3", "1", "0", "2", "90s"]
-        );
+        let backlog = json!({"handler": "mail", "jobs": {"ready": 3, "running": 1}, "failing": 0, "dead": 2, "cancelled": 0, "overdue_seconds": 90.5});
+        assert_eq!(cells(&table(&[answer(backlog, json!({}))]))[1], "mail|3|1|0|2|90s");
     }
 }

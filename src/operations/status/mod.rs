@@ -1,8 +1,8 @@
 //! Says whether webhooks flow and what needs attention, to people and to health checks.
 
-pub(crate) mod cli;
+pub(crate) mod api;
+mod cli;
 pub(crate) mod health;
-pub(crate) mod intake;
 pub(crate) mod routes;
 
 use super::{Command, Feature};

@@ -1,32 +1,23 @@
-//! `/attention`: lists what needs an operator.
+//! `/attention`: lists what needs an operator. `/intake` shows what waits in this process's intake log.
 
 use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
-use schemars::JsonSchema;
-use serde::Serialize;
 
+use super::api::Attention;
 use super::health;
 use crate::api::Operator;
 use crate::api::error::ApiError;
 use crate::api::routes::Routes;
 use crate::attention::{self, Finding, Process};
+use crate::receive::intake::LogStatus;
 
 #[rustfmt::skip]
 pub(super) fn table(routes: Routes) -> Routes {
     routes
-        .get("/intake", "Shows the backlog in this process's intake log", &[], super::intake::show)
+        .get("/intake", "Shows the backlog in this process's intake log", &[], intake)
         .get("/attention", "Lists what needs an operator, the most severe first", &[], show)
-}
-
-/// What needs an operator.
-#[derive(Debug, Serialize, JsonSchema)]
-pub(crate) struct Attention {
-    /// Whether nothing needs attention. Findings with the severity `info` do not count.
-    ok: bool,
-    /// The findings, the most severe first.
-    findings: Vec<Finding>,
 }
 
 pub(crate) async fn show(State(operator): State<Arc<Operator>>) -> Result<Json<Attention>, ApiError> {
@@ -44,4 +35,11 @@ pub(crate) async fn findings(operator: &Operator) -> sqlx::Result<Vec<Finding>> 
     found.extend(attention::find(&mut reading, &Process { receiving: operator.receiving.clone() }).await?);
     found.sort_by_key(Finding::rank);
     Ok(found)
+}
+
+pub(crate) async fn intake(State(operator): State<Arc<Operator>>) -> Result<Json<LogStatus>, ApiError> {
+    let occupancy = operator.intake.as_ref();
+    occupancy
+        .map(|occupancy| Json(occupancy.status()))
+        .ok_or(ApiError::NotFound("this process has no intake log: see `intake.log`"))
 }

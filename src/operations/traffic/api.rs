@@ -43,23 +43,6 @@ pub(super) struct Handled {
 }
 
 /// Counts of a handler's unfinished and dead jobs.
-#[derive(Debug, Default, Serialize, JsonSchema)]
-pub(super) struct Backlog {
-    pub(super) handler: String,
-    /// Unfinished jobs by state.
-    pub(super) jobs: BTreeMap<String, i64>,
-    /// The number of jobs that have failed at least twice and are still being retried.
-    pub(super) failing: i64,
-    pub(super) dead: i64,
-    /// Dead jobs that an operator cancelled. They are included in `dead`.
-    pub(super) cancelled: i64,
-    /// When the handler's oldest event with an unfinished job was received. Only the 5,000 oldest unfinished jobs of
-    /// all handlers are scanned. Null if this handler has no job among them.
-    pub(super) oldest_received_at: Option<Stamp>,
-    /// How long the most overdue job has been waiting to run. Null if no job is due.
-    pub(super) overdue_seconds: Option<f64>,
-}
-/// Counts of a handler's unfinished and dead jobs.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct Backlog {
     pub(crate) handler: String,

@@ -1,13 +1,13 @@
 //! Reads a source's pairing window and the metadata of its paired secrets. The secrets' values are never read.
 
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use sqlx::{FromRow, PgConnection};
 
 use super::Stamp;
 
 /// The last pairing window that was opened for a source.
-#[derive(Debug, Clone, PartialEq, Serialize, FromRow, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, FromRow, JsonSchema)]
 #[schemars(rename = "PairingWindow")]
 pub(crate) struct WindowRow {
     pub(crate) opened_at: Stamp,
@@ -33,7 +33,7 @@ pub(crate) async fn window(conn: &mut PgConnection, source: &str) -> sqlx::Resul
 }
 
 /// The metadata of a secret that a provider sent in a pairing handshake. The secret itself is not included.
-#[derive(Debug, Clone, PartialEq, Serialize, FromRow, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, FromRow, JsonSchema)]
 #[schemars(rename = "PairedSecretRow")]
 pub(crate) struct SecretRow {
     /// The number that identifies this secret in stored deliveries.

@@ -15,7 +15,7 @@ use crate::deliver::Worker;
 use crate::deliver::attempt::{Attempt, AttemptResult};
 use crate::deliver::claim::Claim;
 use crate::job::{Outcome, Transition};
-use crate::operations::lanes::Act;
+use crate::operations::lanes::LaneAction;
 use crate::store::job_updates::Applied;
 
 /// Regression test: when a job was marked dead as poison, the snoozed jobs in its lane were not woken.
@@ -98,7 +98,7 @@ async fn a_job_that_was_redriven_while_its_claim_ran_another_has_a_fresh_budget(
         // job, so that the next claim includes both.
         Operation::Replay { event: 0, force: false },
         Operation::Poll(0),
-        Operation::Lane(0, Act::Cancel),
+        Operation::Lane(0, LaneAction::Cancel),
         Operation::Replay { event: 1, force: false },
         Operation::Store(0, End::Ok),
         Operation::Store(0, End::Panic),
@@ -265,8 +265,8 @@ async fn a_lane_whose_next_job_was_cancelled_is_released_with_the_result() {
     let history = [
         Receive(vec![new, new]),
         Poll(0),
-        Lane(1, Act::Cancel),
-        BesideStore { slot: 0, end: End::Ok, beside: Box::new(Lane(1, Act::Skip)) },
+        Lane(1, LaneAction::Cancel),
+        BesideStore { slot: 0, end: End::Ok, beside: Box::new(Lane(1, LaneAction::Skip)) },
     ];
     history::run_operations(&mut stage, 11597, &history).await.expect("as the reference says");
 }

@@ -4,7 +4,7 @@
 //! stays valid when other operations are removed. This makes it possible to shrink a failing history.
 
 use super::reference::Key;
-use crate::operations::lanes::Act;
+use crate::operations::lanes::LaneAction;
 
 /// A single step in a randomly generated test case.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,15 +48,15 @@ pub(super) enum Operation {
     /// A worker stores a result while an uncommitted redrive is returning a dead job to the same lane.
     BesideRedrive(usize),
     /// An operator pauses or resumes a lane, skips its first job, or cancels its queued jobs.
-    Lane(Key, Act),
+    Lane(Key, LaneAction),
     /// A person approves or rejects a job that is waiting for approval.
     Decide { job: usize, approves: bool },
     /// An operator pauses or resumes the test's ordered handler.
     PauseHandler(bool),
     /// Runs the operation `beside` while an operator's change to a lane is still uncommitted.
-    BesideAct { key: Key, act: Act, beside: Box<Operation> },
+    BesideAct { key: Key, act: LaneAction, beside: Box<Operation> },
     /// An operator changes a lane while crash recovery is releasing that lane in an uncommitted transaction.
-    ActBesideRescue(usize, Act),
+    ActBesideRescue(usize, LaneAction),
     /// Tries to cause a deadlock: two transactions store events for the same lanes in opposite order, while a third
     /// transaction has locked one of those lanes.
     Cross([u8; 3]),
@@ -233,12 +233,12 @@ impl Random {
         Operation::Lane(self.key(), self.act_on_lane())
     }
 
-    fn act_on_lane(&mut self) -> Act {
+    fn act_on_lane(&mut self) -> LaneAction {
         match self.below(8) {
-            0..2 => Act::Pause,
-            2..5 => Act::Resume,
-            5..7 => Act::Skip,
-            _ => Act::Cancel,
+            0..2 => LaneAction::Pause,
+            2..5 => LaneAction::Resume,
+            5..7 => LaneAction::Skip,
+            _ => LaneAction::Cancel,
         }
     }
 

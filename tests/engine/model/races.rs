@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::operation::{End, Operation, Sending, Subscribers};
 use super::reference::{self, EventState, Handler, Held, Key, State, Violation, When, Work};
 use super::world::{Beside, Doing, Message, Observed, World, text};
-use crate::operations::lanes::Act;
+use crate::operations::lanes::LaneAction;
 use crate::receive::arrival::Arrival;
 use crate::receive::reply::Status;
 use crate::registry::RoutingTable;
@@ -197,7 +197,12 @@ impl World<'_> {
         Ok(true)
     }
 
-    pub(super) async fn beside_act(&mut self, key: Key, act: Act, beside: &Operation) -> Result<bool, Violation> {
+    pub(super) async fn beside_act(
+        &mut self,
+        key: Key,
+        act: LaneAction,
+        beside: &Operation,
+    ) -> Result<bool, Violation> {
         if !self.reference.lanes.contains_key(&key) {
             return Ok(false);
         }
@@ -219,7 +224,7 @@ impl World<'_> {
         Ok(true)
     }
 
-    pub(super) async fn act_beside_rescue(&mut self, slot: usize, act: Act) -> Result<bool, Violation> {
+    pub(super) async fn act_beside_rescue(&mut self, slot: usize, act: LaneAction) -> Result<bool, Violation> {
         let Some((process, at)) = self.find(slot) else { return Ok(false) };
         let work = self.processes[process].slots[at].work.clone();
         let Held::Lane(key) = work.held else { return Ok(false) };

@@ -22,7 +22,8 @@ use super::reference::{
 use super::rows::{self, Rows};
 use super::stage::Stage;
 use crate::operations::lanes::{self, LaneError};
-use crate::operations::replay::{ReplayError, Replayed};
+use crate::operations::replay::ReplayError;
+use crate::operations::replay::api::Replayed;
 use crate::receive::arrival::Arrival;
 use crate::receive::recorder::{NotDurable, Recorded};
 use crate::receive::reply::Status;
@@ -73,7 +74,7 @@ pub(super) enum Doing {
     Store { process: usize, slot: usize, end: End },
     Rescue(JoinHandle<sqlx::Result<usize>>),
     Replay { event: usize, plan: Vec<(Handler, Act)>, task: JoinHandle<Result<Replayed, ReplayError>> },
-    Lane { key: Key, act: lanes::Act, task: JoinHandle<Result<i64, LaneError>> },
+    Lane { key: Key, act: lanes::LaneAction, task: JoinHandle<Result<i64, LaneError>> },
 }
 
 /// The result of a finished operation.
@@ -83,7 +84,7 @@ pub(super) enum Observed {
     Stored { process: usize, slot: usize, end: End, next: Option<Started> },
     Rescued,
     Replayed { event: usize, plan: Vec<(Handler, Act)>, done: Replayed },
-    Lane { key: Key, act: lanes::Act, left: Result<i64, LaneError> },
+    Lane { key: Key, act: lanes::LaneAction, left: Result<i64, LaneError> },
 }
 
 /// Other transactions that ran at the same time as an operation.

@@ -66,6 +66,7 @@ async fn a_providers_id_is_found_after_empty_pages() {
 
 #[tokio::test]
 async fn legal_holds_are_listed_to_the_last_page() {
-    let (output, _) = paged("legal-holds list --json", json!({"id": DELIVERY})).await;
-    assert_eq!(super::json(&output), json!({"items": [{"id": DELIVERY}], "next": null}));
+    let hold = json!({"id": 7, "made_at": "2026-01-31T12:00:00Z", "made_by": "ann", "reason": "case 12", "filter": {}});
+    let (output, _) = paged("legal-holds list --json", hold.clone()).await;
+    assert_eq!(super::json(&output), json!({"items": [hold], "next": null}));
 }

@@ -1,16 +1,16 @@
 //! Models operators' actions, such as pausing a lane or approving a job.
 
 use super::{Attempt, JobId, Key, LaneState, Reference, State, When};
-use crate::operations::lanes::{Act, LaneError};
+use crate::operations::lanes::{LaneAction, LaneError};
 
 /// The reason stored with a dead job that an operator removed from its lane. A redelivery does not requeue such a job.
 pub(super) const CANCELLED: &str = "cancelled";
 
 impl Reference {
     /// Applies an operator's action to a lane. Returns the number of jobs that the action cancelled.
-    pub(crate) fn act(&mut self, key: Key, act: Act) -> Result<usize, LaneError> {
-        if let (Act::Resume | Act::Skip, Some(id)) = (act, self.dead_head(key)) {
-            if act == Act::Resume {
+    pub(crate) fn act(&mut self, key: Key, act: LaneAction) -> Result<usize, LaneError> {
+        if let (LaneAction::Resume | LaneAction::Skip, Some(id)) = (act, self.dead_head(key)) {
+            if act == LaneAction::Resume {
                 if self.dead[&id].reason == "transaction_escaped" {
                     return Err(LaneError::Escaped(self.events[id.event].delivery));
                 }
@@ -21,23 +21,23 @@ impl Reference {
         }
         let lane = self.lanes.get_mut(&key).ok_or(LaneError::NotFound)?;
         match (act, lane.state) {
-            (Act::Pause, LaneState::Halted) => return Err(LaneError::Halted),
-            (Act::Pause | Act::Resume, LaneState::Claimed) => {
-                lane.pausing = act == Act::Pause;
-                self.hit(if act == Act::Pause {
+            (LaneAction::Pause, LaneState::Halted) => return Err(LaneError::Halted),
+            (LaneAction::Pause | LaneAction::Resume, LaneState::Claimed) => {
+                lane.pausing = act == LaneAction::Pause;
+                self.hit(if act == LaneAction::Pause {
                     "lane claimed, and to be paused"
                 } else {
                     "lane claimed, and resumed"
                 });
             }
-            (Act::Pause, _) => {
+            (LaneAction::Pause, _) => {
                 lane.state = LaneState::Paused;
                 self.hit("lane → paused");
             }
-            (Act::Resume, LaneState::Halted | LaneState::Paused) => self.resume(key),
-            (Act::Resume, LaneState::Idle | LaneState::Ready) => self.hit("lane resumed, and was not held up"),
-            (Act::Skip, LaneState::Claimed) => return Err(LaneError::Running),
-            (Act::Skip, state) => {
+            (LaneAction::Resume, LaneState::Halted | LaneState::Paused) => self.resume(key),
+            (LaneAction::Resume, LaneState::Idle | LaneState::Ready) => self.hit("lane resumed, and was not held up"),
+            (LaneAction::Skip, LaneState::Claimed) => return Err(LaneError::Running),
+            (LaneAction::Skip, state) => {
                 let head = self.head(key).ok_or(LaneError::Empty)?;
                 if state == LaneState::Halted && self.jobs[&head].failures == 0 {
                     return Err(LaneError::HeadIsDead);
@@ -48,7 +48,7 @@ impl Reference {
                 }
                 return Ok(1);
             }
-            (Act::Cancel, _) => {
+            (LaneAction::Cancel, _) => {
                 let queued = self.in_lane(key).filter(|(_, job)| job.state != State::Running);
                 let queued: Vec<JobId> = queued.map(|(id, _)| *id).collect();
                 let left = queued.len();

@@ -31,7 +31,7 @@ impl World<'_> {
     pub(super) fn judge_act(
         &mut self,
         key: Key,
-        act: lanes::Act,
+        act: lanes::LaneAction,
         left: Result<i64, LaneError>,
     ) -> Result<(), Violation> {
         let found = match left {
@@ -81,10 +81,10 @@ impl World<'_> {
         while self.step(&Operation::Decide { job: 0, approves: true }).await? {}
         self.step(&Operation::PauseHandler(false)).await?;
         for key in self.reference.held_up() {
-            self.step(&Operation::Lane(key, lanes::Act::Resume)).await?;
+            self.step(&Operation::Lane(key, lanes::LaneAction::Resume)).await?;
             // A resume is refused if the job that halted the lane has escaped from its transaction.
             if self.reference.held_up().contains(&key) {
-                self.step(&Operation::Lane(key, lanes::Act::Skip)).await?;
+                self.step(&Operation::Lane(key, lanes::LaneAction::Skip)).await?;
             }
         }
         Ok(())

@@ -4,6 +4,7 @@ use super::{
     Command, Doing, End, EventState, Handler, Held, JobId, LEASE, Observed, Operation, PLACES, Polled, Process, Slot,
     Started, Violation, Work, World, rescue, text,
 };
+use crate::operations::replay::api::ReplayRequest;
 use crate::operations::{lanes, replay};
 use crate::sealing::DataKeys;
 use crate::store;
@@ -43,7 +44,7 @@ impl World<'_> {
             Operation::Replay { event, force } => self.recorded(*event).map(|event| {
                 let plan = self.reference.plan(event, *force);
                 let (pool, delivery) = (self.stage.pool.clone(), self.reference.events[event].delivery);
-                let request = replay::Request { force: *force, ..replay::Request::default() };
+                let request = ReplayRequest { force: *force, ..ReplayRequest::default() };
                 let task = tokio::spawn(async move {
                     replay::replay_delivery(&pool, &DataKeys::default(), delivery, &request, "model").await
                 });

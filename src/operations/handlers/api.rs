@@ -1,0 +1,152 @@
+//! The requests and responses of `/handlers` and `/workers`.
+
+use chrono::{DateTime, Utc};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use sqlx::FromRow;
+use sqlx::types::Json;
+use uuid::Uuid;
+
+use crate::api::body::RequestBody;
+use crate::operations::lanes::api::Ordering;
+use crate::states::states;
+use crate::store::search::Stamp;
+
+states! {
+    /// What runs the jobs of a handler.
+    enum HandlerKind {
+        Rust = "rust",
+        Forward = "forward",
+        Pull = "pull",
+    }
+}
+
+/// A handler in an API response.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct Handler {
+    #[serde(flatten)]
+    pub(crate) row: DeclaredHandler,
+    /// The forward's destination URL, without credentials and query. Null for other kinds of handlers, and for a
+    /// forward that is not in this process's configuration.
+    pub(crate) to: Option<String>,
+}
+
+/// A handler, and how many workers run it.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, FromRow, JsonSchema)]
+pub(crate) struct DeclaredHandler {
+    pub(crate) name: String,
+    pub(crate) kind: HandlerKind,
+    /// The sources whose events the handler takes: a name, or a pattern of names.
+    pub(crate) from: String,
+    pub(crate) events: Vec<String>,
+    pub(crate) order: Ordering,
+    /// The filter conditions that an event must meet to reach this handler, as written in the configuration.
+    pub(crate) when: serde_json::Value,
+    /// Whether the handler's responses are sent to the provider.
+    pub(crate) respond: bool,
+    pub(crate) release: i64,
+    pub(crate) retired_at: Option<Stamp>,
+    /// The sources that the handler is subscribed to.
+    pub(crate) sources: Vec<String>,
+    /// The sources whose events the handler can't process now, because a pause applies.
+    pub(crate) paused: Vec<String>,
+    /// When the handler itself was paused, by whom and why.
+    pub(crate) paused_at: Option<Stamp>,
+    pub(crate) paused_by: Option<String>,
+    pub(crate) paused_reason: Option<String>,
+    /// The number of workers that run this handler and sent a heartbeat within their lease. If zero, the handler's jobs
+    /// wait.
+    pub(crate) live_workers: i64,
+    /// Set if no live worker has been available to run this handler for at least a minute.
+    #[schemars(with = "Option<Unserved>")]
+    pub(crate) handler_unserved: Option<Json<Unserved>>,
+}
+
+/// A handler without a live worker.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct Unserved {
+    #[schemars(with = "Stamp")]
+    pub(crate) since: DateTime<Utc>,
+    /// The number of this handler's unfinished jobs.
+    pub(crate) jobs: i64,
+}
+
+/// A worker process.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, FromRow, JsonSchema)]
+pub(crate) struct Worker {
+    pub(crate) id: Uuid,
+    pub(crate) host: String,
+    pub(crate) started_at: Stamp,
+    pub(crate) heartbeat_at: Stamp,
+    /// Whether the worker's last heartbeat is recent enough for its lease to be valid.
+    pub(crate) alive: bool,
+    pub(crate) stopping: bool,
+    pub(crate) release: i64,
+    pub(crate) config_hash: String,
+    pub(crate) handlers: Vec<String>,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct RetireRequest {
+    /// Retire the handler even if it may still be needed to undo external calls (durable steps) that jobs have made.
+    #[serde(default)]
+    pub(crate) force: bool,
+    /// The number of jobs that you expect to be affected. If it is wrong by more than 10%, the request fails with 409
+    /// and changes nothing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) count: Option<i64>,
+}
+
+impl RequestBody for RetireRequest {
+    const EXAMPLE: &'static str = r#"{"force": false}"#;
+    const IS_OPTIONAL: bool = true;
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct Retirement {
+    pub(crate) handler: String,
+    /// Whether this request retired the handler. False if it was retired before.
+    pub(crate) changed: bool,
+    pub(crate) cancelled: i64,
+    /// The number of running jobs. They are not cancelled.
+    pub(crate) running: i64,
+    /// Whether more jobs remain to be cancelled. If true, repeat the request.
+    pub(crate) more: bool,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct RedriveRequest {
+    /// The handler that takes the jobs over.
+    pub(crate) to: String,
+    /// Count the jobs without moving them.
+    #[serde(default)]
+    pub(crate) dry_run: bool,
+    /// The number of jobs that you expect to be affected. If it is wrong by more than 10%, the request fails with 409
+    /// and changes nothing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) count: Option<i64>,
+}
+
+impl RequestBody for RedriveRequest {
+    const EXAMPLE: &'static str = r#"{"to": "billing-2", "dry_run": true}"#;
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct Handover {
+    pub(crate) from: String,
+    pub(crate) to: String,
+    pub(crate) dry_run: bool,
+    /// The number of jobs that were removed from the old handler. On a dry run: the number that were examined.
+    pub(crate) moved: i64,
+    /// The number of jobs that were created for the new handler.
+    pub(crate) made: i64,
+    /// Jobs that were not moved, for one of these reasons: the new handler does not take the event type, the payload is
+    /// gone, the job has not been approved, or the job made external calls that were not undone.
+    pub(crate) left: i64,
+    /// The number of the old handler's jobs that are running. These jobs are not moved.
+    pub(crate) running: i64,
+    /// Whether more jobs remain to be moved. If true, repeat the request.
+    pub(crate) more: bool,
+}

@@ -1,0 +1,32 @@
+//! The requests and responses of `/pause` and `/resume`.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::api::body::RequestBody;
+use crate::store::pauses::PauseRow;
+
+/// The scope to pause or resume. An empty body is refused, so that nobody pauses everything by accident.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct PauseRequest {
+    /// Selects every handler on every source. Can't be combined with `source` or `handler`.
+    #[serde(default)]
+    pub(crate) all: bool,
+    pub(crate) source: Option<String>,
+    pub(crate) handler: Option<String>,
+    /// The reason for the pause, at most 500 characters. Omit it when resuming.
+    pub(crate) reason: Option<String>,
+}
+
+impl RequestBody for PauseRequest {
+    const EXAMPLE: &'static str = r#"{"source": "stripe", "handler": "billing"}"#;
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct PauseChange {
+    /// Whether the request changed anything. False if the scope was already in the requested state.
+    pub(crate) changed: bool,
+    /// All pauses in force after the request.
+    pub(crate) pauses: Vec<PauseRow>,
+}
