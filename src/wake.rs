@@ -42,10 +42,6 @@ impl Wake {
         self.outward.notify_one();
     }
 
-    pub(crate) fn poke(&self) {
-        self.notify();
-    }
-
     /// Wakes only this process's worker: a concurrency slot became free, or another process sent a notification.
     pub(crate) fn notify_local(&self) {
         self.local.notify_one();

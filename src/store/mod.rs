@@ -63,9 +63,6 @@ pub(crate) mod search;
 pub(crate) mod secret_uses;
 pub(crate) mod session;
 pub(crate) mod snapshots;
-pub(crate) mod steps {
-    pub(crate) use super::job_updates::{Applied as Settled, JobUpdate as Step, apply};
-}
 pub(crate) mod unserved;
 pub(crate) mod waiting;
 pub(crate) mod workers;
