@@ -64,40 +64,44 @@ fn passes(text: &str, effects: &[&str]) {
     }
 }
 
-#[test]
-fn erasures_and_holds_mean_the_same_by_a_key() {
-    passes(
+/// What each written history shows, its steps, and the effects that it must have.
+const WRITTEN: &[(&str, &str, &[&str])] = &[
+    (
+        "erasures and holds mean the same by a key",
         "refuse cus_10 acct_10; outage; send cus_2 acct_1; hold acct_1; erase cus_1; erase cus_2; unhold; erase acct_1",
         &["spooled", "erased", "kept for a hold", "released"],
-    );
-}
-
-#[test]
-fn retention_and_routing_come_from_the_configuration_in_force() {
-    passes(
+    ),
+    (
+        "retention and routing come from the configuration in force",
         "send; age 40d; second bare; reload events; rollback; send cus_1 acct_1 ok invoice.created; retention 7d; confirm",
         &["rolled back", "expired"],
-    );
-}
-
-#[test]
-fn work_survives_a_rename_and_a_restore() {
-    passes(
+    ),
+    (
+        "work survives a rename and a restore",
         "dump; batch; text; restore; send cus_1 acct_1 rejected; refuse; second twin; rename; send; send; duplicate",
         &["restored", "renamed", "sent to the old name", "released"],
-    );
-}
-
-#[test]
-fn a_released_event_takes_the_place_of_its_receipt() {
-    passes(
+    ),
+    (
+        "a released event takes the place of its receipt",
         "listen; refuse; send; release; pause books; refuse; send; release; resume; refuse cus_2 acct_10; \
          send cus_2 acct_10; age 10d; release",
         &["released", "listened"],
-    );
-}
+    ),
+    (
+        "what is uncertain or stuck waits for a person",
+        "command lost rejected query; replay; approve; worker off; send; age 3h",
+        &["approved", "status was red"],
+    ),
+];
 
+/// A history spends much of its time waiting for timeouts and for background tasks, so all run at once, however few
+/// threads the test harness has.
 #[test]
-fn what_is_uncertain_or_stuck_waits_for_a_person() {
-    passes("command lost rejected query; replay; approve; worker off; send; age 3h", &["approved", "status was red"]);
+fn written_histories_keep_the_invariants() {
+    std::thread::scope(|scope| {
+        for (name, text, effects) in WRITTEN {
+            let thread = std::thread::Builder::new().name((*name).to_owned());
+            thread.spawn_scoped(scope, move || passes(text, effects)).unwrap();
+        }
+    });
 }

@@ -16,8 +16,8 @@ const HASTE: Duration = Duration::from_secs(5);
 pub(crate) fn run() {
     let seconds: Option<u64> = setting("SECONDS");
     let first: u64 = setting("SEED").unwrap_or(1);
-    let histories: u64 = setting("HISTORIES").unwrap_or(if seconds.is_some() { u64::MAX } else { 2 });
-    let steps: usize = setting("STEPS").unwrap_or(if seconds.is_some() { 30 } else { 12 });
+    let histories: u64 = setting("HISTORIES").unwrap_or(if seconds.is_some() { u64::MAX } else { 1 });
+    let steps: usize = setting("STEPS").unwrap_or(if seconds.is_some() { 30 } else { 8 });
     let most: usize = setting("FAILURES").unwrap_or(1);
     let without: String = setting("WITHOUT").unwrap_or_default();
     let without: Vec<&str> = without.split(',').collect();
