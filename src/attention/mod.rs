@@ -28,32 +28,32 @@ pub(crate) struct Process {
 pub(crate) async fn find(conn: &mut PgConnection, process: &Process) -> sqlx::Result<Vec<Finding>> {
     let mut found = Vec::new();
     // Each function gets a savepoint, so that a statement that Postgres refuses does not hide the other findings.
-    macro_rules! look {
+    macro_rules! check {
         ($what:literal, $function:path) => {
             let mut part = conn.begin().await?;
-            let looked = $function(&mut part, process).await;
-            found.extend(looked.or_else(|error| not_checked($what, error))?);
+            let checked = $function(&mut part, process).await;
+            found.extend(checked.or_else(|error| not_checked($what, error))?);
             part.rollback().await?;
         };
     }
-    look!("privileges", of_database::privileges);
-    look!("partitions", of_database::partitions);
-    look!("maintenance", of_database::maintenance);
-    look!("ingest", of_process::no_ingest);
-    look!("workers", of_process::stall);
-    look!("configuration", of_configuration::notices);
-    look!("intake log", of_process::intake_log);
-    look!("dead jobs", of_handlers::dead_jobs);
-    look!("steps", of_steps::unsettled);
-    look!("lanes", of_handlers::stopped_lanes);
-    look!("queues", of_handlers::queues);
-    look!("breakers", of_handlers::breakers);
-    look!("pauses", of_handlers::pauses);
-    look!("refusals", of_sources::refusals);
-    look!("conflicts", of_sources::conflicts);
-    look!("parked deliveries", of_sources::parked);
-    look!("silent sources", of_sources::silent);
-    look!("secrets", of_sources::unused_secrets);
+    check!("privileges", of_database::privileges);
+    check!("partitions", of_database::partitions);
+    check!("maintenance", of_database::maintenance);
+    check!("ingest", of_process::no_ingest);
+    check!("workers", of_process::stall);
+    check!("configuration", of_configuration::notices);
+    check!("intake log", of_process::intake_log);
+    check!("dead jobs", of_handlers::dead_jobs);
+    check!("steps", of_steps::unsettled);
+    check!("lanes", of_handlers::stopped_lanes);
+    check!("queues", of_handlers::queues);
+    check!("breakers", of_handlers::breakers);
+    check!("pauses", of_handlers::pauses);
+    check!("refusals", of_sources::refusals);
+    check!("conflicts", of_sources::conflicts);
+    check!("parked deliveries", of_sources::parked);
+    check!("silent sources", of_sources::silent);
+    check!("secrets", of_sources::unused_secrets);
     Ok(found)
 }
 

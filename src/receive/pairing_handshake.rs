@@ -27,7 +27,7 @@ use crate::telemetry::outage;
 const REFRESH: Duration = Duration::from_secs(2);
 /// The minimum interval between the reloads of paired secrets that failed verifications trigger. A request waits at
 /// most twice this long for the reload.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
+const POLL_AGAIN: Duration = Duration::from_secs(1);
 /// The timeout for storing an offered secret. When it expires, the provider gets an error.
 const TIME_LIMIT: Duration = Duration::from_millis(2500);
 
@@ -74,7 +74,7 @@ impl Pairing {
         match offer {
             // The secret is committed, so the handshake succeeds even if this reload fails. The next reload picks up
             // the secret.
-            Offer::Taken => outage::noted("pairing", &database::with_timeout(LOOK_AGAIN, self.refresh()).await),
+            Offer::Taken => outage::noted("pairing", &database::with_timeout(POLL_AGAIN, self.refresh()).await),
             Offer::NoKey => tracing::error!(source, "pairing.no_key: set `secrets.sealing_key` on this gateway too"),
             Offer::Closed | Offer::Used | Offer::Full => {}
         }
@@ -134,20 +134,20 @@ impl Pairing {
         };
         // Reloads run one at a time. Without a timeout, callers would queue up behind each other during a database
         // outage.
-        let _ = timeout(2 * LOOK_AGAIN, self.read_since(since)).await;
+        let _ = timeout(2 * POLL_AGAIN, self.read_since(since)).await;
         !Arc::ptr_eq(&live.now(), verified_with)
     }
 
-    /// Reloads the secrets, unless a reload began after `since`. If the last reload was less than `LOOK_AGAIN` ago,
+    /// Reloads the secrets, unless a reload began after `since`. If the last reload was less than `POLL_AGAIN` ago,
     /// waits until another is allowed. Skipping the reload could miss a newly paired secret.
     async fn read_since(&self, since: Instant) {
         loop {
             let mut read_at = self.read_at.lock().await;
             match *read_at {
                 Some(at) if at >= since => return,
-                Some(at) if at.elapsed() < LOOK_AGAIN => {
+                Some(at) if at.elapsed() < POLL_AGAIN => {
                     drop(read_at);
-                    sleep_until(at + LOOK_AGAIN).await;
+                    sleep_until(at + POLL_AGAIN).await;
                 }
                 _ => {
                     *read_at = Some(Instant::now());

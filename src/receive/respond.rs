@@ -25,10 +25,10 @@ const MARGIN: Duration = Duration::from_millis(500);
 const PART: u32 = 6;
 
 /// The interval at which the database is polled for handlers' responses while requests are waiting.
-const LOOK: Duration = Duration::from_millis(50);
-/// The delay before the next poll when a new request starts waiting. It is shorter than [`LOOK`], because the response
+const POLL: Duration = Duration::from_millis(50);
+/// The delay before the next poll when a new request starts waiting. It is shorter than [`POLL`], because the response
 /// for that request may already be stored.
-const LOOK_SOON: Duration = Duration::from_millis(10);
+const POLL_SOON: Duration = Duration::from_millis(10);
 
 /// Waits for the handler's answer to this event. Returns `None` if no handler answers in time. Waiting is cheap,
 /// because the request's body was freed after recording. The request holds only its HTTP connection, and counts towards
@@ -68,8 +68,8 @@ pub(crate) async fn poll_answers(answers: Arc<Answers>, keys: Arc<DataKeys>, poo
                 Err(error) => tracing::debug!(%error, "answers.look_failed"),
             }
             tokio::select! {
-                () = tokio::time::sleep(LOOK) => {}
-                () = answers.one_more() => tokio::time::sleep(LOOK_SOON).await,
+                () = tokio::time::sleep(POLL) => {}
+                () = answers.one_more() => tokio::time::sleep(POLL_SOON).await,
             }
         }
     }

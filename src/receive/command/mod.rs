@@ -44,12 +44,12 @@ use crate::store::search::Stamp;
 use crate::store::{commands, receipts, storable};
 use call_log::Calls;
 pub(crate) use pointer::Pointer;
-use state::{CommandStatus, Found};
+use state::{CommandStatus, Lookup};
 
 /// The maximum number of requests that may wait for a command's result at the same time.
 const WAITERS: usize = 32;
 /// The maximum number of connections used to query the state of commands. The rest of the pool is left for recording.
-const LOOKS: usize = 1;
+const STATE_READERS: usize = 1;
 /// How long a request waits for a database connection on which to query a command's state.
 const TURN: Duration = Duration::from_secs(2);
 /// The maximum stored length of a task, step or operation name, in bytes.
@@ -69,7 +69,7 @@ pub(crate) struct Command {
 pub(crate) struct Commands {
     writer: Arc<Writer>,
     calls: Calls,
-    looks: Semaphore,
+    state_readers: Semaphore,
     waiters: Semaphore,
 }
 
@@ -77,24 +77,24 @@ impl Commands {
     /// Spawns a background task in `tasks`. The task exits after the returned value is dropped.
     pub(crate) fn new(writer: Arc<Writer>, tasks: &mut JoinSet<()>) -> Self {
         let calls = Calls::start(writer.pool.clone(), tasks);
-        Self { writer, calls, looks: Semaphore::new(LOOKS), waiters: Semaphore::new(WAITERS) }
+        Self { writer, calls, state_readers: Semaphore::new(STATE_READERS), waiters: Semaphore::new(WAITERS) }
     }
 
     /// Reads the state of a command. Polls for up to `wait`, until every handler has either finished or is waiting for
     /// an operator.
-    async fn poll_state(&self, source: &str, pointer: &Pointer, wait: Duration) -> Result<Found, Problem> {
+    async fn poll_state(&self, source: &str, pointer: &Pointer, wait: Duration) -> Result<Lookup, Problem> {
         let mut patience = contract::Patience::new(wait, &self.waiters);
         loop {
             let found = self.read_state(source, pointer).await?;
-            let is_settled = !matches!(&found, Found::Known(standing) if !standing.is_settled());
+            let is_settled = !matches!(&found, Lookup::Known(status) if !status.is_settled());
             if is_settled || !patience.pause().await {
                 return Ok(found);
             }
         }
     }
 
-    async fn read_state(&self, source: &str, pointer: &Pointer) -> sqlx::Result<Found> {
-        let place = tokio::time::timeout(TURN, self.looks.acquire()).await;
+    async fn read_state(&self, source: &str, pointer: &Pointer) -> sqlx::Result<Lookup> {
+        let place = tokio::time::timeout(TURN, self.state_readers.acquire()).await;
         let _place = place.ok().and_then(Result::ok).ok_or(sqlx::Error::PoolTimedOut)?;
         let mut conn = acquire(&self.writer.pool).await?;
         let found = with_ingest_timeout(async {
@@ -108,16 +108,16 @@ impl Commands {
         found
     }
 
-    async fn find(&self, conn: &mut PgConnection, source: &str, pointer: &Pointer) -> sqlx::Result<Found> {
+    async fn find(&self, conn: &mut PgConnection, source: &str, pointer: &Pointer) -> sqlx::Result<Lookup> {
         let table = self.writer.routing_table();
-        let Some(source) = table.source(source) else { return Ok(Found::Unknown) };
+        let Some(source) = table.source(source) else { return Ok(Lookup::Unknown) };
         let delivery = receipts::delivery(&mut *conn, source.id, &receipt_key(&pointer.identity())).await?;
         let Some(delivery) = delivery.filter(|delivery| !is_past(*delivery, &self.writer)) else {
-            return Ok(Found::Unknown);
+            return Ok(Lookup::Unknown);
         };
-        let Some(received_at) = commands::received_at(&mut *conn, delivery).await? else { return Ok(Found::Gone) };
+        let Some(received_at) = commands::received_at(&mut *conn, delivery).await? else { return Ok(Lookup::Gone) };
         let works = commands::works(conn, &self.writer.data_keys, delivery).await?;
-        Ok(Found::Known(CommandStatus { delivery, received_at: Stamp(received_at), works }))
+        Ok(Lookup::Known(CommandStatus { delivery, received_at: Stamp(received_at), works }))
     }
 
     /// Stores a record of the request and its outcome, if the request has a `Hookgate-Task` header (see `call_log.rs`).
@@ -198,10 +198,10 @@ pub(super) async fn post(
     if !wait.is_zero()
         // Ignore a failure to read the command's state. The command is already recorded, and the caller can query its
         // state later.
-        && let Ok(Found::Known(standing)) = commands.poll_state(&call.source.name, &pointer, wait).await
-        && standing.is_settled()
+        && let Ok(Lookup::Known(status)) = commands.poll_state(&call.source.name, &pointer, wait).await
+        && status.is_settled()
     {
-        response = shown(&standing, &pointer);
+        response = shown(&status, &pointer);
     }
     let location = format!("{}{}/{}", call.source.prefix(), call.parts.uri.path(), pointer.segment());
     let headers = response.headers_mut();
@@ -243,12 +243,12 @@ async fn state(ingest: &Ingest, call: &Call<'_>, tenant: &str, wait: Duration) -
     let (operation, key) = pointer::asked(behind(call.source, &call.kept_target))?;
     let pointer = Pointer { tenant: tenant.to_owned(), operation: operation.to_owned(), key };
     match ingest.commands.poll_state(&call.source.name, &pointer, wait).await? {
-        Found::Unknown => Err(Problem::KeyUnknown),
-        Found::Gone => {
+        Lookup::Unknown => Err(Problem::KeyUnknown),
+        Lookup::Gone => {
             let location = format!("{}{}", call.source.prefix(), call.parts.uri.path());
             Err(Problem::AnswerGone { location: Some(location) })
         }
-        Found::Known(standing) => Ok(shown(&standing, &pointer)),
+        Lookup::Known(status) => Ok(shown(&status, &pointer)),
     }
 }
 
@@ -288,8 +288,8 @@ fn accepted(recorded: &Recorded) -> Response {
     json(StatusCode::ACCEPTED, &recorded.delivery.to_string(), body)
 }
 
-fn shown(standing: &CommandStatus, pointer: &Pointer) -> Response {
-    json(StatusCode::OK, &standing.delivery.to_string(), standing.shown(pointer))
+fn shown(status: &CommandStatus, pointer: &Pointer) -> Response {
+    json(StatusCode::OK, &status.delivery.to_string(), status.shown(pointer))
 }
 
 fn json(status: StatusCode, delivery: &str, body: String) -> Response {

@@ -14,7 +14,7 @@ use crate::store::search::Stamp;
 
 /// The result of looking up a command.
 #[derive(Debug)]
-pub(super) enum Found {
+pub(super) enum Lookup {
     /// The command was never received, or its deduplication record has expired.
     Unknown,
     /// The command has finished and its stored request was deleted. Only its deduplication record remains.
@@ -135,7 +135,7 @@ mod tests {
 
     use super::*;
 
-    fn standing(works: Vec<Work>) -> CommandStatus {
+    fn status(works: Vec<Work>) -> CommandStatus {
         CommandStatus { delivery: Uuid::nil(), received_at: Stamp(DateTime::UNIX_EPOCH), works }
     }
 
@@ -150,7 +150,7 @@ mod tests {
 
     #[test]
     fn a_command_is_settled_when_none_of_its_handlers_goes_on() {
-        let state = |states: &[&str]| standing(states.iter().map(|state| work(state, None)).collect()).state();
+        let state = |states: &[&str]| status(states.iter().map(|state| work(state, None)).collect()).state();
         assert_eq!(state(&["completed", "completed"]), "completed");
         assert_eq!(state(&["completed", "pending", "failed"]), "pending");
         assert_eq!(state(&["failed", "uncertain"]), "uncertain");
@@ -164,7 +164,7 @@ mod tests {
     fn a_result_is_shown_as_what_it_is() {
         let shown = |content_type, body| {
             let pointer = Pointer { tenant: "a".into(), operation: "charge".into(), key: "k".into() };
-            let text = standing(vec![work("completed", Some((content_type, body)))]).shown(&pointer);
+            let text = status(vec![work("completed", Some((content_type, body)))]).shown(&pointer);
             let json: serde_json::Value = serde_json::from_str(&text).unwrap();
             (json["results"][0]["encoding"].as_str().unwrap().to_owned(), json["results"][0]["body"].to_string(), text)
         };

@@ -25,8 +25,8 @@ use tokio::time::Instant;
 
 use crate::telemetry;
 use key_cache::{Found, KeyCache, KeyFetch, Newer};
-use outbound::Wanted;
-pub(crate) use outbound::{Failure, Outbound, Seam};
+use outbound::KeyServerRequest;
+pub(crate) use outbound::{FetchError, Outbound, Seam};
 
 /// The maximum number of concurrent fetches. A limit is needed, because any sender can trigger a fetch by naming a key
 /// on a provider's host.
@@ -51,7 +51,7 @@ impl KeyStore {
 
     /// Returns the key server's response to `request`, from the cache if possible.
     pub(crate) async fn get(self: &Arc<Self>, request: &KeyRequest) -> Result<Arc<[u8]>, Unavailable> {
-        self.obtain(Wanted::of(request)).await
+        self.obtain(KeyServerRequest::of(request)).await
     }
 
     /// Refetches a provider's keys, because the cached response `known` lacks the key that a webhook names. `since` is
@@ -64,7 +64,7 @@ impl KeyStore {
         known: &Arc<[u8]>,
         since: Instant,
     ) -> Result<Option<Arc<[u8]>>, Unavailable> {
-        let wanted = Wanted::of(request);
+        let wanted = KeyServerRequest::of(request);
         let fetch = {
             let mut cache = self.cache();
             match cache.newer(&wanted.id, known, since, Instant::now()) {
@@ -79,12 +79,12 @@ impl KeyStore {
     }
 
     /// Requests a URL, such as a subscription's confirmation link, and discards the response.
-    pub(crate) async fn visit(&self, url: &str) -> Result<(), Failure> {
-        let _slot = self.slots.try_acquire().map_err(|_| Failure::Busy)?;
-        self.outbound.fetch(&Wanted::visit(url)).await.map(drop)
+    pub(crate) async fn visit(&self, url: &str) -> Result<(), FetchError> {
+        let _slot = self.slots.try_acquire().map_err(|_| FetchError::Busy)?;
+        self.outbound.fetch(&KeyServerRequest::visit(url)).await.map(drop)
     }
 
-    async fn obtain(self: &Arc<Self>, wanted: Wanted) -> Result<Arc<[u8]>, Unavailable> {
+    async fn obtain(self: &Arc<Self>, wanted: KeyServerRequest) -> Result<Arc<[u8]>, Unavailable> {
         let fetch = {
             let mut cache = self.cache();
             match cache.lookup(&wanted.id, Instant::now()) {
@@ -106,7 +106,7 @@ impl KeyStore {
 
     /// Starts a fetch in its own task, which outlives the caller because other requests may wait for the same key. The
     /// cache stays locked until the fetch is registered, so the task can't store its result before then.
-    fn spawn_fetch(self: &Arc<Self>, cache: &mut KeyCache, wanted: Wanted) -> Result<KeyFetch, Unavailable> {
+    fn spawn_fetch(self: &Arc<Self>, cache: &mut KeyCache, wanted: KeyServerRequest) -> Result<KeyFetch, Unavailable> {
         let slot = Arc::clone(&self.slots).try_acquire_owned().map_err(|_| Unavailable)?;
         if !cache.make_room(&wanted.id) {
             return Err(Unavailable);

@@ -23,7 +23,7 @@ const STALE: Duration = Duration::from_secs(24 * 3600);
 const LARGEST: usize = 256 * 1024;
 
 /// An HTTP request to a provider's key server.
-pub(super) struct Wanted {
+pub(super) struct KeyServerRequest {
     /// The id under which the response is cached.
     pub(super) id: String,
     method: Method,
@@ -46,7 +46,7 @@ pub(super) struct Fetched {
 
 /// Why a fetch failed.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Failure {
+pub(crate) enum FetchError {
     /// The URL is invalid or not allowed.
     #[error("not an https URL of a named host, without port, credentials and fragment")]
     Url,
@@ -89,11 +89,11 @@ impl Outbound {
         Self { seam, client: OnceLock::new() }
     }
 
-    fn client(&self) -> Result<&Client, Failure> {
+    fn client(&self) -> Result<&Client, FetchError> {
         if let Some(client) = self.client.get() {
             return Ok(client);
         }
-        let client = self.build().map_err(Failure::Client)?;
+        let client = self.build().map_err(FetchError::Client)?;
         Ok(self.client.get_or_init(|| client))
     }
 
@@ -122,21 +122,21 @@ impl Outbound {
         client.build()
     }
 
-    pub(super) async fn fetch(&self, wanted: &Wanted) -> Result<Fetched, Failure> {
+    pub(super) async fn fetch(&self, wanted: &KeyServerRequest) -> Result<Fetched, FetchError> {
         let url = callable(&wanted.url)?;
-        let unreachable = |error: reqwest::Error| Failure::Unreachable(error.without_url());
+        let unreachable = |error: reqwest::Error| FetchError::Unreachable(error.without_url());
         let request = self.client()?.request(wanted.method.clone(), url).headers(wanted.headers.clone());
         let request = if wanted.body.is_empty() { request } else { request.body(wanted.body.clone()) };
         let mut answer = request.send().await.map_err(unreachable)?;
         if answer.status() != StatusCode::OK {
-            return Err(Failure::Status(answer.status()));
+            return Err(FetchError::Status(answer.status()));
         }
         let cache_control = answer.headers().get(header::CACHE_CONTROL).and_then(|value| value.to_str().ok());
         let fresh_for = fresh_for(cache_control).min(wanted.keep_for / 2);
         let mut bytes = BytesMut::new();
         while let Some(chunk) = answer.chunk().await.map_err(unreachable)? {
             if bytes.len() + chunk.len() > LARGEST {
-                return Err(Failure::TooLarge);
+                return Err(FetchError::TooLarge);
             }
             bytes.extend_from_slice(&chunk);
         }
@@ -144,7 +144,7 @@ impl Outbound {
     }
 }
 
-impl Wanted {
+impl KeyServerRequest {
     pub(super) fn of(request: &KeyRequest) -> Self {
         let headers = request.headers().filter_map(|(name, value)| {
             let mut value = HeaderValue::from_str(value).ok()?;
@@ -178,12 +178,12 @@ impl Wanted {
 /// Validates a URL before hookgate fetches it on behalf of an incoming request. `hookgate-providers` has already
 /// checked the URL, so this is a second line of defence. The host must be a name: an IP address would bypass hookgate's
 /// DNS resolver, which blocks private networks.
-fn callable(text: &str) -> Result<Url, Failure> {
-    let url = Url::parse(text).map_err(|_| Failure::Url)?;
+fn callable(text: &str) -> Result<Url, FetchError> {
+    let url = Url::parse(text).map_err(|_| FetchError::Url)?;
     let named = url.domain().is_some_and(|name| name.contains('.') && !name.ends_with('.'));
     let bare =
         url.port().is_none() && url.username().is_empty() && url.password().is_none() && url.fragment().is_none();
-    if url.scheme() == "https" && named && bare { Ok(url) } else { Err(Failure::Url) }
+    if url.scheme() == "https" && named && bare { Ok(url) } else { Err(FetchError::Url) }
 }
 
 /// Resolves every name to one address.
@@ -218,7 +218,7 @@ mod tests {
             "/key.pem",
         ];
         for url in refused {
-            assert!(matches!(callable(url), Err(Failure::Url)), "{url}");
+            assert!(matches!(callable(url), Err(FetchError::Url)), "{url}");
         }
     }
 
@@ -226,7 +226,7 @@ mod tests {
     async fn a_name_of_this_machine_is_not_reached() {
         let outbound = Outbound::new(None);
         // RFC 6761: names below localhost resolve to loopback, or not at all.
-        let wanted = Wanted::get("k".into(), "https://keys.localhost/".into());
-        assert!(matches!(outbound.fetch(&wanted).await, Err(Failure::Unreachable(_))));
+        let wanted = KeyServerRequest::get("k".into(), "https://keys.localhost/".into());
+        assert!(matches!(outbound.fetch(&wanted).await, Err(FetchError::Unreachable(_))));
     }
 }
