@@ -42,10 +42,8 @@ impl Scope {
     ///
     /// If the key is `optional` and missing, a random key is generated.
     pub(crate) fn of(parts: &Parts, optional: bool) -> Result<Self, Problem> {
-        let key = match read(&parts.headers) {
-            Err(Problem::KeyMissing) if optional => Uuid::new_v4().to_string(),
-            read => read?,
-        };
+        let key = read_optional(&parts.headers)?.or_else(|| optional.then(|| Uuid::new_v4().to_string()));
+        let key = key.ok_or(Problem::KeyMissing)?;
         let Some(Tenant(tenant)) = parts.extensions.get() else {
             return Err(Problem::Misused(
                 "no Tenant in the request's extensions: add it where the caller is authenticated",
@@ -78,11 +76,16 @@ pub(crate) fn half(hasher: Sha256) -> [u8; 16] {
     half
 }
 
-/// Reads the `Idempotency-Key` header. The IETF draft's quoted form (`"abc"`) and the bare form (`abc`) give the same
-/// key.
+/// Reads the `Idempotency-Key` header of a request that must have one.
 pub fn read(headers: &HeaderMap) -> Result<String, Problem> {
+    read_optional(headers)?.ok_or(Problem::KeyMissing)
+}
+
+/// Reads the `Idempotency-Key` header, if there is one. The IETF draft's quoted form (`"abc"`) and the bare form (`abc`)
+/// give the same key.
+pub fn read_optional(headers: &HeaderMap) -> Result<Option<String>, Problem> {
     let mut values = headers.get_all(IDEMPOTENCY_KEY).iter();
-    let value = values.next().ok_or(Problem::KeyMissing)?;
+    let Some(value) = values.next() else { return Ok(None) };
     if values.next().is_some() {
         return Err(Problem::KeyInvalid("the request has several Idempotency-Key headers"));
     }
@@ -94,7 +97,7 @@ pub fn read(headers: &HeaderMap) -> Result<String, Problem> {
     };
     match key.len() {
         0 => Err(Problem::KeyInvalid("the key is empty")),
-        1..=LONGEST => Ok(key),
+        1..=LONGEST => Ok(Some(key)),
         _ => Err(Problem::KeyInvalid("the key is longer than 255 characters")),
     }
 }

@@ -37,7 +37,7 @@ pub use settings::Idempotency;
 pub mod contract {
     pub use crate::answer::REPLAYED;
     pub use crate::fingerprint::Covers;
-    pub use crate::key::read as key;
+    pub use crate::key::{read as key, read_optional as optional_key};
     pub use crate::wait::{Patience, preferred as preferred_wait};
 }
 

@@ -49,10 +49,7 @@ pub(crate) async fn once(
     request: Request,
     next: Next,
 ) -> Result<Response, Problem> {
-    let key = match contract::key(request.headers()) {
-        Err(Problem::KeyMissing) => return Ok(next.run(request).await),
-        key => key?,
-    };
+    let Some(key) = contract::optional_key(request.headers())? else { return Ok(next.run(request).await) };
     let digest = Sha256::digest([&*caller.name, route.as_str(), &key].join("\0"));
     let id = Uuid::from_bytes(std::array::from_fn(|at| digest[at]));
     let (parts, body) = request.into_parts();
