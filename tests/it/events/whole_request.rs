@@ -10,6 +10,7 @@ use sha2::Sha256;
 use tokio::sync::mpsc::unbounded_channel;
 
 use super::{TOKEN, all_done, command, forward, operate, replay_first, send, source, url};
+use crate::erase::get;
 use crate::support::destination::{Arrived, Destination};
 use crate::support::gateway::{client, start};
 use crate::support::postgres::{database, fresh_folder};
@@ -61,6 +62,18 @@ async fn an_event_by_get_reaches_every_kind_of_handler_as_a_form() {
     let job = pulled(&gateway).await;
     assert!(job["body"] == query && job["query"] == query);
     assert_eq!((&job["method"], &job["content_type"]), (&json!("GET"), &json!(FORM)));
+    gateway.shutdown().await;
+}
+
+#[tokio::test]
+async fn operators_find_an_event_by_get_by_the_document_in_its_query() {
+    let gateway = start(&database().await, &source("in", "gitea", ""), vec![]).await;
+    let mac = Hmac::<Sha256>::new_from_slice(TOKEN.as_bytes()).unwrap().chain_update(r#"{"ref":"main"}"#);
+    let request = client().get(url(&gateway, "/in/in?payload=%7B%22ref%22%3A%22main%22%7D"));
+    send(request.header("x-gitea-signature", hex::encode(mac.finalize().into_bytes()))).await;
+    let found = get(&gateway, "deliveries?pointer=/ref&equals=main&after=2020-01-01T00:00:00Z").await;
+    let id = found["items"][0]["id"].as_str().unwrap_or_else(|| panic!("{found}"));
+    assert_eq!(get(&gateway, &format!("deliveries/{id}")).await["body"]["parsed"], true);
     gateway.shutdown().await;
 }
 
