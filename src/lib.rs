@@ -2,6 +2,13 @@
 //! webhooks, then runs your handlers in order and with retries. Stored webhooks can be replayed. See the README to get
 //! started.
 //!
+//! The crate is not on crates.io. Depend on the repository:
+//!
+//! ```toml
+//! [dependencies]
+//! hookgate = { git = "https://github.com/hookgate/hookgate" }
+//! ```
+//!
 //! A gateway of your own, with handlers in Rust:
 //!
 //! ```no_run

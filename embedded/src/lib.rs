@@ -8,6 +8,13 @@
 //!
 //! The crate does not support network access, sharing a folder between machines, or major version upgrades.
 //!
+//! The crate is not on crates.io. Depend on the repository:
+//!
+//! ```toml
+//! [dependencies]
+//! hookgate-embedded = { git = "https://github.com/hookgate/hookgate" }
+//! ```
+//!
 //! Two lock files coordinate the gateways. A gateway holds `starting.lock` exclusively while it starts the server,
 //! attaches to it or stops it. So these actions never overlap. Every gateway that uses the server holds a shared lock
 //! on `gateways.lock`. A gateway that can lock this file exclusively is therefore the last one. The kernel releases

@@ -6,6 +6,13 @@
 //! exist yet.
 //!
 //! The commands `hookgate probe` and `hookgate mock` are built on this crate.
+//!
+//! The crate is not on crates.io. Depend on the repository:
+//!
+//! ```toml
+//! [dependencies]
+//! hookgate-probe = { git = "https://github.com/hookgate/hookgate" }
+//! ```
 
 mod checks;
 mod client;

@@ -12,6 +12,7 @@ mod clock;
 mod commands;
 mod config;
 mod deliver;
+mod dependency_lines;
 mod destinations;
 mod edge;
 mod effects;
