@@ -1,5 +1,6 @@
 //! Builds a gateway from a configuration and handlers, and starts it.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -9,7 +10,7 @@ use sqlx::PgPool;
 use tokio::net::{TcpListener, TcpSocket};
 
 use crate::Error;
-use crate::config::{self, Config, Problem, ProcessRole, Severity};
+use crate::config::{self, Config, ConfigError, Mode, Problem, ProcessRole, Settings, Severity};
 use crate::database::{self, Pools};
 use crate::embedded::{Embedded, Options};
 use crate::handler::{Handler, State};
@@ -46,8 +47,9 @@ impl Gateway {
 /// The handlers, state and configuration of a gateway that has not started yet.
 #[derive(Debug, Default)]
 pub struct Builder {
-    config: Option<Config>,
-    reader: Option<Reader>,
+    /// An error says why a [`Config`] could not be converted.
+    settings: Option<Result<Settings, String>>,
+    loader: Option<Loader>,
     handlers: Vec<Handler>,
     state: State,
     provided: Provided,
@@ -73,20 +75,33 @@ impl Builder {
     /// Sets the configuration. This is not needed with [`Builder::run_cli`], which loads the configuration itself. A
     /// gateway without a configuration has no sources and listens on loopback only.
     #[must_use]
+    pub fn settings(mut self, settings: Settings) -> Self {
+        self.settings = Some(Ok(settings));
+        self
+    }
+
+    /// Like [`Builder::settings`]. The options that [`Config`] has no field for get their defaults.
+    #[must_use]
     pub fn config(mut self, config: Config) -> Self {
-        self.config = Some(config);
+        self.settings = Some(Settings::try_from(config).map_err(|error| error.to_string()));
         self
     }
 
     /// Sets the function that reads the configuration at each reload. Without this function, the gateway can't reload.
     /// [`Builder::run_cli`] provides the function itself.
     #[must_use]
-    pub fn reload_with(
+    pub fn reload_settings_with(
         mut self,
-        read: impl Fn() -> Result<Config, config::ConfigError> + Send + Sync + 'static,
+        load: impl Fn() -> Result<Settings, ConfigError> + Send + Sync + 'static,
     ) -> Self {
-        self.reader = Some(Reader(Box::new(read)));
+        self.loader = Some(Loader(Box::new(load)));
         self
+    }
+
+    /// Like [`Builder::reload_settings_with`], for a function that returns a [`Config`].
+    #[must_use]
+    pub fn reload_with(self, read: impl Fn() -> Result<Config, ConfigError> + Send + Sync + 'static) -> Self {
+        self.reload_settings_with(move || read()?.try_into())
     }
 
     /// Uses the database that this pool connects to, instead of `database.url`.
@@ -115,11 +130,11 @@ impl Builder {
 
     /// The warning that the environment names another database than the one that [`Builder::migrate`] uses.
     pub(crate) fn unused_database(&self) -> Option<Problem> {
-        self.provided.variables.unused(&self.settings().ok()?.database)
+        self.provided.variables.unused(&self.complete_settings().ok()?.database)
     }
 
     /// Adapts a configuration to the pool and server that the program provides, as a start does.
-    pub(crate) fn completed(&self, config: Config) -> Result<Config, Error> {
+    pub(crate) fn completed(&self, config: Settings) -> Result<Settings, Error> {
         self.provided.complete(config)
     }
 
@@ -137,7 +152,7 @@ impl Builder {
 
     /// Brings the database's schema up to date. Safe to run while gateways of the previous release run.
     pub async fn migrate(&self) -> Result<(), Error> {
-        let config = self.settings()?;
+        let config = self.complete_settings()?;
         if config.database.pooler {
             return Err(Error::contradiction(
                 "migrations need a session of their own: run `hookgate migrate` with the `database.url` of Postgres itself \
@@ -154,7 +169,7 @@ impl Builder {
     /// payloads, and the secrets that providers sent during pairing. If `forget` is true, data keys that can't be
     /// decrypted are discarded.
     pub(crate) async fn rewrap(&self, forget: bool) -> Result<Rewrapped, Error> {
-        let config = self.settings()?;
+        let config = self.complete_settings()?;
         if config.secrets.sealing_key.is_none() {
             return Err(Error::contradiction("there is no `secrets.sealing_key` to seal with"));
         }
@@ -168,17 +183,17 @@ impl Builder {
     /// Returns the problems, most severe first. `start` refuses the configuration exactly if one of them is an error.
     pub fn check(&self) -> Vec<Problem> {
         let (handlers, names, provided) = (self.handlers.clone(), self.names.clone(), self.provided.clone());
-        match self.config.clone().map_or_else(unconfigured, Ok) {
-            Ok(config) => Program { reader: None, handlers, names, provided }.problems(config),
+        match or_defaults(self.settings.clone()) {
+            Ok(config) => Program { loader: None, handlers, names, provided }.problems(config),
             Err(error) => vec![Problem { severity: Severity::Error, sentence: error.to_string() }],
         }
     }
 
     /// Starts the gateway with the roles in `server.roles`. When this returns, the listening ports are open.
     pub async fn start(self) -> Result<Running, Error> {
-        let Self { config, reader, handlers, state, provided, seam, names } = self;
-        let program = Program { reader, handlers, names, provided };
-        let accepted = program.accept(config.map_or_else(unconfigured, Ok)?)?;
+        let Self { settings, loader, handlers, state, provided, seam, names } = self;
+        let program = Program { loader, handlers, names, provided };
+        let accepted = program.accept(or_defaults(settings)?)?;
         accepted.log_remarks();
         let Accepted { config, handlers, .. } = accepted;
         // Bind the ports first, so that an address conflict is reported before anything else has started.
@@ -187,38 +202,39 @@ impl Builder {
         parts::start(config, program, handlers, Arc::new(state), listeners, database, seam).await
     }
 
-    fn settings(&self) -> Result<Config, Error> {
-        let config = self.config.clone();
-        let config = config.map_or_else(unconfigured, Ok)?;
-        self.provided.complete(config)
+    fn complete_settings(&self) -> Result<Settings, Error> {
+        self.provided.complete(or_defaults(self.settings.clone())?)
     }
 }
 
-/// The default settings for a program that supplied no configuration. Such a gateway has no sources and can't receive
+/// The settings that the program supplied, or else the defaults. With those, a gateway has no sources and can't receive
 /// webhooks, so it listens on loopback only.
-fn unconfigured() -> Result<Config, Error> {
+fn or_defaults(supplied: Option<Result<Settings, String>>) -> Result<Settings, Error> {
+    if let Some(settings) = supplied {
+        return settings.map_err(Error::contradiction);
+    }
     tracing::warn!(
         "config.problem: the gateway has no configuration, so it has no sources and listens on loopback only: call \
          `Builder::config`, or start it with `Builder::run_cli`"
     );
-    let mut config = Config::dev_defaults().map_err(Error::configuration)?;
+    let mut config = Settings::from_toml("", &BTreeMap::new(), Mode::Dev).map_err(Error::configuration)?;
     config.server.ingest.set_ip(std::net::Ipv4Addr::LOCALHOST.into());
     Ok(config)
 }
 
 /// The callback that reads the configuration on each reload.
-struct Reader(Box<dyn Fn() -> Result<Config, config::ConfigError> + Send + Sync>);
+struct Loader(Box<dyn Fn() -> Result<Settings, ConfigError> + Send + Sync>);
 
-impl std::fmt::Debug for Reader {
+impl std::fmt::Debug for Loader {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Reader")
+        f.write_str("Loader")
     }
 }
 
 /// The builder's inputs that are kept after startup, because configuration reloads need them.
 #[derive(Debug)]
 struct Program {
-    reader: Option<Reader>,
+    loader: Option<Loader>,
     /// The Rust handlers that the application passed to the builder, unmodified.
     handlers: Vec<Handler>,
     names: Option<Names>,
@@ -315,7 +331,7 @@ mod tests {
 
     #[test]
     fn a_gateway_without_a_configuration_listens_on_loopback_only() {
-        let server = Gateway::builder().settings().unwrap().server;
+        let server = Gateway::builder().complete_settings().unwrap().server;
         assert!(server.ingest.ip().is_loopback() && server.operator.ip().is_loopback(), "{server:?}");
     }
 }

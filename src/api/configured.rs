@@ -8,7 +8,7 @@ use reqwest::Url;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::config::{self, Config};
+use crate::config::{self, Settings};
 use crate::destination::forward;
 use crate::receive::secret_usage::usage_id_of;
 use crate::sealing::SealingKeys;
@@ -59,7 +59,7 @@ impl Configured {
         self.sources.get(source).map(|source| source.provider)
     }
 
-    pub(crate) fn of(config: &Config) -> Self {
+    pub(crate) fn of(config: &Settings) -> Self {
         let sources = config.sources.iter().map(|(name, source)| {
             let names = source.secrets.iter().map(|secret| secret.name().map(ToString::to_string));
             let secrets = names.zip(source.keys.iter().map(usage_id_of)).collect();

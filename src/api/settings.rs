@@ -4,7 +4,7 @@ use secrecy::SecretString;
 
 use super::auth::{OperatorToken, Role};
 use super::configured::Configured;
-use crate::config::{Config, TokenRole};
+use crate::config::{self, TokenRole};
 
 /// The tokens that are accepted, and the sources and forwards that this process is configured with.
 #[derive(Debug, Default)]
@@ -16,7 +16,7 @@ pub struct Settings {
 }
 
 impl Settings {
-    pub(crate) fn of(config: &Config) -> Self {
+    pub(crate) fn of(config: &config::Settings) -> Self {
         let tokens = config.operator.tokens.iter().map(|token| OperatorToken {
             name: token.name.to_string(),
             role: match token.role {

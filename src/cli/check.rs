@@ -43,7 +43,7 @@ pub(super) fn run(invocation: &Invocation, builder: Builder, args: &Args) -> Res
         config.server.roles = args.roles.iter().copied().collect();
     }
     let problems =
-        builder.environment(&args.variables.add_to(invocation.options.clone())?).config(config.clone()).check();
+        builder.environment(&args.variables.add_to(invocation.options.clone())?).settings(config.clone()).check();
     let exit = verdict(&problems, args.strict);
     screen.line(config.to_toml().trim_end());
     screen.line("");

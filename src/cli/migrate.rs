@@ -9,7 +9,7 @@ use crate::terminal::exit::{Exit, Failure};
 
 pub(super) async fn run(invocation: &Invocation, builder: Builder) -> Result<Exit, Failure> {
     let config = invocation.config(Mode::Serve)?;
-    let builder = builder.config(config);
+    let builder = builder.settings(config);
     if let Some(warning) = builder.unused_database() {
         crate::terminal::print_stderr(warning);
     }

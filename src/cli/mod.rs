@@ -29,7 +29,7 @@ use std::process::ExitCode;
 
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 
-use crate::config::{Config, ConfigError, LoadOptions};
+use crate::config::{ConfigError, LoadOptions, Settings};
 use crate::gateway::Builder;
 use crate::operations::{self, FEATURES};
 use crate::terminal::Invocation;
@@ -168,8 +168,8 @@ struct Variables {
 
 impl Variables {
     /// Loads the configuration. The env file, if any, is read again on each call.
-    fn load(&self, options: LoadOptions) -> Result<Config, ConfigError> {
-        Config::load(&self.add_to(options)?)
+    fn load(&self, options: LoadOptions) -> Result<Settings, ConfigError> {
+        Settings::load(&self.add_to(options)?)
     }
 
     fn add_to(&self, options: LoadOptions) -> Result<LoadOptions, ConfigError> {

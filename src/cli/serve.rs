@@ -8,7 +8,7 @@ use serde_json::json;
 use tokio::signal::unix::SignalKind;
 
 use super::{Variables, watch};
-use crate::config::{Config, ConfigError, LogFormat, ProcessRole, TokenHash};
+use crate::config::{ConfigError, LogFormat, ProcessRole, Settings, TokenHash};
 use crate::error::with_causes;
 use crate::gateway::{Builder, Running};
 use crate::telemetry;
@@ -52,7 +52,7 @@ pub(super) enum EventOutput {
 pub(super) async fn run_until_signal(
     invocation: &Invocation,
     builder: Builder,
-    read: impl Fn() -> Result<Config, ConfigError> + Send + Sync + 'static,
+    read: impl Fn() -> Result<Settings, ConfigError> + Send + Sync + 'static,
     output: EventOutput,
 ) -> Result<Exit, Failure> {
     let config = read()?;
@@ -71,7 +71,7 @@ pub(super) async fn run_until_signal(
     // database's clock, and can be slightly early. So set `begun` before startup. Otherwise the first deliveries could
     // seem older than `begun`, and would not be printed.
     let begun = chrono::Utc::now();
-    let running = builder.config(config).reload_with(read).start().await.map_err(refused)?;
+    let running = builder.settings(config).reload_settings_with(read).start().await.map_err(refused)?;
     announce(invocation, &running);
     let prints_events = output == EventOutput::Events && !invocation.screen.json && may_ask;
     let api = running.operator_addr().filter(|_| prints_events).and_then(|at| Client::new(local_url(at), token).ok());
@@ -124,7 +124,7 @@ pub(super) async fn end(running: Running, again: Stop) -> Result<Exit, Failure> 
 }
 
 /// Sets up the process's logging as configured.
-pub(super) fn log(config: &Config) -> Result<(), Failure> {
+pub(super) fn log(config: &Settings) -> Result<(), Failure> {
     let format = match config.log.format {
         LogFormat::Text => telemetry::Format::Text,
         LogFormat::Json => telemetry::Format::Json,

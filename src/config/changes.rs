@@ -5,16 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 use serde_json::Value;
 
-use super::config_error::Complaints;
-use super::{Config, ConfigError, Forward, Secret, Signing, Source, StaticHeader, Token};
-
-/// The configuration sections that can be reloaded without a restart. Changes to `handler_defaults` affect the handlers
-/// that inherit them.
-const APPLIED: [&str; 9] =
-    ["source", "forward", "pull", "handler_defaults", "operator", "breaker", "outbound", "retention", "registry"];
-/// The settings of `[server]` that a reload can change. They need no restart, because they only serve as defaults for
-/// the sources, which can be reloaded.
-const APPLIED_OF_SERVER: [&str; 2] = ["public_url", "max_body"];
+use super::declare::{Group, SecretValues};
+use super::error::Errors;
+use super::print::json;
+use super::{ConfigError, Name, Settings};
 
 /// The name of the setting that lists a source's secrets.
 const SECRETS: &str = "secrets";
@@ -31,63 +25,55 @@ pub(crate) struct Changes {
     pub(crate) forwards: BTreeSet<String>,
 }
 
-impl Config {
+impl Settings {
     /// Compares this configuration with `next`. Fails if any changed setting needs a restart. The error names each such
     /// setting.
-    pub(crate) fn changes_to(&self, next: &Config) -> Result<Changes, ConfigError> {
-        let (before, after) = (self.to_json(), next.to_json());
-        let mut complaints = Complaints::default();
-        for (section, key) in needing_restart(&before, &after).into_iter().chain(secrets_needing_restart(self, next)) {
-            complaints.push(format!("`{section}.{key}` changed, which needs a restart: undo that to reload the rest"));
-        }
+    pub(crate) fn changes_to(&self, next: &Self) -> Result<Changes, ConfigError> {
         let mut changes = Changes::default();
-        let sources = |config: &Config| {
-            config
-                .sources
-                .values()
-                .map(|source| (source.name.to_string(), snapshot(source, source_secrets(source))))
-                .collect()
-        };
+        let sources = |it: &Self| it.sources.values().map(|source| snapshot(&source.name, source)).collect();
         changes.sources = changes.compare("source", &sources(self), &sources(next));
-        let forwards = |config: &Config| {
-            let each = config.forwards.iter();
-            each.map(|forward| (forward.name.to_string(), snapshot(forward, forward_secrets(forward)))).collect()
-        };
+        let forwards = |it: &Self| it.forwards.iter().map(|forward| snapshot(&forward.name, forward)).collect();
         changes.forwards = changes.compare("forward", &forwards(self), &forwards(next));
-        let pulls = |config: &Config| {
-            config.pulls.iter().map(|pull| (pull.name.to_string(), snapshot(pull, Hidden::new()))).collect()
-        };
+        let pulls = |it: &Self| it.pulls.iter().map(|pull| snapshot(&pull.name, pull)).collect();
         let pulls = changes.compare("pull", &pulls(self), &pulls(next));
         changes.forwards.extend(pulls);
-        let tokens = |config: &Config| {
-            let each = config.operator.tokens.iter();
-            each.map(|token: &Token| (token.name.to_string(), snapshot(token, value("secret", &token.secret))))
-                .collect()
-        };
+        let tokens = |it: &Self| it.operator.tokens.iter().map(|token| snapshot(&token.name, token)).collect();
         changes.compare("operator.token", &tokens(self), &tokens(next));
-        for section in ["server", "breaker", "outbound", "retention", "registry"] {
-            let keys = differing(&before[section], &after[section]);
+
+        let mut needing_restart = BTreeSet::new();
+        let before = self.to_json();
+        let after = next.to_json();
+        for ((section, was), (_, now)) in self.sections().zip(next.sections()) {
+            let name = section.name;
+            let mut keys =
+                parts(&(before[name].clone(), was.secret_values()), &(after[name].clone(), now.secret_values()));
+            let reloads = |key: &String| (section.options)().iter().any(|option| option.name == key && option.reload);
+            needing_restart.extend(keys.iter().filter(|key| !reloads(key)).map(|key| format!("{name}.{key}")));
+            // Tokens have their own lines, and so have the handlers that inherit from `handler_defaults`.
+            keys.retain(|key| name != "handler_defaults" && (name, key.as_str()) != ("operator", "token"));
             if keys.is_empty() {
                 continue;
             }
-            changes.lines.push(format!("~ {section}: {}", keys.join(", ")));
-            match section {
+            changes.lines.push(format!("~ {name}: {}", keys.join(", ")));
+            match name {
                 "server" => changes.sources.extend(next.sources.keys().map(ToString::to_string)),
                 "outbound" => changes.forwards.extend(next.forwards.iter().map(|forward| forward.name.to_string())),
                 _ => {}
             }
         }
-        complaints.none_or(changes)
+        let mut errors = Errors::default();
+        for option in needing_restart {
+            errors.push(format!("`{option}` changed, which needs a restart: undo that to reload the rest"));
+        }
+        errors.none_or(changes)
     }
 }
 
 /// A part of the configuration, ready to compare: its JSON without secrets, and its secret values by setting name.
-type Seen = (Value, Hidden);
-type Hidden = BTreeMap<&'static str, Vec<Vec<u8>>>;
+type Snapshot = (Value, SecretValues);
 
-fn snapshot(shown: &impl Serialize, hidden: Hidden) -> Seen {
-    // Settings are plain tables, so serialization should never fail. If it does fail, only the secrets are compared.
-    (serde_json::to_value(shown).unwrap_or_default(), hidden)
+fn snapshot(name: &Name, settings: &(impl Group + Serialize)) -> (String, Snapshot) {
+    (name.to_string(), (json(settings), settings.secret_values()))
 }
 
 impl Changes {
@@ -95,8 +81,8 @@ impl Changes {
     fn compare(
         &mut self,
         kind: &str,
-        before: &BTreeMap<String, Seen>,
-        after: &BTreeMap<String, Seen>,
+        before: &BTreeMap<String, Snapshot>,
+        after: &BTreeMap<String, Snapshot>,
     ) -> BTreeSet<String> {
         let gone = before.keys().filter(|name| !after.contains_key(*name));
         self.lines.extend(gone.map(|name| format!("- {kind} {name}")));
@@ -115,13 +101,13 @@ impl Changes {
 }
 
 /// Lists the settings that differ. For a source's secrets, lists how many were added and removed instead.
-fn parts((shown, hidden): &Seen, (shown_now, hidden_now): &Seen) -> Vec<String> {
+fn parts((shown, hidden): &Snapshot, (shown_now, hidden_now): &Snapshot) -> Vec<String> {
     let keys: BTreeSet<&str> = hidden.keys().chain(hidden_now.keys()).copied().collect();
     let mut parts: Vec<String> =
         keys.into_iter().filter(|key| hidden.get(key) != hidden_now.get(key)).map(str::to_owned).collect();
     parts.extend(differing(shown, shown_now).into_iter().filter(|key| !parts.contains(key)).collect::<Vec<_>>());
     if let Some(place) = parts.iter().position(|key| key == SECRETS) {
-        let secrets = |hidden: &Hidden| hidden.get(SECRETS).cloned().unwrap_or_default();
+        let secrets = |hidden: &SecretValues| hidden.get(SECRETS).cloned().unwrap_or_default();
         let (was, now) = (secrets(hidden), secrets(hidden_now));
         let beyond =
             |these: &[Vec<u8>], those: &[Vec<u8>]| these.iter().filter(|secret| !those.contains(secret)).count();
@@ -146,71 +132,6 @@ fn differing(before: &Value, after: &Value) -> Vec<String> {
     all.into_iter().filter(|key| before.get(key) != after.get(key)).collect()
 }
 
-/// The section and key of each changed setting that needs a restart.
-fn needing_restart(before: &Value, after: &Value) -> Vec<(String, String)> {
-    let sections = differing(before, after).into_iter().filter(|section| !APPLIED.contains(&section.as_str()));
-    let keys = sections.flat_map(|section| {
-        let keys = differing(&before[&section], &after[&section]);
-        keys.into_iter().map(move |key| (section.clone(), key))
-    });
-    keys.filter(|(section, key)| section != "server" || !APPLIED_OF_SERVER.contains(&key.as_str())).collect()
-}
-
-/// Like [`needing_restart`], but compares the values of secrets. A value can change even if the configuration still
-/// names the same file or variable.
-fn secrets_needing_restart(before: &Config, after: &Config) -> Vec<(String, String)> {
-    let hidden = |config: &Config| {
-        let url = config.database.url.as_ref().map(|url| url.expose().to_owned());
-        let key = |secret: &Secret| secret.expose().to_owned();
-        let header = |header: &StaticHeader| String::from_utf8_lossy(header.value.as_bytes()).into_owned();
-        let old = config.secrets.sealing_key_old.iter().map(key).collect::<Vec<_>>();
-        [
-            ("database", "url", url.into_iter().collect::<Vec<_>>()),
-            ("secrets", "sealing_key", config.secrets.sealing_key.iter().map(key).collect()),
-            ("secrets", "sealing_key_old", old),
-            ("traces", "auth", config.traces.auth.iter().map(header).collect()),
-        ]
-    };
-    let shown = needing_restart(&before.to_json(), &after.to_json());
-    let changed = hidden(before).into_iter().zip(hidden(after)).filter(|((.., was), (.., now))| was != now);
-    let named = changed.map(|((section, key, _), _)| (section.to_owned(), key.to_owned()));
-    named.filter(|named| !shown.contains(named)).collect()
-}
-
-fn value(key: &'static str, secret: &Secret) -> Hidden {
-    [(key, vec![secret.expose().as_bytes().to_vec()])].into()
-}
-
-fn source_secrets(source: &Source) -> Hidden {
-    let mut hidden: Hidden = source.url_key.iter().flat_map(|key| value("url_key", key)).collect();
-    hidden.insert(SECRETS, source.secrets.iter().map(|secret| secret.expose().as_bytes().to_vec()).collect());
-    hidden
-}
-
-fn forward_secrets(forward: &Forward) -> Hidden {
-    let mut hidden = Hidden::new();
-    hidden.insert("to", vec![forward.to.as_str().into()]);
-    match &forward.signing {
-        Signing::StandardWebhooks { secret } => hidden.extend(value("secret", secret)),
-        Signing::Provider { provider, secret, .. } => {
-            hidden.extend(value("secret", secret));
-            // Compare the provider's signing rules too. With provider "hmac", these rules come from the source's
-            // settings, so editing the source changes the forward's signatures.
-            hidden.insert("sign", vec![format!("{provider:?}").into_bytes()]);
-        }
-        Signing::None => {}
-    }
-    let headers = forward.headers.iter().map(|header| (header.name.as_str(), &header.value));
-    let line = |(name, value): (&str, &http::HeaderValue)| [name.as_bytes(), b":", value.as_bytes()].concat();
-    hidden.insert("headers", headers.map(line).collect());
-    for (key, header) in [("auth", &forward.auth), ("proxy_auth", &forward.connection.proxy_auth)] {
-        hidden.insert(key, header.iter().map(|header| header.value.as_bytes().to_vec()).collect());
-    }
-    let tls = forward.connection.tls.iter().flat_map(|tls| [&tls.client_cert, &tls.client_key, &tls.ca]).flatten();
-    hidden.insert("tls", tls.map(|pem| pem.expose().as_bytes().to_vec()).collect());
-    hidden
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -223,8 +144,9 @@ mod tests {
 [[operator.token]]\nname = 'me'\nrole = 'read'\nsecret = 'sixteen-bytes-or-more'\n";
 
     fn compared(after: &str) -> Result<Changes, String> {
-        let load =
-            |text: &str| Config::from_toml(text, &BTreeMap::new(), Mode::Dev).unwrap_or_else(|error| panic!("{error}"));
+        let load = |text: &str| {
+            Settings::from_toml(text, &BTreeMap::new(), Mode::Dev).unwrap_or_else(|error| panic!("{error}"))
+        };
         load(BEFORE).changes_to(&load(after)).map_err(|refused| refused.to_string())
     }
 
@@ -281,7 +203,7 @@ mod tests {
     fn a_password_of_the_same_length_is_another_database_url() {
         let load = |password: &str| {
             let text = format!("[database]\nurl = 'postgres://a:{password}@h/d'\n");
-            Config::from_toml(&text, &BTreeMap::new(), Mode::Dev).unwrap()
+            Settings::from_toml(&text, &BTreeMap::new(), Mode::Dev).unwrap()
         };
         let refused = load("one").changes_to(&load("two")).unwrap_err().to_string();
         assert_eq!(refused.matches("`database.url`").count(), 1, "{refused}");

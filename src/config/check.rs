@@ -1,10 +1,10 @@
-//! Finds settings that are valid alone but contradict each other.
+//! Runs the check that each option declares, and finds settings that are valid alone but contradict each other.
 
 mod api_sources;
 mod capacity;
 mod coverage;
 mod destinations;
-mod order;
+mod handlers;
 mod providers;
 mod sealing_key;
 mod times;
@@ -13,10 +13,11 @@ mod wiring;
 
 use std::fmt;
 
+pub(crate) use handlers::shared_event;
 pub(crate) use unmatched_patterns::of_handler as events_of_handler;
 
-use super::config_error::Complaints;
-use super::{Config, ConfigError, HandlerPolicy, Name, Pattern};
+use super::error::Errors;
+use super::{Config, ConfigError, HandlerPolicy, Name, Pattern, Settings};
 
 /// An error, warning or note about a combination of settings.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,15 +51,37 @@ impl fmt::Display for Problem {
 }
 
 impl Config {
-    /// Checks for settings that contradict each other. Returns the problems, most severe first.
+    /// Like [`Settings::contradictions`].
+    pub fn contradictions(&self) -> Vec<Problem> {
+        let refused = |error: ConfigError| vec![Problem { severity: Severity::Error, sentence: error.to_string() }];
+        Settings::try_from(self.clone()).map_or_else(refused, |settings| settings.contradictions())
+    }
+
+    /// Like [`Settings::refuse_contradictions`].
+    pub fn refuse_contradictions(&self) -> Result<Vec<Problem>, ConfigError> {
+        Settings::try_from(self.clone())?.refuse_contradictions()
+    }
+}
+
+impl Settings {
+    /// Checks for settings that can't work or contradict each other. Returns the problems, most severe first.
     pub fn contradictions(&self) -> Vec<Problem> {
         let mut found = Findings(Vec::new());
+        let sections = self.sections().map(|(section, group)| (section.name.to_owned(), group));
+        for (table, group) in
+            sections.chain(self.entries().map(|(kind, name, group)| (format!("{kind}.{name}"), group)))
+        {
+            group
+                .faults()
+                .into_iter()
+                .for_each(|fault| found.error(format!("`{table}.{}` {}", fault.option, fault.why)));
+        }
         times::check(self, &mut found);
         capacity::check(self, &mut found);
         wiring::check(self, &mut found);
         destinations::check(self, &mut found);
         unmatched_patterns::check(self, &mut found);
-        order::check(self, &mut found);
+        handlers::check(self, &mut found);
         providers::check(self, &mut found);
         api_sources::check(self, &mut found);
         coverage::check(self, &mut found);
@@ -69,20 +92,20 @@ impl Config {
 
     /// Fails if any contradiction is an error. Otherwise returns the warnings and notes, to be shown once.
     pub fn refuse_contradictions(&self) -> Result<Vec<Problem>, ConfigError> {
-        let mut complaints = Complaints::default();
+        let mut errors = Errors::default();
         let mut bearable = Vec::new();
         for problem in self.contradictions() {
             match problem.severity {
-                Severity::Error => complaints.push(problem.sentence),
+                Severity::Error => errors.push(problem.sentence),
                 Severity::Warning | Severity::Note => bearable.push(problem),
             }
         }
-        complaints.none_or(bearable)
+        errors.none_or(bearable)
     }
 }
 
 /// The settings that `[[forward]]` and `[[pull]]` have in common.
-struct Taker<'a> {
+struct ConfiguredHandler<'a> {
     /// The handler's section in the configuration, such as `forward.billing`.
     section: String,
     name: &'a Name,
@@ -91,12 +114,12 @@ struct Taker<'a> {
     policy: &'a HandlerPolicy,
 }
 
-impl Config {
+impl Settings {
     /// All `[[forward]]` and `[[pull]]` handlers.
-    fn takers(&self) -> impl Iterator<Item = Taker<'_>> {
+    fn handlers(&self) -> impl Iterator<Item = ConfiguredHandler<'_>> {
         let forwards = self.forwards.iter().map(|it| ("forward", &it.name, &it.from, &it.events, &it.policy));
         let pulls = self.pulls.iter().map(|it| ("pull", &it.name, &it.from, &it.events, &it.policy));
-        forwards.chain(pulls).map(|(kind, name, from, events, policy)| Taker {
+        forwards.chain(pulls).map(|(kind, name, from, events, policy)| ConfiguredHandler {
             section: format!("{kind}.{name}"),
             name,
             from,

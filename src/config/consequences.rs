@@ -1,6 +1,6 @@
 //! Finds the changes of a reload that turn senders away, open the operator API, or keep less than they seem to.
 
-use super::{Config, ProcessRole, Secret, Source};
+use super::{ProcessRole, Secret, Settings, SourceSettings};
 
 /// What a change does to those who call the gateway.
 #[derive(Debug, PartialEq, Eq)]
@@ -13,9 +13,9 @@ pub(crate) struct Consequence {
     pub(crate) needs_yes: bool,
 }
 
-impl Config {
+impl Settings {
     /// Lists what changing from this configuration to `next` does to those who call this process.
-    pub(crate) fn consequences_of(&self, next: &Config) -> Vec<Consequence> {
+    pub(crate) fn consequences_of(&self, next: &Settings) -> Vec<Consequence> {
         let runs = |role| self.server.roles.contains(&role);
         let mut found = Vec::new();
         for (name, before) in self.sources.iter().filter(|(_, source)| source.enabled && runs(ProcessRole::Ingest)) {
@@ -43,7 +43,7 @@ impl Config {
 }
 
 /// A delivery is stored in a partition of its class, so a longer class keeps only the deliveries that are still to come.
-fn of_longer_class(next: &Config, before: &Source, after: &Source) -> Option<Consequence> {
+fn of_longer_class(next: &Settings, before: &SourceSettings, after: &SourceSettings) -> Option<Consequence> {
     let (name, was, now) = (&after.name, before.retention.as_str(), after.retention.as_str());
     (next.retention.of(after.retention) > next.retention.of(before.retention)).then(|| Consequence {
         source: Some(name.to_string()),
@@ -57,14 +57,17 @@ fn of_longer_class(next: &Config, before: &Source, after: &Source) -> Option<Con
 }
 
 /// The gravest consequence of a change to one source, and whether it must be confirmed.
-fn of_source((old, before): (&Config, &Source), (new, after): (&Config, &Source)) -> Option<(bool, &'static str)> {
+fn of_source(
+    (old, before): (&Settings, &SourceSettings),
+    (new, after): (&Settings, &SourceSettings),
+) -> Option<(bool, &'static str)> {
     let has_other_key = before.url_key.as_ref().map(Secret::expose) != after.url_key.as_ref().map(Secret::expose);
     let is_kept = |secret: &Secret| after.secrets.iter().any(|other| other.expose() == secret.expose());
     let loses_secrets = !before.secrets.is_empty() && !before.secrets.iter().any(is_kept);
     let is_narrower = !after.allow_from.is_empty()
         && (before.allow_from.is_empty()
             || before.allow_from.iter().any(|network| !after.allow_from.contains(network)));
-    let largest = |config: &Config, source: &Source| source.max_body.unwrap_or(config.server.max_body);
+    let largest = |config: &Settings, source: &SourceSettings| source.max_body.unwrap_or(config.server.max_body);
     let changes = [
         (!after.enabled, false, "is disabled, so its senders get 404"),
         (has_other_key, true, "gets another `url_key`, so senders that use the old URL get 404"),

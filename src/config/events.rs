@@ -9,7 +9,7 @@ mod catalog;
 use hookgate_providers::{Locate, Provider};
 
 use super::phrase::{distance, nearest};
-use super::{Config, Pattern, Source};
+use super::{Pattern, Settings, Source};
 
 /// Returns `patterns` plus the expansion of each shorthand among them. There are two shorthands. The first part of an
 /// event type, such as `pull_request`, expands to `pull_request.*`. A value of GitLab's event header, such as `Push
@@ -38,7 +38,7 @@ fn whole_event(provider: &Provider, pattern: &str) -> Option<String> {
 
 /// The providers of the sources that match a handler's `from`. If no configured source matches, as on a worker without
 /// `[source]` sections, `from` is treated as a provider name.
-pub(crate) fn providers_of<'c>(config: &'c Config, from: &Pattern) -> Vec<&'c Provider> {
+pub(crate) fn providers_of<'c>(config: &'c Settings, from: &Pattern) -> Vec<&'c Provider> {
     let taken: Vec<&Provider> = config
         .sources
         .values()
@@ -154,7 +154,7 @@ mod tests {
     fn of(provider: &str, pattern: &str) -> Option<Doubt> {
         let secret = if provider == "braintree" { "public:private" } else { "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw" };
         let text = format!("[source.s]\nprovider = '{provider}'\nsecrets = ['{secret}']");
-        let config = Config::from_toml(&text, &BTreeMap::new(), Mode::Dev).expect("accepted");
+        let config = Settings::from_toml(&text, &BTreeMap::new(), Mode::Dev).expect("accepted");
         doubt(&config.sources["s"], pattern)
     }
 
@@ -224,7 +224,7 @@ mod tests {
     fn examples_and_docs_name_events_that_exist() {
         let texts = [
             include_str!("../../README.md"),
-            include_str!("../../docs/HANDLERS.md"),
+            include_str!("../../docs/tutorials/rust.md"),
             include_str!("../../examples/ledger.rs"),
             include_str!("../../examples/quickstart.rs"),
         ];

@@ -3,36 +3,47 @@
 mod auth_header;
 mod permanent;
 mod reserved;
-mod retry_safety_settings;
+mod retry_safety;
 mod rules;
 mod shown;
 mod signing;
 mod transport;
+mod written;
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
-use std::time::Duration;
 
 use http::{HeaderName, HeaderValue};
 use reqwest::Url;
-use secrecy::ExposeSecret;
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Serialize, Serializer};
 
-use super::config_error::Complaints;
-use super::secret::{Keyring, Place, Reference, SecretSetting};
-use super::{HandlerPolicy, Mode, Name, OnFailure, Order, Pattern, Rate, Source, duration, places, policy};
-use crate::condition::{Condition, Filter, When};
-pub(super) use auth_header::Auth;
-use auth_header::Basic;
+use super::declare::{Declared, Fault, Group, Read, SecretValues, settings};
+use super::policy::HandlerSettings;
+use super::reader::{Entry, Reader, Stop, Table};
+use super::secret::{Keyring, Place, Reference, WrittenSecret};
+use super::value::{Shown, Value, values};
+use super::{HandlerPolicy, Mode, Name, Pattern, SourceSettings};
+use crate::condition::Condition;
 pub use permanent::Permanent;
 pub(crate) use reserved::{is_of_a_hop, is_ours};
-pub(crate) use retry_safety_settings::with_key;
-pub use retry_safety_settings::{Method, Repeats};
+pub(crate) use retry_safety::with_key;
+pub use retry_safety::{Method, Repeats};
 pub(crate) use rules::{AllRules, Rules};
-use signing::Sign;
 pub use signing::Signing;
-use transport::TlsSettings;
 pub use transport::{Connection, ForwardTls, Http2};
+use written::WrittenForward;
+
+settings! {
+    /// A forward is a built-in handler that sends the received bytes unchanged to a destination. Over HTTP, only 2xx is
+    /// success, and redirects are not followed. A forward of commands, from a source with `provider = "api"`, needs one
+    /// of `method = "PUT"`, `lookup`, `hold` and `idempotent`, so that a retry does not repeat the command's effect.
+    struct ForwardSettings extends Forward, handler: HandlerSettings {
+        /// Exists only in the tests of options that `Config` lacks.
+        #[option(default = "5s", check = (super::rules::above_zero), inherited)]
+        #[cfg(test)]
+        trial_wait: std::time::Duration,
+    }
+}
 
 /// The settings of a forward, the built-in handler that posts received events to a URL or publishes them to NATS.
 #[derive(Clone, Serialize)]
@@ -120,207 +131,65 @@ fn shown(header: &StaticHeader) -> String {
     }
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields, expecting = "a table of settings")]
-pub(super) struct ForwardSettings {
-    name: Name,
-    from: Pattern,
-    events: Vec<Pattern>,
-    to: SecretSetting,
-    subject: Option<String>,
-    sign: Sign,
-    secret: Option<SecretSetting>,
-    #[serde(default)]
-    headers: BTreeMap<String, SecretSetting>,
-    auth: Option<Auth>,
-    #[serde(with = "duration")]
-    connect_timeout: Duration,
-    http2: Http2,
-    tls: Option<TlsSettings>,
-    proxy: Option<String>,
-    proxy_auth: Option<Basic>,
-    permanent: Permanent,
-    attempts: Option<u32>,
-    #[serde(with = "duration::list")]
-    retry: Vec<Duration>,
-    #[serde(default, with = "duration::optional")]
-    give_up_after: Option<Duration>,
-    #[serde(with = "duration")]
-    timeout: Duration,
-    concurrency: usize,
-    rate: Option<Rate>,
-    burst: Option<u32>,
-    breaker: bool,
-    #[serde(with = "duration")]
-    backoff_base: Duration,
-    backoff_factor: u32,
-    #[serde(with = "duration")]
-    backoff_cap: Duration,
-    #[serde(with = "duration")]
-    block_for: Duration,
-    order: Order,
-    on_failure: OnFailure,
-    #[serde(with = "duration")]
-    reorder_window: Duration,
-    #[serde(default, with = "places")]
-    ordering_key: Option<Vec<String>>,
-    #[serde(default, with = "places")]
-    version: Option<Vec<String>>,
-    when: Option<When>,
-    #[serde(default)]
-    respond: bool,
-    #[serde(default)]
-    method: Method,
-    lookup: Option<String>,
-    #[serde(default, with = "duration::optional")]
-    lookup_wait: Option<Duration>,
-    #[serde(default)]
-    hold: bool,
-    #[serde(default, with = "duration::optional")]
-    hold_for: Option<Duration>,
-    #[serde(default)]
-    idempotent: bool,
-    #[serde(default, with = "duration::optional")]
-    key_ttl: Option<Duration>,
-}
-
-/// `[forward_defaults]`. This type exists only to validate the section, even if no forward inherits from it.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields, expecting = "a table of settings")]
-#[expect(dead_code, reason = "forwards inherit the table before this is read")]
-pub(super) struct ForwardDefaults {
-    events: Vec<Pattern>,
-    sign: Sign,
-    breaker: bool,
-    #[serde(with = "duration")]
-    connect_timeout: Duration,
-    http2: Http2,
-    permanent: Permanent,
-}
-
 impl ForwardSettings {
-    /// Validates the settings and builds the forward. `sources` holds all configured sources. With `sign = "provider"`,
-    /// the sources that match `from` determine the signature scheme.
-    pub(super) fn resolve(
-        self,
-        sources: &BTreeMap<Name, Source>,
-        keyring: &Keyring<'_>,
-        complaints: &mut Complaints,
-    ) -> Option<Forward> {
-        let prefix = format!("forward.{}", self.name);
-        if self.events.is_empty() {
-            complaints
-                .push(format!("`{prefix}.events` is empty, so nothing is forwarded: write [\"*\"] for everything"));
+    pub(super) fn read(
+        table: &Table<'_>,
+        sources: &BTreeMap<Name, SourceSettings>,
+        reader: &mut Reader<'_>,
+    ) -> Result<Self, Stop> {
+        let (frozen, rules) =
+            WrittenForward::read(table, reader)?.resolve(table, sources, reader).ok_or(Stop::Refused)?;
+        let forward = Self::extend(frozen, table, reader)?;
+        reader.accept((rules.check)(&table.path, &forward)).map(|()| forward)
+    }
+}
+
+impl Group for Forward {
+    fn declared() -> Vec<Declared> {
+        WrittenForward::declared()
+    }
+
+    fn faults(&self) -> Vec<Fault> {
+        self.policy.faults()
+    }
+
+    fn secret_values(&self) -> SecretValues {
+        let line = |header: &StaticHeader| [header.name.as_str().as_bytes(), b":", header.value.as_bytes()].concat();
+        let mut values = self.connection.secret_values();
+        values.extend([
+            ("to", vec![self.to.as_str().into()]),
+            ("headers", self.headers.iter().map(line).collect()),
+            ("auth", self.auth.secrets()),
+            ("proxy_auth", self.connection.proxy_auth.secrets()),
+        ]);
+        match &self.signing {
+            Signing::StandardWebhooks { secret } => values.extend([("secret", secret.secrets())]),
+            // Compare the provider's signing rules too. With provider "hmac", these rules come from the source's
+            // settings, so editing the source changes the forward's signatures.
+            Signing::Provider { provider, secret, .. } => {
+                values.extend([("secret", secret.secrets()), ("sign", vec![format!("{provider:?}").into_bytes()])]);
+            }
+            Signing::None => {}
         }
-        let to_is_secret = !matches!(self.to.place, Place::Literal(_)) || shown::is_overridden(&self.name, keyring.env);
-        let to = match &self.to.place {
-            Place::Literal(text) => text.expose_secret().to_owned(),
-            _ => complaints.take(keyring.fetch_any(&format!("{prefix}.to"), self.to))?.expose().to_owned(),
-        };
-        let rules = Rules::of(&to);
-        let to = complaints.take((rules.address)(&prefix, &to));
-        let of_some_kinds = [
-            ("subject", self.subject.is_some()),
-            ("secret", self.secret.is_some()),
-            ("proxy", self.proxy.is_some()),
-            ("respond", self.respond),
-            ("method", self.method != Method::default()),
-            ("lookup", self.lookup.is_some()),
-            ("hold", self.hold),
-        ];
-        let mut set = of_some_kinds.into_iter().filter(|(_, is_set)| *is_set);
-        complaints.take(set.try_for_each(|(setting, _)| rules.permit(&prefix, setting)));
-        let wanted = retry_safety_settings::Wanted {
-            prefix: &prefix,
-            method: self.method,
-            lookup: self.lookup.as_deref(),
-            lookup_wait: self.lookup_wait,
-            hold: self.hold,
-            hold_for: self.hold_for,
-            idempotent: self.idempotent,
-            key_ttl: self.key_ttl,
-        };
-        let repeats = complaints.take(wanted.resolve());
-        let (sign, secret) =
-            if rules.takes.contains(&"secret") { (self.sign, self.secret) } else { (Sign::None, None) };
-        let wanted = signing::Wanted { prefix: &prefix, from: &self.from, sign, secret };
-        let signing = wanted.resolve(sources, keyring, complaints);
-        let mut headers = Vec::new();
-        for (name, value) in self.headers {
-            headers.extend(complaints.take(header(&prefix, &name, value, keyring)));
-        }
-        let auth = self.auth.map(|auth| complaints.take(auth.resolve(&prefix, keyring)));
-        if auth.is_some() && headers.iter().any(|header| header.name == http::header::AUTHORIZATION) {
-            complaints.push(format!(
-                "`{prefix}.auth` and `{prefix}.headers.authorization` both set the credentials: remove one of the two"
-            ));
-        }
-        let wanted = transport::Wanted {
-            prefix: &prefix,
-            secure: to.as_ref().map(|to| rules.tls_schemes.contains(&to.scheme())),
-            connect_timeout: self.connect_timeout,
-            http2: self.http2,
-            tls: self.tls,
-            proxy: self.proxy,
-            proxy_auth: self.proxy_auth,
-        };
-        let connection = wanted.resolve(keyring, complaints);
-        let added: Vec<StaticHeader> = auth.iter().flatten().cloned().collect();
-        if signing.iter().any(|signing| !signing.written_by_it(&added).is_empty()) {
-            complaints.push(format!(
-                "`{prefix}.auth` is a header that `{prefix}.sign` = \"provider\" writes itself: remove one of the two"
-            ));
-        }
-        for name in signing.iter().flat_map(|signing| signing.written_by_it(&headers)) {
-            complaints.push(format!(
-                "`{prefix}.headers.{name}` is a header that `{prefix}.sign` = \"provider\" writes itself: remove one of the \
-                 two"
-            ));
-        }
-        let when = self.when.map(|When(conditions)| conditions);
-        if let Some(conditions) = &when {
-            complaints.take(Filter::of(&format!("{prefix}.when"), conditions));
-        }
-        let (attempts, give_up_after) = policy::written(self.attempts, &self.retry, self.give_up_after);
-        let forward = Forward {
-            name: self.name,
-            from: self.from,
-            events: self.events,
-            to: to?,
-            to_is_secret,
-            subject: self.subject,
-            signing: signing?,
-            headers,
-            breaker: self.breaker,
-            auth: match auth {
-                Some(auth) => Some(auth?),
-                None => None,
-            },
-            connection: connection?,
-            permanent: self.permanent,
-            when: when.unwrap_or_default(),
-            respond: self.respond,
-            repeats: repeats?,
-            policy: HandlerPolicy {
-                attempts,
-                timeout: self.timeout,
-                concurrency: self.concurrency,
-                rate: self.rate,
-                burst: self.burst,
-                backoff_base: self.backoff_base,
-                backoff_factor: self.backoff_factor,
-                backoff_cap: self.backoff_cap,
-                retry: self.retry,
-                give_up_after,
-                block_for: self.block_for,
-                order: self.order,
-                on_failure: self.on_failure,
-                reorder_window: self.reorder_window,
-                ordering_key: self.ordering_key,
-                version: self.version,
-            },
-        };
-        complaints.take((rules.check)(&prefix, &forward)).map(|()| forward)
+        values
+    }
+}
+
+values!(Permanent => "statuses");
+
+/// An HTTP URL without credentials.
+impl Value for Url {
+    const KIND: &'static str = "URL";
+
+    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+        let (prefix, setting) = entry.key.rsplit_once('.').unwrap_or_default();
+        reader.accept(http_url(prefix, setting, &entry.deserialize::<String>()?))
+    }
+}
+
+impl Shown for Url {
+    fn shown(&self) -> Option<toml::Value> {
+        Some(self.as_str().into())
     }
 }
 
@@ -371,7 +240,7 @@ pub(crate) fn written_out(key: &str, text: &str, url: &Url) -> Result<(), String
 
 const CREDENTIALS: [&str; 3] = ["authorization", "cookie", "x-api-key"];
 
-fn header(prefix: &str, name: &str, setting: SecretSetting, keyring: &Keyring<'_>) -> Result<StaticHeader, String> {
+fn header(prefix: &str, name: &str, setting: WrittenSecret, keyring: &Keyring<'_>) -> Result<StaticHeader, String> {
     let key = format!("{prefix}.headers.{name}");
     let name: HeaderName = name
         .to_ascii_lowercase()

@@ -1,26 +1,15 @@
-//! Loads a [`Config`] by merging the defaults, the file and the environment variables, in that order.
+//! Loads [`Settings`] by merging the defaults, the file and the environment variables, in that order.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use serde::Deserialize;
-
-use super::config_error::{Complaints, ConfigError};
-use super::database_settings::DatabaseSettings;
-use super::forward::{ForwardDefaults, ForwardSettings};
-use super::operator_settings::OperatorSettings;
-use super::pull_settings::PullSettings;
-use super::sealing_settings::SecretsSettings;
+use super::error::{ConfigError, Errors};
+use super::layers::Layers;
+use super::reader::{Reader, Stop, Table};
 use super::secret::Keyring;
-use super::sheet::Sheet;
-use super::source::{SourceDefaults, SourceSettings};
-use super::trace_settings::TracesSettings;
-use super::{
-    Breaker, Config, HandlerPolicy, Intake, Log, Mode, Name, Outbound, Quarantine, Recorder, Registry, Retention,
-    Server, Source, Worker, env_file, policy,
-};
+use super::{Config, Mode, Settings, env_file};
 
 /// The text of `hookgate.default.toml`, which has every option with its default and a comment.
 pub const DEFAULT_TOML: &str = include_str!("../../hookgate.default.toml");
@@ -67,53 +56,94 @@ impl LoadOptions {
     }
 }
 
-/// All settings as the file may contain them, before secrets are fetched.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Settings {
-    server: Server,
-    operator: OperatorSettings,
-    database: DatabaseSettings,
-    recorder: Recorder,
-    intake: Intake,
-    quarantine: Quarantine,
-    worker: Worker,
-    breaker: Breaker,
-    handler_defaults: HandlerPolicy,
-    #[serde(rename = "forward_defaults")]
-    _forward_defaults: ForwardDefaults,
-    #[serde(rename = "source_defaults")]
-    _source_defaults: SourceDefaults,
-    outbound: Outbound,
-    retention: Retention,
-    registry: Registry,
-    log: Log,
-    traces: TracesSettings,
-    secrets: SecretsSettings,
-    #[serde(default)]
-    source: BTreeMap<Name, SourceSettings>,
-    #[serde(default)]
-    forward: Vec<ForwardSettings>,
-    #[serde(default)]
-    pull: Vec<PullSettings>,
+impl Settings {
+    /// Loads defaults, file and environment, and fetches every secret. Contradictions between settings are *not*
+    /// refused here, so that `hookgate check` can list them all. See [`Settings::refuse_contradictions`].
+    pub fn load(options: &LoadOptions) -> Result<Self, ConfigError> {
+        from_file(options, Self::read)
+    }
+
+    /// Like [`Settings::load`], but parses `text` instead of a file. `{ file = … }` secrets are still read from disk.
+    pub fn from_toml(text: &str, env: &BTreeMap<String, String>, mode: Mode) -> Result<Self, ConfigError> {
+        from_text(text, env, mode, Self::read)
+    }
+
+    /// Reads only the operator listener's address, so that CLI commands work without the gateway's secrets.
+    pub(crate) fn operator_address(options: &LoadOptions) -> Result<SocketAddr, ConfigError> {
+        Ok(from_file(options, Self::read_server)?.operator)
+    }
 }
 
-pub(super) fn load(options: &LoadOptions) -> Result<Config, ConfigError> {
+impl Config {
+    /// Like [`Settings::load`]. Fails if the file or the environment sets an option that `Config` has no field for.
+    pub fn load(options: &LoadOptions) -> Result<Self, ConfigError> {
+        from_file(options, Self::read)
+    }
+
+    /// Like [`Config::load`], but parses `text` instead of a file. `{ file = … }` secrets are still read from disk.
+    pub fn from_toml(text: &str, env: &BTreeMap<String, String>, mode: Mode) -> Result<Self, ConfigError> {
+        from_text(text, env, mode, Self::read)
+    }
+
+    /// The compiled-in defaults alone, without sources and forwards. `hookgate dev` starts from them.
+    pub fn dev_defaults() -> Result<Self, ConfigError> {
+        Self::from_toml("", &BTreeMap::new(), Mode::Dev)
+    }
+
+    fn read(root: &Table<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+        let settings = Settings::read(root, reader)?;
+        for option in &reader.newer {
+            reader.errors.push(format!(
+                "`{option}` is set, and this program loads its configuration as a `Config`, which can't hold that \
+                 option: remove it, or let the program call `Settings::load` and `Builder::settings`"
+            ));
+        }
+        Ok(settings.frozen())
+    }
+}
+
+/// Gives every option that `Config` lacks its default. This fails only if hookgate declares an invalid default.
+impl TryFrom<Config> for Settings {
+    type Error = ConfigError;
+
+    fn try_from(config: Config) -> Result<Self, ConfigError> {
+        let none = BTreeMap::new();
+        read_layers(&Layers::new(), keyring(&none, Mode::Serve, &none), |_, reader| Self::extend(config, reader))
+    }
+}
+
+type ReadRoot<T> = fn(&Table<'_>, &mut Reader<'_>) -> Result<T, Stop>;
+
+fn from_file<T>(options: &LoadOptions, read: ReadRoot<T>) -> Result<T, ConfigError> {
     let file = find_file(options)?;
     let file = file.as_ref().map(|(name, text)| (name.as_str(), text.as_str()));
     let in_env_file = env_file::beside(file.map(|(name, _)| name));
-    from_layers(file, &options.env, options.mode, &|path| std::fs::read(path), &in_env_file)
+    read_layers(&merged(file, &options.env)?, keyring(&options.env, options.mode, &in_env_file), read)
 }
 
-/// Reads only the operator listener's address, so that CLI commands work without the gateway's secrets.
-pub(super) fn operator_address(options: &LoadOptions) -> Result<SocketAddr, ConfigError> {
-    #[derive(Deserialize)]
-    struct Reached {
-        server: Server,
+fn from_text<T>(text: &str, env: &BTreeMap<String, String>, mode: Mode, read: ReadRoot<T>) -> Result<T, ConfigError> {
+    read_layers(&merged(Some((DEFAULT_FILE, text)), env)?, keyring(env, mode, &BTreeMap::new()), read)
+}
+
+fn keyring<'a>(
+    env: &'a BTreeMap<String, String>,
+    mode: Mode,
+    in_env_file: &'a BTreeMap<String, String>,
+) -> Keyring<'a> {
+    Keyring { env, read: &|path| std::fs::read(path), mode, in_env_file }
+}
+
+fn read_layers<T>(
+    layers: &Layers<'_>,
+    keyring: Keyring<'_>,
+    read: impl FnOnce(&Table<'_>, &mut Reader<'_>) -> Result<T, Stop>,
+) -> Result<T, ConfigError> {
+    let mut reader = Reader { keyring, errors: Errors::default(), newer: Vec::new() };
+    match layers.root().table(Settings::declared()).and_then(|root| read(&root, &mut reader)) {
+        Ok(value) => reader.errors.none_or(value),
+        Err(Stop::Refused) => Err(reader.errors.into_error()),
+        Err(Stop::Malformed { message, at }) => Err(layers.explain(&message, Some(at))),
     }
-    let file = find_file(options)?;
-    let file = file.as_ref().map(|(name, text)| (name.as_str(), text.as_str()));
-    Ok(merged(file, &options.env)?.read::<Reached>()?.server.operator)
 }
 
 fn find_file(options: &LoadOptions) -> Result<Option<(String, String)>, ConfigError> {
@@ -134,77 +164,34 @@ fn find_file(options: &LoadOptions) -> Result<Option<(String, String)>, ConfigEr
     }
 }
 
-/// Merges defaults, file and environment, in this order. The caller supplies the environment and the file reader.
-pub(super) fn from_layers(
-    file: Option<(&str, &str)>,
-    env: &BTreeMap<String, String>,
-    mode: Mode,
-    read: &dyn Fn(&Path) -> io::Result<Vec<u8>>,
-    in_env_file: &BTreeMap<String, String>,
-) -> Result<Config, ConfigError> {
-    resolve(merged(file, env)?.read()?, &Keyring { env, read, mode, in_env_file })
-}
-
-fn merged<'t>(file: Option<(&str, &'t str)>, env: &'t BTreeMap<String, String>) -> Result<Sheet<'t>, ConfigError> {
-    let mut sheet = Sheet::new();
-    sheet.lay_file("hookgate.default.toml", DEFAULT_TOML)?;
+/// Merges defaults, file and environment, in this order.
+fn merged<'t>(file: Option<(&str, &'t str)>, env: &'t BTreeMap<String, String>) -> Result<Layers<'t>, ConfigError> {
+    let mut layers = Layers::new();
+    for section in Settings::declared_sections() {
+        for option in (section.options)() {
+            if let Some(default) = option.default {
+                layers.add_variable(option.name, &[section.name.into(), option.name.into()], default)?;
+            }
+        }
+    }
     if let Some((name, text)) = file {
-        sheet.lay_file(name, text)?;
+        layers.add_file(name, text)?;
     }
     if let Some(folder) = env.get("HOOKGATE_PG_BIN") {
-        sheet.lay_variable("HOOKGATE_PG_BIN", &["database".into(), "pg_bin".into()], folder)?;
+        layers.add_variable("HOOKGATE_PG_BIN", &["database".into(), "pg_bin".into()], folder)?;
     }
     // Ignore `OTEL_EXPORTER_OTLP_ENDPOINT` if it is not an HTTP URL, instead of failing to start. The variable may be
     // meant for another program, which exports over gRPC.
     if let Some(url) = env.get(COLLECTOR).filter(|text| text.starts_with("http")) {
-        sheet.lay_variable(COLLECTOR, &["traces".into(), "otlp".into()], url)?;
+        layers.add_variable(COLLECTOR, &["traces".into(), "otlp".into()], url)?;
     }
     for (variable, text) in env.iter().filter(|(name, _)| name.starts_with(PREFIX)) {
         let path: Vec<String> = variable[PREFIX.len()..].split("__").map(str::to_ascii_lowercase).collect();
-        sheet.lay_variable(variable, &path, text)?;
+        layers.add_variable(variable, &path, text)?;
     }
-    sheet.inherit("source", "source_defaults");
-    sheet.inherit("forward", "forward_defaults");
-    sheet.inherit("forward", "handler_defaults");
-    sheet.inherit("pull", "handler_defaults");
-    Ok(sheet)
-}
-
-fn resolve(settings: Settings, keyring: &Keyring<'_>) -> Result<Config, ConfigError> {
-    let mut complaints = Complaints::default();
-    let defaults = settings.handler_defaults;
-    let said = Some(defaults.attempts).filter(|attempts| *attempts != policy::UNBOUNDED);
-    let (attempts, give_up_after) = policy::written(said, &defaults.retry, defaults.give_up_after);
-    let sources: BTreeMap<Name, Source> = settings
-        .source
-        .into_iter()
-        .filter_map(|(name, source)| Some((name.clone(), source.resolve(name, keyring, &mut complaints)?)))
-        .collect();
-    let forwards = settings
-        .forward
-        .into_iter()
-        .filter_map(|forward| forward.resolve(&sources, keyring, &mut complaints))
-        .collect();
-    let pulls = settings.pull.into_iter().map(|pull| pull.resolve(&mut complaints)).collect();
-    let config = Config {
-        operator: settings.operator.resolve(keyring, &mut complaints),
-        database: settings.database.resolve(keyring, &mut complaints),
-        secrets: settings.secrets.resolve(keyring, &mut complaints),
-        traces: settings.traces.resolve(keyring, &mut complaints),
-        server: settings.server,
-        recorder: settings.recorder,
-        intake: settings.intake,
-        quarantine: settings.quarantine,
-        worker: settings.worker,
-        breaker: settings.breaker,
-        handler_defaults: HandlerPolicy { attempts, give_up_after, ..defaults },
-        outbound: settings.outbound,
-        retention: settings.retention,
-        registry: settings.registry,
-        log: settings.log,
-        sources,
-        forwards,
-        pulls,
-    };
-    complaints.none_or(config)
+    layers.inherit("source", "source_defaults");
+    layers.inherit("forward", "forward_defaults");
+    layers.inherit("forward", "handler_defaults");
+    layers.inherit("pull", "handler_defaults");
+    Ok(layers)
 }

@@ -1,44 +1,45 @@
 //! Loads the configuration from three layers: compiled-in defaults, then a file, then the environment.
 //!
 //! An unknown key is refused in every layer. The error says where the key was written and which key was probably meant.
-//! The defaults are in `hookgate.default.toml`, except for a few that depend on other settings. The configuration
-//! refers to a secret by its variable or file, and a secret's value is never shown. If two settings contradict each
-//! other, the message names both. No other part of hookgate reads the environment.
+//! The configuration refers to a secret by its variable or file, and a secret's value is never shown. If two settings
+//! contradict each other, the message names both. No other part of hookgate reads the environment.
+//!
+//! A gateway runs on [`Settings`], which has every option and private fields. [`Config`] is a view with public fields,
+//! for programs that read or change values in code. It gets no new fields, so it refuses a file that sets a newer option.
 
-mod breaker_settings;
 pub(crate) mod builtin_source;
 mod changes;
 mod check;
-mod config_error;
 mod consequences;
-mod database_settings;
+mod declare;
 mod duration;
 pub(crate) mod env_file;
+mod error;
 pub(crate) mod events;
 mod forward;
-mod intake_settings;
+mod layers;
 mod load;
 mod name;
-mod operator_settings;
 mod phrase;
-pub(crate) mod places;
+mod places;
 mod policy;
 mod print;
 mod provider;
-mod pull_settings;
-mod quarantine_settings;
+mod pull;
 mod rate;
-mod reply_settings;
-mod sealing_settings;
+mod reader;
+#[doc(hidden)]
+pub mod reference;
+mod reply;
+mod rules;
 mod secret;
 mod sections;
-mod server_tls;
-mod sheet;
+mod settings;
 mod size;
 mod source;
-mod trace_settings;
 mod unused_database;
 mod url_key;
+mod value;
 
 use std::collections::BTreeMap;
 
@@ -46,41 +47,55 @@ use serde::Serialize;
 
 pub use crate::condition::Pattern;
 pub use crate::outbound::Network;
-pub use breaker_settings::Breaker;
 pub(crate) use changes::Changes;
-pub(crate) use check::events_of_handler;
 pub use check::{Problem, Severity};
-pub use config_error::ConfigError;
-pub use database_settings::{Database, DatabaseUrl};
+pub(crate) use check::{events_of_handler, shared_event};
+pub(crate) use declare::{Fault, Group};
+pub use error::ConfigError;
+
 pub use duration::{parse as parse_duration, show as show_duration};
-pub(crate) use forward::{AllRules, Rules, has_credentials, http_url, is_of_a_hop, is_ours, with_key, written_out};
+pub(crate) use forward::{
+    AllRules, ForwardSettings, Rules, has_credentials, http_url, is_of_a_hop, is_ours, with_key, written_out,
+};
 pub use forward::{Connection, Forward, ForwardTls, Http2, Method, Permanent, Repeats, Signing, StaticHeader};
-pub use intake_settings::{Intake, IntakeLog};
 pub use load::{DEFAULT_TOML, LoadOptions};
 pub use name::Name;
 pub(crate) use name::OUTBOX;
-pub(crate) use operator_settings::TokenHash;
-pub use operator_settings::{Operator, Token, TokenRole};
 pub(crate) use phrase::from_other_toml;
-pub(crate) use policy::{GIVE_UP_AFTER, LONGEST_WINDOW, UNBOUNDED, bounds, listed};
+pub(crate) use policy::{Conflict, GIVE_UP_AFTER, UNBOUNDED, bounds, listed};
 pub use policy::{HandlerPolicy, OnFailure, Order};
-pub use pull_settings::Pull;
-pub use quarantine_settings::Quarantine;
+pub(crate) use print::significant;
+pub use pull::Pull;
+pub(crate) use pull::PullSettings;
 pub use rate::Rate;
-pub use reply_settings::Reply;
-pub use sealing_settings::Secrets;
+pub use reply::Reply;
 pub(crate) use secret::fault;
 pub use secret::{Reference, Secret};
-pub use sections::{
-    Log, LogFormat, Outbound, ProcessRole, Recorder, Registry, Retention, RetentionClass, Server, Shares, Worker,
-};
-pub use server_tls::{PemFile, ServerTls};
+pub use sections::breaker::Breaker;
+pub use sections::database::{Database, DatabaseUrl};
+pub use sections::intake::{Intake, IntakeLog};
+pub use sections::log::{Log, LogFormat};
+pub(crate) use sections::operator::TokenHash;
+pub use sections::operator::{Operator, Token, TokenRole};
+pub use sections::outbound::Outbound;
+pub use sections::quarantine::Quarantine;
+pub use sections::recorder::Recorder;
+pub use sections::registry::Registry;
+pub use sections::retention::{Retention, RetentionClass};
+pub use sections::secrets::Secrets;
+pub use sections::server::{ProcessRole, Server};
+pub use sections::server_tls::{PemFile, ServerTls};
+pub use sections::traces::Traces;
+pub use sections::worker::{Shares, Worker};
+pub use settings::Settings;
 pub use size::{parse as parse_size, show as show_size};
+pub(crate) use source::SourceSettings;
 pub use source::{OnConflict, ReplayGuard, Source};
-pub use trace_settings::Traces;
 pub(crate) use unused_database::DatabaseVariables;
 
-/// The fully loaded configuration, with all values parsed and all secrets fetched. Serialising it hides the secrets.
+/// A view of [`Settings`] whose fields a program can read and change. Serialising it hides the secrets.
+///
+/// This type and those of its fields never grow. Newer options are available only through [`Settings`].
 #[derive(Debug, Clone, Serialize)]
 pub struct Config {
     /// Listeners and request limits.
@@ -132,27 +147,4 @@ pub enum Mode {
     Serve,
     /// On a developer's machine: secrets may be written in the file.
     Dev,
-}
-
-impl Config {
-    /// Loads defaults, file and environment, and fetches every secret. Contradictions between settings are *not*
-    /// refused here, so that `hookgate check` can list them all. See [`Config::refuse_contradictions`].
-    pub fn load(options: &LoadOptions) -> Result<Self, ConfigError> {
-        load::load(options)
-    }
-
-    /// Reads only the operator listener's address. This works even if the configuration's secrets are not set.
-    pub(crate) fn operator_address(options: &LoadOptions) -> Result<std::net::SocketAddr, ConfigError> {
-        load::operator_address(options)
-    }
-
-    /// Like [`Config::load`], but parses `text` instead of a file. `{ file = … }` secrets are still read from disk.
-    pub fn from_toml(text: &str, env: &BTreeMap<String, String>, mode: Mode) -> Result<Self, ConfigError> {
-        load::from_layers(Some(("hookgate.toml", text)), env, mode, &|path| std::fs::read(path), &BTreeMap::new())
-    }
-
-    /// The compiled-in defaults alone, without sources and forwards. `hookgate dev` starts from them.
-    pub fn dev_defaults() -> Result<Self, ConfigError> {
-        Self::from_toml("", &BTreeMap::new(), Mode::Dev)
-    }
 }

@@ -1,6 +1,7 @@
 //! Rewrites the errors of the TOML parser and of serde, so that the person who wrote the setting can understand them.
 
-use super::DEFAULT_TOML;
+use super::declare::Declared;
+use super::reference;
 
 const ADDRESS: &str = "an address and a port in quotes, as in \"127.0.0.1:8080\",";
 
@@ -17,24 +18,23 @@ fn plain(wanted: &str) -> &str {
 /// Rewrites a TOML error to say what is wrong and what is expected. A value of the wrong type is not quoted, because it
 /// may be a misplaced secret.
 pub(super) fn from_toml(message: &str) -> String {
-    rephrase(message, DEFAULT_TOML)
+    rephrase(message, sections_with_key)
 }
 
 /// Like [`from_toml`], but for TOML files other than the configuration. The error for an unknown key does not suggest a
 /// configuration section.
 pub(crate) fn from_other_toml(message: &str) -> String {
-    rephrase(message, "")
+    rephrase(message, |_| Vec::new())
 }
 
-/// Rewrites a parser's message. `defaults` is the text of the default configuration, which is searched for the section
-/// that an unknown key belongs to.
-fn rephrase(message: &str, defaults: &str) -> String {
+/// Rewrites a parser's message. `homes` names the sections that an unknown key belongs to.
+fn rephrase(message: &str, homes: fn(&str) -> Vec<String>) -> String {
     let message = message.trim_end();
     if let Some(rest) = message.strip_prefix("unknown field ") {
-        return unknown("key", rest, defaults);
+        return unknown("key", rest, homes);
     }
     if let Some(rest) = message.strip_prefix("unknown variant ") {
-        return unknown("value", rest, "");
+        return unknown("value", rest, |_| Vec::new());
     }
     if let Some(field) = message.strip_prefix("missing field ") {
         return format!("the key {field} is missing here");
@@ -65,11 +65,11 @@ fn article(kind: &str) -> String {
 
 /// Rewrites serde's error for an unknown key or value. `rest` is the end of that error, in the form "`found`, expected
 /// one of `a`, `b`".
-fn unknown(what: &str, rest: &str, defaults: &str) -> String {
+fn unknown(what: &str, rest: &str, homes: fn(&str) -> Vec<String>) -> String {
     let mut quoted = rest.split('`').skip(1).step_by(2);
     let found = quoted.next().unwrap_or_default();
     let known: Vec<&str> = quoted.collect();
-    let homes = sections_with_key(found, defaults);
+    let homes = homes(found);
     if let Some((last, others)) = homes.split_last() {
         let others = if others.is_empty() { String::new() } else { format!("{} or ", others.join(", ")) };
         return format!("unknown {what} `{found}` here; it belongs to {others}{last}");
@@ -81,22 +81,11 @@ fn unknown(what: &str, rest: &str, defaults: &str) -> String {
     }
 }
 
-/// Returns the sections of the default configuration that contain `key`.
-fn sections_with_key(key: &str, defaults: &str) -> Vec<String> {
-    let (mut section, mut homes) = (String::new(), Vec::new());
-    for line in defaults.lines().map(|line| line.strip_prefix('#').unwrap_or(line)) {
-        if line.starts_with('[') && line.ends_with(']') {
-            section = match line {
-                "[source.stripe]" => "[source.NAME]".to_owned(),
-                "[source.inhouse.hmac]" => "[source.NAME.hmac]".to_owned(),
-                other => other.to_owned(),
-            };
-        } else if line.strip_prefix(key).is_some_and(|rest| rest.starts_with(" = ")) && !homes.contains(&section) {
-            homes.push(section.clone());
-        }
-    }
-    homes.retain(|home| !home.is_empty() && home != "[source.inhouse]");
-    homes
+/// Returns the headers of the sections that have an option `key`.
+fn sections_with_key(key: &str) -> Vec<String> {
+    let has_key = |option: &Declared| option.name == key && (option.options)().is_empty();
+    let tables = reference::tables().into_iter().filter(|(_, table)| (table.options)().iter().any(has_key));
+    tables.map(|(header, _)| header).collect()
 }
 
 /// Returns the word in `known` that is most similar to `found`, if they differ by only a few letters.

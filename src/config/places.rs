@@ -5,9 +5,34 @@ use hookgate_providers::{Locate, OneOrMore};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::provider::listed;
+use super::reader::{Entry, Reader, Stop};
+use super::value::{Value, values};
 
 /// The maximum number of locations that may be listed for one value.
 pub(crate) const MOST: usize = 8;
+
+/// An optional setting of one location or a list of them.
+pub(super) struct Places(Option<Vec<String>>);
+
+impl From<Places> for Option<Vec<String>> {
+    fn from(Places(places): Places) -> Self {
+        places
+    }
+}
+
+impl Value for Places {
+    const KIND: &'static str = OneOrMore::KIND;
+
+    fn read(entry: Entry<'_>, _: &mut Reader<'_>) -> Result<Self, Stop> {
+        entry.deserialize_with(deserialize).map(Self)
+    }
+
+    fn absent() -> Option<Self> {
+        Some(Self(None))
+    }
+}
+
+values!(hidden OneOrMore => "locations");
 
 pub(super) fn serialize<S: Serializer>(places: &Option<Vec<String>>, out: S) -> Result<S::Ok, S::Error> {
     places.serialize(out)

@@ -16,20 +16,20 @@ use super::show_duration;
 const CUSTOM: &str = "hmac";
 const LONGEST_TOLERANCE: Duration = Duration::from_secs(86_400);
 
-/// The provider settings of a source.
-pub(super) struct Wanted<'a> {
+/// The provider that a source chooses, and what it changes in that provider's rules.
+pub(super) struct Choice<'a> {
     pub(super) source: &'a str,
     pub(super) provider: &'a str,
-    pub(super) hmac: Option<&'a toml::Table>,
+    pub(super) hmac: Option<toml::Table>,
     pub(super) signed: Option<SignedForm>,
     pub(super) tolerance: Option<Duration>,
     pub(super) overrides: Overrides,
 }
 
 /// The provider's rules, with the source's own settings applied. The error names the setting and says what to write.
-pub(super) fn resolve(wanted: &Wanted<'_>) -> Result<Provider, String> {
-    let source = format!("source.{}", wanted.source);
-    let provider = match (wanted.provider, wanted.hmac) {
+pub(super) fn resolve(choice: &Choice<'_>) -> Result<Provider, String> {
+    let source = format!("source.{}", choice.source);
+    let provider = match (choice.provider, &choice.hmac) {
         (CUSTOM, Some(description)) => described(&source, description)?,
         (CUSTOM, None) => {
             return Err(format!(
@@ -45,9 +45,9 @@ pub(super) fn resolve(wanted: &Wanted<'_>) -> Result<Provider, String> {
         }
         (name, None) => *find(name).ok_or_else(|| unknown(&source, name))?,
     };
-    let provider = Provider { signed: wanted.signed.unwrap_or(provider.signed), ..provider };
-    let provider = provider.with(&wanted.overrides).map_err(|error| format!("{source}: {error}"))?;
-    match wanted.tolerance {
+    let provider = Provider { signed: choice.signed.unwrap_or(provider.signed), ..provider };
+    let provider = provider.with(&choice.overrides).map_err(|error| format!("{source}: {error}"))?;
+    match choice.tolerance {
         Some(tolerance) => tolerating(&source, provider, tolerance),
         None => Ok(provider),
     }

@@ -90,7 +90,7 @@ impl fmt::Display for Reference {
 }
 
 /// A secret as written in the configuration: `{ env = "X" }`, `{ file = "…" }`, or a literal.
-pub(super) struct SecretSetting {
+pub(super) struct WrittenSecret {
     pub(super) name: Option<Name>,
     pub(super) place: Place,
 }
@@ -101,26 +101,26 @@ pub(super) enum Place {
     Literal(SecretString),
 }
 
-impl<'de> Deserialize<'de> for SecretSetting {
+impl<'de> Deserialize<'de> for WrittenSecret {
     fn deserialize<D: Deserializer<'de>>(input: D) -> Result<Self, D::Error> {
-        input.deserialize_any(SettingVisitor)
+        input.deserialize_any(SecretVisitor)
     }
 }
 
-struct SettingVisitor;
+struct SecretVisitor;
 
-impl<'de> Visitor<'de> for SettingVisitor {
-    type Value = SecretSetting;
+impl<'de> Visitor<'de> for SecretVisitor {
+    type Value = WrittenSecret;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a reference: { env = \"VARIABLE\" } or { file = \"path\" }")
     }
 
-    fn visit_str<E: de::Error>(self, text: &str) -> Result<SecretSetting, E> {
-        Ok(SecretSetting { name: None, place: Place::Literal(text.into()) })
+    fn visit_str<E: de::Error>(self, text: &str) -> Result<WrittenSecret, E> {
+        Ok(WrittenSecret { name: None, place: Place::Literal(text.into()) })
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<SecretSetting, A::Error> {
+    fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<WrittenSecret, A::Error> {
         #[derive(Deserialize)]
         #[serde(deny_unknown_fields)]
         struct Keys {
@@ -138,7 +138,7 @@ impl<'de> Visitor<'de> for SettingVisitor {
                 return Err(de::Error::custom("a secret needs exactly one location: either `env` or `file`"));
             }
         };
-        Ok(SecretSetting { name: keys.name, place })
+        Ok(WrittenSecret { name: keys.name, place })
     }
 }
 
@@ -164,14 +164,14 @@ pub(super) struct Keyring<'a> {
 impl Keyring<'_> {
     /// Fetches a secret for `setting` (a key such as `source.stripe.secrets`). The error names the setting and the
     /// variable or file, and says what to do. The error never contains the secret's value.
-    pub(super) fn fetch(&self, setting: &str, wanted: SecretSetting) -> Result<Secret, String> {
-        if matches!(wanted.place, Place::Literal(_)) && self.mode != Mode::Dev {
+    pub(super) fn fetch(&self, setting: &str, written: WrittenSecret) -> Result<Secret, String> {
+        if matches!(written.place, Place::Literal(_)) && self.mode != Mode::Dev {
             return Err(format!(
                 "`{setting}` contains a plaintext secret: put it in an environment variable or a file and write \
                  {{ env = \"VARIABLE\" }} or {{ file = \"path\" }} (only `hookgate dev` and `hookgate check --dev` accept literals)"
             ));
         }
-        let secret = self.fetch_any(setting, wanted)?;
+        let secret = self.fetch_any(setting, written)?;
         let variable = match secret.reference() {
             Reference::Env(variable) => Some(variable.as_str()),
             Reference::File(_) | Reference::Literal => None,
@@ -184,8 +184,8 @@ impl Keyring<'_> {
 
     /// Like [`Self::fetch`], but accepts a literal in every mode and does not check for pasting mistakes. Use this
     /// method for values that may be written in the configuration, such as a database URL without a password.
-    pub(super) fn fetch_any(&self, setting: &str, wanted: SecretSetting) -> Result<Secret, String> {
-        let (reference, value) = match wanted.place {
+    pub(super) fn fetch_any(&self, setting: &str, written: WrittenSecret) -> Result<Secret, String> {
+        let (reference, value) = match written.place {
             Place::Env(variable) => {
                 let value = self.env.get(&variable).ok_or_else(|| self.unset(setting, &variable))?;
                 (Reference::Env(variable), SecretString::from(value.as_str()))
@@ -214,7 +214,7 @@ impl Keyring<'_> {
                 "`{setting}` is blank in {place}: anyone could sign with it; put the real secret there"
             ));
         }
-        Ok(Secret { name: wanted.name, reference, value })
+        Ok(Secret { name: written.name, reference, value })
     }
 
     fn unset(&self, setting: &str, variable: &str) -> String {

@@ -40,19 +40,15 @@ pub(super) fn deserialize<'de, D: Deserializer<'de>>(input: D) -> Result<usize, 
     input.deserialize_any(Text)
 }
 
-/// Serde functions for a size that may be left out.
+/// Serialises a size that may be left out.
 pub(super) mod optional {
-    use super::{Deserializer, Serializer, show};
+    use super::{Serializer, show};
 
     pub(in crate::config) fn serialize<S: Serializer>(bytes: &Option<usize>, out: S) -> Result<S::Ok, S::Error> {
         match bytes {
             Some(bytes) => out.serialize_some(&show(*bytes)),
             None => out.serialize_none(),
         }
-    }
-
-    pub(in crate::config) fn deserialize<'de, D: Deserializer<'de>>(input: D) -> Result<Option<usize>, D::Error> {
-        super::deserialize(input).map(Some)
     }
 }
 

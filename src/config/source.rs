@@ -1,86 +1,162 @@
 //! `[source.NAME]`: reads and validates the settings of one ingest endpoint.
 
+mod hmac;
+
 use std::time::Duration;
 
-use hookgate_providers::{IdNames, OneOrMore, Overrides, Provider, Secret as Key, SignedForm, Warning};
+use hookgate_providers::{IdNames, Overrides, Provider, Secret as Key, SignedForm, Warning};
 use serde::{Deserialize, Serialize, Serializer};
 
-use super::config_error::Complaints;
-use super::reply_settings::{Reply, ReplySettings};
-use super::secret::{Keyring, Secret, SecretSetting};
-use super::{Name, Network, Rate, RetentionClass, duration, provider, size, url_key};
+use super::declare::{declare, settings};
+use super::places::Places;
+use super::reader::{Reader, Stop, Table};
+use super::rules::{Quantity, base_url, refuse_if};
+use super::secret::{Secret, WrittenSecret};
+use super::value::{Size, values};
+use super::{Name, Network, Rate, Reply, RetentionClass, duration, provider, size, url_key};
+use hmac::{HMAC_EXAMPLE, hmac_options};
 
-/// An ingest endpoint, `/in/{name}`.
-#[derive(Debug, Clone, Serialize)]
-pub struct Source {
-    /// The name in the URL.
-    #[serde(skip)]
-    pub name: Name,
-    /// The provider's rules, with this source's own settings applied.
-    #[serde(serialize_with = "by_name")]
-    pub provider: Provider,
-    /// Whether the source receives requests. If disabled, senders get the same response as for an unknown source.
-    pub enabled: bool,
-    /// The secrets that verify requests. A request may match any of them. The list can be empty only if the provider
-    /// sends its secret in a handshake.
-    pub secrets: Vec<Secret>,
-    /// The verification keys derived from `secrets`, in the same order.
-    #[serde(skip)]
-    pub keys: Vec<Key>,
-    /// A secret path segment after the source's name: `/in/{name}/{url_key}`. If `None`, the URL has no such segment.
-    pub url_key: Option<Secret>,
-    /// Whether the source also accepts requests to subpaths of its URL.
-    pub subpaths: bool,
-    /// The URL at which providers reach this source, instead of `server.public_url`.
-    pub public_url: Option<String>,
-    /// The tenant that the events belong to, if any. The API and the dashboard show it with each delivery.
-    pub tenant: Option<Name>,
-    /// The source's share of a handler's concurrency, relative to the other sources of that handler.
-    pub weight: u16,
-    /// Whether the signature covers a compressed body before or after decompression. If `None`, the provider's default
-    /// applies.
-    pub signed: Option<SignedForm>,
-    /// The maximum difference between a signed timestamp and the current time. If `None`, the provider's limit applies.
-    #[serde(with = "duration::optional")]
-    pub tolerance: Option<Duration>,
-    /// The maximum body size in bytes. If `None`, `server.max_body` applies.
-    #[serde(with = "size::optional")]
-    pub max_body: Option<usize>,
-    /// The networks that may send requests. An empty list allows all networks.
-    pub allow_from: Vec<Network>,
-    /// The maximum number of deliveries that one process accepts per period. If `None`, there is no limit.
-    pub rate: Option<Rate>,
-    /// The maximum number of requests that one process accepts from one address per period, valid or not. If `None`,
-    /// there is no limit.
-    pub peer_rate: Option<Rate>,
-    /// How to handle a request that has the same event id as an earlier request, but a different body.
-    pub on_conflict: OnConflict,
-    /// How to handle a possible replay attack: a request that repeats earlier signed content with a different, unsigned
-    /// id.
-    pub replay_guard: ReplayGuard,
-    /// Whether refused requests are kept for operators.
-    pub quarantine: bool,
-    /// How long payloads are kept.
-    pub retention: RetentionClass,
-    /// Where to find the provider's event id in a request. If `None`, the provider's default applies.
-    ///
-    /// This field, `event_type`, `ordering_key`, `version` and `hmac` are kept only for display and for configuration
-    /// checks. `provider` already includes their values.
-    pub delivery_id: Option<Vec<String>>,
-    /// Where to find the event type in a request. If `None`, the provider's default applies.
-    pub event_type: Option<Vec<String>>,
-    /// Where to find the ordering key in a request. If `None`, the provider's default applies.
-    pub ordering_key: Option<Vec<String>>,
-    /// Where a request gives the version of the object that it describes. If `None`, the provider's default applies.
-    pub version: Option<Vec<String>>,
-    /// A custom HTTP response that acknowledges webhooks, instead of the default response for this provider.
-    pub reply: Option<Reply>,
-    /// How long a handler may take to produce the response for the sender, measured from the arrival of the request's
-    /// headers. The default is slightly less than the provider's timeout.
-    #[serde(with = "duration::optional")]
-    pub respond_within: Option<Duration>,
-    /// How requests are signed, for provider `hmac`.
-    pub hmac: Option<toml::Table>,
+settings! {
+    /// A source receives webhooks at `/in/NAME`.
+    struct SourceSettings extends Source {}
+}
+
+declare! {
+    /// An ingest endpoint, `/in/{name}`. `provider` already includes the values of `signed`, `tolerance`, `hmac` and
+    /// the locations of ids. Those fields are kept only for display and for checks.
+    #[derive(Debug, Clone, Serialize)]
+    pub struct Source {
+        /// The provider. `hookgate providers list` shows the names. For any other, use `"hmac"` and fill in
+        /// `[source.NAME.hmac]`. With `"api"`, your own services post commands to `/in/NAME/OPERATION` with a bearer
+        /// token and an Idempotency-Key, and each command is done once.
+        #[option(example = "stripe")]
+        #[serde(serialize_with = "by_name")]
+        pub provider: Provider as String,
+        /// Whether the source receives requests. A disabled source is answered like an unknown one: 404.
+        #[option(default = true, inherited)]
+        pub enabled: bool,
+        /// The active secrets. A request may match any of them, and the delivery shows which one did. One newline at
+        /// the end of a file is not part of the secret; every other byte is. The list may be empty only if the provider
+        /// sends its secret in a handshake. For `"api"`, these are the bearer tokens, and each needs a `name`, which
+        /// identifies the caller.
+        #[option(example = [{ name = "new", env = "STRIPE_SECRET" }, { name = "old", file = "/run/secrets/stripe_old" }])]
+        pub secrets: Vec<Secret>,
+        /// A secret URL suffix, `/in/NAME/KEY`, for providers that do not sign requests. Use `openssl rand -hex 16`, or
+        /// any 16 to 128 characters from `A-Z a-z 0-9 - . _ ~`. A wrong key is treated like an unknown source. The key
+        /// is never stored.
+        #[option(example = { env = "STRIPE_URL_KEY" })]
+        pub url_key: Option<Secret>,
+        /// Whether all paths below `/in/NAME` belong to the source too. The rest of the path is part of the signed URL
+        /// and is stored with the delivery. For `"api"`, this is always on.
+        #[option(default = false, inherited)]
+        pub subpaths: bool,
+        /// The URL at which the provider reaches this source, if it is not `server.public_url`.
+        #[option(example = "https://other.example.com", check = base_url)]
+        pub public_url: Option<String>,
+        /// The tenant that the events belong to. The API and the dashboard show it with each delivery.
+        #[option(example = "acme")]
+        pub tenant: Option<Name>,
+        /// The source's share of a handler's concurrency, from 1 to 100, relative to the handler's other sources.
+        #[option(default = 1, check = up_to_100, inherited)]
+        pub weight: u16,
+        /// The form of a compressed body (`Content-Encoding`) that is signed: `"received"`, as it was sent, or
+        /// `"decoded"`, as it was before compression. If it is not set, the provider's form applies, which for nearly
+        /// all is `"received"`.
+        #[option(example = "decoded")]
+        pub signed: Option<SignedForm>,
+        /// How old, or how far ahead, a signed timestamp may be, from 1s to 1d. If it is not set, the provider's
+        /// recommendation applies.
+        #[option(example = "5m", inherited)]
+        #[serde(with = "duration::optional")]
+        pub tolerance: Option<Duration>,
+        /// The maximum size of a request body, if it differs from `server.max_body`.
+        #[option(example = "1MB", inherited)]
+        #[serde(with = "size::optional")]
+        pub max_body: Option<usize> as Option<Size>,
+        /// Networks that may post to the source. All others get 404, as if it did not exist. An empty list allows all
+        /// networks. Behind a proxy, list the proxy in `server.trusted_proxies`, or every request seems to come from
+        /// the proxy.
+        #[option(default = [], example = ["192.0.2.0/24", "2001:db8::/32"], inherited)]
+        pub allow_from: Vec<Network>,
+        /// The rate limit for the source's deliveries. The number is also the burst size. Above the limit, requests get
+        /// 429 and Retry-After. Each process counts separately.
+        #[option(example = "1000/s", check = lets_some_through, inherited)]
+        pub rate: Option<Rate>,
+        /// Like `rate`, but for the requests from one address, valid or not.
+        #[option(example = "100/s", check = lets_some_through, inherited)]
+        pub peer_rate: Option<Rate>,
+        /// What happens to a known delivery id that comes with another body. `"park"` stores the delivery, but runs it
+        /// only after `hookgate replay ID`. `"process"` handles it as a separate delivery. If it is not set, it is
+        /// `"park"`, except for a source that sets `delivery_id` and meets two conditions. First, the signature covers
+        /// the body, or the provider authenticates with a plain token or HTTP Basic. Second, an attacker can't change
+        /// the id to evade a check: either the id is signed, or the source has neither `replay_guard = "park"` nor a
+        /// provider whose event type hookgate checks against the body. It has no effect for `"api"`.
+        #[option(example = "park", inherited)]
+        pub on_conflict: OnConflict as Option<OnConflict>,
+        /// Some providers sign the body but not the delivery id (GitHub, Shopify). Anyone who has seen one request can
+        /// then send it again under another id. `"flag"` links such a delivery to the first and handles it. `"park"`
+        /// stores it without running it, like a conflict. Some providers send equal bodies for different events:
+        /// `"park"` holds those back too. It has no effect for `"api"`.
+        #[option(default = "flag", inherited)]
+        pub replay_guard: ReplayGuard,
+        /// Whether refused requests are kept, as `[quarantine]` says.
+        #[option(default = true, inherited)]
+        pub quarantine: bool,
+        /// The class in `[retention]` that applies: `"short"`, `"standard"` or `"long"`.
+        #[option(default = "standard", inherited)]
+        pub retention: RetentionClass,
+        /// Where the provider's event id is, if the provider's own rule does not suit. Request ids, trace headers,
+        /// attempt counters and times are refused. It is not allowed for `"api"`.
+        #[option(example = ["json:/id"])]
+        pub delivery_id: Option<Vec<String>> as Places,
+        /// Where the event type is, if the provider's own rule does not suit. For `"api"`, it applies if the URL names
+        /// no operation, and the default is the body's field `type`.
+        #[option(example = ["json:/type"])]
+        pub event_type: Option<Vec<String>> as Places,
+        /// Where the ordering key is, if the provider's own rule does not suit.
+        #[option(example = ["json:/data/object/id"])]
+        pub ordering_key: Option<Vec<String>> as Places,
+        /// Where the version is, if the provider's own rule does not suit. The version is a date or a number that grows
+        /// with each change of an object.
+        #[option(example = ["json:/created"])]
+        pub version: Option<Vec<String>> as Places,
+        /// Overrides the response that the provider expects. `status` is 200 to 299. `body` has at most 4096 bytes, and
+        /// defaults to hookgate's JSON with the delivery id. It is not allowed for `"api"`.
+        #[option(example = { status = 200, body = "ok", content_type = "text/plain" })]
+        pub reply: Option<Reply>,
+        /// How long a handler with `respond` may take to answer, counted from the arrival of the request's headers.
+        /// After that the sender gets the usual answer, and the job goes on. The default is the provider's timeout
+        /// minus a sixth, and minus at least half a second. For `"api"`, it limits `Prefer: wait=N`.
+        #[option(example = "2s")]
+        #[serde(with = "duration::optional")]
+        pub respond_within: Option<Duration>,
+        /// How requests are signed, for `provider = "hmac"`: any provider that is not built in and signs with HMAC.
+        #[option(options = hmac_options, apart = HMAC_EXAMPLE)]
+        pub hmac: Option<toml::Table>,
+    }
+    derived {
+        /// The name in the URL.
+        #[serde(skip)]
+        pub name: Name,
+        /// The verification keys derived from `secrets`, in the same order.
+        #[serde(skip)]
+        pub keys: Vec<Key>,
+    }
+}
+
+fn up_to_100(weight: &u16) -> Result<(), String> {
+    refuse_if(
+        !(1..=100).contains(weight),
+        format!("is {weight}: make it 1 to 100; to disable the source, set `enabled = false`"),
+    )
+}
+
+fn lets_some_through(rate: &Option<Rate>) -> Result<(), String> {
+    refuse_if(rate.is_zero(), "is 0, so nothing would ever get through: make it at least 1, or set `enabled = false`")
+}
+
+fn by_name<S: Serializer>(provider: &Provider, out: S) -> Result<S::Ok, S::Error> {
+    out.serialize_str(provider.name)
 }
 
 impl Source {
@@ -92,7 +168,83 @@ impl Source {
             None => format!("/in/{}", self.name),
         }
     }
+
+    pub(super) fn read(name: Name, table: &Table<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+        let provider: String = table.get("provider", reader)?;
+        let setting = table.key("secrets");
+        let count = table.get::<Vec<WrittenSecret>>("secrets", reader)?.len();
+        reader.errors.take(provider::few_enough(&setting, count));
+        let secrets: Vec<Secret> = table.get("secrets", reader)?;
+        let url_key: Option<Secret> = table.get("url_key", reader)?;
+        let url_key = url_key.and_then(|key| reader.errors.take(url_key::check(&table.key("url_key"), key)));
+        let reply = table.get("reply", reader)?;
+        let choice = provider::Choice {
+            source: name.as_str(),
+            provider: &provider,
+            hmac: table.get("hmac", reader)?,
+            signed: table.get("signed", reader)?,
+            tolerance: table.get("tolerance", reader)?,
+            overrides: Overrides {
+                delivery_id: table.get("delivery_id", reader)?,
+                event_type: table.get("event_type", reader)?,
+                ordering_key: table.get("ordering_key", reader)?,
+                version: table.get("version", reader)?,
+            },
+        };
+        let provider = reader.accept(provider::resolve(&choice))?;
+        let provider::Choice { hmac, signed, tolerance, overrides, .. } = choice;
+        if count == 0 && !provider.offers_secrets() {
+            reader.errors.push(format!(
+                "`{setting}` is empty: without a secret anyone could post to /in/{name}; add {{ env = \"VARIABLE\" }}"
+            ));
+        }
+        for secret in secrets.iter().filter(|secret| provider.takes_commands() && secret.name().is_none()) {
+            reader.errors.push(format!(
+                "`{setting}` ({reference}) has no `name`, which identifies the caller: write {{ name = \"CALLER\", … \
+                 }}, the same for all tokens of one caller",
+                reference = secret.reference()
+            ));
+        }
+        let keys = secrets
+            .iter()
+            .filter_map(|secret| reader.errors.take(provider::key(&setting, &provider, secret)))
+            .collect();
+        let replay_guard = table.get("replay_guard", reader)?;
+        let on_conflict: Option<OnConflict> = table.get("on_conflict", reader)?;
+        Ok(Self {
+            name,
+            provider,
+            enabled: table.get("enabled", reader)?,
+            secrets,
+            keys,
+            url_key,
+            subpaths: table.get("subpaths", reader)?,
+            public_url: table.get("public_url", reader)?,
+            reply,
+            respond_within: table.get("respond_within", reader)?,
+            tenant: table.get("tenant", reader)?,
+            weight: table.get("weight", reader)?,
+            signed,
+            tolerance,
+            max_body: table.get::<Option<Size>>("max_body", reader)?.map(usize::from),
+            allow_from: table.get("allow_from", reader)?,
+            rate: table.get("rate", reader)?,
+            peer_rate: table.get("peer_rate", reader)?,
+            on_conflict: on_conflict.unwrap_or_else(|| OnConflict::default_for(&provider, replay_guard)),
+            replay_guard,
+            quarantine: table.get("quarantine", reader)?,
+            retention: table.get("retention", reader)?,
+            delivery_id: provider::listed(overrides.delivery_id.as_ref()),
+            event_type: provider::listed(overrides.event_type.as_ref()),
+            ordering_key: provider::listed(overrides.ordering_key.as_ref()),
+            version: provider::listed(overrides.version.as_ref()),
+            hmac,
+        })
+    }
 }
+
+values!(OnConflict => "word", ReplayGuard => "word");
+values!(hidden SignedForm => "word");
 
 /// How to handle a request that has the same event id as an earlier request, but a different body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -131,135 +283,4 @@ pub enum ReplayGuard {
     Flag,
     /// Marks the request as a repeat of the original delivery. No handler runs until an operator replays it.
     Park,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields, expecting = "a table of settings")]
-pub(super) struct SourceSettings {
-    provider: String,
-    secrets: Vec<SecretSetting>,
-    url_key: Option<SecretSetting>,
-    subpaths: bool,
-    public_url: Option<String>,
-    reply: Option<ReplySettings>,
-    tenant: Option<Name>,
-    enabled: bool,
-    weight: u16,
-    signed: Option<SignedForm>,
-    #[serde(default, with = "duration::optional")]
-    tolerance: Option<Duration>,
-    #[serde(default, with = "size::optional")]
-    max_body: Option<usize>,
-    allow_from: Vec<Network>,
-    rate: Option<Rate>,
-    peer_rate: Option<Rate>,
-    on_conflict: Option<OnConflict>,
-    replay_guard: ReplayGuard,
-    quarantine: bool,
-    retention: RetentionClass,
-    delivery_id: Option<OneOrMore>,
-    event_type: Option<OneOrMore>,
-    ordering_key: Option<OneOrMore>,
-    version: Option<OneOrMore>,
-    #[serde(default, with = "duration::optional")]
-    respond_within: Option<Duration>,
-    hmac: Option<toml::Table>,
-}
-
-fn by_name<S: Serializer>(provider: &Provider, out: S) -> Result<S::Ok, S::Error> {
-    out.serialize_str(provider.name)
-}
-
-/// `[source_defaults]`. This type exists only to validate the section, even if no source inherits from it.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields, expecting = "a table of settings")]
-#[expect(dead_code, reason = "sources inherit the table before this is read")]
-pub(super) struct SourceDefaults {
-    enabled: bool,
-    weight: u16,
-    subpaths: bool,
-    #[serde(default, with = "duration::optional")]
-    tolerance: Option<Duration>,
-    #[serde(default, with = "size::optional")]
-    max_body: Option<usize>,
-    allow_from: Vec<Network>,
-    rate: Option<Rate>,
-    peer_rate: Option<Rate>,
-    on_conflict: Option<OnConflict>,
-    replay_guard: ReplayGuard,
-    quarantine: bool,
-    retention: RetentionClass,
-}
-
-impl SourceSettings {
-    pub(super) fn resolve(self, name: Name, keyring: &Keyring<'_>, complaints: &mut Complaints) -> Option<Source> {
-        let setting = format!("source.{name}.secrets");
-        let is_empty = self.secrets.is_empty();
-        complaints.take(provider::few_enough(&setting, self.secrets.len()));
-        let secrets: Vec<Secret> =
-            self.secrets.into_iter().filter_map(|secret| complaints.take(keyring.fetch(&setting, secret))).collect();
-        let url_key = self.url_key.and_then(|secret| {
-            let setting = format!("source.{name}.url_key");
-            complaints.take(keyring.fetch(&setting, secret).and_then(|key| url_key::check(&setting, key)))
-        });
-        let reply = self.reply.and_then(|reply| complaints.take(reply.resolve(&format!("source.{name}.reply"))));
-        let wanted = provider::Wanted {
-            source: name.as_str(),
-            provider: &self.provider,
-            hmac: self.hmac.as_ref(),
-            signed: self.signed,
-            tolerance: self.tolerance,
-            overrides: Overrides {
-                delivery_id: self.delivery_id,
-                event_type: self.event_type,
-                ordering_key: self.ordering_key,
-                version: self.version,
-            },
-        };
-        let provider = complaints.take(provider::resolve(&wanted))?;
-        if is_empty && !provider.offers_secrets() {
-            complaints.push(format!(
-                "`{setting}` is empty: without a secret anyone could post to /in/{name}; add {{ env = \"VARIABLE\" }}"
-            ));
-        }
-        for secret in secrets.iter().filter(|secret| provider.takes_commands() && secret.name().is_none()) {
-            complaints.push(format!(
-                "`{setting}` ({reference}) has no `name`, which identifies the caller: write {{ name = \"CALLER\", … \
-                 }}, the same for all tokens of one caller",
-                reference = secret.reference()
-            ));
-        }
-        let keys =
-            secrets.iter().filter_map(|secret| complaints.take(provider::key(&setting, &provider, secret))).collect();
-        let overrides = wanted.overrides;
-        Some(Source {
-            name,
-            provider,
-            enabled: self.enabled,
-            secrets,
-            keys,
-            url_key,
-            subpaths: self.subpaths,
-            public_url: self.public_url,
-            reply,
-            respond_within: self.respond_within,
-            tenant: self.tenant,
-            weight: self.weight,
-            signed: self.signed,
-            tolerance: self.tolerance,
-            max_body: self.max_body,
-            allow_from: self.allow_from,
-            rate: self.rate,
-            peer_rate: self.peer_rate,
-            on_conflict: self.on_conflict.unwrap_or_else(|| OnConflict::default_for(&provider, self.replay_guard)),
-            replay_guard: self.replay_guard,
-            quarantine: self.quarantine,
-            retention: self.retention,
-            delivery_id: provider::listed(overrides.delivery_id.as_ref()),
-            event_type: provider::listed(overrides.event_type.as_ref()),
-            ordering_key: provider::listed(overrides.ordering_key.as_ref()),
-            version: provider::listed(overrides.version.as_ref()),
-            hmac: self.hmac,
-        })
-    }
 }

@@ -12,11 +12,11 @@ use super::pace::Pace;
 use super::sign::Signer;
 use super::{BoxError, Destination, Dialer, Failure, KINDS, Message, Refusal, Retry, headers, retry_safety};
 use crate::breaker::names;
-use crate::config::{self, Forward, Pattern};
+use crate::config::{self, ForwardSettings, Pattern};
 use crate::handler::{Context, Handler, HandlerError, Kind, Named, Run, on};
 
 /// Makes the handler for a `[[forward]]` of the configuration. Opens no connection yet.
-pub(crate) fn configured(forward: &Forward, dialer: &Arc<Dialer>) -> Result<Handler, BoxError> {
+pub(crate) fn configured(forward: &ForwardSettings, dialer: &Arc<Dialer>) -> Result<Handler, BoxError> {
     let patterns: Vec<&str> = forward.events.iter().map(Pattern::as_str).collect();
     let named = on(forward.from.as_str(), &patterns).name(forward.name.as_str()).policy(&forward.policy);
     let named = forward.when.iter().cloned().fold(named, Named::when);
@@ -27,13 +27,13 @@ pub(crate) fn configured(forward: &Forward, dialer: &Arc<Dialer>) -> Result<Hand
 }
 
 /// The name of a forward's circuit breaker, if it has one.
-pub(crate) fn breaker(forward: &Forward) -> Option<String> {
+pub(crate) fn breaker(forward: &ForwardSettings) -> Option<String> {
     forward.breaker.then(|| names::of_forward(forward.name.as_str(), &forward.shown_to()))
 }
 
 /// A forward at work.
 pub(super) struct Forwarder {
-    pub(super) settings: Arc<Forward>,
+    pub(super) settings: Arc<ForwardSettings>,
     pub(super) destination: Box<dyn Destination>,
     /// How long the destination recognises a repeated key, if the forward relies on that.
     pub(super) key_ttl: Option<Duration>,
@@ -44,7 +44,7 @@ pub(super) struct Forwarder {
 }
 
 impl Forwarder {
-    pub(super) fn new(forward: &Forward, dialer: &Arc<Dialer>) -> Result<Self, BoxError> {
+    pub(super) fn new(forward: &ForwardSettings, dialer: &Arc<Dialer>) -> Result<Self, BoxError> {
         // A program can change `to` after the configuration was loaded.
         let kind = KINDS.iter().find(|kind| kind.rules.schemes.contains(&forward.to.scheme()));
         let kind = kind.ok_or("`to` must begin with http:// or https://")?;

@@ -8,7 +8,7 @@ use hookgate_providers::SignError;
 
 use super::indexes;
 use super::sign::Signer;
-use crate::config::{Forward, is_of_a_hop, is_ours};
+use crate::config::{ForwardSettings, is_of_a_hop, is_ours};
 use crate::handler::Delivery;
 use crate::hops;
 use crate::telemetry::traces::TRACEPARENT;
@@ -31,7 +31,7 @@ pub(super) struct Facts<'a> {
 }
 
 /// The headers that a forward's settings add to every message.
-pub(super) fn configured(forward: &Forward, with_auth: bool) -> HeaderMap {
+pub(super) fn configured(forward: &ForwardSettings, with_auth: bool) -> HeaderMap {
     let auth = forward.auth.iter().filter(|_| with_auth);
     forward.headers.iter().chain(auth).map(|header| (header.name.clone(), header.value.clone())).collect()
 }

@@ -31,7 +31,7 @@ use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 
 use crate::answers::Answer;
-use crate::config::{AllRules, Forward, Rules};
+use crate::config::{AllRules, ForwardSettings, Rules};
 use crate::handler::Delivery;
 pub(crate) use dialer::Dialer;
 
@@ -50,7 +50,7 @@ struct Kind {
 }
 
 /// Prepares a forward's destination. `hookgate check` calls this too, so it neither connects nor starts a task.
-type Open = fn(&Arc<Forward>, &Arc<Dialer>) -> Result<Box<dyn Destination>, BoxError>;
+type Open = fn(&Arc<ForwardSettings>, &Arc<Dialer>) -> Result<Box<dyn Destination>, BoxError>;
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 

@@ -6,17 +6,17 @@ use hookgate_providers::scheme::SharedKey;
 use hookgate_providers::{Headers, SignError, Unsigned, resign};
 use http::header::{HeaderMap, HeaderName, HeaderValue};
 
-use crate::config::{self, Forward, Signing};
+use crate::config::{self, ForwardSettings, Signing};
 
 /// Signs the messages of one forward, as its setting `sign` says.
 pub(super) struct Signer {
-    forward: Arc<Forward>,
+    forward: Arc<ForwardSettings>,
     /// The key for Standard Webhooks.
     key: Option<SharedKey>,
 }
 
 impl Signer {
-    pub(super) fn of(forward: &Arc<Forward>) -> Result<Self, &'static str> {
+    pub(super) fn of(forward: &Arc<ForwardSettings>) -> Result<Self, &'static str> {
         let key = match &forward.signing {
             Signing::StandardWebhooks { secret } => {
                 let key = SharedKey::parse(secret.expose().trim().as_bytes()).ok().filter(|key| !key.is_short());

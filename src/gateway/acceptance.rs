@@ -7,14 +7,14 @@ use sqlx::postgres::PgConnectOptions;
 
 use super::Program;
 use crate::Error;
-use crate::config::{Config, IntakeLog, Pattern, Problem, ProcessRole, Severity, events, events_of_handler};
+use crate::config::{IntakeLog, Pattern, Problem, ProcessRole, Settings, Severity, events, events_of_handler};
 use crate::destination::{Dialer, forward};
 use crate::handler::{Handler, Kind, pull, refuse_two_answers};
 use crate::outbound::Resolver;
 
 /// A configuration that a gateway can run with.
 pub(super) struct Accepted {
-    pub(super) config: Config,
+    pub(super) config: Settings,
     /// The application's Rust handlers, and the configured forwards and pull handlers.
     pub(super) handlers: Vec<Handler>,
     /// The warnings and notes, most severe first.
@@ -34,7 +34,7 @@ impl Accepted {
 
 impl Program {
     /// Checks everything that can be known without opening a port or the database.
-    pub(super) fn accept(&self, config: Config) -> Result<Accepted, Error> {
+    pub(super) fn accept(&self, config: Settings) -> Result<Accepted, Error> {
         let config = self.provided.complete(config)?;
         let mut remarks = config.refuse_contradictions().map_err(Error::configuration)?;
         if let Some(url) = config.database.url.as_ref().filter(|_| self.provided.pool.is_none()) {
@@ -49,7 +49,7 @@ impl Program {
     }
 
     /// Lists all that [`Program::accept`] finds, most severe first. There is an error exactly if it refuses.
-    pub(super) fn problems(&self, config: Config) -> Vec<Problem> {
+    pub(super) fn problems(&self, config: Settings) -> Vec<Problem> {
         let refused = match self.accept(config.clone()) {
             Ok(accepted) => return accepted.remarks,
             Err(refused) => refused,
@@ -62,7 +62,7 @@ impl Program {
 
     /// Combines the application's Rust handlers with the configured forwards and pull handlers. Fails if two have the
     /// same name.
-    fn all_handlers(&self, config: &Config, remarks: &mut Vec<Problem>) -> Result<Vec<Handler>, Error> {
+    fn all_handlers(&self, config: &Settings, remarks: &mut Vec<Problem>) -> Result<Vec<Handler>, Error> {
         let mut handlers = self.handlers.clone();
         let dialer = Dialer::new(Resolver::of_operators(&config.outbound.allow, self.names.clone()));
         for forward in &config.forwards {
@@ -93,7 +93,7 @@ impl Program {
 /// Compares the handler's event patterns with the event types that its providers send. Warns about a pattern that
 /// matches no known type. If a provider splits a type into subtypes, such as `pull_request.opened`, the pattern
 /// `pull_request` is extended to match them too.
-fn of_provider(handler: &mut Handler, config: &Config, remarks: &mut Vec<Problem>) {
+fn of_provider(handler: &mut Handler, config: &Settings, remarks: &mut Vec<Problem>) {
     // Skip an invalid pattern here, because the handler's validation reports it.
     let Ok(from) = handler.from.parse::<Pattern>() else { return };
     if handler.kind == Kind::Rust {
@@ -106,7 +106,7 @@ fn of_provider(handler: &mut Handler, config: &Config, remarks: &mut Vec<Problem
 }
 
 /// Refuses a folder that the gateway would have to create, if a file is in its way.
-fn refuse_file_as_folder(config: &Config) -> Result<(), Error> {
+fn refuse_file_as_folder(config: &Settings) -> Result<(), Error> {
     let has_log = config.intake.log == IntakeLog::Local && config.server.roles.contains(&ProcessRole::Ingest);
     let folders = [
         ("intake.folder", &config.intake.folder, has_log),

@@ -113,7 +113,7 @@ async fn ingest(process: &ProcessState, seam: Option<Seam>) -> Result<(Ingest, S
     let seen = Seen { recording, intake: intake.occupancy(), ..Seen::default() };
     // The quarantine uses the operator pool, so that refused requests can't take connections from valid ones.
     let (pool, keys) = (pools.operator.clone(), Arc::clone(data_keys));
-    let (quarantine, keeping) = Quarantine::new(pool, keys, config.quarantine);
+    let (quarantine, keeping) = Quarantine::new(pool, keys, *config.quarantine);
     writers.spawn(keeping.run());
 
     let pairing = Pairing::new(pools.ingest.clone(), config.secrets.keys.clone(), Arc::clone(&reloadable.endpoints));

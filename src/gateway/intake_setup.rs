@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tokio::task::JoinSet;
 
 use crate::Error;
-use crate::config::{Config, IntakeLog};
+use crate::config::{self, IntakeLog};
 use crate::receive::endpoints::Endpoints;
 use crate::receive::intake::{Intake, Local, Settings};
 use crate::receive::recorder::Recorder;
@@ -14,7 +14,7 @@ use crate::receive::write::Writer;
 /// Builds the component that stores verified requests. Its background tasks are added to `tasks`, and exit when the
 /// component is dropped.
 pub(super) async fn intake(
-    config: &Config,
+    config: &config::Settings,
     recorder: Recorder,
     writer: Arc<Writer>,
     endpoints: &Arc<Endpoints>,

@@ -11,7 +11,7 @@ use super::reload::Reload;
 use super::running::Running;
 use super::{Database, Listeners, Program, ingest, worker};
 use crate::answers::Answers;
-use crate::config::{Config, ProcessRole};
+use crate::config::{ProcessRole, Settings};
 use crate::database::{self, Pools, begin, single};
 use crate::embedded::Embedded;
 use crate::handler::{Handler, State};
@@ -30,7 +30,7 @@ use crate::{Error, admin, destination, outbox, wake};
 
 /// Starts all roles that the configuration names.
 pub(super) async fn start(
-    config: Config,
+    config: Settings,
     program: Program,
     handlers: Vec<Handler>,
     state: Arc<State>,
@@ -51,7 +51,7 @@ pub(super) async fn start(
     open_payloads(&data_keys, &config, &pools).await?;
     let file = written(&config, &handlers);
     declare(&config, &handlers, &file, &pools).await?;
-    let own = Arc::new(OwnProcess::new(pools.operator.clone(), file, listeners.address(), program.reader.is_some()));
+    let own = Arc::new(OwnProcess::new(pools.operator.clone(), file, listeners.address(), program.loader.is_some()));
     own.judge(&mut *own.lock().await).await.map_err(Error::database("the configuration in force can't be read"))?;
 
     let watch = database.embedded.as_ref().map(Embedded::keep);
@@ -111,10 +111,10 @@ pub(super) async fn start(
 }
 
 /// Loads the keys that encrypt payloads. Fails if the configured keys can't decrypt the stored payloads.
-async fn open_payloads(keys: &DataKeys, config: &Config, pools: &Pools) -> Result<(), Error> {
+async fn open_payloads(keys: &DataKeys, config: &Settings, pools: &Pools) -> Result<(), Error> {
     let limits = async { configuration::limits(&mut *single(&pools.operator).await?).await };
     let limits = limits.await.map_err(Error::database("the configuration in force can't be read"))?;
-    let kept = if limits.are_set() { limits.retention() } else { config.retention.clone() };
+    let kept = if limits.are_set() { limits.retention() } else { config.retention.frozen.clone() };
     let longest = kept.short.max(kept.standard).max(kept.long);
     key_rotation::start(keys, &pools.operator, longest).await.map_err(|why| match why {
         Unusable::Database(error) => Error::database("the data keys can't be read")(error),
@@ -123,7 +123,7 @@ async fn open_payloads(keys: &DataKeys, config: &Config, pools: &Pools) -> Resul
 }
 
 /// Registers the sources if this process has the ingest role, and the handlers if it has the worker role.
-async fn declare(config: &Config, handlers: &[Handler], file: &Written, pools: &Pools) -> Result<(), Error> {
+async fn declare(config: &Settings, handlers: &[Handler], file: &Written, pools: &Pools) -> Result<(), Error> {
     if config.server.roles.contains(&ProcessRole::Worker) && !config.forwards.is_empty() {
         let forgotten = async {
             let mut conn = single(&pools.operator).await?;
@@ -146,7 +146,7 @@ async fn declare(config: &Config, handlers: &[Handler], file: &Written, pools: &
 /// job that uses it can close it.
 pub(super) async fn forget_former_breakers(
     conn: &mut sqlx::PgConnection,
-    config: &Config,
+    config: &Settings,
     handlers: &[Handler],
 ) -> sqlx::Result<()> {
     let forwards: Vec<&str> = config.forwards.iter().map(|forward| forward.name.as_str()).collect();
@@ -155,6 +155,6 @@ pub(super) async fn forget_former_breakers(
 }
 
 /// Extracts the part of a configuration that the database holds.
-pub(super) fn written(config: &Config, handlers: &[Handler]) -> Written {
+pub(super) fn written(config: &Settings, handlers: &[Handler]) -> Written {
     Written::of(config, handlers.iter().map(Handler::row).collect())
 }

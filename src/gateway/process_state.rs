@@ -6,7 +6,7 @@ use arc_swap::ArcSwap;
 
 use crate::admin;
 use crate::answers::Answers;
-use crate::config::{Config, Retention};
+use crate::config::{Retention, Settings};
 use crate::database::Pools;
 use crate::receive::endpoints::Endpoints;
 use crate::sealing::DataKeys;
@@ -26,7 +26,7 @@ pub(super) struct Reloadable {
 /// State shared by all roles in a process: the configuration, connection pools and notification channels.
 #[derive(Debug)]
 pub(super) struct ProcessState {
-    pub(super) config: Config,
+    pub(super) config: Settings,
     pub(super) pools: Pools,
     /// Wakes workers when jobs are created: this process's worker directly, and other processes through LISTEN/NOTIFY.
     pub(super) wake: Arc<Wake>,

@@ -4,7 +4,7 @@ use sqlx::PgPool;
 
 use super::Database;
 use crate::Error;
-use crate::config::{Config, DatabaseUrl, DatabaseVariables, ProcessRole};
+use crate::config::{DatabaseUrl, DatabaseVariables, ProcessRole, Settings};
 use crate::database::{self, Pools};
 
 /// The resources that the embedding application supplies itself. By default, it supplies none.
@@ -18,7 +18,7 @@ pub(super) struct Provided {
 
 impl Provided {
     /// Adapts the configuration to the pool and server that the program provides. Fails if a setting conflicts.
-    pub(super) fn complete(&self, mut config: Config) -> Result<Config, Error> {
+    pub(super) fn complete(&self, mut config: Settings) -> Result<Settings, Error> {
         if let Some(pool) = &self.pool {
             if config.database.url.is_some() {
                 return Err(Error::contradiction(
@@ -40,7 +40,7 @@ impl Provided {
 
     /// Connects to the database of the program's pool, if there is one. Otherwise uses `database.url` or starts an
     /// embedded Postgres.
-    pub(super) async fn open(&self, config: &Config) -> Result<Database, Error> {
+    pub(super) async fn open(&self, config: &Settings) -> Result<Database, Error> {
         let Some(pool) = &self.pool else { return Database::open(&config.database).await };
         let options = pool.connect_options();
         database::reach(&options, &config.database).await?;

@@ -16,7 +16,7 @@ use super::parts::{forget_former_breakers, written};
 use super::process_state::Reloadable;
 use super::{Program, worker};
 use crate::admin::{ReloadRequest, Reloaded};
-use crate::config::{Changes, Config, ProcessRole};
+use crate::config::{Changes, ProcessRole, Settings};
 use crate::database::{Pools, begin, single, with_timeout};
 use crate::deliver::Worker;
 use crate::handler::Handler;
@@ -35,7 +35,7 @@ const TIME_LIMIT: Duration = Duration::from_secs(30);
 pub(super) struct Reload {
     pub(super) program: Program,
     /// The active configuration. The lock is held throughout a reload, so that only one reload runs at a time.
-    pub(super) config: Mutex<Config>,
+    pub(super) config: Mutex<Settings>,
     pub(super) pools: Pools,
     pub(super) reloadable: Reloadable,
     /// The worker, if this process has one.
@@ -63,13 +63,13 @@ impl Reload {
 
     async fn apply(&self, actor: &str, asked: ReloadRequest) -> Result<Reloaded, Error> {
         let mut config = self.config.lock().await;
-        let reader = self.program.reader.as_ref().ok_or_else(|| {
+        let loader = self.program.loader.as_ref().ok_or_else(|| {
             Error::contradiction(
                 "this program built its configuration itself, so there is none to read again: restart it, or let it call \
                  `Builder::reload_with`",
             )
         })?;
-        let accepted = self.program.accept((reader.0)().map_err(Error::configuration)?)?;
+        let accepted = self.program.accept((loader.0)().map_err(Error::configuration)?)?;
         accepted.log_remarks();
         let Accepted { config: next, handlers, .. } = accepted;
         let changes = config.changes_to(&next).map_err(Error::configuration)?;
@@ -104,7 +104,7 @@ impl Reload {
 
     /// Says whom the new configuration turns away or lets in. Fails if that needs a `yes` which was not given. A source
     /// that has never received an event has no senders to turn away.
-    async fn consequences(&self, before: &Config, next: &Config, yes: bool) -> Result<Vec<String>, Error> {
+    async fn consequences(&self, before: &Settings, next: &Settings, yes: bool) -> Result<Vec<String>, Error> {
         let mut found = before.consequences_of(next);
         let sources: Vec<String> = found.iter().filter_map(|one| one.source.clone()).collect();
         if !sources.is_empty() {
@@ -130,7 +130,7 @@ impl Reload {
     /// Transaction: the sources and handlers, their breakers, the worker's row and the audit entry commit together.
     async fn declare(
         &self,
-        (before, config): (&Config, &Config),
+        (before, config): (&Settings, &Settings),
         (file, handlers): (&Written, &[Handler]),
         changes: &Changes,
         (actor, force): (&str, bool),
@@ -157,7 +157,7 @@ impl Reload {
         tx.commit().await
     }
 
-    fn replace(&self, config: &Config, handlers: Vec<Handler>, changes: &Changes) {
+    fn replace(&self, config: &Settings, handlers: Vec<Handler>, changes: &Changes) {
         let Reloadable { settings, endpoints, .. } = &self.reloadable;
         if let Some(worker) = &self.worker {
             worker.breakers.follow(worker::policy(&config.breaker));

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::process_state::ProcessState;
 use super::running::Running;
-use crate::config::{self, Config};
+use crate::config::{self, Settings};
 use crate::deliver::{self, Worker};
 use crate::handler::{Handler, State};
 use crate::{Error, breaker, wake};
@@ -47,12 +47,12 @@ pub(super) async fn start(
 
 /// Copies the global setting `worker.rescues` into the handler's policy. The setting is the number of worker crashes
 /// after which a job is marked dead.
-pub(super) fn limited(mut handler: Handler, config: &Config) -> Handler {
+pub(super) fn limited(mut handler: Handler, config: &Settings) -> Handler {
     handler.policy.rescues = config.worker.rescues;
     handler
 }
 
-fn settings(config: &Config) -> deliver::Settings {
+fn settings(config: &Settings) -> deliver::Settings {
     deliver::Settings {
         poll: config.worker.poll,
         heartbeat: config.worker.heartbeat,

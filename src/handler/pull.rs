@@ -14,7 +14,7 @@ use crate::config::{self, Pattern};
 use crate::store::derived_keys as keys;
 
 /// Makes the handler for a `[[pull]]` of the configuration.
-pub(crate) fn configured(pull: &config::Pull) -> Handler {
+pub(crate) fn configured(pull: &config::PullSettings) -> Handler {
     let patterns: Vec<&str> = pull.events.iter().map(Pattern::as_str).collect();
     let named = on(pull.from.as_str(), &patterns).name(pull.name.as_str()).policy(&pull.policy);
     let named = pull.when.iter().cloned().fold(named, Named::when);

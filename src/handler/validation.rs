@@ -1,9 +1,11 @@
 //! Validates handler definitions. The builder runs these checks at startup, so that a typo is reported before it causes
 //! events to be missed.
 
+use std::time::Duration;
+
 use super::Handler;
 use crate::condition::Filter;
-use crate::config::{LONGEST_WINDOW, Name, OUTBOX, OnFailure, Order, Pattern, places};
+use crate::config::{Conflict, Fault, Group, HandlerPolicy, Name, OUTBOX, OnFailure, Order, Pattern, shared_event};
 
 impl Handler {
     /// Validates the handler's name, patterns and options.
@@ -29,88 +31,90 @@ impl Handler {
         if self.responds && self.order != Order::None {
             return Err(E::RespondsInOrder(name()));
         }
-        let not_zero = [
-            ("attempts", self.policy.attempts == 0),
-            ("concurrency", self.concurrency == 0),
-            ("timeout", self.timeout.is_zero()),
-            ("the rate", self.rate.is_some_and(|rate| rate.jobs == 0 || rate.per.is_zero())),
-            ("the burst", self.burst == Some(0)),
-            ("the back-off's factor", self.policy.backoff_factor == 0),
-        ];
-        if let Some((option, _)) = not_zero.into_iter().find(|(_, is_zero)| *is_zero) {
-            return Err(E::Zero { handler: name(), option });
-        }
-        if self.burst.is_some() && self.rate.is_none() {
-            return Err(E::Burst(name()));
-        }
-        let never = self.policy.give_up_after.is_some_and(|horizon| horizon.is_zero());
-        if never {
-            return Err(E::Zero { handler: name(), option: "give_up_after" });
-        }
         if self.policy.hold_for.is_some_and(|limit| limit.is_zero()) {
             return Err(E::Zero { handler: name(), option: "hold_for" });
         }
-        if self.policy.backoff_base > self.policy.backoff_cap {
-            return Err(E::Backoff(name()));
-        }
-        self.check_order()
+        self.check_policy()
     }
 
-    fn check_order(&self) -> Result<(), DefinitionError> {
+    /// Runs the checks of `[handler_defaults]`, and words the first finding for a program.
+    fn check_policy(&self) -> Result<(), DefinitionError> {
         use DefinitionError as E;
-        let (name, sequence) = (|| self.name.to_string(), &self.sequence);
-        let fails = self.policy.on_failure != OnFailure::Block;
-        let lanes_only = [("on_failure", fails), ("block_for", self.says_block_for && self.order != Order::Lane)];
-        let ordered_only = [
-            ("reorder_window", !sequence.window.is_zero()),
-            ("ordering_key", !sequence.ordering_key.is_empty()),
-            ("version", !sequence.version.is_empty()),
-        ];
-        let said = |options: &[(&'static str, bool)]| options.iter().find(|(_, said)| *said).map(|(option, _)| *option);
-        let useless = match self.order {
-            Order::None => said(&lanes_only).or_else(|| said(&ordered_only)),
-            Order::Lane => None,
-            Order::Latest => said(&lanes_only),
+        let handler = self.name.to_string();
+        let policy = self.as_configured();
+        if let Some(Fault { option, why }) = policy.faults().into_iter().next() {
+            return Err(match option.as_str() {
+                "attempts" => E::Zero { handler, option: "attempts" },
+                "timeout" => E::Zero { handler, option: "timeout" },
+                "concurrency" => E::Zero { handler, option: "concurrency" },
+                "rate" => E::Zero { handler, option: "the rate" },
+                "burst" => E::Zero { handler, option: "the burst" },
+                "backoff_factor" => E::Zero { handler, option: "the back-off's factor" },
+                "give_up_after" => E::Zero { handler, option: "give_up_after" },
+                "reorder_window" => E::Window(handler),
+                "ordering_key" => E::Place { handler, option: "ordering_key", why },
+                _ => E::Place { handler, option: "version", why },
+            });
+        }
+        let unset = HandlerPolicy {
+            on_failure: OnFailure::Block,
+            block_for: if self.says_block_for { Duration::MAX } else { policy.block_for },
+            reorder_window: Duration::ZERO,
+            ordering_key: None,
+            version: None,
+            ..policy.clone()
         };
-        if let Some(option) = useless {
-            return Err(E::NoOrder { handler: name(), option, order: self.order.as_str() });
+        match policy.conflicts(&unset).next() {
+            None => Ok(()),
+            Some(Conflict::BurstWithoutRate) => Err(E::Burst(handler)),
+            Some(Conflict::BaseAboveCap) => Err(E::Backoff(handler)),
+            Some(Conflict::NoEffect(option)) => Err(E::NoOrder { handler, option, order: self.order.as_str() }),
         }
-        if sequence.window > LONGEST_WINDOW {
-            return Err(E::Window(name()));
+    }
+
+    /// The handler's options as the configuration would hold them.
+    fn as_configured(&self) -> HandlerPolicy {
+        let if_any = |places: &[String]| (!places.is_empty()).then(|| places.to_vec());
+        HandlerPolicy {
+            attempts: self.policy.attempts,
+            timeout: self.timeout,
+            concurrency: self.concurrency,
+            rate: self.rate,
+            burst: self.burst,
+            backoff_base: self.policy.backoff_base,
+            backoff_factor: self.policy.backoff_factor,
+            backoff_cap: self.policy.backoff_cap,
+            retry: self.policy.retry.clone(),
+            give_up_after: self.policy.give_up_after,
+            block_for: self.policy.block_for,
+            order: self.order,
+            on_failure: self.policy.on_failure,
+            reorder_window: self.sequence.window,
+            ordering_key: if_any(&self.sequence.ordering_key),
+            version: if_any(&self.sequence.version),
         }
-        for (option, list) in [("ordering_key", &sequence.ordering_key), ("version", &sequence.version)] {
-            if !list.is_empty() {
-                places::check(list).map_err(|why| E::Place { handler: name(), option, why })?;
-            }
-        }
-        Ok(())
     }
 }
 
 /// Returns an error if two handlers could both produce the HTTP response to the same event. Call `check` on each
 /// handler first.
 pub(crate) fn refuse_two_answers(handlers: &[Handler]) -> Result<(), DefinitionError> {
-    let responders: Vec<&Handler> = handlers.iter().filter(|handler| handler.responds).collect();
-    for (index, one) in responders.iter().enumerate() {
-        for other in &responders[index + 1..] {
-            let from = overlap(std::slice::from_ref(&one.from), std::slice::from_ref(&other.from));
-            let events = overlap(&one.patterns, &other.patterns);
-            if let (Some((from, other_from)), Some((events, other_events))) = (from, events) {
+    let parsed = |handler: &Handler| {
+        let events: Vec<Pattern> = handler.patterns.iter().filter_map(|pattern| pattern.parse().ok()).collect();
+        Some((handler.name.to_string(), handler.from.parse::<Pattern>().ok()?, events))
+    };
+    let responders: Vec<_> = handlers.iter().filter(|handler| handler.responds).filter_map(parsed).collect();
+    for (index, (name, from, events)) in responders.iter().enumerate() {
+        for (other_name, other_from, other_events) in &responders[index + 1..] {
+            if let Some((event, other_event)) = shared_event((from, events), (other_from, other_events)) {
                 return Err(DefinitionError::TwoAnswers {
-                    one: format!("`{}` ({events} of {from})", one.name),
-                    other: format!("`{}` ({other_events} of {other_from})", other.name),
+                    one: format!("`{name}` ({event} of {from})"),
+                    other: format!("`{other_name}` ({other_event} of {other_from})"),
                 });
             }
         }
     }
     Ok(())
-}
-
-/// Finds the first pair of patterns, one from each list, that can match the same string.
-fn overlap<'p>(ones: &'p [String], others: &'p [String]) -> Option<(&'p str, &'p str)> {
-    let parsed = |text: &str| text.parse::<Pattern>().ok();
-    let mut pairs = ones.iter().flat_map(|one| others.iter().map(move |other| (one.as_str(), other.as_str())));
-    pairs.find(|(one, other)| matches!((parsed(one), parsed(other)), (Some(one), Some(other)) if one.overlaps(&other)))
 }
 
 /// Why a handler can't be registered.
@@ -287,6 +291,12 @@ mod tests {
         let both = [responds("a", "slack*", "x.*"), on("*", &["*.y"]).name("b").respond().run(nothing)];
         let refused = super::refuse_two_answers(&both).unwrap_err().to_string();
         assert!(refused.contains("`a` (x.* of slack*)") && refused.contains("`b` (*.y of *)"), "{refused}");
+    }
+
+    #[test]
+    fn a_handler_in_rust_has_the_defaults_of_the_configuration() {
+        let defaults = crate::config::Config::dev_defaults().unwrap().handler_defaults;
+        assert_eq!(named("credit").run(nothing).as_configured(), defaults);
     }
 
     #[test]

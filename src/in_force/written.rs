@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use serde::Serialize;
+use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use crate::config::{Config, OnConflict, ProcessRole, RetentionClass, show_duration, show_size};
+use crate::config::{OnConflict, ProcessRole, RetentionClass, Settings, show_duration, show_size, significant};
 use crate::store::configuration::{LONG, Limits, RECEIPTS, REQUESTS, SHORT, SIZE, STANDARD, StoredSource};
 use crate::store::registry_queries::{HandlerRow, SourceRow};
 
@@ -24,7 +24,7 @@ pub(crate) struct Written {
 }
 
 impl Written {
-    pub(crate) fn of(config: &Config, handlers: Vec<HandlerRow>) -> Self {
+    pub(crate) fn of(config: &Settings, handlers: Vec<HandlerRow>) -> Self {
         let sources = config.sources.values().map(|source| SourceRow {
             name: source.name.to_string(),
             provider: source.provider.name.to_owned(),
@@ -46,8 +46,8 @@ impl Written {
             (REQUESTS, config.quarantine.requests.into()),
             (SIZE, i64::try_from(config.quarantine.size).unwrap_or(i64::MAX)),
         ];
-        let forwards = config.forwards.iter().map(|forward| (forward.name.to_string(), digest(forward)));
-        let pulls = config.pulls.iter().map(|pull| (pull.name.to_string(), digest(pull)));
+        let forwards = config.forwards.iter().map(|forward| (forward.name.to_string(), digest(significant(forward))));
+        let pulls = config.pulls.iter().map(|pull| (pull.name.to_string(), digest(significant(pull))));
         Self {
             release: config.registry.release,
             fingerprint: config.fingerprint(),
@@ -55,7 +55,11 @@ impl Written {
             limits: Limits(limits.into_iter().map(|(setting, value)| (setting.to_owned(), value)).collect()),
             sources: sources.collect(),
             handlers,
-            source_digests: config.sources.iter().map(|(name, source)| (name.to_string(), digest(source))).collect(),
+            source_digests: config
+                .sources
+                .iter()
+                .map(|(name, source)| (name.to_string(), digest(significant(source))))
+                .collect(),
             handler_digests: forwards.chain(pulls).collect(),
         }
     }
@@ -92,8 +96,7 @@ impl Written {
 }
 
 /// A digest of a source's or handler's settings as `hookgate check` shows them, so without the values of secrets.
-fn digest(settings: &impl Serialize) -> String {
-    let mut shown = serde_json::to_value(settings).unwrap_or_default();
+fn digest(mut shown: Value) -> String {
     if let Some(settings) = shown.as_object_mut() {
         // A source's class is compared by itself. The others count for each process, so they may suit its machine.
         settings.retain(|setting, _| !matches!(setting.as_str(), "retention" | "concurrency" | "peer_rate"));

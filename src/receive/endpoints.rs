@@ -9,7 +9,7 @@ use hookgate_providers::Provider;
 
 use super::secrets::LiveSecrets;
 use super::source::Source;
-use crate::config::Config;
+use crate::config::Settings;
 
 /// The sources that currently accept requests.
 #[derive(Debug)]
@@ -24,12 +24,12 @@ struct SourceTable {
 }
 
 impl Endpoints {
-    pub(crate) fn new(config: &Config) -> Self {
+    pub(crate) fn new(config: &Settings) -> Self {
         Self(ArcSwap::from_pointee(SourceTable::default().followed_by(config, |_| true)))
     }
 
     /// Replaces the sources. Sources not listed in `changed` are reused, so their rate limiters keep their state.
-    pub(crate) fn replace(&self, config: &Config, changed: &BTreeSet<String>) {
+    pub(crate) fn replace(&self, config: &Settings, changed: &BTreeSet<String>) {
         let next = self.0.load().followed_by(config, |name| changed.contains(name));
         self.0.store(Arc::new(next));
     }
@@ -59,7 +59,7 @@ impl Endpoints {
 }
 
 impl SourceTable {
-    fn followed_by(&self, config: &Config, is_changed: impl Fn(&str) -> bool) -> Self {
+    fn followed_by(&self, config: &Settings, is_changed: impl Fn(&str) -> bool) -> Self {
         let mut providers = self.providers.clone();
         providers.extend(config.sources.values().map(|source| (source.name.to_string(), source.provider)));
         let enabled = config.sources.values().filter(|source| source.enabled);

@@ -197,15 +197,15 @@ mod tests {
     use sqlx::postgres::PgPoolOptions;
 
     use super::*;
-    use crate::config::{Config, Mode};
+    use crate::config::{Mode, Settings};
 
     #[tokio::test]
     async fn requests_that_wait_are_bounded_in_bytes_and_number() {
         let toml = "[quarantine]\nrate = \"100000/s\"\n[source.github]\nprovider = \"github\"\nsecrets = [\"s3cret-of-github\"]";
-        let config = Config::from_toml(toml, &BTreeMap::new(), Mode::Dev).unwrap();
+        let config = Settings::from_toml(toml, &BTreeMap::new(), Mode::Dev).unwrap();
         let source = Source::new(config.sources.values().next().unwrap(), &config);
         let pool = PgPoolOptions::new().connect_lazy("postgres://nobody@127.0.0.1:1/nothing").unwrap();
-        let (quarantine, writer) = Quarantine::new(pool, Arc::default(), config.quarantine);
+        let (quarantine, writer) = Quarantine::new(pool, Arc::default(), *config.quarantine);
         let keep = |size| {
             quarantine.keep(&source, &Headers::new(), size, || RefusedRequest {
                 stamp: (Uuid::nil(), DateTime::UNIX_EPOCH),

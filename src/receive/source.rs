@@ -56,7 +56,7 @@ pub(crate) struct Source {
 }
 
 impl Source {
-    pub(crate) fn new(source: &config::Source, config: &config::Config) -> Self {
+    pub(crate) fn new(source: &config::SourceSettings, config: &config::Settings) -> Self {
         let server = &config.server;
         let public_url = source.public_url.as_ref().or(server.public_url.as_ref());
         let mut methods: Vec<&'static str> = source.provider.accepts().collect();

@@ -11,7 +11,7 @@ use super::Invocation;
 use super::exit::{Exit, Failure};
 use super::table::sanitize;
 use crate::api::cursor::Page;
-use crate::config::{Config, fault};
+use crate::config::{Settings, fault};
 use crate::error::with_causes;
 
 /// The default environment variable for the bearer token. `--token-env` overrides this name.
@@ -79,7 +79,7 @@ impl Client {
         let base = match &api.api {
             Some(url) => url.clone(),
             None => {
-                let address = Config::operator_address(&invocation.options).map_err(|refused| {
+                let address = Settings::operator_address(&invocation.options).map_err(|refused| {
                     Failure::from(refused).advise("correct it, or give the gateway's address with --api URL")
                 })?;
                 super::local_url(address)

@@ -18,7 +18,7 @@ use std::path::PathBuf;
 
 use reqwest::Url;
 
-use crate::config::{Config, LoadOptions, Mode};
+use crate::config::{LoadOptions, Mode, Settings};
 use exit::{Exit, Failure};
 use screen::Screen;
 
@@ -41,8 +41,8 @@ impl Invocation {
         Self { options, screen }
     }
 
-    pub(crate) fn config(&self, mode: Mode) -> Result<Config, Failure> {
-        Ok(Config::load(&LoadOptions { mode, ..self.options.clone() })?)
+    pub(crate) fn config(&self, mode: Mode) -> Result<Settings, Failure> {
+        Ok(Settings::load(&LoadOptions { mode, ..self.options.clone() })?)
     }
 
     pub(crate) fn variable(&self, name: &str) -> Option<&str> {

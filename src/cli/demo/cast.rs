@@ -10,7 +10,7 @@ use base64::engine::general_purpose::STANDARD;
 use hookgate_providers::{Provider, Secret};
 use rand::Rng as _;
 
-use crate::config::{Config, Mode};
+use crate::config::{Mode, Settings};
 use crate::terminal::exit::Failure;
 use crate::{Context, Handler, HandlerError, Raw, on};
 
@@ -80,10 +80,10 @@ pub(super) fn configuration(ingest: SocketAddr, operator: SocketAddr, secrets: &
 
 /// Parses the demo's TOML configuration. Environment variables are ignored, except that `pg_bin` supplies the directory
 /// of the Postgres binaries.
-pub(super) fn resolve(text: &str, pg_bin: Option<&str>) -> Result<Config, Failure> {
+pub(super) fn resolve(text: &str, pg_bin: Option<&str>) -> Result<Settings, Failure> {
     let env: BTreeMap<_, _> =
         pg_bin.map(|folder| ("HOOKGATE_PG_BIN".to_owned(), folder.to_owned())).into_iter().collect();
-    Ok(Config::from_toml(text, &env, Mode::Dev)?)
+    Ok(Settings::from_toml(text, &env, Mode::Dev)?)
 }
 
 /// Generates a secret in the format that Standard Webhooks requires: `whsec_` and base64. The demo's other providers
@@ -95,8 +95,8 @@ fn secret() -> String {
 }
 
 /// Creates a simulated webhook sender for each source in the configuration.
-pub(super) fn senders(config: &Config) -> Vec<Sender> {
-    let sender = |source: &crate::config::Source| {
+pub(super) fn senders(config: &Settings) -> Vec<Sender> {
+    let sender = |source: &crate::config::SourceSettings| {
         Some(Sender {
             source: source.name.to_string(),
             provider: source.provider,

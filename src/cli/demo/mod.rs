@@ -37,7 +37,7 @@ pub(super) async fn run(invocation: &Invocation, exit: bool) -> Result<Exit, Fai
     screen.line("Starting a gateway and its own Postgres (the first time, this makes a database cluster) ...");
 
     let handlers = cast::handlers().into_iter();
-    let builder = handlers.fold(Gateway::builder(), |builder, handler| builder.handler(handler)).config(config);
+    let builder = handlers.fold(Gateway::builder(), |builder, handler| builder.handler(handler)).settings(config);
     let running = tokio::select! {
         started = builder.start() => started.map_err(serve::refused)?,
         () = stop.signalled() => return Ok(Exit::Done),

@@ -11,7 +11,7 @@ use chrono::{DateTime, SecondsFormat, Utc};
 use hookgate_providers::{Request, Secret};
 use serde_json::json;
 
-use crate::config::{Config, Mode, Name, Source, fault};
+use crate::config::{Mode, Name, Settings, SourceSettings, fault};
 use crate::explain::{self, Answer, Asked};
 use crate::terminal::exit::{Exit, Failure};
 use crate::terminal::{Invocation, local_url};
@@ -88,7 +88,7 @@ fn captured(args: &Args) -> Result<Captured, Failure> {
     })
 }
 
-fn source<'c>(config: &'c Config, name: &Name) -> Result<&'c Source, Failure> {
+fn source<'c>(config: &'c Settings, name: &Name) -> Result<&'c SourceSettings, Failure> {
     let names = || config.sources.keys().map(|name| name.as_str()).collect::<Vec<_>>().join(", ");
     config.sources.get(name).ok_or_else(|| {
         Failure::new(Exit::NotFound, format!("no source is called \"{name}\""))
@@ -108,7 +108,7 @@ fn old_secret(invocation: &Invocation, variable: &str) -> Result<Secret, Failure
 
 /// Returns the source's public base URL. If a provider signs the request's URL, the gateway expects that URL to start
 /// with this base.
-fn public_url(config: &Config, source: &Source) -> Option<String> {
+fn public_url(config: &Settings, source: &SourceSettings) -> Option<String> {
     let url = source.public_url.as_ref().or(config.server.public_url.as_ref())?;
     Some(url.trim_end_matches('/').to_owned())
 }
@@ -138,7 +138,7 @@ impl Received {
 fn print_report(
     invocation: &Invocation,
     args: &Args,
-    source: &Source,
+    source: &SourceSettings,
     captured: &Captured,
     received: &Received,
     answer: &Answer,

@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use super::providers;
 use super::sample::{Signed, Unmade, Wish, signed};
-use crate::config::{Config, Mode, Source};
+use crate::config::{Mode, Settings, SourceSettings};
 use crate::error::with_causes;
 use crate::terminal::exit::{Exit, Failure};
 use crate::terminal::table::{Table, sanitize};
@@ -105,7 +105,7 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
 struct Plan<'a> {
     args: &'a Args,
     event: &'a str,
-    source: &'a Source,
+    source: &'a SourceSettings,
     data: Option<Vec<u8>>,
     to: Url,
     public: Url,
@@ -240,8 +240,9 @@ fn host(url: &Url) -> String {
     url.origin().ascii_serialization()
 }
 
-fn choose<'c>(config: &'c Config, args: &Args) -> Result<&'c Source, Failure> {
-    let fits = |source: &&Source| source.provider.name == args.provider || source.name.as_str() == args.provider;
+fn choose<'c>(config: &'c Settings, args: &Args) -> Result<&'c SourceSettings, Failure> {
+    let fits =
+        |source: &&SourceSettings| source.provider.name == args.provider || source.name.as_str() == args.provider;
     let Some(name) = &args.source else {
         let of_provider = config.sources.values().find(|source| source.provider.name == args.provider);
         if let Some(source) = of_provider.or_else(|| config.sources.get(args.provider.as_str())) {

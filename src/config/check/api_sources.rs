@@ -3,9 +3,9 @@
 
 use super::Findings;
 use crate::config::forward::Method;
-use crate::config::{Config, Forward, Order, Source};
+use crate::config::{Forward, Order, Settings, SourceSettings};
 
-pub(super) fn check(config: &Config, found: &mut Findings) {
+pub(super) fn check(config: &Settings, found: &mut Findings) {
     for source in config.sources.values().filter(|source| source.provider.takes_commands()) {
         for (setting, is_set) in [("delivery_id", source.delivery_id.is_some()), ("reply", source.reply.is_some())] {
             if is_set {
@@ -33,7 +33,7 @@ pub(super) fn check(config: &Config, found: &mut Findings) {
     }
 }
 
-fn repeats(forward: &Forward, commands: Option<&Source>, found: &mut Findings) {
+fn repeats(forward: &Forward, commands: Option<&SourceSettings>, found: &mut Findings) {
     let (name, repeats) = (&forward.name, &forward.repeats);
     let ways = [
         ("method = \"PUT\"", repeats.method == Method::Put),

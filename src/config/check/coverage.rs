@@ -3,11 +3,11 @@
 use hookgate_providers::Warning;
 
 use super::Findings;
-use crate::config::{Config, Source};
+use crate::config::{Settings, SourceSettings};
 
-pub(super) fn check(config: &Config, found: &mut Findings) {
+pub(super) fn check(config: &Settings, found: &mut Findings) {
     open_headers(config, found);
-    let is_signed = |source: &&Source| source.enabled && !source.provider.takes_commands();
+    let is_signed = |source: &&SourceSettings| source.enabled && !source.provider.takes_commands();
     for source in config.sources.values().filter(is_signed) {
         let warnings = source.provider.warnings();
         if !warnings.contains(&Warning::BodyNotSigned) {
@@ -25,7 +25,7 @@ pub(super) fn check(config: &Config, found: &mut Findings) {
 
 /// Reports sources whose signature covers the body but not the event's id or type. Adds one note listing the sources
 /// with unsigned ids, and another for those with unsigned types.
-fn open_headers(config: &Config, found: &mut Findings) {
+fn open_headers(config: &Settings, found: &mut Findings) {
     let open = |warning: Warning| -> Vec<String> {
         let sources = config.sources.values().filter(|source| source.enabled && source.provider.covers.body);
         let open = sources.filter(|source| source.provider.warnings().contains(&warning));

@@ -5,10 +5,10 @@ use std::net::{IpAddr, SocketAddr, UdpSocket};
 use reqwest::Url;
 
 use super::Findings;
-use crate::config::{Config, Forward, Network};
+use crate::config::{ForwardSettings, Network, Settings};
 use crate::outbound::{Controller, Unexpected, judge};
 
-pub(super) fn check(config: &Config, found: &mut Findings) {
+pub(super) fn check(config: &Settings, found: &mut Findings) {
     if config.outbound.allow.iter().any(Network::is_everybody) {
         found.warning(
             "`outbound.allow` holds every address, so anyone who controls a destination's DNS name can point the \
@@ -44,7 +44,7 @@ pub(super) fn check(config: &Config, found: &mut Findings) {
 }
 
 /// Checks whether the outbound rules allow connecting to an IP address from the configuration.
-fn permit(address: IpAddr, config: &Config) -> Result<(), Unexpected> {
+fn permit(address: IpAddr, config: &Settings) -> Result<(), Unexpected> {
     judge(Controller::Operator, address, &config.outbound.allow)
 }
 
@@ -62,7 +62,7 @@ fn address(url: &Url) -> Option<IpAddr> {
 
 /// Names the settings whose address matches the forward's URL, meaning that the gateway would forward to itself. Loops
 /// through a load balancer or another gateway are not found here; the hop limit stops them at run time.
-fn own(forward: &Forward, config: &Config) -> Vec<String> {
+fn own(forward: &ForwardSettings, config: &Settings) -> Vec<String> {
     let server = &config.server;
     let listeners = [("server.ingest", server.ingest), ("server.operator", server.operator)];
     let listeners = listeners.iter().filter(|(_, listener)| reaches(&forward.to, *listener));

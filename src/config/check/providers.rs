@@ -4,9 +4,9 @@ use hookgate_providers::Scheme;
 use hookgate_providers::handshake::Answer;
 
 use super::Findings;
-use crate::config::{Config, IntakeLog, Order, Source, show_duration as show, show_size};
+use crate::config::{IntakeLog, Order, Settings, SourceSettings, show_duration as show, show_size};
 
-pub(super) fn check(config: &Config, found: &mut Findings) {
+pub(super) fn check(config: &Settings, found: &mut Findings) {
     for source in config.sources.values().filter(|source| source.enabled) {
         promises(source, config, found);
         coverage(source, config, found);
@@ -18,7 +18,7 @@ pub(super) fn check(config: &Config, found: &mut Findings) {
 
 /// Adds a note if a secret's prefix suggests that it belongs to another provider. Such a secret passes validation.
 /// Without the note, the user would notice the mistake only when the source refuses every request.
-fn pasted(source: &Source, found: &mut Findings) {
+fn pasted(source: &SourceSettings, found: &mut Findings) {
     let provider = &source.provider;
     if matches!(provider.scheme, Scheme::StandardWebhooks(_)) || ["stripe", "hmac"].contains(&provider.name) {
         return;
@@ -34,7 +34,7 @@ fn pasted(source: &Source, found: &mut Findings) {
     }
 }
 
-fn pairing(source: &Source, config: &Config, found: &mut Findings) {
+fn pairing(source: &SourceSettings, config: &Settings, found: &mut Findings) {
     if !source.secrets.is_empty() || !source.provider.offers_secrets() {
         return;
     }
@@ -54,7 +54,7 @@ fn pairing(source: &Source, config: &Config, found: &mut Findings) {
     }
 }
 
-fn promises(source: &Source, config: &Config, found: &mut Findings) {
+fn promises(source: &SourceSettings, config: &Settings, found: &mut Findings) {
     let (name, provider) = (&source.name, &source.provider);
     if provider.delivery_id.is_empty() {
         found.warning(format!(
@@ -125,7 +125,7 @@ fn promises(source: &Source, config: &Config, found: &mut Findings) {
 
 /// Warns if the provider does not sign the body. Also warns if verification needs the request's public URL and hookgate
 /// may not know that URL.
-fn coverage(source: &Source, config: &Config, found: &mut Findings) {
+fn coverage(source: &SourceSettings, config: &Settings, found: &mut Findings) {
     let (name, provider) = (&source.name, &source.provider);
     if !provider.covers.body && source.url_key.is_none() && !provider.takes_commands() {
         found.warning(format!(
@@ -147,17 +147,19 @@ fn coverage(source: &Source, config: &Config, found: &mut Findings) {
     }
 }
 
-fn lanes(source: &Source, config: &Config, found: &mut Findings) {
+fn lanes(source: &SourceSettings, config: &Settings, found: &mut Findings) {
     if !source.provider.ordering_key.is_empty() {
         return;
     }
-    let takers = config.takers().filter(|taker| taker.from.matches(source.name.as_str()));
-    for taker in takers.filter(|taker| taker.policy.order != Order::None && taker.policy.ordering_key.is_none()) {
+    let handlers = config.handlers().filter(|handler| handler.from.matches(source.name.as_str()));
+    for handler in
+        handlers.filter(|handler| handler.policy.order != Order::None && handler.policy.ordering_key.is_none())
+    {
         found.warning(format!(
             "`{}.order` is \"{}\" and `source.{}` has no `ordering_key`, nor does its provider declare one, so all \
              its events share one lane: set `ordering_key` to the location of the key",
-            taker.section,
-            taker.policy.order.as_str(),
+            handler.section,
+            handler.policy.order.as_str(),
             source.name
         ));
     }
@@ -167,14 +169,14 @@ fn lanes(source: &Source, config: &Config, found: &mut Findings) {
 mod tests {
     use std::collections::BTreeMap;
 
-    use crate::config::{Config, Mode};
+    use crate::config::{Mode, Settings};
 
     #[test]
     fn an_ordered_pull_handler_without_a_key_gets_a_warning() {
         let warns = |options: &str| {
             let source = "[source.own]\nprovider = 'hmac'\nsecrets = ['a']\nhmac.header = 'x-a'";
             let text = format!("{source}\n[[pull]]\nname = 'agent'\nfrom = 'own'\n{options}");
-            let problems = Config::from_toml(&text, &BTreeMap::new(), Mode::Dev).unwrap().contradictions();
+            let problems = Settings::from_toml(&text, &BTreeMap::new(), Mode::Dev).unwrap().contradictions();
             problems.iter().any(|problem| problem.sentence.starts_with("`pull.agent.order`"))
         };
         assert!(warns("order = 'lane'"));

@@ -2,12 +2,13 @@
 
 use super::{Findings, Problem, Severity};
 use crate::config::events::{Doubt, doubt};
-use crate::config::{Config, Pattern};
+use crate::config::{Pattern, Settings};
 
-pub(super) fn check(config: &Config, found: &mut Findings) {
-    for taker in config.takers() {
-        let patterns: Vec<&str> = taker.events.iter().map(Pattern::as_str).collect();
-        for (is_certain, sentence) in doubts(config, &format!("`{}.events`", taker.section), taker.from, &patterns) {
+pub(super) fn check(config: &Settings, found: &mut Findings) {
+    for handler in config.handlers() {
+        let patterns: Vec<&str> = handler.events.iter().map(Pattern::as_str).collect();
+        for (is_certain, sentence) in doubts(config, &format!("`{}.events`", handler.section), handler.from, &patterns)
+        {
             if is_certain { found.warning(sentence) } else { found.note(sentence) }
         }
     }
@@ -15,7 +16,7 @@ pub(super) fn check(config: &Config, found: &mut Findings) {
 
 /// Returns a message for each pattern that matches no event of the handler's sources. The flag beside the message is
 /// true if the pattern is certainly wrong.
-fn doubts(config: &Config, setting: &str, from: &Pattern, patterns: &[&str]) -> Vec<(bool, String)> {
+fn doubts(config: &Settings, setting: &str, from: &Pattern, patterns: &[&str]) -> Vec<(bool, String)> {
     let sources: Vec<_> = config.sources.values().filter(|source| from.matches(source.name.as_str())).collect();
     let told = |pattern: &&str| {
         let doubts: Option<Vec<Doubt>> = sources.iter().map(|source| doubt(source, pattern)).collect();
@@ -45,7 +46,7 @@ fn doubts(config: &Config, setting: &str, from: &Pattern, patterns: &[&str]) -> 
 
 /// Checks a Rust handler's event patterns. Returns a log message for each pattern that matches no event of the
 /// handler's sources.
-pub(crate) fn of_handler(config: &Config, name: &str, from: &Pattern, patterns: &[String]) -> Vec<Problem> {
+pub(crate) fn of_handler(config: &Settings, name: &str, from: &Pattern, patterns: &[String]) -> Vec<Problem> {
     let patterns: Vec<&str> = patterns.iter().map(String::as_str).collect();
     let all = doubts(config, &format!("the handler `{name}`"), from, &patterns);
     let severity = |is_certain| if is_certain { Severity::Warning } else { Severity::Note };

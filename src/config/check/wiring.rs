@@ -2,16 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use reqwest::Url;
-use tracing_subscriber::filter::LevelFilter;
-
-use super::{Findings, Taker};
+use super::{ConfiguredHandler, Findings};
 use crate::config::phrase::nearest;
-use crate::config::{Config, Forward, Network, OUTBOX, Order, ProcessRole, ServerTls, builtin_source};
+use crate::config::{Network, OUTBOX, ProcessRole, ServerTls, Settings, builtin_source};
 
-pub(super) fn check(config: &Config, found: &mut Findings) {
+pub(super) fn check(config: &Settings, found: &mut Findings) {
     listeners(config, found);
-    public_urls(config, found);
     addresses(config, found);
     roles(config, found);
     if config.sources.keys().any(|name| name.as_str() == builtin_source::SOURCE) {
@@ -21,22 +17,18 @@ pub(super) fn check(config: &Config, found: &mut Findings) {
         ));
     }
     let mut names = BTreeSet::new();
-    for taker in config.takers() {
-        if !names.insert(taker.name) {
+    for handler in config.handlers() {
+        if !names.insert(handler.name) {
             found.error(format!(
                 "two [[forward]]s or [[pull]]s have the `name` \"{}\", but handler names must be unique: rename one",
-                taker.name
+                handler.name
             ));
         }
-        origin(&taker, config, found);
+        origin(&handler, config, found);
     }
-    for forward in &config.forwards {
-        responds(forward, config, found);
-    }
-    log_level(config, found);
 }
 
-fn listeners(config: &Config, found: &mut Findings) {
+fn listeners(config: &Settings, found: &mut Findings) {
     let server = &config.server;
     let (ingest, operator) = (server.ingest, server.operator);
     // A listener on a wildcard address (`0.0.0.0` or `::`) overlaps with a listener on any other address.
@@ -83,7 +75,7 @@ fn listeners(config: &Config, found: &mut Findings) {
 
 /// Checks `allow_from`. That list is matched against the connection's peer address or, behind a trusted proxy, against
 /// the client address that the proxy reports.
-fn addresses(config: &Config, found: &mut Findings) {
+fn addresses(config: &Settings, found: &mut Findings) {
     let server = &config.server;
     for source in config.sources.values().filter(|source| !source.allow_from.is_empty()) {
         let setting = format!("source.{}.allow_from", source.name);
@@ -111,21 +103,7 @@ fn addresses(config: &Config, found: &mut Findings) {
     }
 }
 
-/// Checks that each `public_url` is a valid base URL. Some providers sign the request URL, which begins with this base.
-fn public_urls(config: &Config, found: &mut Findings) {
-    let of_sources = config.sources.values().map(|source| (format!("source.{}", source.name), &source.public_url));
-    for (section, public_url) in [("server".to_owned(), &config.server.public_url)].into_iter().chain(of_sources) {
-        let is_base =
-            |url: &Url| matches!(url.scheme(), "http" | "https") && url.query().is_none() && url.fragment().is_none();
-        if public_url.as_ref().is_some_and(|text| !Url::parse(text).is_ok_and(|url| is_base(&url))) {
-            found.error(format!(
-                "`{section}.public_url` is not an http or https URL without query and fragment: write https://host"
-            ));
-        }
-    }
-}
-
-fn roles(config: &Config, found: &mut Findings) {
+fn roles(config: &Settings, found: &mut Findings) {
     let missing: Vec<&str> = ProcessRole::ALL
         .into_iter()
         .filter(|role| !config.server.roles.contains(role))
@@ -140,66 +118,33 @@ fn roles(config: &Config, found: &mut Findings) {
     }
 }
 
-fn responds(forward: &Forward, config: &Config, found: &mut Findings) {
-    let before = config.forwards.iter().take_while(|other| !std::ptr::eq(*other, forward));
-    for other in before.filter(|other| other.respond && forward.respond) {
-        let both = other.events.iter().any(|event| forward.events.iter().any(|pattern| pattern.overlaps(event)));
-        if both && other.from.overlaps(&forward.from) {
-            found.error(format!(
-                "`forward.{}.respond` and `forward.{}.respond` are both true and their events overlap, but a request \
-                 can have only one response: narrow the events of one of them, or let only one respond",
-                other.name, forward.name
-            ));
-        }
+fn origin(handler: &ConfiguredHandler<'_>, config: &Settings, found: &mut Findings) {
+    if handler.from.as_str() == builtin_source::SOURCE {
+        return own_events(handler, found);
     }
-    if forward.respond && forward.policy.order != Order::None {
-        found.error(format!(
-            "`forward.{0}.respond` is true and `forward.{0}.order` is not \"none\": a job that waits for other jobs \
-             would respond too late, so remove one of the two",
-            forward.name
-        ));
-    }
-}
-
-fn origin(taker: &Taker<'_>, config: &Config, found: &mut Findings) {
-    if taker.from.as_str() == builtin_source::SOURCE {
-        return own_events(taker, found);
-    }
-    if taker.from.as_str() == OUTBOX || config.sources.keys().any(|name| taker.from.matches(name.as_str())) {
+    if handler.from.as_str() == OUTBOX || config.sources.keys().any(|name| handler.from.matches(name.as_str())) {
         return;
     }
-    let sentence = format!("`{}.from` is \"{}\", which matches no [source.NAME]", taker.section, taker.from);
-    if !taker.from.is_exact() {
+    let sentence = format!("`{}.from` is \"{}\", which matches no [source.NAME]", handler.section, handler.from);
+    if !handler.from.is_exact() {
         return found.warning(format!("{sentence} yet, so it gets no events"));
     }
     let sources: Vec<&str> = config.sources.keys().map(|name| name.as_str()).collect();
-    found.error(match nearest(taker.from.as_str(), &sources) {
+    found.error(match nearest(handler.from.as_str(), &sources) {
         Some(near) => format!("{sentence}; did you mean \"{near}\"?"),
-        None => format!("{sentence}: add [source.{}] or correct `from`", taker.from),
+        None => format!("{sentence}: add [source.{}] or correct `from`", handler.from),
     });
 }
 
 /// Checks a handler that subscribes to the events that hookgate itself emits. Each of the handler's patterns must match
 /// at least one built-in event type.
-fn own_events(taker: &Taker<'_>, found: &mut Findings) {
+fn own_events(handler: &ConfiguredHandler<'_>, found: &mut Findings) {
     let kinds: Vec<&str> = builtin_source::EVENTS.iter().map(|(kind, _)| *kind).collect();
-    for pattern in taker.events.iter().filter(|pattern| !kinds.iter().any(|kind| pattern.matches(kind))) {
+    for pattern in handler.events.iter().filter(|pattern| !kinds.iter().any(|kind| pattern.matches(kind))) {
         found.error(format!(
             "`{}.events` has \"{pattern}\", and hookgate's own events are {}",
-            taker.section,
+            handler.section,
             kinds.join(", ")
-        ));
-    }
-}
-
-fn log_level(config: &Config, found: &mut Findings) {
-    let level = &config.log.level;
-    // `EnvFilter` would treat a misspelt level as the name of a log target, and disable logging for all other targets.
-    let is_misspelt = |part: &str| !part.contains(['=', ':', '[']) && part.trim().parse::<LevelFilter>().is_err();
-    if tracing_subscriber::EnvFilter::try_new(level).is_err() || level.split(',').any(is_misspelt) {
-        found.error(format!(
-            "`log.level` is \"{}\": write error, warn, info, debug or trace, or filters such as info,hookgate=debug",
-            config.log.level
         ));
     }
 }

@@ -6,34 +6,51 @@ use http::{HeaderValue, header};
 use serde::Deserialize;
 
 use super::StaticHeader;
-use crate::config::secret::{Keyring, SecretSetting};
+use crate::config::reader::{Entry, Reader, Stop};
+use crate::config::secret::{Keyring, WrittenSecret};
+use crate::config::value::{Value, values};
 
 /// How hookgate authenticates to a destination.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "lowercase", expecting = "{ bearer = … } or { basic = { user, password } }")]
-pub(in crate::config) enum Auth {
-    Bearer(SecretSetting),
+enum Auth {
+    Bearer(WrittenSecret),
     Basic(Basic),
 }
 
 /// A user name and its password.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a table of `user` and `password`")]
-pub(in crate::config) struct Basic {
+pub(super) struct Basic {
     user: String,
-    password: SecretSetting,
+    password: WrittenSecret,
+}
+
+values!(hidden Basic => "table");
+
+/// The `authorization` header, written as [`Auth`].
+impl Value for StaticHeader {
+    const KIND: &'static str = "table";
+
+    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+        reader.accept(entry.deserialize::<Auth>()?.resolve(&entry.key, &reader.keyring))
+    }
+
+    fn secrets(&self) -> Vec<Vec<u8>> {
+        vec![self.value.as_bytes().to_vec()]
+    }
 }
 
 impl Auth {
-    pub(in crate::config) fn resolve(self, prefix: &str, keyring: &Keyring<'_>) -> Result<StaticHeader, String> {
+    fn resolve(self, prefix: &str, keyring: &Keyring<'_>) -> Result<StaticHeader, String> {
         match self {
             Self::Bearer(token) => {
-                let key = format!("{prefix}.auth.bearer");
+                let key = format!("{prefix}.bearer");
                 let token = keyring.fetch(&key, token)?;
                 let value = sensitive(&key, &format!("Bearer {}", token.expose()))?;
                 Ok(StaticHeader { name: header::AUTHORIZATION, value, reference: token.reference().clone() })
             }
-            Self::Basic(basic) => basic.resolve(&format!("{prefix}.auth.basic"), header::AUTHORIZATION, keyring),
+            Self::Basic(basic) => basic.resolve(&format!("{prefix}.basic"), header::AUTHORIZATION, keyring),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use reqwest::Url;
 
-use super::Forward;
+use super::ForwardSettings;
 
 /// How the settings of a forward to one kind of destination are validated. The functions get the prefix for setting
 /// names in their errors, `forward.NAME`.
@@ -23,7 +23,7 @@ pub(crate) struct Rules {
     /// Parses `to`. The URL is shown to operators, so this refuses credentials in it. Errors never quote it.
     pub(crate) address: fn(&str, &str) -> Result<Url, String>,
     /// Checks the other settings.
-    pub(crate) check: fn(&str, &Forward) -> Result<(), String>,
+    pub(crate) check: fn(&str, &ForwardSettings) -> Result<(), String>,
 }
 
 /// Lists the rules of all kinds. `destination/` implements this with its table, because it is above `config/` and can't

@@ -7,9 +7,11 @@ use hookgate_providers::{Headers, Provider, Secret as Key, SignError, signature_
 use serde::{Deserialize, Serialize};
 
 use super::StaticHeader;
-use crate::config::config_error::Complaints;
-use crate::config::secret::{Keyring, Secret, SecretSetting};
-use crate::config::{Name, Pattern, Source};
+use crate::config::declare::options;
+use crate::config::error::Errors;
+use crate::config::secret::{Keyring, Secret, WrittenSecret};
+use crate::config::value::values;
+use crate::config::{Name, Pattern, Source, SourceSettings};
 
 /// How a forwarded request is signed.
 #[derive(Debug, Clone, Serialize)]
@@ -47,29 +49,41 @@ impl Signing {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(super) enum Sign {
+enum Sign {
     StandardWebhooks,
     Provider,
     None,
 }
 
-/// The signature settings of a forward.
-pub(super) struct Wanted<'a> {
-    /// The prefix of setting names in error messages: `forward.NAME`.
-    pub(super) prefix: &'a str,
-    pub(super) from: &'a Pattern,
-    pub(super) sign: Sign,
-    pub(super) secret: Option<SecretSetting>,
+values!(hidden Sign => "word");
+
+options! {
+    /// The signature settings of a forward.
+    pub(super) struct WrittenSigning {
+        /// `"standard-webhooks"` signs with the forward's `secret`. `"provider"` signs as the source's provider would,
+        /// with a fresh time and the destination's own `secret`; `from` must then match sources of one provider.
+        /// `"none"` forwards unsigned. Messages to NATS are never signed.
+        #[option(default = "standard-webhooks", inherited)]
+        sign: Sign,
+        /// The secret with which the destination verifies requests. For `"standard-webhooks"`, it is `whsec_` and the
+        /// base64 of 24 to 64 bytes: `echo whsec_$(openssl rand -base64 32)` makes one. For `"provider"`, it has the
+        /// form of that provider's secrets.
+        #[option(example = { env = "BILLING_SECRET" })]
+        secret: Option<WrittenSecret>,
+    }
 }
 
-impl Wanted<'_> {
+impl WrittenSigning {
+    pub(super) const NONE: Self = Self { sign: Sign::None, secret: None };
+
     pub(super) fn resolve(
         self,
-        sources: &BTreeMap<Name, Source>,
+        prefix: &str,
+        from: &Pattern,
+        sources: &BTreeMap<Name, SourceSettings>,
         keyring: &Keyring<'_>,
-        complaints: &mut Complaints,
+        errors: &mut Errors,
     ) -> Option<Signing> {
-        let prefix = self.prefix;
         let signing = match (self.sign, self.secret) {
             (Sign::None, None) => Ok(Signing::None),
             (Sign::None, Some(_)) => {
@@ -81,22 +95,24 @@ impl Wanted<'_> {
             )),
             (Sign::StandardWebhooks, Some(secret)) => standard_webhooks(prefix, secret, keyring),
             (Sign::Provider, secret) => {
-                let taken: Vec<&Source> =
-                    sources.values().filter(|source| self.from.matches(source.name.as_str())).collect();
-                // Don't report "no source matches" if `complaints` already has an error. `from` may name a source that
+                let taken: Vec<&Source> = sources
+                    .values()
+                    .map(|source| &source.frozen)
+                    .filter(|source| from.matches(source.name.as_str()))
+                    .collect();
+                // Don't report "no source matches" if `errors` already has an error. `from` may name a source that
                 // is missing from `sources` only because its settings are invalid.
-                if taken.is_empty() && complaints.any() {
+                if taken.is_empty() && errors.any() {
                     return None;
                 }
-                one_provider(prefix, self.from, &taken)
-                    .and_then(|provider| as_provider(prefix, provider, secret, keyring))
+                one_provider(prefix, from, &taken).and_then(|provider| as_provider(prefix, provider, secret, keyring))
             }
         };
-        complaints.take(signing)
+        errors.take(signing)
     }
 }
 
-fn standard_webhooks(prefix: &str, secret: SecretSetting, keyring: &Keyring<'_>) -> Result<Signing, String> {
+fn standard_webhooks(prefix: &str, secret: WrittenSecret, keyring: &Keyring<'_>) -> Result<Signing, String> {
     let secret = keyring.fetch(&format!("{prefix}.secret"), secret)?;
     if SharedKey::is_standard(secret.expose().as_bytes()) {
         return Ok(Signing::StandardWebhooks { secret });
@@ -132,7 +148,7 @@ fn one_provider<'s>(prefix: &str, from: &Pattern, taken: &[&'s Source]) -> Resul
 fn as_provider(
     prefix: &str,
     provider: &Provider,
-    secret: Option<SecretSetting>,
+    secret: Option<WrittenSecret>,
     keyring: &Keyring<'_>,
 ) -> Result<Signing, String> {
     let title = provider.title;

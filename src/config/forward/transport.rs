@@ -10,28 +10,73 @@ use serde::{Deserialize, Serialize};
 
 use super::auth_header::Basic;
 use super::{StaticHeader, has_credentials, written_out};
-use crate::config::config_error::Complaints;
+use crate::config::declare::{Read, declare};
 use crate::config::duration;
-use crate::config::secret::{Keyring, Secret, SecretSetting};
+use crate::config::reader::{Entry, Reader, Stop, Table};
+use crate::config::secret::{Keyring, Secret, WrittenSecret};
+use crate::config::value::{Value, values};
 
-/// How a forward connects to its destination.
-#[derive(Debug, Clone, Serialize)]
-pub struct Connection {
-    /// How long connecting may take, including the TLS handshake.
-    #[serde(with = "duration")]
-    pub connect_timeout: Duration,
-    /// The version of HTTP to use.
-    pub http2: Http2,
-    /// TLS certificates for this forward only.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub tls: Option<ForwardTls>,
-    /// The HTTP proxy to connect through.
-    #[serde(serialize_with = "super::as_optional_text", skip_serializing_if = "Option::is_none")]
-    pub proxy: Option<Url>,
-    /// Credentials for the proxy.
-    #[serde(serialize_with = "super::as_shown", skip_serializing_if = "Option::is_none")]
-    pub proxy_auth: Option<StaticHeader>,
+declare! {
+    /// How a forward connects to its destination.
+    #[derive(Debug, Clone, Serialize)]
+    pub struct Connection {
+        /// How long connecting may take, TLS handshake included. `timeout` limits the whole attempt.
+        #[option(default = "5s", inherited)]
+        #[serde(with = "duration")]
+        pub connect_timeout: Duration,
+        /// `"auto"`: HTTP/2 if the destination offers it in the TLS handshake. `"never"`: HTTP/1.1.
+        /// `"prior-knowledge"`: HTTP/2 without negotiation, for destinations that use it without TLS.
+        #[option(default = "auto", inherited)]
+        pub http2: Http2,
+        /// Secrets with PEM text, for a `to` that uses TLS. `client_cert`, with its chain, and `client_key` are for
+        /// destinations that ask for a client certificate. `ca` holds the authorities that may sign the destination's
+        /// certificate, instead of the system's. It may also be the destination's own self-signed certificate.
+        #[option(example = {
+            client_cert = { file = "/run/secrets/ledger.crt" },
+            client_key = { file = "/run/secrets/ledger.key" },
+            ca = { file = "/run/secrets/ledger_ca.crt" }
+        })]
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub tls: Option<ForwardTls>,
+        /// An http or https proxy. `HTTP_PROXY`, `NO_PROXY` and the like are never read. Not for NATS.
+        #[option(example = "http://proxy.internal:3128")]
+        #[serde(serialize_with = "super::as_optional_text", skip_serializing_if = "Option::is_none")]
+        pub proxy: Option<Url>,
+        /// Credentials for `proxy`.
+        #[option(example = { user = "hookgate", password = { env = "PROXY_PASSWORD" } })]
+        #[serde(serialize_with = "super::as_shown", skip_serializing_if = "Option::is_none")]
+        pub proxy_auth: Option<StaticHeader> as Option<Basic>,
+    }
 }
+
+impl Read for Connection {
+    fn read(table: &Table<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+        let prefix = &table.path;
+        let connect_timeout: Duration = table.get("connect_timeout", reader)?;
+        let url: Option<String> = table.get("proxy", reader)?;
+        let login: Option<Basic> = table.get("proxy_auth", reader)?;
+        let Reader { keyring, errors, .. } = reader;
+        if connect_timeout.is_zero() {
+            errors.push(format!(
+                "`{prefix}.connect_timeout` is 0, so nothing could be reached: set a duration above zero"
+            ));
+        }
+        if login.is_some() && url.is_none() {
+            errors.push(format!("`{prefix}.proxy_auth` has no `{prefix}.proxy` to go to: write both or none"));
+        }
+        Ok(Self {
+            connect_timeout,
+            proxy: url.and_then(|text| errors.take(proxy(prefix, &text))),
+            proxy_auth: login.and_then(|login| {
+                errors.take(login.resolve(&table.key("proxy_auth"), header::PROXY_AUTHORIZATION, keyring))
+            }),
+            http2: table.get("http2", reader)?,
+            tls: table.get("tls", reader)?,
+        })
+    }
+}
+
+values!(Http2 => "word");
 
 /// The version of HTTP that a forward uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -61,69 +106,27 @@ pub struct ForwardTls {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a table of `client_cert`, `client_key` and `ca`")]
-pub(super) struct TlsSettings {
-    client_cert: Option<SecretSetting>,
-    client_key: Option<SecretSetting>,
-    ca: Option<SecretSetting>,
+struct WrittenTls {
+    client_cert: Option<WrittenSecret>,
+    client_key: Option<WrittenSecret>,
+    ca: Option<WrittenSecret>,
 }
 
-/// The connection settings of a forward.
-pub(super) struct Wanted<'a> {
-    /// The prefix of setting names in error messages: `forward.NAME`.
-    pub(super) prefix: &'a str,
-    /// Whether the destination URL uses TLS. `None` if the URL is invalid.
-    pub(super) secure: Option<bool>,
-    pub(super) connect_timeout: Duration,
-    pub(super) http2: Http2,
-    pub(super) tls: Option<TlsSettings>,
-    pub(super) proxy: Option<String>,
-    pub(super) proxy_auth: Option<Basic>,
-}
+impl Value for ForwardTls {
+    const KIND: &'static str = "table";
 
-impl Wanted<'_> {
-    pub(super) fn resolve(self, keyring: &Keyring<'_>, complaints: &mut Complaints) -> Option<Connection> {
-        let prefix = self.prefix;
-        if self.connect_timeout.is_zero() {
-            complaints.push(format!(
-                "`{prefix}.connect_timeout` is 0, so nothing could be reached: set a duration above zero"
-            ));
-        }
-        if self.tls.is_some() && self.secure == Some(false) {
-            complaints.push(format!(
-                "`{prefix}.tls` needs an https:// address in `{prefix}.to`: without TLS it does nothing"
-            ));
-        }
-        if self.proxy_auth.is_some() && self.proxy.is_none() {
-            complaints.push(format!("`{prefix}.proxy_auth` has no `{prefix}.proxy` to go to: write both or none"));
-        }
-        let tls = self.tls.map(|tls| complaints.take(tls.resolve(&format!("{prefix}.tls"), keyring)));
-        let proxy = self.proxy.map(|text| complaints.take(proxy(prefix, &text)));
-        let key = format!("{prefix}.proxy_auth");
-        let proxy_auth =
-            self.proxy_auth.map(|basic| complaints.take(basic.resolve(&key, header::PROXY_AUTHORIZATION, keyring)));
-        Some(Connection {
-            connect_timeout: self.connect_timeout,
-            http2: self.http2,
-            tls: each(tls)?,
-            proxy: each(proxy)?,
-            proxy_auth: each(proxy_auth)?,
-        })
+    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+        reader.accept(entry.deserialize::<WrittenTls>()?.resolve(&entry.key, &reader.keyring))
+    }
+
+    fn secrets(&self) -> Vec<Vec<u8>> {
+        [&self.client_cert, &self.client_key, &self.ca].into_iter().flat_map(Value::secrets).collect()
     }
 }
 
-/// Lets the caller use `?` on an optional setting, and return early only if the setting is invalid. An invalid setting,
-/// `Some(None)`, becomes `None`. An omitted setting, `None`, becomes `Some(None)`.
-fn each<T>(part: Option<Option<T>>) -> Option<Option<T>> {
-    match part {
-        Some(None) => None,
-        Some(some) => Some(some),
-        None => Some(None),
-    }
-}
-
-impl TlsSettings {
+impl WrittenTls {
     fn resolve(self, key: &str, keyring: &Keyring<'_>) -> Result<ForwardTls, String> {
-        let pem = |name: &str, setting: Option<SecretSetting>| {
+        let pem = |name: &str, setting: Option<WrittenSecret>| {
             setting.map(|setting| keyring.fetch(&format!("{key}.{name}"), setting)).transpose()
         };
         let tls = ForwardTls {

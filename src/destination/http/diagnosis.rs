@@ -13,13 +13,13 @@ use rustls::CertificateError;
 use super::echoed_secrets::Secrets;
 use super::response::Excerpt;
 use super::wire::Heard;
-use crate::config::Forward;
+use crate::config::ForwardSettings;
 use crate::outbound::Unexpected;
 
 type Cause = dyn Error + 'static;
 
 /// Builds the error message for an attempt's record. `secrets` are masked in any text quoted from the destination.
-pub(super) fn attempt_error(error: &legacy::Error, forward: &Forward, secrets: &Secrets) -> String {
+pub(super) fn attempt_error(error: &legacy::Error, forward: &ForwardSettings, secrets: &Secrets) -> String {
     let host = called(&forward.to, forward.connection.proxy.as_ref());
     let chain: Vec<&Cause> = std::iter::successors(error.source(), |error: &&Cause| (*error).source()).collect();
     if let Some(unexpected) = chain.iter().find_map(|error| error.downcast_ref::<Unexpected>()) {
@@ -84,7 +84,7 @@ fn other_protocol(heard: &[u8]) -> &'static str {
 }
 
 /// Says what went wrong with `host`, and what to check.
-fn advice(error: &legacy::Error, chain: &[&Cause], host: &str, heard: &[u8], forward: &Forward) -> String {
+fn advice(error: &legacy::Error, chain: &[&Cause], host: &str, heard: &[u8], forward: &ForwardSettings) -> String {
     let tls = chain.iter().find_map(|error| tls_error(*error));
     let is_io = |kind| chain.iter().any(|error| error.downcast_ref::<io::Error>().is_some_and(|io| io.kind() == kind));
     // Only the text can be checked of a TLS error that the `h2` crate has converted, and of the errors of hyper-util's
@@ -114,7 +114,7 @@ fn advice(error: &legacy::Error, chain: &[&Cause], host: &str, heard: &[u8], for
 }
 
 /// Says why no answer could be read from a connection that was made.
-fn unanswered(chain: &[&Cause], host: &str, heard: &[u8], forward: &Forward) -> String {
+fn unanswered(chain: &[&Cause], host: &str, heard: &[u8], forward: &ForwardSettings) -> String {
     match chain.iter().find_map(|error| error.downcast_ref::<hyper::Error>()) {
         Some(error) if error.is_parse_too_large() => {
             format!("{host} answered with a head of more than 400 kB or 100 headers, which is not read; {UNKNOWN}")

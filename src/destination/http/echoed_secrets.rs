@@ -6,7 +6,7 @@ use base64::prelude::BASE64_STANDARD;
 use http::{HeaderMap, HeaderValue};
 use reqwest::Url;
 
-use crate::config::{Forward, Signing};
+use crate::config::{ForwardSettings, Signing};
 use crate::headers::is_sensitive;
 
 /// The minimum length of a secret to mask. Shorter secrets would often match unrelated text.
@@ -20,7 +20,7 @@ pub(super) struct Secrets(Vec<Vec<u8>>);
 
 impl Secrets {
     /// Collects the secrets in a request's URL, its configured headers, and the headers that were actually sent.
-    pub(super) fn of(forward: &Forward, sent: &HeaderMap) -> Self {
+    pub(super) fn of(forward: &ForwardSettings, sent: &HeaderMap) -> Self {
         let is_signature = |name: &str| matches!(&forward.signing, Signing::Provider { provider, .. } if provider.vouches_in_header(name));
         let configured = forward.headers.iter().chain(&forward.auth).map(|header| &header.value);
         let sent = sent.iter().filter(|(name, _)| is_sensitive(name.as_str()) || is_signature(name.as_str()));

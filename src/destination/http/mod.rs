@@ -28,7 +28,7 @@ use reqwest::Url;
 use tokio::time::Instant;
 
 use super::{Accepted, BoxError, Destination, Dialer, Failure, Kind, Message, headers, left};
-use crate::config::{self, Forward};
+use crate::config::{self, ForwardSettings};
 use client::Client;
 use echoed_secrets::Secrets;
 use response::Excerpt;
@@ -49,11 +49,11 @@ const DRAIN: Duration = Duration::from_secs(1);
 const EXPLAIN: Duration = Duration::from_secs(5);
 
 struct Http {
-    forward: Arc<Forward>,
+    forward: Arc<ForwardSettings>,
     client: Client,
 }
 
-fn open(forward: &Arc<Forward>, dialer: &Arc<Dialer>) -> Result<Box<dyn Destination>, BoxError> {
+fn open(forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Result<Box<dyn Destination>, BoxError> {
     let to =
         forward.to.as_str().parse().map_err(|_| "`to` is not a URL: use one such as `http://127.0.0.1:3000/hooks`")?;
     let client = Client::new(&to, &forward.connection, dialer).map_err(|_| {
@@ -124,7 +124,7 @@ impl Http {
         if !status.is_success() {
             let (head, body) = response.into_parts();
             let excerpt = excerpt(body, EXPLAIN.min(limit)).await.without(&Secrets::of(&self.forward, sent));
-            let Forward { to, permanent, .. } = &*self.forward;
+            let config::Forward { to, permanent, .. } = &self.forward.frozen;
             return Err(Failure::Refused(response::refusal(
                 status,
                 &head.headers,

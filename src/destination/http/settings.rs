@@ -2,7 +2,7 @@
 
 use reqwest::Url;
 
-use crate::config::{Forward, Method, Rules, http_url, with_key};
+use crate::config::{ForwardSettings, Method, Rules, http_url, with_key};
 
 pub(super) const RULES: Rules = Rules {
     name: "HTTP",
@@ -15,7 +15,7 @@ pub(super) const RULES: Rules = Rules {
     check,
 };
 
-fn check(prefix: &str, forward: &Forward) -> Result<(), String> {
+fn check(prefix: &str, forward: &ForwardSettings) -> Result<(), String> {
     places_of_key(prefix, &forward.to, forward.repeats.method, forward.repeats.lookup.as_ref())
 }
 

@@ -53,7 +53,7 @@ async fn request(connection: &mut tokio::net::TcpStream) -> io::Result<Option<Ve
     }
 }
 
-fn forwarder(settings: &Forward) -> Result<Forwarder, BoxError> {
+fn forwarder(settings: &ForwardSettings) -> Result<Forwarder, BoxError> {
     Forwarder::new(settings, &Dialer::new(Resolver::of_operators(&[], None)))
 }
 

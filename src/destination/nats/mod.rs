@@ -23,7 +23,7 @@ use serde::Deserialize;
 use tokio::sync::Mutex;
 
 use super::{Accepted, BoxError, Destination, Dialer, Failure, Kind, Message, Refusal, Retry, left};
-use crate::config::{Forward, Permanent, StaticHeader};
+use crate::config::{ForwardSettings, Permanent, StaticHeader};
 use crate::error::with_causes;
 use crate::handler::Delivery;
 
@@ -48,13 +48,13 @@ const PART: f64 = 0.9;
 const READ: u16 = 4096;
 
 struct Nats {
-    forward: Arc<Forward>,
+    forward: Arc<ForwardSettings>,
     dialer: Arc<Dialer>,
     /// The connection, which is opened when the first event is published.
     client: Mutex<Option<Client>>,
 }
 
-fn open(forward: &Arc<Forward>, dialer: &Arc<Dialer>) -> Result<Box<dyn Destination>, BoxError> {
+fn open(forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Result<Box<dyn Destination>, BoxError> {
     Ok(Box::new(Nats { forward: Arc::clone(forward), dialer: Arc::clone(dialer), client: Mutex::default() }))
 }
 

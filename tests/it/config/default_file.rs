@@ -1,16 +1,18 @@
-//! The commented default file shows every option with its default.
+//! The commented default file and the reference show every option with its default.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::time::Duration;
 
-use hookgate::config::{Config, DEFAULT_TOML, HandlerPolicy, OnFailure, Order};
+use hookgate::config::{Config, HandlerPolicy, Mode, OnFailure, Order, Settings, reference};
 use serde_json::Value;
 
-use super::{WHSEC, load};
+use super::{WHSEC, env, load};
 
 /// Returns the default file with its examples uncommented. An example is a line that starts with `#` and no space.
 fn with_examples() -> String {
-    let switched_on = DEFAULT_TOML.lines().map(|line| match line.strip_prefix('#') {
+    let file = reference::default_file();
+    let switched_on = file.lines().map(|line| match line.strip_prefix('#') {
         Some(example) if !example.is_empty() && !example.starts_with(' ') => example,
         _ => line,
     });
@@ -30,6 +32,22 @@ fn elements(value: &Value) -> Vec<&Value> {
 }
 
 #[test]
+fn the_default_file_and_the_reference_are_those_that_the_code_declares() {
+    let files =
+        [("hookgate.default.toml", reference::default_file()), ("docs/reference/configuration.md", reference::page())];
+    for (name, generated) in files {
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(name);
+        if std::env::var_os("HOOKGATE_RENEW").is_some() {
+            std::fs::write(&path, &generated).unwrap();
+        }
+        assert!(
+            std::fs::read_to_string(path).is_ok_and(|committed| committed == generated),
+            "{name} is stale: renew it with\n    HOOKGATE_RENEW=1 cargo test --test it config::default_file"
+        );
+    }
+}
+
+#[test]
 fn the_default_file_shows_every_key_there_is() {
     let folder = tempfile::tempdir().unwrap();
     let old = folder.path().join("stripe_old");
@@ -43,22 +61,18 @@ fn the_default_file_shows_every_key_there_is() {
     let text = with_examples()
         .replace("/run/secrets/stripe_old", old.to_str().unwrap())
         .replace("/run/secrets/", &format!("{}/", folder.path().display()));
-    let variables = [
-        ("HOOKGATE_DASHBOARD_TOKEN", "a token of sorts"),
+    let mut variables = env(&[
         ("DATABASE_URL", "postgres://127.0.0.1/hookgate"),
         ("STRIPE_SECRET", "whsec_new_example_0123456789abcdefgh"),
-        ("STRIPE_URL_KEY", "0123456789abcdef0123456789abcdef"),
         ("HOOKGATE_SEALING_KEY", "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY="),
-        ("INHOUSE_SECRET", "in the house of secrets"),
         ("BILLING_SECRET", WHSEC),
-        ("BILLING_AUTHORIZATION", "Bearer x"),
-        ("LEDGER_TOKEN", "x"),
-        ("PROXY_PASSWORD", "x"),
-        ("NATS_PASSWORD", "x"),
-        ("BILLING_TOKEN", "a token of billing"),
-        ("OTLP_TOKEN", "x"),
-    ];
-    let resolved = load(&text, &variables).unwrap_or_else(|refused| panic!("{refused}")).to_json();
+    ]);
+    // Any other variable of an example takes a secret of any form.
+    for name in text.split("env = \"").skip(1).filter_map(|rest| rest.split('"').next()) {
+        variables.entry(name.to_owned()).or_insert_with(|| "0123456789abcdef0123456789abcdef".to_owned());
+    }
+    let resolved = Settings::from_toml(&text, &variables, Mode::Serve).unwrap_or_else(|refused| panic!("{refused}"));
+    let resolved = resolved.to_json();
     let written: Value = serde_json::to_value(toml::from_str::<toml::Table>(&text).unwrap()).unwrap();
 
     let inherited = BTreeSet::from(["forward_defaults".to_owned(), "source_defaults".to_owned()]);
@@ -84,7 +98,7 @@ fn the_default_file_shows_every_key_there_is() {
 #[test]
 fn every_option_in_the_default_file_has_a_comment_above_its_group() {
     let mut commented = false;
-    for line in DEFAULT_TOML.lines() {
+    for line in reference::default_file().lines() {
         if line.starts_with("# ") {
             commented = true;
         } else if line.is_empty() || line.starts_with('[') || line.starts_with("#[") {

@@ -3,6 +3,9 @@
 use http::HeaderValue;
 use serde::{Deserialize, Serialize};
 
+use super::reader::{Entry, Reader, Stop};
+use super::value::Value;
+
 const TEXT: &str = "text/plain; charset=utf-8";
 const LARGEST_BODY: usize = 4096;
 
@@ -17,17 +20,25 @@ pub struct Reply {
     pub content_type: Option<String>,
 }
 
+impl Value for Reply {
+    const KIND: &'static str = "table";
+
+    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+        reader.accept(entry.deserialize::<WrittenReply>()?.resolve(&entry.key))
+    }
+}
+
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a table with `status`, `body` and `content_type`")]
-pub(super) struct ReplySettings {
+struct WrittenReply {
     status: Option<u16>,
     body: Option<String>,
     content_type: Option<String>,
 }
 
-impl ReplySettings {
+impl WrittenReply {
     /// Checks the settings. The error names the setting and says what to write.
-    pub(super) fn resolve(self, setting: &str) -> Result<Reply, String> {
+    fn resolve(self, setting: &str) -> Result<Reply, String> {
         let status = self.status.unwrap_or(200);
         if !(200..=299).contains(&status) {
             return Err(format!(

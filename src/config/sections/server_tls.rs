@@ -9,15 +9,37 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 use serde::{Deserialize, Serialize};
 
-/// The files of the certificate and its key.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, expecting = "a table of `cert` and `key`")]
-pub struct ServerTls {
-    /// The certificate, followed by the intermediate certificates.
-    pub cert: PemFile,
-    /// The certificate's private key.
-    pub key: PemFile,
+use crate::config::declare::{Declared, Group, declare};
+use crate::config::reader::{Entry, Reader, Stop};
+use crate::config::value::{Value, values};
+
+declare! {
+    /// The files of the certificate and its key.
+    #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+    #[serde(deny_unknown_fields, expecting = "a table of `cert` and `key`")]
+    pub struct ServerTls {
+        /// The certificate, followed by the intermediate certificates.
+        #[option(example = { file = "/run/secrets/server.crt" })]
+        pub cert: PemFile,
+        /// The certificate's private key, without a passphrase.
+        #[option(example = { file = "/run/secrets/server.key" })]
+        pub key: PemFile,
+    }
 }
+
+impl Value for ServerTls {
+    const KIND: &'static str = "table";
+
+    fn read(entry: Entry<'_>, _: &mut Reader<'_>) -> Result<Self, Stop> {
+        entry.deserialize()
+    }
+
+    fn options() -> Vec<Declared> {
+        Self::declared()
+    }
+}
+
+values!(PemFile => "PEM file");
 
 /// A reference to a PEM file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -8,12 +8,12 @@ use std::borrow::Cow;
 use std::fmt;
 use std::ops::Range;
 
-use serde::de::DeserializeOwned;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use super::config_error::ConfigError;
+use super::error::ConfigError;
 use super::phrase;
+use super::reader::Entry;
 
 /// Where a setting was written.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,7 +33,7 @@ impl fmt::Display for Location {
     }
 }
 
-pub(super) struct Sheet<'t> {
+pub(super) struct Layers<'t> {
     pieces: Vec<Piece<'t>>,
     table: DeTable<'t>,
 }
@@ -49,15 +49,16 @@ enum Origin {
     Variable(String),
 }
 
-impl<'t> Sheet<'t> {
+impl<'t> Layers<'t> {
     pub(super) fn new() -> Self {
         Self { pieces: Vec::new(), table: DeTable::new() }
     }
 
     /// Merges the settings of a file over the existing ones. Tables merge; every other value replaces the old one.
-    pub(super) fn lay_file(&mut self, file: &str, text: &'t str) -> Result<(), ConfigError> {
+    pub(super) fn add_file(&mut self, file: &str, text: &'t str) -> Result<(), ConfigError> {
         let start = self.add_piece(Origin::File(file.to_owned()), text);
-        let parsed = DeTable::parse(text).map_err(|error| self.explain(&error, start))?;
+        let parsed = DeTable::parse(text)
+            .map_err(|error| self.explain(error.message(), error.span().map(|span| span.start + start)))?;
         for (key, value) in shift_table(parsed.into_inner(), start) {
             self.yield_attempts(key.get_ref(), value.get_ref());
             merge(&mut self.table, key, value);
@@ -77,7 +78,7 @@ impl<'t> Sheet<'t> {
     }
 
     /// Sets one value from an environment variable. If `text` is not a valid TOML value, it is used as a string.
-    pub(super) fn lay_variable(&mut self, variable: &str, path: &[String], text: &'t str) -> Result<(), ConfigError> {
+    pub(super) fn add_variable(&mut self, variable: &str, path: &[String], text: &'t str) -> Result<(), ConfigError> {
         let start = self.add_piece(Origin::Variable(variable.to_owned()), text);
         let span = start..start + text.len();
         let value = match DeValue::parse(text) {
@@ -112,10 +113,9 @@ impl<'t> Sheet<'t> {
         }
     }
 
-    /// Deserializes the merged settings into `T`.
-    pub(super) fn read<T: DeserializeOwned>(self) -> Result<T, ConfigError> {
-        let root = Spanned::new(0..0, self.table.clone());
-        T::deserialize(toml::Deserializer::from(root)).map_err(|error| self.explain(&error, 0))
+    /// The merged settings.
+    pub(super) fn root(&self) -> Entry<'t> {
+        Entry { key: String::new(), value: Spanned::new(0..0, DeValue::Table(self.table.clone())) }
     }
 
     fn add_piece(&mut self, origin: Origin, text: &'t str) -> usize {
@@ -126,9 +126,9 @@ impl<'t> Sheet<'t> {
         start
     }
 
-    fn explain(&self, error: &toml::de::Error, start: usize) -> ConfigError {
-        let sentence = phrase::from_toml(error.message());
-        let at = error.span().map(|span| span.start + start);
+    /// Rewrites a parser's message, and says in which layer the offset `at` lies.
+    pub(super) fn explain(&self, message: &str, at: Option<usize>) -> ConfigError {
+        let sentence = phrase::from_toml(message);
         match at.and_then(|at| self.pieces.iter().rev().find(|p| p.start <= at).map(|p| (p, at - p.start))) {
             None => ConfigError::from_message(sentence),
             Some((Piece { origin: Origin::Variable(name), .. }, _)) => {

@@ -9,7 +9,7 @@ use reqwest::Url;
 use serde::{Serialize, Serializer};
 use sqlx::postgres::PgConnectOptions;
 
-use crate::config::secret::{Keyring, Reference, Secret, SecretSetting, fault};
+use crate::config::secret::{Keyring, Reference, Secret, WrittenSecret, fault};
 
 const ESCAPE: &str = "in a user name or password write @ as %40, : as %3A, / as %2F, ? as %3F, # as %23 and % as %25";
 
@@ -117,7 +117,7 @@ impl Serialize for DatabaseUrl {
 
 /// Reads `database.url`. Unlike other secrets, the URL may be a literal in the file, because many URLs have no
 /// password. A literal with a password is accepted too, and the password is masked in output.
-pub(super) fn fetch(keyring: &Keyring<'_>, setting: SecretSetting) -> Result<DatabaseUrl, String> {
+pub(super) fn fetch(keyring: &Keyring<'_>, setting: WrittenSecret) -> Result<DatabaseUrl, String> {
     let secret = keyring.fetch_any("database.url", setting)?;
     let from = secret.reference();
     if let Some(fault) = fault(secret.expose(), None) {

@@ -1,0 +1,150 @@
+//! `[operator]`: the tokens for the operator listener.
+
+use std::fmt;
+
+use secrecy::ExposeSecret;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+use crate::config::Name;
+use crate::config::declare::{Declared, Group, Read, declare, settings};
+use crate::config::reader::{Entry, Reader, Stop, Table};
+use crate::config::secret::{Place, Secret, WrittenSecret};
+use crate::config::value::{Value, values};
+
+settings! {
+    /// Access to the operator listener. Without a token, everyone who can reach it is admin. That suits a developer's
+    /// machine. If there is no token and other machines can reach the listener, hookgate refuses to start.
+    struct OperatorSettings extends Operator {}
+}
+
+declare! {
+    /// The options of `[operator]`.
+    #[derive(Debug, Clone, Serialize)]
+    pub struct Operator {
+        /// A bearer token that the operator listener accepts.
+        #[option(name = "token", reload)]
+        #[serde(rename = "token")]
+        pub tokens: Vec<Token>,
+    }
+}
+
+impl Read for Operator {
+    fn read(table: &Table<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+        Ok(Self { tokens: table.get::<Option<_>>("token", reader)?.unwrap_or_default() })
+    }
+}
+
+declare! {
+    /// A bearer token of the operator listener.
+    #[derive(Debug, Clone, Serialize)]
+    pub struct Token {
+        /// The name that the audit trail shows. Each token has its own.
+        #[option(example = "dashboard")]
+        pub name: Name,
+        /// `"read"`: see everything, including payloads. `"work"`: also run the jobs of `[[pull]]` handlers.
+        /// `"operate"`: also change things, such as replay, pause, cancel, retire, pair. `"admin"`: also erase content
+        /// and release legal holds.
+        #[option(example = "read")]
+        pub role: TokenRole,
+        /// The token that the holder sends as `Authorization: Bearer …`, at least 16 bytes. Or its hash, which may be
+        /// written in the file: `"sha256:…"`. `hookgate token` makes both.
+        #[option(example = { env = "HOOKGATE_DASHBOARD_TOKEN" })]
+        pub secret: Secret,
+    }
+}
+
+impl Value for Token {
+    const KIND: &'static str = "table";
+
+    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+        if !entry.value.get_ref().is_table() {
+            return Err(entry.is_not("a table with name, role and secret"));
+        }
+        let table = entry.table(Self::declared())?.with_name();
+        let name = table.get("name", reader)?;
+        let role = table.get("role", reader)?;
+        let secret: WrittenSecret = table.get("secret", reader)?;
+        let setting = table.key("secret");
+        // A hash is not a secret, so it may be written in the configuration.
+        let is_hash =
+            matches!(&secret.place, Place::Literal(text) if text.expose_secret().starts_with(TokenHash::PREFIX));
+        let keyring = &reader.keyring;
+        let secret = if is_hash { keyring.fetch_any(&setting, secret) } else { keyring.fetch(&setting, secret) };
+        Ok(Self { name, role, secret: reader.accept(secret.and_then(|secret| usable(&setting, secret)))? })
+    }
+
+    fn options() -> Vec<Declared> {
+        Self::declared()
+    }
+}
+
+values!(TokenRole => "word");
+
+/// The role of a token's holder. Each role includes the ones before it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum TokenRole {
+    /// Allows read-only access.
+    Read,
+    /// Allows reading, and running the jobs of pull handlers.
+    Work,
+    /// Allows everything that `Work` does, and actions that change state: replay, pause, cancel, retire and pair.
+    Operate,
+    /// Allows every action. Only this role may erase deliveries or release a legal hold.
+    Admin,
+}
+
+/// Accepts only a token hash, or a token of at least 16 bytes. A shorter token could be guessed, because the operator
+/// listener does not rate-limit authentication attempts.
+fn usable(setting: &str, secret: Secret) -> Result<Secret, String> {
+    if secret.expose().starts_with(TokenHash::PREFIX) {
+        return match TokenHash::parse(secret.expose()) {
+            Some(_) => Ok(secret),
+            None => Err(format!(
+                "`{setting}` ({}) is not a valid hash: sha256: must be followed by 64 hexadecimal digits; \
+                 `hookgate token` makes a token and its hash",
+                secret.reference()
+            )),
+        };
+    }
+    if secret.expose().trim() != secret.expose() {
+        return Err(format!(
+            "`{setting}` ({}) has white space around it, which no request can carry: remove it",
+            secret.reference()
+        ));
+    }
+    if secret.expose().len() >= 16 {
+        return Ok(secret);
+    }
+    Err(format!(
+        "`{setting}` ({}) is shorter than 16 bytes and could be guessed: make one with `hookgate token`",
+        secret.reference()
+    ))
+}
+
+/// The SHA-256 hash of an operator token. In the configuration, it is written as `sha256:` followed by 64 hexadecimal
+/// digits. No salt is needed, because a random token can't be guessed from its hash.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct TokenHash(pub(crate) [u8; 32]);
+
+impl TokenHash {
+    const PREFIX: &str = "sha256:";
+
+    pub(crate) fn of(token: &[u8]) -> Self {
+        Self(Sha256::digest(token).into())
+    }
+
+    /// Parses a `sha256:…` hash. Returns `None` for any other text, such as a plain token.
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let mut hash = [0; 32];
+        hex::decode_to_slice(text.strip_prefix(Self::PREFIX)?, &mut hash).ok()?;
+        Some(Self(hash))
+    }
+}
+
+impl fmt::Display for TokenHash {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}", Self::PREFIX, hex::encode(self.0))
+    }
+}

@@ -1,0 +1,39 @@
+//! `[traces]`: which deliveries are traced, and where the traces go.
+
+use reqwest::Url;
+use serde::Serialize;
+
+use crate::config::declare::{options, settings};
+use crate::config::forward::{StaticHeader, as_optional_text, as_shown};
+use crate::config::rules::refuse_if;
+
+settings! {
+    /// OpenTelemetry traces of deliveries.
+    struct TracesSettings extends Traces {}
+}
+
+options! {
+    /// The options of `[traces]`.
+    #[derive(Debug, Clone, Serialize)]
+    #[non_exhaustive]
+    pub struct Traces {
+        /// The base URL of an OpenTelemetry collector that takes OTLP over HTTP as JSON. hookgate posts to /v1/traces
+        /// below it. `OTEL_EXPORTER_OTLP_ENDPOINT` sets it too. If it is not set, nothing is traced.
+        #[option(example = "http://127.0.0.1:4318")]
+        #[serde(serialize_with = "as_optional_text", skip_serializing_if = "Option::is_none")]
+        pub otlp: Option<Url>,
+        /// Credentials for the collector, written like a forward's `auth`.
+        #[option(example = { bearer = { env = "OTLP_TOKEN" } })]
+        #[serde(serialize_with = "as_shown", skip_serializing_if = "Option::is_none")]
+        pub auth: Option<StaticHeader>,
+        /// The share of deliveries that are traced, from 0 to 1. If the sender has begun a trace, hookgate follows the
+        /// sampling decision in its `traceparent` header. Give all processes the same value, or some traces will be
+        /// incomplete.
+        #[option(default = 1.0, require = from_0_to_1)]
+        pub sample: f64,
+    }
+}
+
+fn from_0_to_1(share: &f64) -> Result<(), String> {
+    refuse_if(!(0.0..=1.0).contains(share), format!("is {share}: write a share from 0 to 1, such as 0.1"))
+}

@@ -1,0 +1,196 @@
+//! [`Settings`], the configuration that a gateway runs on, and its conversions from and to [`Config`].
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+
+use super::declare::{Declared, Group, Nothing, Read};
+use super::forward::ForwardSettings;
+use super::policy::HandlerDefaults;
+use super::pull::PullSettings;
+use super::reader::{Entry, Reader, Stop, Table, unless_refused};
+use super::sections::{self, server::Server};
+use super::source::SourceSettings;
+use super::{Config, Name, Source};
+
+/// Declares [`Settings`] with a field for each section, and the code that goes through the sections.
+macro_rules! sections {
+    (frozen { $($frozen:ident: $frozen_type:ty,)* } newer { $($(#[cfg($cfg:meta)])? $newer:ident: $newer_type:ty,)* }) => {
+        /// The configuration that a gateway runs on: every option, with all values parsed and all secrets fetched.
+        /// Serialising it hides the secrets.
+        ///
+        /// Its fields are private, so that releases can add options. A program sets an option in the file, or with a
+        /// variable in [`LoadOptions::env`](super::LoadOptions::env).
+        ///
+        /// ```no_run
+        /// use hookgate::config::{LoadOptions, Mode, Settings};
+        ///
+        /// # async fn run() -> Result<(), Box<dyn std::error::Error>> {
+        /// let mut options = LoadOptions::of_process(None, Mode::Serve);
+        /// options.env.insert("HOOKGATE__WORKER__POLL".into(), "2s".into());
+        /// let running = hookgate::Gateway::builder()
+        ///     .settings(Settings::load(&options)?)
+        ///     .reload_settings_with(move || Settings::load(&options))
+        ///     .start()
+        ///     .await?;
+        /// # Ok(())
+        /// # }
+        /// ```
+        #[derive(Debug, Clone, Serialize)]
+        pub struct Settings {
+            $(pub(crate) $frozen: $frozen_type,)*
+            $($(#[cfg($cfg)])? pub(crate) $newer: $newer_type,)*
+            #[serde(rename = "source")]
+            pub(crate) sources: BTreeMap<Name, SourceSettings>,
+            #[serde(rename = "forward")]
+            pub(crate) forwards: Vec<ForwardSettings>,
+            #[serde(rename = "pull", skip_serializing_if = "Vec::is_empty")]
+            pub(crate) pulls: Vec<PullSettings>,
+        }
+
+        impl Settings {
+            /// The declarations of the sections that are written once.
+            pub(super) fn declared_sections() -> Vec<Declared> {
+                vec![
+                    $(Declared::section::<$frozen_type>(stringify!($frozen)),)*
+                    $($(#[cfg($cfg)])? Declared::section::<$newer_type>(stringify!($newer)),)*
+                ]
+            }
+
+            /// The sections that are written once, each with its declaration.
+            pub(super) fn sections(&self) -> impl Iterator<Item = (Declared, &dyn Group)> {
+                let groups: Vec<&dyn Group> = vec![$(&self.$frozen,)* $($(#[cfg($cfg)])? &self.$newer,)*];
+                Self::declared_sections().into_iter().zip(groups)
+            }
+
+            pub(super) fn read(root: &Table<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+                root.table("source_defaults")?.validate(reader)?;
+                root.table("forward_defaults")?.validate(reader)?;
+                let sources = sources(root, reader)?;
+                Ok(Self {
+                    forwards: handlers::<ForwardSettings>(root, "forward", |table| ForwardSettings::read(table, &sources, reader))?,
+                    pulls: handlers(root, "pull", |table| PullSettings::read(table, reader))?,
+                    sources,
+                    $($frozen: {
+                        let table = root.table(stringify!($frozen))?;
+                        <$frozen_type>::extend(Read::read(&table, reader)?, &table, reader)?
+                    },)*
+                    $($(#[cfg($cfg)])? $newer: Read::read(&root.table(stringify!($newer))?, reader)?,)*
+                })
+            }
+
+            /// Gives every option that `config` lacks its default.
+            pub(super) fn extend(config: Config, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+                let root = Table::empty(String::new(), Self::declared());
+                let (source, forward, pull) = (root.table("source")?, root.table("forward")?, root.table("pull")?);
+                Ok(Self {
+                    $($frozen: <$frozen_type>::extend(config.$frozen, &root.table(stringify!($frozen))?, reader)?,)*
+                    $($(#[cfg($cfg)])? $newer: Read::read(&root.table(stringify!($newer))?, reader)?,)*
+                    sources: (config.sources.into_iter())
+                        .map(|(name, it)| Ok((name, SourceSettings::extend(it, &source, reader)?)))
+                        .collect::<Result<_, Stop>>()?,
+                    forwards: (config.forwards.into_iter())
+                        .map(|it| ForwardSettings::extend(it, &forward, reader))
+                        .collect::<Result<_, _>>()?,
+                    pulls: (config.pulls.into_iter())
+                        .map(|it| PullSettings::extend(it, &pull, reader))
+                        .collect::<Result<_, _>>()?,
+                })
+            }
+
+            /// Drops every option that [`Config`] lacks.
+            pub(super) fn frozen(self) -> Config {
+                Config {
+                    $($frozen: self.$frozen.frozen,)*
+                    sources: self.sources.into_iter().map(|(name, source)| (name, source.frozen)).collect(),
+                    forwards: self.forwards.into_iter().map(|forward| forward.frozen).collect(),
+                    pulls: self.pulls.into_iter().map(|pull| pull.frozen).collect(),
+                }
+            }
+        }
+    };
+}
+
+sections! {
+    frozen {
+        server: sections::server::ServerSettings,
+        operator: sections::operator::OperatorSettings,
+        database: sections::database::DatabaseSettings,
+        recorder: sections::recorder::RecorderSettings,
+        intake: sections::intake::IntakeSettings,
+        quarantine: sections::quarantine::QuarantineSettings,
+        worker: sections::worker::WorkerSettings,
+        breaker: sections::breaker::BreakerSettings,
+        handler_defaults: HandlerDefaults,
+        outbound: sections::outbound::OutboundSettings,
+        retention: sections::retention::RetentionSettings,
+        registry: sections::registry::RegistrySettings,
+        log: sections::log::LogSettings,
+        traces: sections::traces::TracesSettings,
+        secrets: sections::secrets::SecretsSettings,
+    }
+    // A new section goes here.
+    newer {
+        #[cfg(test)]
+        trial: tests::Trial,
+    }
+}
+
+impl Settings {
+    /// Everything that may be written at the top of the file.
+    pub(super) fn declared() -> Vec<Declared> {
+        fn inherited<G: Group>() -> Vec<Declared> {
+            G::declared().into_iter().filter(|option| option.inherited).collect()
+        }
+        let defaults =
+            |name, doc, options| Declared { doc, options, reload: true, ..Declared::section::<Nothing>(name) };
+        let mut all = Self::declared_sections();
+        all.extend([
+            defaults("forward_defaults", &[" Defaults for each `[[forward]]`."], inherited::<ForwardSettings>),
+            defaults("source_defaults", &[" Defaults for each `[source.NAME]`."], inherited::<SourceSettings>),
+            Declared { reload: true, example: Some("stripe"), ..Declared::section::<SourceSettings>("source") },
+            Declared { reload: true, is_list: true, ..Declared::section::<ForwardSettings>("forward") },
+            Declared { reload: true, is_list: true, ..Declared::section::<PullSettings>("pull") },
+        ]);
+        all
+    }
+
+    /// Reads `[server]` alone.
+    pub(super) fn read_server(root: &Table<'_>, reader: &mut Reader<'_>) -> Result<Server, Stop> {
+        Read::read(&root.table("server")?, reader)
+    }
+
+    /// Every source and handler, with its kind and name.
+    pub(super) fn entries(&self) -> impl Iterator<Item = (&'static str, &Name, &dyn Group)> {
+        let sources = self.sources.values().map(|it| ("source", &it.name, it as &dyn Group));
+        let forwards = self.forwards.iter().map(|it| ("forward", &it.name, it as &dyn Group));
+        sources.chain(forwards).chain(self.pulls.iter().map(|it| ("pull", &it.name, it as &dyn Group)))
+    }
+}
+
+fn sources(root: &Table<'_>, reader: &mut Reader<'_>) -> Result<BTreeMap<Name, SourceSettings>, Stop> {
+    let mut sources = BTreeMap::new();
+    for (name, entry) in root.entry("source").map_or(Ok(Vec::new()), Entry::named)? {
+        let name: Name = name.deserialize()?;
+        let table = entry.table(SourceSettings::declared())?;
+        let source =
+            Source::read(name.clone(), &table, reader).and_then(|it| SourceSettings::extend(it, &table, reader));
+        sources.extend(unless_refused(source)?.map(|source| (name, source)));
+    }
+    Ok(sources)
+}
+
+fn handlers<G: Group>(
+    root: &Table<'_>,
+    kind: &str,
+    mut read: impl FnMut(&Table<'_>) -> Result<G, Stop>,
+) -> Result<Vec<G>, Stop> {
+    let mut handlers = Vec::new();
+    for entry in root.entry(kind).map_or(Ok(Vec::new()), Entry::list)? {
+        handlers.extend(unless_refused(read(&entry.table(G::declared())?.with_name()))?);
+    }
+    Ok(handlers)
+}
