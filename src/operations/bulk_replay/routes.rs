@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::{FromRequestParts, State};
-use hookgate_idempotency::{Problem, contract};
+use hookgate_idempotency::contract;
 use http::request::Parts;
 use serde_json::{Value, json};
 
@@ -139,11 +139,9 @@ impl<S: Sync> FromRequestParts<S> for IdempotencyKey {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
-        match contract::key(&parts.headers) {
-            Ok(key) => Ok(Self(Some(key))),
-            Err(Problem::KeyMissing) => Ok(Self(None)),
-            Err(problem) => Err(ApiError::Invalid(format!("Idempotency-Key: {problem}"))),
-        }
+        contract::optional_key(&parts.headers)
+            .map(Self)
+            .map_err(|problem| ApiError::Invalid(format!("Idempotency-Key: {problem}")))
     }
 }
 
