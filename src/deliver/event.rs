@@ -8,6 +8,7 @@ use crate::handler::envelope::Envelope;
 use crate::handler::{Delivery, Handler, HandlerError, Kind};
 use crate::headers;
 use crate::registry::Received;
+use crate::store::batch_events;
 use crate::store::deliveries::Stored;
 use crate::store::jobs::Job;
 use crate::store::receipts::origins;
@@ -32,10 +33,12 @@ pub(crate) fn delivery(stored: Stored, job: &Job, handler: &Handler) -> Delivery
     let (mut event_id, mut event_type, mut ordering_key) = (stored.provider_id, stored.event_type, stored.ordering_key);
     let (mut version, mut element) = (stored.version, None);
     let mut indexes = Vec::new();
-    if let Some(facts) = stored.batch.as_ref().and_then(|batch| batch.get(job.event as usize)) {
-        let text = |name: &str| Some(facts.get(name)?.as_str()?.to_owned());
-        (event_id, event_type, ordering_key) = (text("id"), text("type"), text("key"));
-        (version, element) = (facts.get("version").and_then(serde_json::Value::as_i64), text("pointer"));
+    if let Some(event) = batch_events::nth(stored.batch.as_ref(), job.event).cloned() {
+        event_id = event.id;
+        event_type = event.event_type;
+        ordering_key = event.key;
+        version = event.version;
+        element = event.pointer;
         indexes = job.elements.clone().unwrap_or_else(|| vec![job.event]);
     }
     if let Some(placement) = &handler.placement {

@@ -23,6 +23,7 @@ use crate::handler::envelope::Envelope;
 use crate::headers;
 use crate::registry::{Placement, Received, RoutedSource, RoutingTable, Subscription};
 use crate::sealing::{DataKeys, SealedRequest, TooLarge};
+use crate::store::batch_events::BatchEvents;
 use crate::store::deliveries::Sender;
 use crate::store::receipts::origins;
 use crate::store::record::{Batch, NewDelivery, NewJob, NewReceipt};
@@ -52,7 +53,7 @@ pub(crate) struct Arrival {
     pub(super) is_late: bool,
     content_type: Option<String>,
     events: Vec<ArrivedEvent>,
-    batch: Option<serde_json::Value>,
+    batch: Option<BatchEvents>,
     provider: Provider,
     /// For a command that is a form, the fingerprint of its fields. Unlike the event's, it is the same in every retry.
     form: Option<[u8; 16]>,

@@ -160,7 +160,7 @@ pub fn receive_any(bytes: &[u8]) -> bool {
     let row = arrival.row(source);
     let texts = [Some(row.target), row.content_type, row.provider_id, row.event_type, row.ordering_key];
     assert!(!texts.into_iter().flatten().any(|text| text.contains('\0')), "Postgres has no such text");
-    assert!(!row.batch.is_some_and(|batch| batch.to_string().contains("\\u0000")), "nor such JSON");
+    assert!(!row.batch.is_some_and(|batch| serde_json::json!(batch).to_string().contains("\\u0000")), "nor such JSON");
     let stored = Stored {
         id: row.id,
         source: "x".to_owned(),

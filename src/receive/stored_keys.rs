@@ -106,8 +106,8 @@ async fn load_keys(
     let (mut ids, mut found) = (Vec::new(), Vec::new());
     for Unread { id, retention, places } in unread {
         let Some(stored) = deliveries::load(&mut *conn, keys, *id, Some(retention)).await? else { continue };
-        let pointers = match stored.batch.as_ref().and_then(Value::as_array) {
-            Some(events) => events.iter().map(|event| event["pointer"].as_str()).collect(),
+        let pointers = match &stored.batch {
+            Some(events) => events.iter().map(|event| event.pointer.as_deref()).collect(),
             None => vec![None],
         };
         let received =

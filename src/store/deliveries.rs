@@ -10,6 +10,7 @@ use sqlx::types::Json;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection, Row as _};
 use uuid::Uuid;
 
+use super::batch_events::BatchEvents;
 use super::jobs::Job;
 use super::receipts::origins::NO_FORMER_WORKER;
 use super::record::{NewDelivery, NewReceipt};
@@ -34,7 +35,7 @@ pub(crate) struct Stored {
     // Renamed, because a row can contain both this column and a job's `version`.
     #[sqlx(rename = "event_version")]
     pub(crate) version: Option<i64>,
-    pub(crate) batch: Option<serde_json::Value>,
+    pub(crate) batch: Option<BatchEvents>,
     pub(crate) method: String,
     pub(crate) tenant: Option<String>,
     pub(crate) sender: Option<Json<Sender>>,
@@ -279,7 +280,7 @@ pub(crate) struct Locked {
     pub(crate) ordering_key: Option<String>,
     pub(crate) version: Option<i64>,
     pub(crate) events: i32,
-    pub(crate) batch: Option<serde_json::Value>,
+    pub(crate) batch: Option<BatchEvents>,
     /// The indexes of the request's events that belong to this delivery, which excludes duplicates of earlier events.
     /// `None` means all of the request's events.
     pub(crate) own: Option<Vec<i32>>,

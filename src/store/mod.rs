@@ -10,6 +10,7 @@
 pub(crate) mod answer_queries;
 pub(crate) mod attempts;
 pub(crate) mod audit;
+pub(crate) mod batch_events;
 pub(crate) mod breakers;
 pub(crate) mod buckets;
 pub(crate) mod calls;

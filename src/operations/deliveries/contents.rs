@@ -65,7 +65,7 @@ impl BodyCondition {
         let provider = find(&stored.provider).unwrap_or(&Provider::DEFAULT);
         let request = Request { method: &stored.method, url: &stored.target, headers: &headers, body: &stored.body };
         let document = document(provider, &request);
-        let first = stored.batch.as_ref().and_then(|batch| batch.get(0)?.get("pointer")?.as_str());
+        let first = stored.batch.as_ref().and_then(|batch| batch.first()?.pointer.as_deref());
         match first.and_then(|pointer| pointer.rsplit_once('/')) {
             None => self.is_at(&document),
             Some((array, _)) => {

@@ -27,6 +27,7 @@ use crate::receive::stored_keys;
 use crate::registry::Received;
 use crate::sealing::DataKeys;
 use crate::store::audit::audit;
+use crate::store::batch_events;
 use crate::store::deliveries::{self, Locked, Stored};
 use crate::store::record::NewJob;
 use crate::store::registry_queries::{self, SubscriptionRow};
@@ -228,11 +229,10 @@ fn choose<'a>(
 
 /// Returns the type, ordering key and version of one event in a delivery.
 pub(super) fn facts(locked: &Locked, event: i32) -> (Option<String>, Option<String>, Option<i64>) {
-    let Some(element) = locked.batch.as_ref().and_then(|batch| batch.get(event as usize)) else {
+    let Some(element) = batch_events::nth(locked.batch.as_ref(), event) else {
         return (locked.event_type.clone(), locked.ordering_key.clone(), locked.version);
     };
-    let text = |name: &str| element.get(name)?.as_str().map(str::to_owned);
-    (text("type"), text("key"), element.get("version").and_then(serde_json::Value::as_i64))
+    (element.event_type.clone(), element.key.clone(), element.version)
 }
 
 /// Builds the job that runs a subscription's handler on an event of a stored delivery. The ordering key and version are
@@ -240,7 +240,7 @@ pub(super) fn facts(locked: &Locked, event: i32) -> (Option<String>, Option<Stri
 pub(super) fn job(stored: Option<&Stored>, locked: &Locked, event: i32, subscription: &SubscriptionRow) -> NewJob {
     let (_, key, version) = facts(locked, event);
     let placed = stored.zip(subscription.routing.placement()).map(|(stored, placement)| {
-        let element = locked.batch.as_ref().and_then(|batch| batch.get(event as usize)?.get("pointer")?.as_str());
+        let element = batch_events::nth(locked.batch.as_ref(), event).and_then(|event| event.pointer.as_deref());
         let received =
             Received { method: &stored.method, target: &stored.target, headers: &stored.headers, body: &stored.body };
         received.place_one(&stored.provider, element, &placement)
@@ -254,9 +254,9 @@ pub(super) fn job(stored: Option<&Stored>, locked: &Locked, event: i32, subscrip
 /// Whether a condition filtered the event out for this subscription when it arrived.
 fn is_filtered(locked: &Locked, event: i32, subscription: i32) -> bool {
     let Some(kept_from) = &locked.filtered else { return false };
-    match locked.batch.as_ref().and_then(|batch| batch.get(event as usize)) {
+    match batch_events::nth(locked.batch.as_ref(), event) {
         None => kept_from.contains(&subscription),
-        Some(element) => element["filtered"].as_array().into_iter().flatten().any(|id| *id == subscription),
+        Some(element) => element.filtered.contains(&subscription),
     }
 }
 

@@ -4,10 +4,12 @@ mod occasion;
 
 use hookgate_providers::{Event, IdNames};
 use serde::{Deserialize, Serialize};
+use sqlx::types::Json;
 use uuid::Uuid;
 
 use self::occasion::Occasion;
 use super::hashes::{READABLE, first_16, object_key, receipt_key, short_hash};
+use crate::store::batch_events::{BatchEvent, BatchEvents};
 use crate::store::repeats::Guard;
 use crate::store::storable;
 
@@ -79,21 +81,21 @@ impl ArrivedEvent {
         }
     }
 
-    fn describe(&self) -> serde_json::Value {
-        let mut facts = serde_json::json!({
-            "id": self.readable_id, "type": self.readable_type, "key": self.readable_key, "version": self.version,
-            "pointer": self.pointer,
-        });
-        if !self.filtered.is_empty() {
-            facts["filtered"] = self.filtered.clone().into();
+    fn describe(&self) -> BatchEvent {
+        BatchEvent {
+            id: self.readable_id.clone(),
+            event_type: self.readable_type.clone(),
+            key: self.readable_key.clone(),
+            version: self.version,
+            pointer: self.pointer.clone(),
+            filtered: self.filtered.clone(),
         }
-        facts
     }
 }
 
-/// Describes each event of a batch as JSON. Returns `None` if the request is not a batch. An array with one element
+/// Describes each event of a batch. Returns `None` if the request is not a batch. An array with one element
 /// still counts as a batch, because the handler gets the element and not the array.
-pub(super) fn describe(events: &[ArrivedEvent]) -> Option<serde_json::Value> {
+pub(super) fn describe(events: &[ArrivedEvent]) -> Option<BatchEvents> {
     let is_batch = events.iter().any(|event| event.pointer.is_some());
-    is_batch.then(|| events.iter().map(ArrivedEvent::describe).collect())
+    is_batch.then(|| Json(events.iter().map(ArrivedEvent::describe).collect()))
 }

@@ -4,6 +4,7 @@ use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
 use crate::store::LaneKey;
+use crate::store::batch_events::BatchEvents;
 use crate::store::deliveries::Sender;
 use crate::store::repeats::Guard;
 
@@ -32,7 +33,7 @@ pub(crate) struct NewDelivery<'a> {
     pub(crate) ordering_key: Option<&'a str>,
     pub(crate) version: Option<i64>,
     pub(crate) events: i32,
-    pub(crate) batch: Option<&'a serde_json::Value>,
+    pub(crate) batch: Option<&'a BatchEvents>,
     pub(crate) no_dedup: bool,
     /// The subscriptions whose filter condition rejected an event. If the delivery has several events, the `batch`
     /// field records which of them were rejected.
