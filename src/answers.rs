@@ -72,14 +72,14 @@ impl Waited {
 /// The value sent to a waiting request: the handler's answer, or `None` if no answer will come.
 type Told = Option<Arc<Answer>>;
 
-struct Waiting {
+struct Waiter {
     until: Instant,
     told: oneshot::Sender<Told>,
 }
 
 /// Tracks the HTTP requests in this process that are waiting for a handler's answer.
 pub(crate) struct Answers {
-    waiting: Mutex<HashMap<AnswerKey, Vec<Waiting>>>,
+    waiting: Mutex<HashMap<AnswerKey, Vec<Waiter>>>,
     one_more: Notify,
     places: Semaphore,
     stop: CancellationToken,
@@ -104,7 +104,7 @@ impl Answers {
             return Waited::Full;
         };
         let (told, hears) = oneshot::channel();
-        self.lock().entry(key).or_default().push(Waiting { until, told });
+        self.lock().entry(key).or_default().push(Waiter { until, told });
         // This guard removes the request from `waiting`, even if the sender disconnects and this future is dropped.
         let _leaves = Leaves { answers: self, key };
         self.one_more.notify_one();
@@ -135,7 +135,7 @@ impl Answers {
         waiting.iter().filter_map(|(key, all)| Some((*key, all.iter().map(|one| one.until).max()?))).collect()
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<AnswerKey, Vec<Waiting>>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<AnswerKey, Vec<Waiter>>> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -44,7 +44,7 @@ pub(crate) struct Policy {
 
 /// A report says whether an attempt found the destination healthy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Report {
+pub(crate) enum HealthReport {
     /// The destination works, even if it refused this event.
     Succeeded,
     /// The destination is unreachable or responded with a server error.
@@ -64,37 +64,37 @@ pub(crate) enum Report {
 /// Judges a destination's health from a forward's attempt. A 4xx other than 429 (rate limit) means that the event is at
 /// fault, so the destination counts as healthy. It also counts as healthy after a permanent failure with status 508,
 /// which a working gateway sends when it detects a forwarding loop.
-pub(crate) fn judge(outcome: &Outcome, status: Option<u16>) -> Report {
+pub(crate) fn judge(outcome: &Outcome, status: Option<u16>) -> HealthReport {
     match (status, outcome) {
         (Some(503), Outcome::Failed { retry_after }) => {
-            Report::Failed { unavailable_for: retry_after.filter(|wait| !wait.is_zero()) }
+            HealthReport::Failed { unavailable_for: retry_after.filter(|wait| !wait.is_zero()) }
         }
-        (Some(429), Outcome::Deferred { wait }) => Report::Limited { pause: *wait },
-        (Some(508), Outcome::Permanent) => Report::Succeeded,
-        (Some(status), _) if status >= 500 => Report::Failed { unavailable_for: None },
-        (Some(_), _) => Report::Succeeded,
+        (Some(429), Outcome::Deferred { wait }) => HealthReport::Limited { pause: *wait },
+        (Some(508), Outcome::Permanent) => HealthReport::Succeeded,
+        (Some(status), _) if status >= 500 => HealthReport::Failed { unavailable_for: None },
+        (Some(_), _) => HealthReport::Succeeded,
         (None, Outcome::Failed { .. } | Outcome::Timeout | Outcome::Held { unanswered: true, .. }) => {
-            Report::Failed { unavailable_for: None }
+            HealthReport::Failed { unavailable_for: None }
         }
-        (None, _) => Report::Unclear,
+        (None, _) => HealthReport::Unclear,
     }
 }
 
 impl Breaker {
     /// Returns the breaker's state after this report. While the breaker is open or half-open, only the report of its
     /// trial call (the probe) counts, because all other attempts began before the breaker opened.
-    pub(crate) fn after(self, report: Report, by: Token, now: DateTime<Utc>, policy: &Policy) -> Self {
+    pub(crate) fn after(self, report: HealthReport, by: Token, now: DateTime<Utc>, policy: &Policy) -> Self {
         let is_probe = self.probe.is_some_and(|probe| probe.by == by);
         // Rate limiting is not a failure: a destination that answers 429 is healthy.
-        let report = if let Report::Limited { .. } = report { Report::Succeeded } else { report };
+        let report = if let HealthReport::Limited { .. } = report { HealthReport::Succeeded } else { report };
         match (self.state, report) {
-            (State::Closed, Report::Succeeded) => Self { failures: 0, counting_since: None, ..self },
-            (State::Closed, Report::Failed { unavailable_for }) => self.failed(unavailable_for, now, policy),
-            (State::HalfOpen, Report::Succeeded) if is_probe => self.closed(now),
-            (State::HalfOpen, Report::Failed { unavailable_for }) if is_probe => {
+            (State::Closed, HealthReport::Succeeded) => Self { failures: 0, counting_since: None, ..self },
+            (State::Closed, HealthReport::Failed { unavailable_for }) => self.failed(unavailable_for, now, policy),
+            (State::HalfOpen, HealthReport::Succeeded) if is_probe => self.closed(now),
+            (State::HalfOpen, HealthReport::Failed { unavailable_for }) if is_probe => {
                 self.opened(backoff(self.openings, policy).max(requested_delay(unavailable_for, policy)), now)
             }
-            (State::HalfOpen, Report::Unclear) if is_probe => Self { probe: None, ..self },
+            (State::HalfOpen, HealthReport::Unclear) if is_probe => Self { probe: None, ..self },
             _ => self,
         }
     }
@@ -167,7 +167,7 @@ mod tests {
         open_for: Duration::from_secs(30),
         longest: Duration::from_secs(100),
     };
-    const FAILED: Report = Report::Failed { unavailable_for: None };
+    const FAILED: HealthReport = HealthReport::Failed { unavailable_for: None };
 
     fn at(seconds: i64) -> DateTime<Utc> {
         DateTime::from_timestamp(1_800_000_000 + seconds, 0).unwrap()
@@ -190,11 +190,11 @@ mod tests {
         let two = Breaker::default().after(FAILED, claim(1), at(0), &POLICY).after(FAILED, claim(2), at(1), &POLICY);
         assert_eq!((two.state, two.failures), (State::Closed, 2));
         let after_success =
-            two.after(Report::Succeeded, claim(3), at(2), &POLICY).after(FAILED, claim(4), at(3), &POLICY);
+            two.after(HealthReport::Succeeded, claim(3), at(2), &POLICY).after(FAILED, claim(4), at(3), &POLICY);
         assert_eq!((after_success.state, after_success.failures), (State::Closed, 1), "in a row");
-        let limited = two.after(Report::Limited { pause: SECOND }, claim(3), at(2), &POLICY);
+        let limited = two.after(HealthReport::Limited { pause: SECOND }, claim(3), at(2), &POLICY);
         assert_eq!((limited.state, limited.failures), (State::Closed, 0), "a limit is no failure");
-        let unclear = two.after(Report::Unclear, claim(3), at(2), &POLICY);
+        let unclear = two.after(HealthReport::Unclear, claim(3), at(2), &POLICY);
         assert_eq!(unclear, two, "what tells nothing changes nothing");
         let three = two.after(FAILED, claim(3), at(60), &POLICY);
         assert_eq!((three.state, three.open_until), (State::Open, Some(at(90))));
@@ -209,7 +209,7 @@ mod tests {
 
     #[test]
     fn who_says_when_to_come_back_is_left_alone_until_then() {
-        let unavailable = |s| Report::Failed { unavailable_for: Some(Duration::from_secs(s)) };
+        let unavailable = |s| HealthReport::Failed { unavailable_for: Some(Duration::from_secs(s)) };
         let once = Breaker::default().after(unavailable(7), claim(1), at(0), &POLICY);
         assert_eq!(once.state, State::Closed, "one instance of many may be busy");
         let two = once.after(FAILED, claim(2), at(0), &POLICY);
@@ -230,22 +230,30 @@ mod tests {
         assert_eq!(tried.probed(claim(10), at(70), at(64)), None, "one has it");
         let replaced = tried.probed(claim(10), at(100), at(65)).unwrap();
         assert_eq!(replaced.probe.unwrap().by, claim(10), "the first is taken for lost");
-        assert_eq!(replaced.after(Report::Succeeded, claim(9), at(66), &POLICY), replaced, "and is not heard any more");
+        assert_eq!(
+            replaced.after(HealthReport::Succeeded, claim(9), at(66), &POLICY),
+            replaced,
+            "and is not heard any more"
+        );
         assert_eq!(Breaker::default().probed(claim(1), at(1), at(0)), None, "a closed one needs no try");
     }
 
     #[test]
     fn the_try_decides_and_nobody_else() {
         let tried = open().probed(claim(9), at(65), at(30)).unwrap();
-        for late in [Report::Succeeded, FAILED, Report::Unclear] {
+        for late in [HealthReport::Succeeded, FAILED, HealthReport::Unclear] {
             assert_eq!(tried.after(late, claim(2), at(31), &POLICY), tried, "it began before");
             assert_eq!(open().after(late, claim(2), at(31), &POLICY), open(), "it began before");
         }
-        let closed = tried.after(Report::Succeeded, claim(9), at(31), &POLICY);
+        let closed = tried.after(HealthReport::Succeeded, claim(9), at(31), &POLICY);
         assert_eq!((closed.state, closed.failures, closed.openings), (State::Closed, 0, 0));
         assert_eq!((closed.closed_at, closed.open_until, closed.probe), (Some(at(31)), None, None));
-        assert_eq!(tried.after(Report::Limited { pause: SECOND }, claim(9), at(31), &POLICY), closed, "it is there");
-        let unclear = tried.after(Report::Unclear, claim(9), at(31), &POLICY);
+        assert_eq!(
+            tried.after(HealthReport::Limited { pause: SECOND }, claim(9), at(31), &POLICY),
+            closed,
+            "it is there"
+        );
+        let unclear = tried.after(HealthReport::Unclear, claim(9), at(31), &POLICY);
         assert!(unclear.probed(claim(10), at(70), at(31)).is_some(), "the next may try at once");
     }
 
@@ -269,23 +277,23 @@ mod tests {
     fn what_the_event_is_to_blame_for_does_not_count_against_its_destination() {
         let failed = |after| Outcome::Failed { retry_after: after };
         let table = [
-            (Outcome::Ok, Some(204), Report::Succeeded),
-            (failed(None), Some(400), Report::Succeeded),
-            (Outcome::Permanent, Some(410), Report::Succeeded),
-            (failed(None), Some(302), Report::Succeeded),
-            (Outcome::Deferred { wait: SECOND }, Some(429), Report::Limited { pause: SECOND }),
-            (Outcome::Deferred { wait: SECOND }, None, Report::Unclear),
+            (Outcome::Ok, Some(204), HealthReport::Succeeded),
+            (failed(None), Some(400), HealthReport::Succeeded),
+            (Outcome::Permanent, Some(410), HealthReport::Succeeded),
+            (failed(None), Some(302), HealthReport::Succeeded),
+            (Outcome::Deferred { wait: SECOND }, Some(429), HealthReport::Limited { pause: SECOND }),
+            (Outcome::Deferred { wait: SECOND }, None, HealthReport::Unclear),
             (failed(None), Some(500), FAILED),
             (Outcome::Permanent, Some(501), FAILED),
-            (Outcome::Permanent, Some(508), Report::Succeeded),
+            (Outcome::Permanent, Some(508), HealthReport::Succeeded),
             (Outcome::Timeout, None, FAILED),
             (failed(None), None, FAILED),
-            (failed(Some(SECOND)), Some(503), Report::Failed { unavailable_for: Some(SECOND) }),
+            (failed(Some(SECOND)), Some(503), HealthReport::Failed { unavailable_for: Some(SECOND) }),
             (failed(Some(Duration::ZERO)), Some(503), FAILED),
             (Outcome::Held { tried: true, unanswered: true, step: None }, None, FAILED),
-            (Outcome::Held { tried: true, unanswered: false, step: None }, None, Report::Unclear),
-            (Outcome::Permanent, None, Report::Unclear),
-            (Outcome::Panic, None, Report::Unclear),
+            (Outcome::Held { tried: true, unanswered: false, step: None }, None, HealthReport::Unclear),
+            (Outcome::Permanent, None, HealthReport::Unclear),
+            (Outcome::Panic, None, HealthReport::Unclear),
         ];
         for (outcome, status, expected) in table {
             assert_eq!(judge(&outcome, status), expected, "{outcome:?} {status:?}");

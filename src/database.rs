@@ -20,7 +20,8 @@ use crate::{Error, config};
 
 pub(crate) use client_timeouts::{is_spent, polled, serves, with_timeout};
 pub(crate) use connections::{
-    Kept, Single, acquire, begin, begin_on, begin_snapshot, begin_with, engine_session_names, query, single, single_on,
+    KeptConnection, Single, acquire, begin, begin_on, begin_snapshot, begin_with, engine_session_names, query, single,
+    single_on,
 };
 pub(crate) use error_text::without_rows;
 
@@ -55,7 +56,7 @@ pub(crate) struct Pools {
 impl Pools {
     /// Creates the pools. They connect at their first use.
     pub(crate) fn new(options: &PgConnectOptions, settings: &config::Database) -> Self {
-        let to = |limits: &connections::Limits| limits.of_sessions(options, settings.pooler);
+        let to = |limits: &connections::SessionLimits| limits.of_sessions(options, settings.pooler);
         let pool = |connections, time_limit| pool(connections, Duration::from_secs(time_limit));
         // Connections for hookgate's own queries never expire, because a server at its connection limit might refuse to
         // open new ones.

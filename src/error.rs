@@ -3,20 +3,20 @@
 use std::error::Error as StdError;
 use std::fmt;
 
-use crate::sqlstate::Refusal;
+use crate::sqlstate::ErrorClass;
 
 /// Why a gateway could not be built or started. The text is one sentence that says what to do.
 ///
 /// The fields are private, so that they can change. Use the `is_*` methods to find the cause.
 #[derive(Debug)]
 pub struct Error {
-    kind: Kind,
+    kind: ErrorKind,
     text: String,
     source: Option<Box<dyn StdError + Send + Sync>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Kind {
+enum ErrorKind {
     Configuration,
     Database,
     Schema,
@@ -26,30 +26,30 @@ enum Kind {
 impl Error {
     /// Whether the error was caused by invalid configuration or an invalid handler definition.
     pub fn is_configuration(&self) -> bool {
-        self.kind == Kind::Configuration
+        self.kind == ErrorKind::Configuration
     }
 
     /// Whether the error occurred because Postgres could not be reached or started, or rejected the gateway.
     pub fn is_database(&self) -> bool {
-        self.kind == Kind::Database
+        self.kind == ErrorKind::Database
     }
 
     /// Whether the database schema does not match this release. Run `hookgate migrate` to update it.
     pub fn is_schema(&self) -> bool {
-        self.kind == Kind::Schema
+        self.kind == ErrorKind::Schema
     }
 
     /// Whether the gateway failed to bind a listening address.
     pub fn is_listener(&self) -> bool {
-        self.kind == Kind::Listener
+        self.kind == ErrorKind::Listener
     }
 
     pub(crate) fn configuration(source: impl StdError + Send + Sync + 'static) -> Self {
-        Self::transparent(Kind::Configuration, source)
+        Self::transparent(ErrorKind::Configuration, source)
     }
 
     pub(crate) fn contradiction(text: impl Into<String>) -> Self {
-        Self { kind: Kind::Configuration, text: text.into(), source: None }
+        Self { kind: ErrorKind::Configuration, text: text.into(), source: None }
     }
 
     pub(crate) fn database<E: StdError + Send + Sync + 'static>(text: &str) -> impl FnOnce(E) -> Self {
@@ -58,34 +58,34 @@ impl Error {
             let error: &(dyn StdError + 'static) = &source;
             let hint = error.downcast_ref::<sqlx::Error>().and_then(hint);
             let text = hint.map_or_else(|| text.clone(), |hint| format!("{text}: {hint}"));
-            Self { kind: Kind::Database, text, source: Some(Box::new(source)) }
+            Self { kind: ErrorKind::Database, text, source: Some(Box::new(source)) }
         }
     }
 
     pub(crate) fn embedded(source: crate::embedded::EmbeddedError) -> Self {
-        Self::transparent(Kind::Database, source)
+        Self::transparent(ErrorKind::Database, source)
     }
 
     /// Wraps `inner`, keeping its message and its causes.
-    fn transparent(kind: Kind, inner: impl StdError + Send + Sync + 'static) -> Self {
+    fn transparent(kind: ErrorKind, inner: impl StdError + Send + Sync + 'static) -> Self {
         Self { kind, text: inner.to_string(), source: Some(Box::new(inner)) }
     }
 
     pub(crate) fn migration(source: sqlx::migrate::MigrateError) -> Self {
         Self {
-            kind: Kind::Schema,
+            kind: ErrorKind::Schema,
             text: "the schema can't be brought up to date".to_owned(),
             source: Some(Box::new(source)),
         }
     }
 
     pub(crate) fn schema(text: String) -> Self {
-        Self { kind: Kind::Schema, text, source: None }
+        Self { kind: ErrorKind::Schema, text, source: None }
     }
 
     pub(crate) fn listener(setting: &str, address: std::net::SocketAddr, source: std::io::Error) -> Self {
         Self {
-            kind: Kind::Listener,
+            kind: ErrorKind::Listener,
             text: format!("{setting} = \"{address}\" can't be listened on: free the port or set another"),
             source: Some(Box::new(source)),
         }
@@ -121,11 +121,11 @@ pub(crate) fn with_causes(error: &dyn StdError) -> String {
 /// pooler switches the client to another Postgres session.
 fn hint(error: &sqlx::Error) -> Option<&'static str> {
     let names_option = |text: &str| text.contains("unsupported startup parameter");
-    match Refusal::of(error)? {
-        Refusal::Password => Some(
+    match ErrorClass::of(error)? {
+        ErrorClass::Password => Some(
             "the password in `database.url` is wrong, or contains an unescaped character (write % as %25 and @ as %40)",
         ),
-        refusal if refusal == Refusal::OtherSession || names_option(error.as_database_error()?.message()) => Some(
+        refusal if refusal == ErrorClass::OtherSession || names_option(error.as_database_error()?.message()) => Some(
             "`database.url` points to a pooler such as PgBouncer, so set `database.pooler` to true and \
              `database.listen` to false",
         ),

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::config::show_size;
 
 /// A captured request, and the settings of its source.
-pub(crate) struct Asked<'a> {
+pub(crate) struct CapturedRequest<'a> {
     pub(crate) provider: &'a Provider,
     pub(crate) request: Request<'a>,
     pub(crate) secrets: &'a [Secret],
@@ -25,18 +25,18 @@ pub(crate) struct Asked<'a> {
 
 /// How the gateway would treat the request.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Answer {
+pub(crate) enum Treatment {
     /// The request is accepted as an event.
     Delivery,
     /// The request is a handshake: it gets a response, but creates no event.
     Handshake,
     /// The request is refused. The fields are the name of the error and the possible reasons.
-    Refused(&'static str, Vec<Reason>),
+    Refused(&'static str, Vec<Diagnosis>),
 }
 
 /// A possible reason for the refusal, with advice on how to fix it.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub(crate) struct Reason {
+pub(crate) struct Diagnosis {
     /// A stable, machine-readable identifier for this kind of reason.
     pub(crate) code: Cow<'static, str>,
     pub(crate) sentence: String,
@@ -45,7 +45,7 @@ pub(crate) struct Reason {
     pub(crate) is_certain: bool,
 }
 
-impl Answer {
+impl Treatment {
     /// Returns `accepted`, `handshake`, or the name of the error for which the request is refused.
     pub(crate) fn verdict(&self) -> &'static str {
         match self {
@@ -56,7 +56,7 @@ impl Answer {
     }
 
     /// The possible reasons for refusing the request. Empty if the request is accepted.
-    pub(crate) fn reasons(&self) -> &[Reason] {
+    pub(crate) fn reasons(&self) -> &[Diagnosis] {
         match self {
             Self::Delivery | Self::Handshake => &[],
             Self::Refused(_, reasons) => reasons,
@@ -64,7 +64,7 @@ impl Answer {
     }
 }
 
-pub(crate) fn answer(asked: &Asked<'_>) -> Answer {
+pub(crate) fn answer(asked: &CapturedRequest<'_>) -> Treatment {
     let (body, largest) = (asked.request.body.len(), asked.max_body);
     if body > largest {
         let sentence = format!(
@@ -81,8 +81,8 @@ pub(crate) fn answer(asked: &Asked<'_>) -> Answer {
         return refused("unknown_coding", sentence);
     }
     let refusal = match verify(asked.provider, &asked.request, asked.secrets, asked.now) {
-        Ok(Verdict::Handshake(_)) => return Answer::Handshake,
-        Ok(Verdict::Delivery(_)) if asked.provider.sends_events_by(asked.request.method) => return Answer::Delivery,
+        Ok(Verdict::Handshake(_)) => return Treatment::Handshake,
+        Ok(Verdict::Delivery(_)) if asked.provider.sends_events_by(asked.request.method) => return Treatment::Delivery,
         Ok(Verdict::Delivery(_)) => {
             let methods = asked.provider.methods.join(", ");
             let sentence = format!(
@@ -104,11 +104,11 @@ pub(crate) fn answer(asked: &Asked<'_>) -> Answer {
         others: ALL,
         now: asked.now,
     });
-    let mut reasons: Vec<Reason> = findings.iter().map(reason).collect();
+    let mut reasons: Vec<Diagnosis> = findings.iter().map(reason).collect();
     // With provider "hmac", the user configures the signature's format, so these settings may be the cause. Check them
     // unless an unrelated cause is proven. The reason `written_otherwise` (a correct signature in an unexpected format)
     // points to these same settings: `prefix` or `encoding` is wrong.
-    let is_notation = |reason: &Reason| reason.code == "written_otherwise";
+    let is_notation = |reason: &Diagnosis| reason.code == "written_otherwise";
     if asked.provider.name == "hmac" && reasons.iter().all(|reason| !reason.is_certain || is_notation(reason)) {
         let described = description(asked);
         if described.is_certain {
@@ -116,12 +116,12 @@ pub(crate) fn answer(asked: &Asked<'_>) -> Answer {
         }
         reasons.insert(0, described);
     }
-    Answer::Refused(refusal, reasons)
+    Treatment::Refused(refusal, reasons)
 }
 
 /// For provider "hmac": reports that the fault may be in the `[source.NAME.hmac]` settings rather than in the secret.
 /// If the signature verifies with different settings, the reason lists those settings.
-fn description(asked: &Asked<'_>) -> Reason {
+fn description(asked: &CapturedRequest<'_>) -> Diagnosis {
     let fitting = layouts::fitting(asked);
     let is_certain = fitting.is_some();
     let sentence = match fitting {
@@ -130,15 +130,15 @@ fn description(asked: &Asked<'_>) -> Reason {
                  `signs` with the sender's documentation (`hookgate providers show hmac`)"
             .to_owned(),
     };
-    Reason { code: "description".into(), sentence, is_certain }
+    Diagnosis { code: "description".into(), sentence, is_certain }
 }
 
-fn refused(code: &'static str, sentence: String) -> Answer {
-    Answer::Refused(code, vec![Reason { code: code.into(), sentence, is_certain: true }])
+fn refused(code: &'static str, sentence: String) -> Treatment {
+    Treatment::Refused(code, vec![Diagnosis { code: code.into(), sentence, is_certain: true }])
 }
 
-fn reason(finding: &Finding) -> Reason {
-    Reason { code: code(finding).into(), sentence: finding.to_string(), is_certain: finding.is_certain() }
+fn reason(finding: &Finding) -> Diagnosis {
+    Diagnosis { code: code(finding).into(), sentence: finding.to_string(), is_certain: finding.is_certain() }
 }
 
 /// Returns the machine-readable code for a kind of finding. Scripts rely on these codes, so they must never change.

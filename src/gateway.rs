@@ -13,10 +13,10 @@ use crate::Error;
 use crate::config::{self, Config, ConfigError, Mode, Problem, ProcessRole, Settings, Severity};
 use crate::database::{self, Pools};
 use crate::embedded::{Embedded, Options};
-use crate::handler::{Handler, State};
+use crate::handler::{Handler, SharedState};
 use crate::maintenance::key_rotation::{self, Rewrapped};
 use crate::outbound::Names;
-use crate::receive::keys::Seam;
+use crate::receive::keys::TestServer;
 
 mod acceptance;
 mod ingest;
@@ -29,7 +29,7 @@ mod reload;
 mod running;
 mod worker;
 
-use acceptance::Accepted;
+use acceptance::AcceptedConfig;
 use provided::Provided;
 pub use running::Running;
 
@@ -51,9 +51,9 @@ pub struct Builder {
     settings: Option<Result<Settings, String>>,
     loader: Option<Loader>,
     handlers: Vec<Handler>,
-    state: State,
+    state: SharedState,
     provided: Provided,
-    seam: Option<Seam>,
+    test_server: Option<TestServer>,
     names: Option<Names>,
 }
 
@@ -139,8 +139,8 @@ impl Builder {
     }
 
     /// For tests: fetches providers' public keys from a local server instead of the real providers.
-    pub(crate) fn seam(mut self, seam: Seam) -> Self {
-        self.seam = Some(seam);
+    pub(crate) fn test_server(mut self, test_server: TestServer) -> Self {
+        self.test_server = Some(test_server);
         self
     }
 
@@ -191,15 +191,15 @@ impl Builder {
 
     /// Starts the gateway with the roles in `server.roles`. When this returns, the listening ports are open.
     pub async fn start(self) -> Result<Running, Error> {
-        let Self { settings, loader, handlers, state, provided, seam, names } = self;
+        let Self { settings, loader, handlers, state, provided, test_server, names } = self;
         let program = Program { loader, handlers, names, provided };
         let accepted = program.accept(or_defaults(settings)?)?;
         accepted.log_remarks();
-        let Accepted { config, handlers, .. } = accepted;
+        let AcceptedConfig { config, handlers, .. } = accepted;
         // Bind the ports first, so that an address conflict is reported before anything else has started.
         let listeners = if program.provided.server { Listeners::default() } else { Listeners::bind(&config.server)? };
         let database = program.provided.open(&config).await?;
-        parts::start(config, program, handlers, Arc::new(state), listeners, database, seam).await
+        parts::start(config, program, handlers, Arc::new(state), listeners, database, test_server).await
     }
 
     fn complete_settings(&self) -> Result<Settings, Error> {

@@ -19,8 +19,8 @@ use crate::config::{OUTBOX, ProcessRole, RetentionClass};
 use crate::registry;
 use crate::store::configuration::{self as store, Limits};
 use crate::store::partitions;
-use crate::store::registry_queries::{self, SourceRow};
-pub(crate) use written::Written;
+use crate::store::registry::{self as registry_rows, SourceRow};
+pub(crate) use written::FileSettings;
 
 /// How long a lower limit is announced before it takes effect by itself. The time covers a weekend.
 const NOTICE: Duration = Duration::from_secs(3 * 86_400);
@@ -29,14 +29,14 @@ const NOTICE: Duration = Duration::from_secs(3 * 86_400);
 /// it runs them, unless a higher release has set them. With `force`, neither roles nor releases matter.
 ///
 /// The caller's transaction holds the registry's lock until it ends.
-pub(crate) async fn put(tx: &mut PgConnection, file: &Written, force: bool) -> sqlx::Result<()> {
+pub(crate) async fn put(tx: &mut PgConnection, file: &FileSettings, force: bool) -> sqlx::Result<()> {
     let (has_sources, has_handlers) =
         (force || file.runs(ProcessRole::Ingest), force || file.runs(ProcessRole::Worker));
     // Look before taking the lock, which stops the recording of webhooks.
     let is_new_to_limits = has_sources && !store::limits(tx).await?.are_set();
     let may_be_shorter =
         is_new_to_limits && store::leading(tx).await?.release.is_some() && would_delete(tx, &file.limits).await?;
-    registry_queries::lock(tx).await?;
+    registry_rows::lock(tx).await?;
     if force {
         let sources: Vec<&str> = file.sources.iter().map(|source| &*source.name).collect();
         let handlers: Vec<&str> = file.handlers.iter().map(|handler| &*handler.name).collect();
@@ -58,7 +58,7 @@ pub(crate) async fn put(tx: &mut PgConnection, file: &Written, force: bool) -> s
         changed |= store::set_digests(tx, "handler", &file.handler_digests, file.release).await?;
     }
     if changed {
-        registry_queries::raise(tx).await?;
+        registry_rows::raise(tx).await?;
     }
     Ok(())
 }
@@ -70,7 +70,7 @@ pub(crate) async fn put(tx: &mut PgConnection, file: &Written, force: bool) -> s
 /// (`may_be_shorter`), they may be lower than those that applied so far, so they are announced too.
 async fn put_limits(
     tx: &mut PgConnection,
-    file: &Written,
+    file: &FileSettings,
     force: bool,
     may_be_shorter: bool,
 ) -> sqlx::Result<(Vec<SourceRow>, bool)> {

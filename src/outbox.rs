@@ -22,7 +22,7 @@ use crate::receive::reply::Status;
 use crate::receive::request_spans::Spans;
 use crate::registry::{self, RoutingTable};
 use crate::sealing::DataKeys;
-use crate::store::{outbox_queries as store, record, session};
+use crate::store::{outbox as store, record, session};
 use crate::telemetry::outage;
 use crate::telemetry::traces::Tracer;
 use crate::wake::Wake;

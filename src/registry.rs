@@ -18,8 +18,8 @@ use crate::condition::Filter;
 use crate::config::{OUTBOX, Pattern, builtin_source};
 use crate::database::{begin, single};
 use crate::store::pauses;
-use crate::store::registry_queries::{self as store, HandlerRow, Pair, Routing, SourceRow};
-pub(crate) use routing::{Placement, Received};
+use crate::store::registry::{self as store, HandlerRow, Pair, Routing, SourceRow};
+pub(crate) use routing::{Placement, RequestParts};
 
 /// A copy of the registry at one generation. The recording transaction uses the copy to decide which jobs to
 /// create.

@@ -3,7 +3,7 @@
 
 /// The category of a Postgres error. Errors that callers handle in the same way share a category.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Refusal {
+pub(crate) enum ErrorClass {
     /// The connection failed, or the server lacks a resource such as memory, connections or disk space.
     Unavailable,
     /// The server is starting, is shutting down or has crashed.
@@ -45,7 +45,7 @@ pub(crate) enum Refusal {
     Other,
 }
 
-impl Refusal {
+impl ErrorClass {
     /// Classifies an error by its SQLSTATE. Returns `None` if the error did not come from Postgres.
     pub(crate) fn of(error: &sqlx::Error) -> Option<Self> {
         let refusal = error.as_database_error()?;
@@ -111,30 +111,30 @@ mod tests {
     #[test]
     fn a_single_code_goes_before_its_class() {
         let table = [
-            ("22021", Refusal::Character),
-            ("22P05", Refusal::Character),
-            ("22P02", Refusal::Value),
-            ("23505", Refusal::Value),
-            ("25006", Refusal::ReadOnly),
-            ("25P02", Refusal::Transaction),
-            ("42601", Refusal::Statement),
-            ("42P01", Refusal::NoTable),
-            ("55000", Refusal::OtherState),
-            ("55P03", Refusal::Locked),
-            ("57014", Refusal::Canceled),
-            ("57P03", Refusal::Restarting),
-            ("", Refusal::Other),
-            ("XX000", Refusal::Other),
+            ("22021", ErrorClass::Character),
+            ("22P05", ErrorClass::Character),
+            ("22P02", ErrorClass::Value),
+            ("23505", ErrorClass::Value),
+            ("25006", ErrorClass::ReadOnly),
+            ("25P02", ErrorClass::Transaction),
+            ("42601", ErrorClass::Statement),
+            ("42P01", ErrorClass::NoTable),
+            ("55000", ErrorClass::OtherState),
+            ("55P03", ErrorClass::Locked),
+            ("57014", ErrorClass::Canceled),
+            ("57P03", ErrorClass::Restarting),
+            ("", ErrorClass::Other),
+            ("XX000", ErrorClass::Other),
         ];
         for (code, expected) in table {
-            assert_eq!(Refusal::of_code(code), expected, "{code}");
+            assert_eq!(ErrorClass::of_code(code), expected, "{code}");
         }
     }
 
     #[test]
     fn an_outage_is_never_final() {
         for code in ["08006", "25006", "53300", "57P01", "58030"] {
-            let refusal = Refusal::of_code(code);
+            let refusal = ErrorClass::of_code(code);
             assert!(refusal.is_outage() && !refusal.is_final(), "{code}");
         }
     }

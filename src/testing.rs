@@ -48,10 +48,10 @@ use uuid::Uuid;
 use crate::database::begin_with;
 use crate::gateway::Builder;
 use crate::handler::envelope::Envelope;
-use crate::handler::{Context, ContextParts, Delivery, Handler, Journal, Rehearsal, State};
+use crate::handler::{Context, ContextParts, Delivery, Handler, Journal, Rehearsal, SharedState};
 use crate::outbound::Names;
-use crate::receive::keys::Seam;
-use crate::store::{JobKey, Token, handler_tx, outbox_queries};
+use crate::receive::keys::TestServer;
+use crate::store::{JobKey, Token, handler_tx, outbox};
 pub use outcome::Outcome;
 pub use torture::{Torn, torture};
 
@@ -61,7 +61,7 @@ pub use torture::{Torn, torture};
 #[must_use = "an event does nothing until a handler runs on it"]
 pub struct Event {
     delivery: Delivery,
-    state: State,
+    state: SharedState,
     attempt: u32,
 }
 
@@ -88,7 +88,7 @@ pub fn event(source: &str, event_type: &str, payload: serde_json::Value) -> Even
             origin: Some(Uuid::new_v4()),
             envelope: Envelope::default(),
         },
-        state: State::default(),
+        state: SharedState::default(),
         attempt: 1,
     }
 }
@@ -162,7 +162,7 @@ impl Event {
 /// `at`. The test server must present a TLS certificate for the requested name, signed by `root_pem`.
 #[must_use]
 pub fn with_key_hosts(builder: Builder, at: SocketAddr, root_pem: &[u8]) -> Builder {
-    builder.seam(Seam { at, root: root_pem.to_vec() })
+    builder.test_server(TestServer { at, root: root_pem.to_vec() })
 }
 
 /// Resolves the host names of forwards' destinations with `lead` instead of the system's resolver. An empty list means
@@ -213,7 +213,7 @@ pub struct Answer {
 }
 
 impl Message {
-    fn of(message: outbox_queries::Message) -> Self {
+    fn of(message: outbox::Message) -> Self {
         let payload = serde_json::from_str(&message.payload).unwrap_or_default();
         Self { topic: message.topic, key: message.ordering_key, payload }
     }

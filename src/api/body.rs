@@ -68,7 +68,7 @@ mod tests {
 
     #[derive(Debug, Deserialize, JsonSchema)]
     #[serde(deny_unknown_fields)]
-    struct Asked {
+    struct Search {
         filter: Filter,
     }
 
@@ -77,13 +77,13 @@ mod tests {
         ids: Vec<u8>,
     }
 
-    impl RequestBody for Asked {
+    impl RequestBody for Search {
         const EXAMPLE: &'static str = r#"{"filter": {"ids": [1]}}"#;
     }
 
     #[test]
     fn an_error_names_the_member() {
-        assert_eq!(Asked::read(Asked::EXAMPLE.as_bytes()).unwrap().filter.ids, [1]);
+        assert_eq!(Search::read(Search::EXAMPLE.as_bytes()).unwrap().filter.ids, [1]);
         for (body, part) in [
             (r#"{"filter": {"ids": [1, "x"]}}"#, "filter.ids[1]: invalid type"),
             (r#"{"filter": {}}"#, "filter: missing field `ids`"),
@@ -91,8 +91,8 @@ mod tests {
             ("", "EOF"),
             (r#"{"filter": {"ids": []}} x"#, "trailing"),
         ] {
-            let error = Asked::read(body.as_bytes()).unwrap_err().to_string();
-            assert!(error.contains(part) && error.contains(Asked::EXAMPLE), "{body}: {error}");
+            let error = Search::read(body.as_bytes()).unwrap_err().to_string();
+            assert!(error.contains(part) && error.contains(Search::EXAMPLE), "{body}: {error}");
         }
     }
 }

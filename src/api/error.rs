@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use crate::database::without_rows;
 use crate::sealing::missing_key;
-use crate::sqlstate::Refusal;
+use crate::sqlstate::ErrorClass;
 
 /// Why a request to the API failed.
 #[derive(Debug, thiserror::Error)]
@@ -47,8 +47,7 @@ pub(crate) enum ApiError {
 
 /// The possible values of a problem's `type` field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
-#[schemars(rename = "ProblemType")]
-enum Kind {
+enum ProblemType {
     /// The token is missing or unknown.
     #[serde(rename = "urn:hookgate:problem:unauthorized")]
     Unauthorized,
@@ -96,7 +95,7 @@ enum Kind {
     DatabaseUnavailable,
 }
 
-impl Kind {
+impl ProblemType {
     /// Returns the problem type without the `urn:hookgate:problem:` prefix, for logging.
     fn name(self) -> String {
         let name = serde_json::to_value(self).unwrap_or_default();
@@ -108,7 +107,7 @@ impl Kind {
 #[derive(Debug, Serialize, JsonSchema)]
 #[schemars(rename = "Problem")]
 pub(crate) struct ProblemShown {
-    r#type: Kind,
+    r#type: ProblemType,
     title: &'static str,
     status: u16,
     /// A description of the problem. Parameters and fields are named as in the client's request.
@@ -117,19 +116,18 @@ pub(crate) struct ProblemShown {
     action: &'static str,
     /// Each reason why a configuration was refused, as in `hookgate check --json`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    problems: Option<Vec<Reason>>,
+    problems: Option<Vec<ConfigurationProblem>>,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
-#[schemars(rename = "ConfigurationProblem")]
-struct Reason {
+struct ConfigurationProblem {
     severity: &'static str,
     sentence: String,
 }
 
 /// A problem and the HTTP status of its response.
 struct Problem {
-    kind: Kind,
+    kind: ProblemType,
     title: &'static str,
     status: StatusCode,
     detail: String,
@@ -139,7 +137,7 @@ struct Problem {
 impl Problem {
     fn not_found(what: &str) -> Self {
         Self {
-            kind: Kind::NotFound,
+            kind: ProblemType::NotFound,
             title: "Not found",
             status: StatusCode::NOT_FOUND,
             detail: sentence(what),
@@ -152,21 +150,21 @@ impl ApiError {
     fn problem(&self) -> Problem {
         match self {
             Self::Unauthorized => Problem {
-                kind: Kind::Unauthorized,
+                kind: ProblemType::Unauthorized,
                 title: "A token is needed",
                 status: StatusCode::UNAUTHORIZED,
                 detail: "The request carries no token this gateway knows.".to_owned(),
                 action: "Send 'Authorization: Bearer <token>' with the secret of an [[operator.token]].",
             },
             Self::RoleTooLow(needed) => Problem {
-                kind: Kind::RoleTooLow,
+                kind: ProblemType::RoleTooLow,
                 title: "This token may not do that",
                 status: StatusCode::FORBIDDEN,
                 detail: format!("This needs the role '{needed}'."),
                 action: "Use a token with at least that role, or raise this token's role in the configuration.",
             },
             Self::OtherSite(what) => Problem {
-                kind: Kind::OtherSite,
+                kind: ProblemType::OtherSite,
                 title: "Refused as a request from another site",
                 status: StatusCode::FORBIDDEN,
                 detail: format!("Without tokens the API answers local clients only; {what}."),
@@ -174,7 +172,7 @@ impl ApiError {
                          'Content-Type: application/json'; or configure an [[operator.token]].",
             },
             Self::NoCsrfToken => Problem {
-                kind: Kind::CsrfTokenMissing,
+                kind: ProblemType::CsrfTokenMissing,
                 title: "Refused as a request from another page",
                 status: StatusCode::FORBIDDEN,
                 detail: "A change made with a session cookie needs the session's CSRF token.".to_owned(),
@@ -183,7 +181,7 @@ impl ApiError {
             Self::NotFound(what) => Problem::not_found(what),
             Self::Unknown(what) => Problem::not_found(what),
             Self::Erased(at) => Problem {
-                kind: Kind::Erased,
+                kind: ProblemType::Erased,
                 title: "The content was erased",
                 status: StatusCode::GONE,
                 detail: format!(
@@ -193,63 +191,63 @@ impl ApiError {
                 action: "Have the provider send the event with a new id, if a handler must run again.",
             },
             Self::WrongMethod => Problem {
-                kind: Kind::MethodNotAllowed,
+                kind: ProblemType::MethodNotAllowed,
                 title: "This path does not take that method",
                 status: StatusCode::METHOD_NOT_ALLOWED,
                 detail: "The path exists but not for this method.".to_owned(),
                 action: "Use a method that the Allow header names.",
             },
             Self::Invalid(detail) => Problem {
-                kind: Kind::InvalidRequest,
+                kind: ProblemType::InvalidRequest,
                 title: "The request can't be understood",
                 status: StatusCode::BAD_REQUEST,
                 detail: sentence(detail),
                 action: "Fix the error in 'detail' and retry; GET /openapi.json lists every parameter.",
             },
             Self::TooLarge => Problem {
-                kind: Kind::BodyTooLarge,
+                kind: ProblemType::BodyTooLarge,
                 title: "The body is too large",
                 status: StatusCode::PAYLOAD_TOO_LARGE,
                 detail: "The request's body is larger than 64 kB.".to_owned(),
                 action: "Send less at once, for example fewer ids.",
             },
             Self::Conflict(detail) => Problem {
-                kind: Kind::Conflict,
+                kind: ProblemType::Conflict,
                 title: "Conflicts with the current state",
                 status: StatusCode::CONFLICT,
                 detail: sentence(detail),
                 action: "Read the current state with GET, and resolve the conflict in 'detail' before you retry.",
             },
             Self::NotReloaded(sentences) => Problem {
-                kind: Kind::ConfigurationRefused,
+                kind: ProblemType::ConfigurationRefused,
                 title: "The configuration was not reloaded",
                 status: StatusCode::CONFLICT,
                 detail: sentences.clone(),
                 action: "Nothing has changed. Correct the configuration on the gateway's machine, and reload again.",
             },
             Self::Database(error) if let Some(why) = missing_key(error) => Problem {
-                kind: Kind::Sealed,
+                kind: ProblemType::Sealed,
                 title: "This gateway lacks the decryption key",
                 status: StatusCode::SERVICE_UNAVAILABLE,
                 detail: sentence(&format!("the payload can't be read: {why}")),
                 action: "Give this gateway the key that the detail names, and restart it.",
             },
             Self::Database(error) if is_timeout(error) => Problem {
-                kind: Kind::SearchTooLong,
+                kind: ProblemType::SearchTooLong,
                 title: "The search took too long",
                 status: StatusCode::SERVICE_UNAVAILABLE,
                 detail: "The search was stopped after 5 s so that it does not slow down ingest.".to_owned(),
                 action: "Narrow the search with after and before, or retry when the database is less busy.",
             },
             Self::Database(error) if is_our_mistake(error) => Problem {
-                kind: Kind::InternalError,
+                kind: ProblemType::InternalError,
                 title: "Internal error in hookgate",
                 status: StatusCode::INTERNAL_SERVER_ERROR,
                 detail: "The request was understood but could not be answered.".to_owned(),
                 action: "The log has the cause; please report it with the version and the request's path.",
             },
             Self::Database(_) => Problem {
-                kind: Kind::DatabaseUnavailable,
+                kind: ProblemType::DatabaseUnavailable,
                 title: "The database did not answer",
                 status: StatusCode::SERVICE_UNAVAILABLE,
                 detail: "The database did not answer.".to_owned(),
@@ -261,8 +259,8 @@ impl ApiError {
 
 impl From<sqlx::Error> for ApiError {
     fn from(error: sqlx::Error) -> Self {
-        match Refusal::of(&error) {
-            Some(Refusal::Character) => Self::Invalid(
+        match ErrorClass::of(&error) {
+            Some(ErrorClass::Character) => Self::Invalid(
                 "the filter contains a NUL character, which hookgate stores as ␀: search for ␀ instead".to_owned(),
             ),
             _ => Self::Database(error),
@@ -271,7 +269,7 @@ impl From<sqlx::Error> for ApiError {
 }
 
 fn is_timeout(error: &sqlx::Error) -> bool {
-    Refusal::of(error) == Some(Refusal::Canceled)
+    ErrorClass::of(error) == Some(ErrorClass::Canceled)
 }
 
 /// Whether the error indicates a bug in hookgate: Postgres refused the SQL or returned an unexpected result. A retry
@@ -279,7 +277,7 @@ fn is_timeout(error: &sqlx::Error) -> bool {
 fn is_our_mistake(error: &sqlx::Error) -> bool {
     use sqlx::Error::{ColumnDecode, ColumnNotFound, Decode, Encode, RowNotFound};
     matches!(error, ColumnDecode { .. } | ColumnNotFound(_) | Decode(_) | Encode(_) | RowNotFound)
-        || Refusal::of(error).is_some_and(Refusal::is_final)
+        || ErrorClass::of(error).is_some_and(ErrorClass::is_final)
 }
 
 /// Capitalizes `text` and adds a full stop. A leading field name (`filter.source: …`, `rate must …`) stays lowercase.
@@ -303,7 +301,7 @@ impl IntoResponse for ApiError {
             Self::NotReloaded(sentences) => Some(sentences.lines()),
             _ => None,
         };
-        let reason = |sentence: &str| Reason { severity: "error", sentence: sentence.to_owned() };
+        let reason = |sentence: &str| ConfigurationProblem { severity: "error", sentence: sentence.to_owned() };
         let problems = problems.map(|sentences| sentences.map(reason).collect());
         let shown = ProblemShown { r#type: kind, title, status: status.as_u16(), detail, action, problems };
         let mut response = (status, Json(shown)).into_response();

@@ -25,7 +25,7 @@ use super::routes::{API, Route};
 use super::{LARGEST_BODY, Operator};
 use crate::database::single;
 use crate::headers;
-use crate::store::request_keys::{self as store, Earlier};
+use crate::store::request_keys::{self as store, EarlierRequest};
 use crate::telemetry::outage;
 
 /// If a claimed key has no stored response after this many seconds, the gateway that claimed it has probably crashed.
@@ -87,7 +87,7 @@ async fn end(operator: &Operator, id: Uuid, answer: &http::response::Parts, body
 }
 
 /// The response to a request whose `Idempotency-Key` was used before.
-fn repeated(earlier: Earlier, fingerprint: [u8; 16]) -> Result<Response, Problem> {
+fn repeated(earlier: EarlierRequest, fingerprint: [u8; 16]) -> Result<Response, Problem> {
     if earlier.fingerprint != fingerprint {
         return Err(Problem::KeyReused);
     }

@@ -33,7 +33,7 @@ use sqlx::PgPool;
 
 use crate::Error;
 use crate::deliver::Pulls;
-use crate::receive::intake::Occupancy as Held;
+use crate::receive::intake::Occupancy;
 use crate::receive::readiness::Recording;
 use crate::receive::refusal_log::Refusals;
 use crate::receive::release::Receiving;
@@ -60,7 +60,7 @@ pub struct Operator {
     /// Gives access to the part of this process that verifies and stores webhooks.
     pub receiving: Receiving,
     /// This process's intake log, if it has one.
-    pub intake: Option<Arc<Held>>,
+    pub intake: Option<Arc<Occupancy>>,
     /// Tracks whether this process is failing to store the requests that it receives.
     pub recording: Arc<Recording>,
     /// How long a worker may go without a heartbeat.

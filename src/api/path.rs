@@ -53,9 +53,9 @@ impl<T: Segment> Reads for Path<T> {
 
 /// Two path segments: a resource, and the action on it.
 #[derive(Debug)]
-pub(crate) struct Acted<T, A>(pub(crate) T, pub(crate) A);
+pub(crate) struct ActionPath<T, A>(pub(crate) T, pub(crate) A);
 
-impl<S: Send + Sync, T: Segment, A: Segment> FromRequestParts<S> for Acted<T, A> {
+impl<S: Send + Sync, T: Segment, A: Segment> FromRequestParts<S> for ActionPath<T, A> {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
@@ -65,7 +65,7 @@ impl<S: Send + Sync, T: Segment, A: Segment> FromRequestParts<S> for Acted<T, A>
     }
 }
 
-impl<T: Segment, A: Segment> Reads for Acted<T, A> {
+impl<T: Segment, A: Segment> Reads for ActionPath<T, A> {
     fn describe(route: &mut Description<'_>) {
         route.segment(T::schema());
         route.segment(A::schema());

@@ -8,7 +8,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::Operator;
 use crate::database;
-use crate::sqlstate::Refusal;
+use crate::sqlstate::ErrorClass;
 use crate::store::session;
 
 /// How long a read may wait for a connection. An error is better than a dashboard that hangs.
@@ -82,5 +82,5 @@ impl Operator {
 }
 
 fn is_of_a_dead_connection(error: &sqlx::Error) -> bool {
-    matches!(error, sqlx::Error::Io(_)) || Refusal::of(error) == Some(Refusal::Restarting)
+    matches!(error, sqlx::Error::Io(_)) || ErrorClass::of(error) == Some(ErrorClass::Restarting)
 }

@@ -14,7 +14,7 @@ mod of_steps;
 use sqlx::{Connection, PgConnection};
 
 use crate::receive::release::Receiving;
-use crate::sqlstate::Refusal;
+use crate::sqlstate::ErrorClass;
 pub(crate) use finding::Finding;
 pub(crate) use of_process::no_worker;
 
@@ -60,8 +60,8 @@ pub(crate) async fn find(conn: &mut PgConnection, process: &Process) -> sqlx::Re
 /// Turns a refused statement into a finding, because what could not be checked is not known to be well. An outage stays
 /// an error.
 fn not_checked(what: &str, error: sqlx::Error) -> sqlx::Result<Vec<Finding>> {
-    let why = match Refusal::of(&error) {
-        Some(Refusal::Canceled | Refusal::Locked) => "the database took too long".to_owned(),
+    let why = match ErrorClass::of(&error) {
+        Some(ErrorClass::Canceled | ErrorClass::Locked) => "the database took too long".to_owned(),
         Some(refusal) if !refusal.is_outage() => crate::database::without_rows(&error),
         _ => return Err(error),
     };

@@ -12,7 +12,7 @@ use super::{Finding, Process};
 use crate::config::show_duration;
 use crate::plural::counted;
 use crate::store::pauses;
-use crate::store::search::attention_queries::{self as facts, Dead, Queue, Stopped};
+use crate::store::search::attention::{self as facts, Backlog, Dead, Stopped};
 
 /// How long a job may be due before it counts as late.
 const LATE: Duration = Duration::from_secs(300);
@@ -52,15 +52,15 @@ pub(super) async fn stopped_lanes(conn: &mut PgConnection, _: &Process) -> sqlx:
 }
 
 pub(super) async fn queues(conn: &mut PgConnection, _: &Process) -> sqlx::Result<Vec<Finding>> {
-    let findings = |queue: &Queue| {
+    let findings = |queue: &Backlog| {
         let found = [unserved(queue), late(queue), held(queue), retrying(queue)];
         found.map(|finding| finding.map(|finding| finding.event_if(!queue.takes_alerts)))
     };
     Ok(facts::queues(conn, LATE).await?.iter().flat_map(findings).flatten().collect())
 }
 
-fn unserved(queue: &Queue) -> Option<Finding> {
-    let (Queue { handler, jobs, .. }, since) = (queue, queue.unserved_since?);
+fn unserved(queue: &Backlog) -> Option<Finding> {
+    let (Backlog { handler, jobs, .. }, since) = (queue, queue.unserved_since?);
     let summary = format!("No worker runs handler {handler}, and {}", counted(jobs, "job waits", "jobs wait"));
     let advice = "Start a worker that has it, or see `hookgate handlers redrive` and `hookgate handlers retire`";
     let finding = Finding::new("handler.unserved", handler, summary, advice);
@@ -73,8 +73,8 @@ fn unserved(queue: &Queue) -> Option<Finding> {
     }
 }
 
-fn late(queue: &Queue) -> Option<Finding> {
-    let (Queue { handler, late, .. }, seconds) = (queue, queue.late_seconds?);
+fn late(queue: &Backlog) -> Option<Finding> {
+    let (Backlog { handler, late, .. }, seconds) = (queue, queue.late_seconds?);
     let summary = format!(
         "Handler {handler} has {} for {}",
         counted(late, "job waiting", "jobs waiting, the first"),
@@ -85,13 +85,13 @@ fn late(queue: &Queue) -> Option<Finding> {
     Some(finding.count(*late).detail(json!({ "jobs": late, "seconds": seconds })))
 }
 
-fn held(Queue { handler, held, .. }: &Queue) -> Option<Finding> {
+fn held(Backlog { handler, held, .. }: &Backlog) -> Option<Finding> {
     let summary = format!("{} for approval in handler {handler}", counted(held, "job waits", "jobs wait"));
     let finding = Finding::new("job.held", handler, summary, "See `hookgate held list`");
     (*held > 0).then(|| finding.count(*held).detail(json!({ "jobs": held })))
 }
 
-fn retrying(Queue { handler, retrying, failing, .. }: &Queue) -> Option<Finding> {
+fn retrying(Backlog { handler, retrying, failing, .. }: &Backlog) -> Option<Finding> {
     let events = counted(retrying, "event failed and is", "events failed and are");
     let summary = format!("{events} tried again by handler {handler}");
     let finding = Finding::new("job.retrying", handler, summary, "See `hookgate failures`");

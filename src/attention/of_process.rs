@@ -8,7 +8,7 @@ use sqlx::PgConnection;
 use super::{Finding, Process};
 use crate::deliver::stall;
 use crate::plural::counted;
-use crate::store::search::attention_queries as facts;
+use crate::store::search::attention as facts;
 use crate::store::{processes, workers};
 
 /// Finds that no worker has sent a heartbeat within `lease`. This also happens during a deploy, so it causes no alert:

@@ -9,7 +9,7 @@ use sqlx::PgConnection;
 use super::{Finding, Process};
 use crate::plural::counted;
 use crate::store::partitions;
-use crate::store::search::attention_queries::{self as facts, Refused};
+use crate::store::search::attention::{self as facts, RefusedRequests};
 
 /// This many refusals within ten minutes cause an alert.
 const BURST: i64 = 10;
@@ -19,10 +19,10 @@ pub(super) async fn refusals(conn: &mut PgConnection, process: &Process) -> sqlx
     let kept = facts::refused(conn, since).await?;
     let mut sources: BTreeMap<_, _> = kept.into_iter().map(|refused| (refused.source.clone(), refused)).collect();
     for (source, reason) in process.receiving.refused_and_not_kept(since) {
-        let none = Refused { source: source.clone(), requests: 0, recent: 0, reason: reason.to_owned() };
+        let none = RefusedRequests { source: source.clone(), requests: 0, recent: 0, reason: reason.to_owned() };
         sources.entry(source).or_insert(none).requests += 1;
     }
-    let finding = |Refused { source, requests, recent, reason }| {
+    let finding = |RefusedRequests { source, requests, recent, reason }| {
         let refused = counted(requests, "request was", "requests were");
         let summary = format!("{refused} refused in the last hour at source {source} ({reason})");
         let advice = format!("See `hookgate refusals list --source {source}`");

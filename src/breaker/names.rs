@@ -48,14 +48,14 @@ pub(crate) fn of_dependency(written: String) -> String {
 
 /// The breakers that an operator's input refers to.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Meant {
+pub(crate) enum BreakerTarget {
     /// The breaker with this name.
     One(String),
     /// The breakers of all forwards to this host, and the breaker of a dependency named after this host.
     Host(String),
 }
 
-impl Meant {
+impl BreakerTarget {
     pub(crate) fn by(written: String) -> Self {
         match http(&written) {
             None => Self::One(written),
@@ -104,7 +104,8 @@ mod tests {
 
     #[test]
     fn an_operator_names_a_breaker_or_a_host() {
-        let (one, host) = (|name: &str| Meant::One(name.to_owned()), |name: &str| Meant::Host(name.to_owned()));
+        let (one, host) =
+            (|name: &str| BreakerTarget::One(name.to_owned()), |name: &str| BreakerTarget::Host(name.to_owned()));
         let table = [
             ("ledger", one("ledger")),
             ("redis://cache", one("redis://cache")),
@@ -115,7 +116,7 @@ mod tests {
             ("http://app#", host("http://app:80")),
         ];
         for (written, meant) in table {
-            assert_eq!(Meant::by(written.to_owned()), meant, "{written}");
+            assert_eq!(BreakerTarget::by(written.to_owned()), meant, "{written}");
         }
         assert!("http://app:80#billing".starts_with(&at_host("http://app:80")));
     }

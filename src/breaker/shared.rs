@@ -13,7 +13,7 @@ use sqlx::PgPool;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
-use super::{Breaker, Policy, Report, State, later};
+use super::{Breaker, HealthReport, Policy, State, later};
 use crate::database::{begin, single, with_timeout};
 use crate::store::Token;
 use crate::store::breakers::{self as store, Named};
@@ -255,15 +255,15 @@ impl Breakers {
     }
 
     /// Records the outcome of a call. Skips the database write if the outcome can't change the breaker's state.
-    pub(crate) async fn report(&self, name: &str, by: Token, report: Report, is_probe: bool) {
-        if let Report::Limited { pause } = report
+    pub(crate) async fn report(&self, name: &str, by: Token, report: HealthReport, is_probe: bool) {
+        if let HealthReport::Limited { pause } = report
             && let Some(until) = Instant::now().checked_add(pause)
         {
             let mut cache = self.cache();
             let known = cache.pauses.entry(name.to_owned()).or_insert(until);
             *known = until.max(*known);
         }
-        if let Report::Failed { unavailable_for: Some(delay) } = report
+        if let HealthReport::Failed { unavailable_for: Some(delay) } = report
             && let Some(until) = Instant::now().checked_add(delay)
         {
             self.cache().unavailable_until.insert(name.to_owned(), until);
@@ -282,18 +282,20 @@ impl Breakers {
         }
     }
 
-    fn may_change_state(&self, name: &str, report: Report, is_probe: bool) -> bool {
+    fn may_change_state(&self, name: &str, report: HealthReport, is_probe: bool) -> bool {
         let known = self.known(name).map(|known| known.breaker).unwrap_or_default();
         match report {
             _ if is_probe => true,
-            Report::Failed { .. } => known.state == State::Closed,
-            Report::Succeeded | Report::Limited { .. } => known.state == State::Closed && known.failures > 0,
-            Report::Unclear => false,
+            HealthReport::Failed { .. } => known.state == State::Closed,
+            HealthReport::Succeeded | HealthReport::Limited { .. } => {
+                known.state == State::Closed && known.failures > 0
+            }
+            HealthReport::Unclear => false,
         }
     }
 
     /// Transaction: the row stays locked from reading the breaker until its new state is committed.
-    async fn write(&self, name: &str, by: Token, report: Report) -> sqlx::Result<()> {
+    async fn write(&self, name: &str, by: Token, report: HealthReport) -> sqlx::Result<()> {
         let mut tx = begin(&self.pool).await?;
         let mut named = store::lock(&mut tx, name).await?;
         let after = named.breaker.after(report, by, named.now, &self.policy.load());
@@ -335,7 +337,11 @@ impl Breakers {
     /// cancelled it while shutting down.
     pub(crate) fn report_dropped(self: Arc<Self>, name: String, by: Token, is_probe: bool) {
         let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
-        let report = if self.cut.is_cancelled() { Report::Unclear } else { Report::Failed { unavailable_for: None } };
+        let report = if self.cut.is_cancelled() {
+            HealthReport::Unclear
+        } else {
+            HealthReport::Failed { unavailable_for: None }
+        };
         runtime.spawn(async move { self.report(&name, by, report, is_probe).await });
     }
 }

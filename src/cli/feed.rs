@@ -9,7 +9,7 @@ use chrono::{DateTime, SecondsFormat, TimeDelta, Utc};
 use uuid::Uuid;
 
 use crate::operations::deliveries::api::{Delivery, DeliverySummary};
-use crate::terminal::client::{Answer, Client};
+use crate::terminal::client::{ApiResponse, Client};
 use crate::terminal::exit::{Exit, Failure};
 use crate::terminal::print_stderr;
 
@@ -113,14 +113,14 @@ impl Feed {
     }
 
     /// Waits for the next poll, and calls [`Feed::next`]. Fails only if the token is refused.
-    pub(super) async fn follow(&mut self, api: &Client) -> Result<Vec<Answer<DeliverySummary>>, Failure> {
+    pub(super) async fn follow(&mut self, api: &Client) -> Result<Vec<ApiResponse<DeliverySummary>>, Failure> {
         tokio::time::sleep(POLL_INTERVAL).await;
         let polled = self.next(api).await;
         self.contact.keep(polled)
     }
 
     /// The deliveries that are new since the last call, oldest first.
-    pub(super) async fn next(&mut self, api: &Client) -> Result<Vec<Answer<DeliverySummary>>, Failure> {
+    pub(super) async fn next(&mut self, api: &Client) -> Result<Vec<ApiResponse<DeliverySummary>>, Failure> {
         if !self.behind.is_nil() && self.behind_recorded.is_none() {
             let behind = or_nothing(api.get::<Delivery>(&format!("deliveries/{}", self.behind), &[]).await.map(Some))?;
             self.late_from = behind.and_then(|behind| behind.summary.recorded_at).map_or(self.late_from, |at| at.0);
@@ -144,7 +144,7 @@ impl Feed {
         path: &str,
         bound: &'static str,
         from: DateTime<Utc>,
-    ) -> Result<Vec<Answer<DeliverySummary>>, Failure> {
+    ) -> Result<Vec<ApiResponse<DeliverySummary>>, Failure> {
         let mut query = self.filters.clone();
         query.push((bound, from.to_rfc3339_opts(SecondsFormat::Millis, true)));
         Ok(api.list(path, &query, usize::MAX).await?.0)
@@ -152,7 +152,7 @@ impl Feed {
 
     /// Returns the unseen deliveries of `found`, oldest first. `found` must be sorted newest first. The next search
     /// starts `LATE` before the newest delivery.
-    fn take(&mut self, found: Vec<Answer<DeliverySummary>>) -> Vec<Answer<DeliverySummary>> {
+    fn take(&mut self, found: Vec<ApiResponse<DeliverySummary>>) -> Vec<ApiResponse<DeliverySummary>> {
         let newest = found.first().map(|newest| newest.received_at.0);
         let ids = found.iter().map(|delivery| delivery.id).collect();
         let before = std::mem::replace(&mut self.seen, ids);
@@ -186,7 +186,7 @@ mod tests {
 
     #[test]
     fn each_delivery_comes_once_in_the_order_received_also_one_that_appears_late() {
-        let delivery = |second: u32| -> Answer<DeliverySummary> {
+        let delivery = |second: u32| -> ApiResponse<DeliverySummary> {
             let at = format!("2026-01-31T12:00:{second:02}Z");
             let ms = DateTime::parse_from_rfc3339(&at).unwrap().timestamp_millis() as u128;
             samples::delivery(json!({"id": Uuid::from_u128(ms << 80 | 7), "received_at": at}))

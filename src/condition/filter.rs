@@ -6,7 +6,7 @@ use hookgate_providers::Headers;
 use http::HeaderName;
 
 use super::decimal::Decimal;
-use super::scalar::{Kind, Scalar};
+use super::scalar::{Scalar, ScalarValue};
 use super::{Condition, Pattern, Patterns};
 
 /// The maximum number of conditions per handler, including nested conditions.
@@ -319,10 +319,10 @@ fn validate_header_test(at: &str, is: &Is) -> Result<(), String> {
 fn value(at: &str, operator: &str, scalar: &Scalar) -> Result<Value, String> {
     let no_number = || format!("`{at}.{operator}` is a number that JSON can't represent: use a finite number");
     Ok(match &scalar.0 {
-        Kind::Text(text) => Value::Text(validate_text(at, operator, text)?.to_owned()),
-        Kind::Bool(value) => Value::Bool(*value),
-        Kind::Number(number) => Value::Number(Decimal::read(&number.to_string()).ok_or_else(no_number)?),
-        Kind::NoNumber => return Err(no_number()),
+        ScalarValue::Text(text) => Value::Text(validate_text(at, operator, text)?.to_owned()),
+        ScalarValue::Bool(value) => Value::Bool(*value),
+        ScalarValue::Number(number) => Value::Number(Decimal::read(&number.to_string()).ok_or_else(no_number)?),
+        ScalarValue::NoNumber => return Err(no_number()),
     })
 }
 

@@ -6,10 +6,10 @@ use serde_json::Number;
 
 /// A string, number or boolean that a condition compares a value with. Create it with `into()`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Scalar(pub(super) Kind);
+pub struct Scalar(pub(super) ScalarValue);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum ScalarValue {
     Text(String),
     Number(Number),
     Bool(bool),
@@ -19,53 +19,53 @@ pub(super) enum Kind {
 
 impl From<&str> for Scalar {
     fn from(text: &str) -> Self {
-        Self(Kind::Text(text.to_owned()))
+        Self(ScalarValue::Text(text.to_owned()))
     }
 }
 
 impl From<String> for Scalar {
     fn from(text: String) -> Self {
-        Self(Kind::Text(text))
+        Self(ScalarValue::Text(text))
     }
 }
 
 impl From<bool> for Scalar {
     fn from(value: bool) -> Self {
-        Self(Kind::Bool(value))
+        Self(ScalarValue::Bool(value))
     }
 }
 
 impl From<i32> for Scalar {
     fn from(number: i32) -> Self {
-        Self(Kind::Number(number.into()))
+        Self(ScalarValue::Number(number.into()))
     }
 }
 
 impl From<i64> for Scalar {
     fn from(number: i64) -> Self {
-        Self(Kind::Number(number.into()))
+        Self(ScalarValue::Number(number.into()))
     }
 }
 
 impl From<u64> for Scalar {
     fn from(number: u64) -> Self {
-        Self(Kind::Number(number.into()))
+        Self(ScalarValue::Number(number.into()))
     }
 }
 
 impl From<f64> for Scalar {
     fn from(number: f64) -> Self {
-        Self(Number::from_f64(number).map_or(Kind::NoNumber, Kind::Number))
+        Self(Number::from_f64(number).map_or(ScalarValue::NoNumber, ScalarValue::Number))
     }
 }
 
 impl Serialize for Scalar {
     fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
         match &self.0 {
-            Kind::Text(text) => out.serialize_str(text),
-            Kind::Number(number) => number.serialize(out),
-            Kind::Bool(value) => out.serialize_bool(*value),
-            Kind::NoNumber => out.serialize_f64(f64::NAN),
+            ScalarValue::Text(text) => out.serialize_str(text),
+            ScalarValue::Number(number) => number.serialize(out),
+            ScalarValue::Bool(value) => out.serialize_bool(*value),
+            ScalarValue::NoNumber => out.serialize_f64(f64::NAN),
         }
     }
 }

@@ -20,7 +20,7 @@ use serde::{Serialize, Serializer};
 use super::declare::{Declared, Fault, Group, Read, SecretValues, settings};
 use super::policy::HandlerSettings;
 use super::reader::{Entry, Reader, Stop, Table};
-use super::secret::{Keyring, Place, Reference, WrittenSecret};
+use super::secret::{Keyring, Reference, SecretLocation, WrittenSecret};
 use super::value::{Shown, Value, values};
 use super::{HandlerPolicy, Mode, Name, Pattern, SourceSettings};
 use crate::condition::Condition;
@@ -251,7 +251,7 @@ fn header(prefix: &str, name: &str, setting: WrittenSecret, keyring: &Keyring<'_
     if is_of_a_hop(name.as_str()) || is_ours(name.as_str()) || name == http::header::CONTENT_ENCODING {
         return Err(format!("`{key}` is a header that hookgate or HTTP sets itself: choose another name"));
     }
-    let literal = matches!(setting.place, Place::Literal(_));
+    let literal = matches!(setting.place, SecretLocation::Literal(_));
     if literal && keyring.mode != Mode::Dev && CREDENTIALS.contains(&name.as_str()) {
         return Err(format!(
             "`{key}` contains a plaintext credential: write {{ env = \"VARIABLE\" }} or {{ file = \"path\" }}"

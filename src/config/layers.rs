@@ -39,12 +39,12 @@ pub(super) struct Layers<'t> {
 }
 
 struct Piece<'t> {
-    origin: Origin,
+    origin: LayerOrigin,
     start: usize,
     text: &'t str,
 }
 
-enum Origin {
+enum LayerOrigin {
     File(String),
     Variable(String),
 }
@@ -56,7 +56,7 @@ impl<'t> Layers<'t> {
 
     /// Merges the settings of a file over the existing ones. Tables merge; every other value replaces the old one.
     pub(super) fn add_file(&mut self, file: &str, text: &'t str) -> Result<(), ConfigError> {
-        let start = self.add_piece(Origin::File(file.to_owned()), text);
+        let start = self.add_piece(LayerOrigin::File(file.to_owned()), text);
         let parsed = DeTable::parse(text)
             .map_err(|error| self.explain(error.message(), error.span().map(|span| span.start + start)))?;
         for (key, value) in shift_table(parsed.into_inner(), start) {
@@ -79,7 +79,7 @@ impl<'t> Layers<'t> {
 
     /// Sets one value from an environment variable. If `text` is not a valid TOML value, it is used as a string.
     pub(super) fn add_variable(&mut self, variable: &str, path: &[String], text: &'t str) -> Result<(), ConfigError> {
-        let start = self.add_piece(Origin::Variable(variable.to_owned()), text);
+        let start = self.add_piece(LayerOrigin::Variable(variable.to_owned()), text);
         let span = start..start + text.len();
         let value = match DeValue::parse(text) {
             Ok(value) => shift(value, start),
@@ -118,7 +118,7 @@ impl<'t> Layers<'t> {
         Entry { key: String::new(), value: Spanned::new(0..0, DeValue::Table(self.table.clone())) }
     }
 
-    fn add_piece(&mut self, origin: Origin, text: &'t str) -> usize {
+    fn add_piece(&mut self, origin: LayerOrigin, text: &'t str) -> usize {
         // Leave a gap of one byte between pieces. An error can point just past the end of a piece, and without the gap
         // that position would belong to the next piece.
         let start = self.pieces.last().map_or(0, |last| last.start + last.text.len() + 1);
@@ -131,10 +131,10 @@ impl<'t> Layers<'t> {
         let sentence = phrase::from_toml(message);
         match at.and_then(|at| self.pieces.iter().rev().find(|p| p.start <= at).map(|p| (p, at - p.start))) {
             None => ConfigError::from_message(sentence),
-            Some((Piece { origin: Origin::Variable(name), .. }, _)) => {
+            Some((Piece { origin: LayerOrigin::Variable(name), .. }, _)) => {
                 ConfigError::at(Location::Variable(name.clone()), sentence)
             }
-            Some((Piece { origin: Origin::File(file), text, .. }, offset)) => {
+            Some((Piece { origin: LayerOrigin::File(file), text, .. }, offset)) => {
                 let before = &text.as_bytes()[..offset.min(text.len())];
                 let line = 1 + before.iter().filter(|byte| **byte == b'\n').count();
                 ConfigError::at(Location::Line { file: file.clone(), line }, sentence)

@@ -92,10 +92,10 @@ impl fmt::Display for Reference {
 /// A secret as written in the configuration: `{ env = "X" }`, `{ file = "…" }`, or a literal.
 pub(super) struct WrittenSecret {
     pub(super) name: Option<Name>,
-    pub(super) place: Place,
+    pub(super) place: SecretLocation,
 }
 
-pub(super) enum Place {
+pub(super) enum SecretLocation {
     Env(String),
     File(PathBuf),
     Literal(SecretString),
@@ -117,7 +117,7 @@ impl<'de> Visitor<'de> for SecretVisitor {
     }
 
     fn visit_str<E: de::Error>(self, text: &str) -> Result<WrittenSecret, E> {
-        Ok(WrittenSecret { name: None, place: Place::Literal(text.into()) })
+        Ok(WrittenSecret { name: None, place: SecretLocation::Literal(text.into()) })
     }
 
     fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<WrittenSecret, A::Error> {
@@ -131,9 +131,9 @@ impl<'de> Visitor<'de> for SecretVisitor {
         }
         let keys = Keys::deserialize(MapAccessDeserializer::new(map))?;
         let place = match (keys.env, keys.file, keys.literal) {
-            (Some(variable), None, None) => Place::Env(variable),
-            (None, Some(path), None) => Place::File(path),
-            (None, None, Some(text)) => Place::Literal(text.0),
+            (Some(variable), None, None) => SecretLocation::Env(variable),
+            (None, Some(path), None) => SecretLocation::File(path),
+            (None, None, Some(text)) => SecretLocation::Literal(text.0),
             _ => {
                 return Err(de::Error::custom("a secret needs exactly one location: either `env` or `file`"));
             }
@@ -165,7 +165,7 @@ impl Keyring<'_> {
     /// Fetches a secret for `setting` (a key such as `source.stripe.secrets`). The error names the setting and the
     /// variable or file, and says what to do. The error never contains the secret's value.
     pub(super) fn fetch(&self, setting: &str, written: WrittenSecret) -> Result<Secret, String> {
-        if matches!(written.place, Place::Literal(_)) && self.mode != Mode::Dev {
+        if matches!(written.place, SecretLocation::Literal(_)) && self.mode != Mode::Dev {
             return Err(format!(
                 "`{setting}` contains a plaintext secret: put it in an environment variable or a file and write \
                  {{ env = \"VARIABLE\" }} or {{ file = \"path\" }} (only `hookgate dev` and `hookgate check --dev` accept literals)"
@@ -186,11 +186,11 @@ impl Keyring<'_> {
     /// method for values that may be written in the configuration, such as a database URL without a password.
     pub(super) fn fetch_any(&self, setting: &str, written: WrittenSecret) -> Result<Secret, String> {
         let (reference, value) = match written.place {
-            Place::Env(variable) => {
+            SecretLocation::Env(variable) => {
                 let value = self.env.get(&variable).ok_or_else(|| self.unset(setting, &variable))?;
                 (Reference::Env(variable), SecretString::from(value.as_str()))
             }
-            Place::File(path) => {
+            SecretLocation::File(path) => {
                 let shown = path.display();
                 let bytes = (self.read)(&path).map_err(|error| {
                     format!("`{setting}` refers to the file {shown}, which cannot be read: {error}")
@@ -202,7 +202,7 @@ impl Keyring<'_> {
                 let text = text.strip_suffix('\r').unwrap_or(text);
                 (Reference::File(path.clone()), SecretString::from(text))
             }
-            Place::Literal(value) => (Reference::Literal, value),
+            SecretLocation::Literal(value) => (Reference::Literal, value),
         };
         if value.expose_secret().trim().is_empty() {
             let place = match &reference {

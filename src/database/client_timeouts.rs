@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use sqlx::PgConnection;
 
-use crate::sqlstate::Refusal;
+use crate::sqlstate::ErrorClass;
 use crate::store::session;
 
 /// Waits for `exchange`, or returns an I/O error after the timeout `within`. After a timeout, the database may or may
@@ -40,5 +40,5 @@ pub(crate) async fn serves(connection: &mut PgConnection, within: Duration) -> s
 
 /// Whether a connection with this error must be closed instead of going back to its pool.
 pub(crate) fn is_spent(error: &sqlx::Error) -> bool {
-    matches!(error, sqlx::Error::Io(_)) || Refusal::of(error) == Some(Refusal::ReadOnly)
+    matches!(error, sqlx::Error::Io(_)) || ErrorClass::of(error) == Some(ErrorClass::ReadOnly)
 }

@@ -20,7 +20,7 @@ use crate::store::session::ONCE_BY_INDEX;
 
 /// The settings of a pool's sessions.
 #[derive(Debug)]
-pub(super) struct Limits {
+pub(super) struct SessionLimits {
     /// The prefix of the sessions' `application_name`.
     name: &'static str,
     settings: &'static [(&'static str, &'static str)],
@@ -33,7 +33,7 @@ pub(super) struct Limits {
 /// while the handler ran. A stricter isolation level would hide those changes.
 const ISOLATION: (&str, &str) = ("default_transaction_isolation", "read committed");
 
-pub(super) const INGEST: Limits = Limits {
+pub(super) const INGEST: SessionLimits = SessionLimits {
     name: "hookgate ingest",
     settings: &[("lock_timeout", "1s"), ("statement_timeout", "2s"), ("idle_in_transaction_session_timeout", "2s")],
     planning: &[("enable_seqscan", "off"), ("jit", "off")],
@@ -46,17 +46,17 @@ const IDLE_TIMEOUT: (&str, &str) = ("idle_in_transaction_session_timeout", "5s")
 /// Session settings for the worker's own queries. They include a statement timeout, because Postgres keeps waiting for
 /// a lock even after the client has given up. Without the timeout, each retry would leave one more blocked session on
 /// the server.
-pub(super) const ENGINE: Limits = Limits {
+pub(super) const ENGINE: SessionLimits = SessionLimits {
     name: "hookgate worker",
     settings: &[("statement_timeout", "30s"), IDLE_TIMEOUT],
     planning: &ONCE_BY_INDEX,
 };
 
 /// Session settings for handlers' transactions. They turn `jit` off, and keep the server's other planner settings.
-pub(super) const LENT: Limits =
-    Limits { name: "hookgate worker, lent", settings: &[IDLE_TIMEOUT], planning: &[("jit", "off")] };
+pub(super) const LENT: SessionLimits =
+    SessionLimits { name: "hookgate worker, lent", settings: &[IDLE_TIMEOUT], planning: &[("jit", "off")] };
 
-pub(super) const OPERATOR: Limits = Limits {
+pub(super) const OPERATOR: SessionLimits = SessionLimits {
     name: "hookgate operator",
     settings: &[("lock_timeout", "2s"), ("statement_timeout", "5s"), IDLE_TIMEOUT],
     // The best plan for an operator's search depends on its filters and on the current table sizes. So each execution
@@ -68,7 +68,7 @@ pub(super) const OPERATOR: Limits = Limits {
 const BEGIN: &str = "begin isolation level read committed";
 
 /// The suffix of `application_name` that marks a pool as connecting through a pooler. The name is used for this because
-/// a sqlx pool has no field for custom data. [`Limits::of_lent`] checks for the suffix.
+/// a sqlx pool has no field for custom data. [`SessionLimits::of_lent`] checks for the suffix.
 const POOLED: &str = ", pooled";
 
 /// The `application_name` of the job engine's sessions, without and with a pooler.
@@ -76,7 +76,7 @@ pub(crate) fn engine_session_names() -> [String; 2] {
     [ENGINE.name.to_owned(), format!("{}{POOLED}", ENGINE.name)]
 }
 
-impl Limits {
+impl SessionLimits {
     /// Connection options with these limits.
     pub(super) fn of_sessions(&self, options: &PgConnectOptions, pooler: bool) -> PgConnectOptions {
         // sqlx would log slow statements, and a handler's SQL may contain event data.
@@ -136,12 +136,12 @@ pub(crate) async fn acquire(pool: &PgPool) -> sqlx::Result<PoolConnection<Postgr
 /// Lets a busy caller reuse one connection for consecutive statements. Returning the connection to the pool each time
 /// would cost two round trips: our health check and sqlx's ping.
 #[derive(Debug)]
-pub(crate) struct Kept {
+pub(crate) struct KeptConnection {
     pool: PgPool,
     conn: Option<PoolConnection<Postgres>>,
 }
 
-impl Kept {
+impl KeptConnection {
     pub(crate) fn new(pool: &PgPool) -> Self {
         Self { pool: pool.clone(), conn: None }
     }
@@ -199,7 +199,7 @@ async fn begin_as(
     statements: Option<&str>,
 ) -> sqlx::Result<Transaction<'static, Postgres>> {
     let conn = acquire(pool).await?;
-    let mut begin = Limits::of_lent(pool).map_or_else(|| begin.to_owned(), |limits| limits.begin(begin));
+    let mut begin = SessionLimits::of_lent(pool).map_or_else(|| begin.to_owned(), |limits| limits.begin(begin));
     // The caller's statements come last, so that they can override the pool's limits.
     begin.extend(statements.into_iter().flat_map(|statements| ["; ", statements]));
     Transaction::begin(conn, Some(AssertSqlSafe(begin).into_sql_str())).await
@@ -208,7 +208,7 @@ async fn begin_as(
 /// Begins a transaction on a connection of this pool. If this future is dropped before it completes, the caller must
 /// close the connection: see [`begin_as`].
 pub(crate) async fn begin_on<'c>(pool: &PgPool, conn: &'c mut PgConnection) -> sqlx::Result<Transaction<'c, Postgres>> {
-    match Limits::of_lent(pool) {
+    match SessionLimits::of_lent(pool) {
         Some(limits) => conn.begin_with(AssertSqlSafe(limits.begin(BEGIN))).await,
         None => conn.begin().await,
     }
@@ -217,7 +217,7 @@ pub(crate) async fn begin_on<'c>(pool: &PgPool, conn: &'c mut PgConnection) -> s
 /// Returns a session for statements that need not share a transaction. After a write, call [`Single::done`]: behind a
 /// pooler, the write is not committed until then.
 pub(crate) async fn single(pool: &PgPool) -> sqlx::Result<Single<'static>> {
-    match Limits::of_lent(pool) {
+    match SessionLimits::of_lent(pool) {
         Some(_) => begin(pool).await.map(Single::Within),
         None => acquire(pool).await.map(Single::Own),
     }
@@ -235,7 +235,7 @@ pub(crate) async fn query<T>(
 
 /// The same as [`single`], on a given connection of this pool.
 pub(crate) async fn single_on<'c>(pool: &PgPool, conn: &'c mut PgConnection) -> sqlx::Result<Single<'c>> {
-    match Limits::of_lent(pool) {
+    match SessionLimits::of_lent(pool) {
         Some(_) => begin_on(pool, conn).await.map(Single::Within),
         None => Ok(Single::Lent(conn)),
     }
@@ -290,17 +290,17 @@ mod tests {
 
     #[tokio::test]
     async fn only_sessions_that_are_lent_get_their_limits_with_every_transaction() {
-        let of = |limits: &Limits, pooler| {
+        let of = |limits: &SessionLimits, pooler| {
             let options = limits.of_sessions(&PgConnectOptions::new_without_pgpass(), pooler);
             (options.get_options().map(str::to_owned), PgPoolOptions::new().connect_lazy_with(options))
         };
         let (options, direct) = of(&INGEST, false);
         assert!(options.unwrap().contains("lock_timeout=1s"));
-        assert!(Limits::of_lent(&direct).is_none());
+        assert!(SessionLimits::of_lent(&direct).is_none());
         let (options, lent) = of(&INGEST, true);
         assert_eq!(options, None, "a pooler refuses them");
         assert_eq!(
-            Limits::of_lent(&lent).unwrap().begin(BEGIN),
+            SessionLimits::of_lent(&lent).unwrap().begin(BEGIN),
             "begin isolation level read committed; set local lock_timeout = '1s'; set local statement_timeout = '2s'; \
              set local idle_in_transaction_session_timeout = '2s'; set local enable_seqscan = 'off'; set local jit = 'off'; deallocate all"
         );

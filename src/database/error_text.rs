@@ -1,13 +1,13 @@
 //! Formats database errors so that they are safe to log.
 
-use crate::sqlstate::Refusal;
+use crate::sqlstate::ErrorClass;
 
 /// Formats the error without exposing row values. Postgres quotes values in errors about data, constraints and
 /// triggers. If the failed statement came from a handler, these values may be event data. So for those errors, the text
 /// contains only the SQLSTATE and the table and constraint names.
 pub(crate) fn without_rows(error: &sqlx::Error) -> String {
-    use Refusal::{Character, NoPartition, Raised, Value};
-    let quotes = matches!(Refusal::of(error), Some(Character | NoPartition | Raised | Value));
+    use ErrorClass::{Character, NoPartition, Raised, Value};
+    let quotes = matches!(ErrorClass::of(error), Some(Character | NoPartition | Raised | Value));
     let Some(refusal) = error.as_database_error().filter(|_| quotes) else { return error.to_string() };
     let code = refusal.code().unwrap_or_default();
     let named = [("table", refusal.table()), ("constraint", refusal.constraint())];

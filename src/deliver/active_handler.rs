@@ -8,7 +8,7 @@ use super::claim_request::Schedule;
 use super::locked;
 use super::slots::Slots;
 use super::stall::Stages;
-use crate::handler::{Handler, Kind};
+use crate::handler::{Handler, HandlerKind};
 use crate::store::unserved::TOLERATED;
 
 /// A handler that this worker runs.
@@ -43,7 +43,7 @@ impl ActiveHandler {
 
     /// Whether workers outside of the gateway run the handler's jobs.
     pub(super) fn is_pulled(&self) -> bool {
-        self.handler.kind == Kind::Pull
+        self.handler.kind == HandlerKind::Pull
     }
 
     /// Whether the handler has a worker: either this process, or a pull worker that requested jobs recently.

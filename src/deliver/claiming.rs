@@ -10,7 +10,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use super::claim::Claim;
 use super::claim_request::ClaimRequest;
 use super::permit::Permits;
-use super::unclaim::Reason;
+use super::unclaim::UnclaimReason;
 use super::{Worker, payload, sooner, suspects};
 use crate::database::begin;
 use crate::job::LaneTransition;
@@ -143,7 +143,7 @@ impl<'a> Claiming<'a> {
                     claim.payload = Some(payload);
                     self.claims.push(claim);
                 }
-                None => requeued.push(Reason::NotStarted(Duration::ZERO).update(
+                None => requeued.push(UnclaimReason::NotStarted(Duration::ZERO).update(
                     ClaimTarget::Job(key),
                     self.token,
                     Some(key),

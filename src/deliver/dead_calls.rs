@@ -13,7 +13,7 @@ use tracing::Instrument;
 
 use super::{Worker, event, payload};
 use crate::database::{begin, polled, query, with_timeout};
-use crate::handler::{Context, ContextParts, Finding, Handler, HandlerError, Kind, check_call};
+use crate::handler::{Context, ContextParts, Finding, Handler, HandlerError, HandlerKind, check_call};
 use crate::job::Outcome;
 use crate::store::deliveries::PayloadRow;
 use crate::store::open_calls::{self as store, Abandoned};
@@ -40,7 +40,7 @@ pub(crate) async fn follow(worker: Arc<Worker>, pool: PgPool) {
     loop {
         let list = worker.handlers.load_full();
         let handlers: Vec<&Handler> =
-            list.all.iter().map(|active| &active.handler).filter(|handler| handler.kind == Kind::Rust).collect();
+            list.all.iter().map(|active| &active.handler).filter(|handler| handler.kind == HandlerKind::Rust).collect();
         if !has_more {
             tokio::time::sleep(if handlers.is_empty() { SLOW_POLL } else { POLL }).await;
         }

@@ -5,9 +5,9 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 
 use super::payload::Payload;
 use crate::handler::envelope::Envelope;
-use crate::handler::{Delivery, Handler, HandlerError, Kind};
+use crate::handler::{Delivery, Handler, HandlerError, HandlerKind};
 use crate::headers;
-use crate::registry::Received;
+use crate::registry::RequestParts;
 use crate::store::batch_events;
 use crate::store::deliveries::Stored;
 use crate::store::jobs::Job;
@@ -17,7 +17,7 @@ use crate::store::receipts::origins;
 pub(super) fn for_handler(payload: Payload, job: &Job, handler: &Handler) -> Result<Delivery, HandlerError> {
     let delivery = delivery(payload?, job, handler);
     let count = delivery.indexes.len();
-    if handler.kind != Kind::Forward && count > 1 {
+    if handler.kind != HandlerKind::Forward && count > 1 {
         let why =
             format!("queued for a forward of this name: it stands for {count} events, and this handler takes one");
         return Err(HandlerError::because(why).permanent());
@@ -42,8 +42,12 @@ pub(crate) fn delivery(stored: Stored, job: &Job, handler: &Handler) -> Delivery
         indexes = job.elements.clone().unwrap_or_else(|| vec![job.event]);
     }
     if let Some(placement) = &handler.placement {
-        let received =
-            Received { method: &stored.method, target: &stored.target, headers: &stored.headers, body: &stored.body };
+        let received = RequestParts {
+            method: &stored.method,
+            target: &stored.target,
+            headers: &stored.headers,
+            body: &stored.body,
+        };
         let placed = received.place_one(&stored.provider, element.as_deref(), placement);
         (ordering_key, version) = (placed.ordering_key.or(ordering_key), placed.version.or(version));
     }

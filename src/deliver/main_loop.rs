@@ -7,7 +7,7 @@ use tokio::task::JoinHandle;
 
 use super::claim::Claim;
 use super::claim_request::ClaimRequest;
-use super::unclaim::{Reason, unclaim};
+use super::unclaim::{UnclaimReason, unclaim};
 use super::{Worker, attempt, claiming, sooner};
 use crate::database::{single, with_timeout};
 use crate::registry::{self, RoutingTable};
@@ -131,7 +131,7 @@ impl Worker {
     pub(super) fn start(self: &Arc<Self>, mut claim: Claim) -> JoinHandle<()> {
         let (worker, target, token) = (Arc::clone(self), claim.target, claim.token);
         self.running.spawn(async move {
-            let reason = Reason::Interrupted("its worker stopped before it ended");
+            let reason = UnclaimReason::Interrupted("its worker stopped before it ended");
             tokio::select! {
                 () = attempt::run_claim(&worker, &mut claim) => {}
                 () = worker.abort.cancelled() => Box::pin(unclaim(&worker, target, token, reason)).await,
@@ -148,7 +148,7 @@ impl Worker {
         &self,
         table: &'a mut Option<RoutingTable>,
     ) -> sqlx::Result<&'a RoutingTable> {
-        let generation = crate::store::registry_queries::generation(&mut *single(&self.pool).await?).await?;
+        let generation = crate::store::registry::generation(&mut *single(&self.pool).await?).await?;
         match table.take().filter(|table| table.generation == generation) {
             Some(current) => Ok(table.insert(current)),
             None => Ok(table.insert(registry::load(&self.pool).await?)),

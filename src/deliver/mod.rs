@@ -53,7 +53,7 @@ use uuid::Uuid;
 use crate::answers::Answers;
 use crate::breaker::{self, Breakers};
 use crate::database::Pools;
-use crate::handler::{Handler, State};
+use crate::handler::{Handler, SharedState};
 use crate::registry::RoutingTable;
 use crate::sealing::DataKeys;
 use crate::telemetry::traces::Tracer;
@@ -106,7 +106,7 @@ fn sooner(a: Option<Duration>, b: Option<Duration>) -> Option<Duration> {
 
 /// The state that a worker shares with the rest of its gateway.
 pub(crate) struct Shared {
-    pub(crate) state: Arc<State>,
+    pub(crate) state: Arc<SharedState>,
     /// Signals that there may be work.
     pub(crate) wake: Arc<Wake>,
     /// The open HTTP requests in this process that are waiting for a handler to produce their response.
@@ -131,7 +131,7 @@ pub(crate) struct Worker {
     /// The connection pool for handlers' transactions.
     lent: PgPool,
     pub(crate) settings: Settings,
-    pub(crate) state: Arc<State>,
+    pub(crate) state: Arc<SharedState>,
     pub(crate) wake: Arc<Wake>,
     pub(crate) stop: CancellationToken,
     /// Cancelling this token aborts all running handlers.

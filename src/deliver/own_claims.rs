@@ -10,13 +10,13 @@ use crate::store::ClaimTarget;
 
 /// A claim number, and one lane or job that was claimed under that number. `None` stands for every lane and job with
 /// that number. It is used while the claim transaction is still running, and its lanes and jobs are not known yet.
-type Entry = (i64, Option<ClaimTarget>);
+type NumberedClaim = (i64, Option<ClaimTarget>);
 
 /// The lanes and jobs that this process is working on.
 #[derive(Debug, Default)]
 pub(super) struct OwnClaims {
     next: AtomicI64,
-    in_use: Mutex<HashSet<Entry>>,
+    in_use: Mutex<HashSet<NumberedClaim>>,
 }
 
 impl OwnClaims {
@@ -42,7 +42,7 @@ impl OwnClaims {
 
 /// Marks a claim as in use until dropped, which also happens if the task panics.
 #[derive(Debug)]
-pub(super) struct InUse(Entry, Arc<OwnClaims>);
+pub(super) struct InUse(NumberedClaim, Arc<OwnClaims>);
 
 impl Drop for InUse {
     fn drop(&mut self) {

@@ -11,7 +11,7 @@ use super::Worker;
 use crate::database::{single, with_timeout};
 use crate::handler::HandlerError;
 use crate::sealing;
-use crate::sqlstate::Refusal;
+use crate::sqlstate::ErrorClass;
 use crate::store::deliveries::{self, PayloadRow, Stored};
 use crate::store::jobs::Job;
 use crate::store::receipts::origins;
@@ -138,8 +138,8 @@ async fn read_in_turn<T>(worker: &Worker, query: impl Future<Output = sqlx::Resu
 /// problems don't count against the job: a lost connection, a restart, a failover, a full disk, a lock, or a briefly
 /// missing table or privilege.
 fn is_of_the_payload(error: &sqlx::Error) -> bool {
-    use Refusal::{Conflict, Locked, NoRight, NoTable, OtherState, Transaction};
-    match Refusal::of(error) {
+    use ErrorClass::{Conflict, Locked, NoRight, NoTable, OtherState, Transaction};
+    match ErrorClass::of(error) {
         Some(Conflict | Locked | NoRight | NoTable | OtherState | Transaction) => false,
         Some(refusal) => !refusal.is_outage(),
         None => matches!(error, sqlx::Error::ColumnDecode { .. } | sqlx::Error::Decode(_)),

@@ -19,7 +19,7 @@ use super::active_handler::ActiveHandler;
 use super::attempt::{Attempt, AttemptResult};
 use super::claim::Claim;
 use super::claim_request::ClaimRequest;
-use super::unclaim::{Reason, unclaim};
+use super::unclaim::{UnclaimReason, unclaim};
 use super::{Worker, claiming, event, locked, payload};
 use crate::database::{query, with_timeout};
 use crate::handler::{Pulled, pull};
@@ -182,7 +182,7 @@ impl Worker {
                     return Err(error.into());
                 }
                 Err(error) => {
-                    unclaim(self, job.target(), token, Reason::NotStarted(payload::retry_delay(&error))).await;
+                    unclaim(self, job.target(), token, UnclaimReason::NotStarted(payload::retry_delay(&error))).await;
                     continue;
                 }
             };
@@ -192,7 +192,7 @@ impl Worker {
                     bytes += event.body.len();
                     jobs.push((Ticket { key: job.key(), attempt: job.attempt, n: leased.claim }, event));
                 }
-                Ok(_) => unclaim(self, job.target(), token, Reason::NotStarted(Duration::ZERO)).await,
+                Ok(_) => unclaim(self, job.target(), token, UnclaimReason::NotStarted(Duration::ZERO)).await,
                 Err(error) => {
                     self.conclude(active, &leased, token, error.into()).await?;
                 }

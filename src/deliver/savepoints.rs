@@ -8,7 +8,7 @@ use crate::answers::Answer;
 use crate::database::without_rows;
 use crate::sealing::DataKeys;
 use crate::store::job_updates::{self, Applied, JobUpdate};
-use crate::store::{JobKey, answer_queries};
+use crate::store::{JobKey, answers};
 use crate::telemetry;
 
 /// Applies these job updates under a savepoint. If Postgres refuses them, retries without writing the attempt log.
@@ -34,7 +34,7 @@ pub(super) async fn apply(tx: &mut PgConnection, updates: &[&JobUpdate]) -> sqlx
 /// response is neither stored nor sent. The transaction continues, because committing the job's effects matters more.
 pub(super) async fn keep(tx: &mut PgConnection, keys: &DataKeys, key: JobKey, answer: &Answer) -> sqlx::Result<bool> {
     let mut savepoint = tx.begin().await?;
-    match answer_queries::insert(&mut savepoint, keys, key, answer).await {
+    match answers::insert(&mut savepoint, keys, key, answer).await {
         Ok(kept) => savepoint.commit().await.map(|()| kept),
         Err(error) if error.as_database_error().is_some() => {
             tracing::error!(error = without_rows(&error), delivery = %key.delivery, "answer.not_kept");

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use tokio::sync::Semaphore;
 
-use crate::handler::{Handler, Kind};
+use crate::handler::{Handler, HandlerKind};
 
 /// Creates the semaphore whose permit a suspect needs in order to run.
 pub(super) fn slot() -> Arc<Semaphore> {
@@ -22,7 +22,9 @@ pub(super) fn slot() -> Arc<Semaphore> {
 /// The number of worker crashes after which a job of this handler is a suspect.
 pub(super) fn threshold(handler: &Handler) -> i32 {
     match handler.kind {
-        Kind::Forward => i32::MAX,
-        Kind::Rust | Kind::Pull => i32::try_from(handler.policy.rescues.saturating_sub(1)).unwrap_or(i32::MAX).max(1),
+        HandlerKind::Forward => i32::MAX,
+        HandlerKind::Rust | HandlerKind::Pull => {
+            i32::try_from(handler.policy.rescues.saturating_sub(1)).unwrap_or(i32::MAX).max(1)
+        }
     }
 }

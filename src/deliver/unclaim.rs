@@ -13,14 +13,14 @@ use crate::telemetry::outage;
 
 /// Why a claim ends without a result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Reason {
+pub(super) enum UnclaimReason {
     /// The job was marked as started, but never ran. It may be claimed again after this delay.
     NotStarted(Duration),
     /// The job may have partly run. The attempt is recorded as lost, with this text.
     Interrupted(&'static str),
 }
 
-impl Reason {
+impl UnclaimReason {
     /// Builds the update that ends the claim. `running` is the job that is marked as started.
     pub(super) fn update(self, target: ClaimTarget, token: Token, running: Option<JobKey>) -> JobUpdate {
         let (transition, lane, attempt) = match (self, target) {
@@ -38,7 +38,7 @@ impl Reason {
 }
 
 /// Tries once to end a claim. After a failure, the next [`sweep`] ends it.
-pub(super) async fn unclaim(worker: &Worker, target: ClaimTarget, token: Token, reason: Reason) {
+pub(super) async fn unclaim(worker: &Worker, target: ClaimTarget, token: Token, reason: UnclaimReason) {
     if let Err(error) = with_timeout(worker.timeout(), try_unclaim(&worker.pool, target, token, reason)).await {
         outage::failed("hand_back", &error);
     }
@@ -46,7 +46,7 @@ pub(super) async fn unclaim(worker: &Worker, target: ClaimTarget, token: Token, 
 
 /// Ends a claim and requeues its running job, if there is one. Returns `false` if the claim was already lost.
 /// Transaction: the ended claim and the requeued job commit together.
-async fn try_unclaim(pool: &PgPool, target: ClaimTarget, token: Token, reason: Reason) -> sqlx::Result<bool> {
+async fn try_unclaim(pool: &PgPool, target: ClaimTarget, token: Token, reason: UnclaimReason) -> sqlx::Result<bool> {
     let mut tx = begin(pool).await?;
     let running = match target {
         ClaimTarget::Job(key) => Some(key),
@@ -72,7 +72,7 @@ pub(super) async fn sweep(worker: &Worker, pool: &PgPool) -> sqlx::Result<()> {
     // new claim that the query saw is already there, and does not look orphaned.
     for (target, n) in claimed.into_iter().filter(|(target, n)| !worker.own_claims.contains(*n, *target)) {
         let token = Token { worker: worker.id, n };
-        if try_unclaim(pool, target, token, Reason::Interrupted(WHY)).await? {
+        if try_unclaim(pool, target, token, UnclaimReason::Interrupted(WHY)).await? {
             tracing::warn!(claim = n, "claim.stray: handed back");
             worker.wake.notify();
         }

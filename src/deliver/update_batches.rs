@@ -6,7 +6,7 @@ use std::time::Duration;
 use sqlx::PgPool;
 
 use crate::batcher::{self, Awaited, Batcher, Batches};
-use crate::database::{Kept, with_timeout};
+use crate::database::{KeptConnection, with_timeout};
 use crate::store::ClaimTarget;
 use crate::store::job_updates::{self, Applied, JobUpdate};
 
@@ -14,19 +14,19 @@ use crate::store::job_updates::{self, Applied, JobUpdate};
 const MOST_UPDATES: usize = 250;
 
 /// An update, and the channel for its result.
-type Entry = Awaited<JobUpdate, sqlx::Result<Option<Applied>>>;
+type QueuedUpdate = Awaited<JobUpdate, sqlx::Result<Option<Applied>>>;
 
 /// A handle to the tasks that write the batches. There are two tasks, so that Postgres can work on one batch while the
 /// worker runs the next jobs of the other batch's lanes.
 #[derive(Debug)]
-pub(super) struct UpdateBatches([Batcher<Entry>; 2]);
+pub(super) struct UpdateBatches([Batcher<QueuedUpdate>; 2]);
 
 impl UpdateBatches {
     /// Starts the tasks. They end when the `UpdateBatches` is dropped.
     pub(super) fn start(pool: &PgPool, timeout: Duration) -> Self {
         Self(std::array::from_fn(|_| {
             let (batcher, batches) = batcher::queue(batcher::UNLIMITED, MOST_UPDATES);
-            tokio::spawn(write_batches(Kept::new(pool), timeout, batches));
+            tokio::spawn(write_batches(KeptConnection::new(pool), timeout, batches));
             batcher
         }))
     }
@@ -43,7 +43,7 @@ impl UpdateBatches {
     }
 }
 
-async fn write_batches(mut kept: Kept, timeout: Duration, mut batches: Batches<Entry>) {
+async fn write_batches(mut kept: KeptConnection, timeout: Duration, mut batches: Batches<QueuedUpdate>) {
     while let Some(batch) = batches.next().await {
         let updates: Vec<&JobUpdate> = batch.iter().map(|(update, _)| update).collect();
         let mut written = with_timeout(timeout, async {

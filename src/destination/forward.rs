@@ -13,7 +13,7 @@ use super::sign::Signer;
 use super::{BoxError, Destination, Dialer, Failure, KINDS, Message, Refusal, Retry, headers, retry_safety};
 use crate::breaker::names;
 use crate::config::{self, ForwardSettings, Pattern};
-use crate::handler::{Context, Handler, HandlerError, Kind, Named, Run, on};
+use crate::handler::{Context, Handler, HandlerError, HandlerKind, Named, Run, on};
 
 /// Makes the handler for a `[[forward]]` of the configuration. Opens no connection yet.
 pub(crate) fn configured(forward: &ForwardSettings, dialer: &Arc<Dialer>) -> Result<Handler, BoxError> {
@@ -23,7 +23,7 @@ pub(crate) fn configured(forward: &ForwardSettings, dialer: &Arc<Dialer>) -> Res
     let named = if forward.respond { named.respond() } else { named };
     let named = if forward.repeats.hold { named.hold_but_commands(forward.repeats.hold_for) } else { named };
     let breaker = breaker(forward).map(Arc::from);
-    Ok(Handler { breaker, ..named.complete(Kind::Forward, Arc::new(Forwarder::new(forward, dialer)?)) })
+    Ok(Handler { breaker, ..named.complete(HandlerKind::Forward, Arc::new(Forwarder::new(forward, dialer)?)) })
 }
 
 /// The name of a forward's circuit breaker, if it has one.

@@ -16,7 +16,7 @@ use super::{Accepted, Failure};
 use crate::config;
 use crate::handler::CHOICES;
 use crate::handler::{Context, HandlerError, lookup_wait};
-use crate::store::attempts::Earlier;
+use crate::store::attempts::EarlierAttempts;
 
 /// The request timeout when `hold` is enabled, as a fraction of the attempt's remaining time. The request must time out
 /// before the attempt does, so that there is still time to mark the job as needing approval.
@@ -73,7 +73,7 @@ impl Forwarder {
     }
 
     /// The time left of `lookup_wait`, during which the destination may still be processing an earlier attempt.
-    fn unsettled(&self, earlier: Earlier) -> Option<Duration> {
+    fn unsettled(&self, earlier: EarlierAttempts) -> Option<Duration> {
         lookup_wait::left(self.settings.repeats.lookup_wait?, earlier.doubtful_ago?)
     }
 
@@ -121,7 +121,7 @@ pub(super) fn held_unanswered(error: &HandlerError, cx: &Context) -> HandlerErro
 
 /// Whether a call that had or may have had an effect began at least `key_ttl` ago. An attempt without a record may have
 /// been made as soon as the event arrived.
-fn is_forgotten(cx: &Context, earlier: Earlier, key_ttl: Duration) -> bool {
+fn is_forgotten(cx: &Context, earlier: EarlierAttempts, key_ttl: Duration) -> bool {
     let since_arrival = || (Utc::now() - cx.delivery().received_at).as_seconds_f64();
     let ago = if earlier.has_gaps(cx.attempt()) { Some(since_arrival()) } else { earlier.first_ago };
     ago.is_some_and(|ago| ago.max(0.0) >= key_ttl.as_secs_f64())

@@ -8,7 +8,7 @@ use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD, URL_SAFE, URL_S
 use hookgate_providers::{CustomHmac, Reject, custom, verify};
 use toml::{Table, Value};
 
-use super::Asked;
+use super::CapturedRequest;
 
 /// The time limit for the search, so that a request with many headers does not keep the user waiting.
 const TIME_LIMIT_MS: u128 = 3_000;
@@ -18,7 +18,7 @@ const LONGEST_PREFIX: usize = 16;
 const BETWEEN: [&str; 3] = [".", ":", ""];
 
 /// Returns settings for `[source.NAME.hmac]` under which the signature verifies, if any are found.
-pub(crate) fn fitting(asked: &Asked<'_>) -> Option<String> {
+pub(crate) fn fitting(asked: &CapturedRequest<'_>) -> Option<String> {
     let begun = Instant::now();
     let headers: Vec<(&str, &str)> = (asked.request.headers.iter())
         .filter_map(|(name, value)| Some((name, std::str::from_utf8(value).ok()?.trim())))
@@ -41,7 +41,7 @@ pub(crate) fn fitting(asked: &Asked<'_>) -> Option<String> {
     None
 }
 
-fn fits(asked: &Asked<'_>, description: &Table) -> bool {
+fn fits(asked: &CapturedRequest<'_>, description: &Table) -> bool {
     let provider = description.clone().try_into::<CustomHmac>().ok().and_then(|description| custom(&description).ok());
     let Some(provider) = provider else { return false };
     match verify(&provider, &asked.request, asked.secrets, asked.now) {
@@ -163,8 +163,14 @@ mod tests {
         headers.extend(added.iter());
         let request = Request { method: "POST", url, headers: &headers, body: b"{}" };
         let secrets = [secret];
-        let asked =
-            Asked { provider: &believed, request, secrets: &secrets, retired: &[], max_body: 1000, now: 1_764_540_900 };
+        let asked = CapturedRequest {
+            provider: &believed,
+            request,
+            secrets: &secrets,
+            retired: &[],
+            max_body: 1000,
+            now: 1_764_540_900,
+        };
         fitting(&asked)
     }
 

@@ -9,11 +9,11 @@ use super::Program;
 use crate::Error;
 use crate::config::{IntakeLog, Pattern, Problem, ProcessRole, Settings, Severity, events, events_of_handler};
 use crate::destination::{Dialer, forward};
-use crate::handler::{Handler, Kind, pull, refuse_two_answers};
+use crate::handler::{Handler, HandlerKind, pull, refuse_two_answers};
 use crate::outbound::Resolver;
 
 /// A configuration that a gateway can run with.
-pub(super) struct Accepted {
+pub(super) struct AcceptedConfig {
     pub(super) config: Settings,
     /// The application's Rust handlers, and the configured forwards and pull handlers.
     pub(super) handlers: Vec<Handler>,
@@ -21,7 +21,7 @@ pub(super) struct Accepted {
     pub(super) remarks: Vec<Problem>,
 }
 
-impl Accepted {
+impl AcceptedConfig {
     pub(super) fn log_remarks(&self) {
         for problem in &self.remarks {
             match problem.severity {
@@ -34,7 +34,7 @@ impl Accepted {
 
 impl Program {
     /// Checks everything that can be known without opening a port or the database.
-    pub(super) fn accept(&self, config: Settings) -> Result<Accepted, Error> {
+    pub(super) fn accept(&self, config: Settings) -> Result<AcceptedConfig, Error> {
         let config = self.provided.complete(config)?;
         let mut remarks = config.refuse_contradictions().map_err(Error::configuration)?;
         if let Some(url) = config.database.url.as_ref().filter(|_| self.provided.pool.is_none()) {
@@ -45,7 +45,7 @@ impl Program {
         refuse_file_as_folder(&config)?;
         let handlers = self.all_handlers(&config, &mut remarks)?;
         remarks.sort_by_key(|problem| std::cmp::Reverse(problem.severity));
-        Ok(Accepted { config, handlers, remarks })
+        Ok(AcceptedConfig { config, handlers, remarks })
     }
 
     /// Lists all that [`Program::accept`] finds, most severe first. There is an error exactly if it refuses.
@@ -96,7 +96,7 @@ impl Program {
 fn of_provider(handler: &mut Handler, config: &Settings, remarks: &mut Vec<Problem>) {
     // Skip an invalid pattern here, because the handler's validation reports it.
     let Ok(from) = handler.from.parse::<Pattern>() else { return };
-    if handler.kind == Kind::Rust {
+    if handler.kind == HandlerKind::Rust {
         remarks.extend(events_of_handler(config, &handler.name, &from, &handler.patterns));
     }
     let providers = events::providers_of(config, &from);

@@ -6,13 +6,13 @@ use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
 use super::intake_setup::intake;
-use super::operator_role::Seen;
+use super::operator_role::IngestState;
 use super::process_state::ProcessState;
 use super::running::Running;
-use crate::receive::body::Limits;
+use crate::receive::body::BodyLimits;
 use crate::receive::command::Commands;
 use crate::receive::database_clock::{self, DatabaseClock};
-use crate::receive::keys::{KeyStore, Outbound, Seam};
+use crate::receive::keys::{KeyStore, Outbound, TestServer};
 use crate::receive::pairing_handshake::{self, Pairing};
 use crate::receive::quarantine::Quarantine;
 use crate::receive::recorder::{Recorder, Settings};
@@ -29,14 +29,14 @@ pub(super) async fn start(
     process: &ProcessState,
     running: &mut Running,
     listener: Option<TcpListener>,
-    seam: Option<Seam>,
-) -> Result<Seen, Error> {
+    test_server: Option<TestServer>,
+) -> Result<IngestState, Error> {
     running.ingest_addr = listener.as_ref().and_then(|listener| listener.local_addr().ok());
     let settings = process.config.server.clone();
     let certificates = settings.tls.as_ref().map(Certificates::open).transpose()?.map(Arc::new);
-    let (ingest, mut seen, mut writers) = ingest(process, seam).await?;
+    let (ingest, mut ingest_state, mut writers) = ingest(process, test_server).await?;
     let ingest = Arc::new(ingest);
-    seen.receiving = Receiving::of(&ingest);
+    ingest_state.receiving = Receiving::of(&ingest);
     let pool = &process.pools.ingest;
     running.background(respond::poll_answers(
         Arc::clone(&process.answers),
@@ -76,11 +76,14 @@ pub(super) async fn start(
             tracing::debug!(%error, "secret_uses.lost: those of the last minute");
         }
     }));
-    Ok(seen)
+    Ok(ingest_state)
 }
 
 /// Builds the ingest listener's shared state, `Ingest`. The returned tasks exit when the `Ingest` is dropped.
-async fn ingest(process: &ProcessState, seam: Option<Seam>) -> Result<(Ingest, Seen, JoinSet<()>), Error> {
+async fn ingest(
+    process: &ProcessState,
+    test_server: Option<TestServer>,
+) -> Result<(Ingest, IngestState, JoinSet<()>), Error> {
     let ProcessState { config, pools, wake, answers, data_keys, reloadable, tracer } = process;
     let unreachable = || Error::database("the database can't be reached");
     let table = registry::load(&pools.ingest).await.map_err(unreachable())?;
@@ -110,7 +113,7 @@ async fn ingest(process: &ProcessState, seam: Option<Seam>) -> Result<(Ingest, S
     let recording = Arc::clone(&writer.recording);
     let commands = Commands::new(Arc::clone(&writer), &mut writers);
     let intake = intake(config, recorder, Arc::clone(&writer), &reloadable.endpoints, &mut writers).await?;
-    let seen = Seen { recording, intake: intake.occupancy(), ..Seen::default() };
+    let ingest_state = IngestState { recording, intake: intake.occupancy(), ..IngestState::default() };
     // The quarantine uses the operator pool, so that refused requests can't take connections from valid ones.
     let (pool, keys) = (pools.operator.clone(), Arc::clone(data_keys));
     let (quarantine, keeping) = Quarantine::new(pool, keys, *config.quarantine);
@@ -125,18 +128,18 @@ async fn ingest(process: &ProcessState, seam: Option<Seam>) -> Result<(Ingest, S
         pairing,
         listens_at: format!("{scheme}://{}", config.server.ingest),
         trusted_proxies: config.server.trusted_proxies.clone(),
-        limits: Limits::new(config.server.bytes_in_flight, config.server.body_timeout, config.server.stall_timeout),
+        limits: BodyLimits::new(config.server.bytes_in_flight, config.server.body_timeout, config.server.stall_timeout),
         clock,
         writer,
         intake,
-        refusals: Arc::clone(&seen.refusals),
+        refusals: Arc::clone(&ingest_state.refusals),
         quarantine,
         answers: Arc::clone(answers),
         commands,
-        keys: KeyStore::new(Outbound::new(seam)),
+        keys: KeyStore::new(Outbound::new(test_server)),
         circles: hops::Alarm::default(),
         uses: Arc::default(),
         tracer: tracer.clone(),
     };
-    Ok((ingest, seen, writers))
+    Ok((ingest, ingest_state, writers))
 }

@@ -16,7 +16,7 @@ use crate::{Error, serve, telemetry};
 
 /// The ingest state that the operator API shows. Empty if this process has no ingest role.
 #[derive(Debug, Default)]
-pub(super) struct Seen {
+pub(super) struct IngestState {
     pub(super) refusals: Arc<Refusals>,
     pub(super) receiving: Receiving,
     pub(super) recording: Arc<Recording>,
@@ -28,10 +28,10 @@ pub(super) fn start(
     process: &ProcessState,
     running: &mut Running,
     listener: Option<TcpListener>,
-    seen: Seen,
+    ingest_state: IngestState,
     reload: Arc<Reload>,
 ) -> Result<(), Error> {
-    let operator = Arc::new(operator(process, seen, Arc::clone(&reload))?);
+    let operator = Arc::new(operator(process, ingest_state, Arc::clone(&reload))?);
     let reloader = Reloader(Arc::new(move |actor, asked| Box::pin(Arc::clone(&reload).run(actor, asked))));
     let (settings, stop) = (process.config.server.clone(), running.stop_operator.clone());
     running.background(admin::sample_forever(Arc::clone(&operator), stop.clone()));
@@ -49,7 +49,7 @@ pub(super) fn start(
 
 fn operator(
     process: &ProcessState,
-    Seen { refusals, receiving, recording, intake }: Seen,
+    IngestState { refusals, receiving, recording, intake }: IngestState,
     reload: Arc<Reload>,
 ) -> Result<Operator, Error> {
     let ProcessState { config, pools, wake, data_keys, reloadable, .. } = process;

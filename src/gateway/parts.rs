@@ -5,7 +5,7 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use tokio::sync::Mutex;
 
-use super::operator_role::{self, Seen};
+use super::operator_role::{self, IngestState};
 use super::process_state::{ProcessState, Reloadable};
 use super::reload::Reload;
 use super::running::Running;
@@ -14,15 +14,15 @@ use crate::answers::Answers;
 use crate::config::{ProcessRole, Settings};
 use crate::database::{self, Pools, begin, single};
 use crate::embedded::Embedded;
-use crate::handler::{Handler, State};
+use crate::handler::{Handler, SharedState};
 use crate::in_force::own_process::OwnProcess;
-use crate::in_force::{self, Written};
+use crate::in_force::{self, FileSettings};
 use crate::maintenance;
 use crate::maintenance::key_rotation::{self, Unusable};
 use crate::operations::{bulk_replay, erasure};
 use crate::outbound::Resolver;
 use crate::receive::endpoints::Endpoints;
-use crate::receive::keys::Seam;
+use crate::receive::keys::TestServer;
 use crate::sealing::DataKeys;
 use crate::store::{breakers, configuration};
 use crate::telemetry::traces::Tracer;
@@ -33,10 +33,10 @@ pub(super) async fn start(
     config: Settings,
     program: Program,
     handlers: Vec<Handler>,
-    state: Arc<State>,
+    state: Arc<SharedState>,
     listeners: Listeners,
     database: Database,
-    seam: Option<Seam>,
+    test_server: Option<TestServer>,
 ) -> Result<Running, Error> {
     let pools = database.pools.clone();
     if database.embedded.is_some() {
@@ -76,9 +76,9 @@ pub(super) async fn start(
     running.tracer.clone_from(&tracer);
     let process = ProcessState { config, pools, wake: Arc::default(), answers, data_keys, reloadable, tracer };
     let runs = |role| process.config.server.roles.contains(&role);
-    let mut seen = Seen::default();
+    let mut ingest_state = IngestState::default();
     if runs(ProcessRole::Ingest) {
-        seen = ingest::start(&process, &mut running, listeners.ingest, seam).await?;
+        ingest_state = ingest::start(&process, &mut running, listeners.ingest, test_server).await?;
     }
     let worker = match runs(ProcessRole::Worker) {
         true => Some(worker::start(&process, &mut running, handlers, state).await?),
@@ -88,9 +88,9 @@ pub(super) async fn start(
     let config = Mutex::new(process.config.clone());
     let reload = Arc::new(Reload { program, config, pools, reloadable, worker, own: Arc::clone(&own) });
     running.reload = Some(Arc::clone(&reload));
-    running.background(maintenance::incidents::watch(process.pools.operator.clone(), seen.receiving.clone()));
+    running.background(maintenance::incidents::watch(process.pools.operator.clone(), ingest_state.receiving.clone()));
     if runs(ProcessRole::Operator) {
-        operator_role::start(&process, &mut running, listeners.operator, seen, reload)?;
+        operator_role::start(&process, &mut running, listeners.operator, ingest_state, reload)?;
     }
     let ProcessState { config, pools, wake, data_keys, tracer, .. } = process;
     running.background(bulk_replay::run(pools.operator.clone(), Arc::clone(&data_keys), Arc::clone(&wake)));
@@ -123,7 +123,7 @@ async fn open_payloads(keys: &DataKeys, config: &Settings, pools: &Pools) -> Res
 }
 
 /// Registers the sources if this process has the ingest role, and the handlers if it has the worker role.
-async fn declare(config: &Settings, handlers: &[Handler], file: &Written, pools: &Pools) -> Result<(), Error> {
+async fn declare(config: &Settings, handlers: &[Handler], file: &FileSettings, pools: &Pools) -> Result<(), Error> {
     if config.server.roles.contains(&ProcessRole::Worker) && !config.forwards.is_empty() {
         let forgotten = async {
             let mut conn = single(&pools.operator).await?;
@@ -155,6 +155,6 @@ pub(super) async fn forget_former_breakers(
 }
 
 /// Extracts the part of a configuration that the database holds.
-pub(super) fn written(config: &Settings, handlers: &[Handler]) -> Written {
-    Written::of(config, handlers.iter().map(Handler::row).collect())
+pub(super) fn written(config: &Settings, handlers: &[Handler]) -> FileSettings {
+    FileSettings::of(config, handlers.iter().map(Handler::row).collect())
 }

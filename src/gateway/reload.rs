@@ -11,7 +11,7 @@ use std::time::Duration;
 use serde_json::json;
 use tokio::sync::Mutex;
 
-use super::acceptance::Accepted;
+use super::acceptance::AcceptedConfig;
 use super::parts::{forget_former_breakers, written};
 use super::process_state::Reloadable;
 use super::{Program, worker};
@@ -22,7 +22,7 @@ use crate::deliver::Worker;
 use crate::handler::Handler;
 use crate::in_force::own_process::OwnProcess;
 use crate::in_force::report::{self, Notice};
-use crate::in_force::{self, Written};
+use crate::in_force::{self, FileSettings};
 use crate::store::audit::audit;
 use crate::store::{configuration, workers};
 use crate::{Error, admin};
@@ -71,7 +71,7 @@ impl Reload {
         })?;
         let accepted = self.program.accept((loader.0)().map_err(Error::configuration)?)?;
         accepted.log_remarks();
-        let Accepted { config: next, handlers, .. } = accepted;
+        let AcceptedConfig { config: next, handlers, .. } = accepted;
         let changes = config.changes_to(&next).map_err(Error::configuration)?;
         let mut warnings = self.consequences(&config, &next, asked.yes).await?;
         let mut own = self.own.lock().await;
@@ -131,7 +131,7 @@ impl Reload {
     async fn declare(
         &self,
         (before, config): (&Settings, &Settings),
-        (file, handlers): (&Written, &[Handler]),
+        (file, handlers): (&FileSettings, &[Handler]),
         changes: &Changes,
         (actor, force): (&str, bool),
     ) -> sqlx::Result<()> {

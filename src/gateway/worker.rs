@@ -6,7 +6,7 @@ use super::process_state::ProcessState;
 use super::running::Running;
 use crate::config::{self, Settings};
 use crate::deliver::{self, Worker};
-use crate::handler::{Handler, State};
+use crate::handler::{Handler, SharedState};
 use crate::{Error, breaker, wake};
 
 /// The large payloads of all running jobs may together use `server.bytes_in_flight / RUNNING_PART` bytes of memory.
@@ -18,7 +18,7 @@ pub(super) async fn start(
     process: &ProcessState,
     running: &mut Running,
     handlers: Vec<Handler>,
-    state: Arc<State>,
+    state: Arc<SharedState>,
 ) -> Result<Arc<Worker>, Error> {
     let ProcessState { config, pools, wake, answers, data_keys, tracer, .. } = process;
     let handlers = handlers.into_iter().map(|handler| limited(handler, config)).collect();

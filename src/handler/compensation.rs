@@ -12,7 +12,7 @@ use crate::config::OUTBOX;
 use crate::store::JobKey;
 use crate::store::derived_keys as keys;
 use crate::store::durable_steps::StepRequest;
-use crate::store::outbox_queries::Message;
+use crate::store::outbox::Message;
 
 /// The event that a compensation handler receives. It describes the step to undo.
 ///

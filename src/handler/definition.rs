@@ -9,11 +9,11 @@ use crate::condition::Condition;
 use crate::config::{OnFailure, Order, Rate};
 use crate::job::Policy;
 use crate::registry::Placement;
-use crate::store::registry_queries::{HandlerRow, Routing};
+use crate::store::registry::{HandlerRow, Routing};
 
 /// The kind of code that a handler runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) enum Kind {
+pub(crate) enum HandlerKind {
     /// A Rust function that is compiled into the gateway.
     Rust,
     /// An HTTP request to another program.
@@ -22,7 +22,7 @@ pub(crate) enum Kind {
     Pull,
 }
 
-impl Kind {
+impl HandlerKind {
     /// The name used in the database and the API.
     pub(crate) fn as_str(self) -> &'static str {
         match self {
@@ -56,7 +56,7 @@ pub(crate) struct OrderSettings {
 #[derive(Clone)]
 pub struct Handler {
     pub(crate) name: Arc<str>,
-    pub(crate) kind: Kind,
+    pub(crate) kind: HandlerKind,
     pub(crate) from: String,
     pub(crate) patterns: Vec<String>,
     pub(crate) order: Order,

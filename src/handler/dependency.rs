@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::HandlerError;
-use crate::breaker::{Breakers, PROBE_MARGIN, Report, names};
+use crate::breaker::{Breakers, HealthReport, PROBE_MARGIN, names};
 use crate::job::Outcome;
 use crate::store::Token;
 
@@ -99,28 +99,28 @@ impl DependencyCall {
     /// Reports a success to the circuit breaker. Also use this if the dependency is healthy but rejected this
     /// particular event.
     pub async fn succeeded(self) {
-        self.report(Report::Succeeded).await;
+        self.report(HealthReport::Succeeded).await;
     }
 
     /// Reports a failure to the circuit breaker: the dependency did not respond, or could not process the call.
     pub async fn failed(self) {
-        self.report(Report::Failed { unavailable_for: None }).await;
+        self.report(HealthReport::Failed { unavailable_for: None }).await;
     }
 
-    async fn report(mut self, report: Report) {
+    async fn report(mut self, report: HealthReport) {
         if let Some(breakers) = self.breakers.take() {
             breakers.report(&self.name, self.by, report, self.is_probe).await;
         }
     }
 }
 
-fn report_for(outcome: &Outcome) -> Report {
+fn report_for(outcome: &Outcome) -> HealthReport {
     match outcome {
-        Outcome::Failed { .. } => Report::Failed { unavailable_for: None },
+        Outcome::Failed { .. } => HealthReport::Failed { unavailable_for: None },
         // The call was postponed, for example because it used a second dependency whose breaker is open. That says
         // nothing about this dependency's health.
-        Outcome::Deferred { .. } => Report::Unclear,
-        _ => Report::Succeeded,
+        Outcome::Deferred { .. } => HealthReport::Unclear,
+        _ => HealthReport::Succeeded,
     }
 }
 

@@ -14,7 +14,7 @@ use uuid::Uuid;
 use super::journal::Journal;
 use super::{Context, HandlerError};
 use crate::store::derived_keys::{READABLE, derived};
-use crate::store::receipts::earlier_messages::{self, Earlier};
+use crate::store::receipts::earlier_messages::{self, EarlierMessage};
 use crate::store::storable;
 
 /// How many positions are looked up at once.
@@ -22,7 +22,7 @@ const PAGE: u32 = 64;
 
 /// What identifies a message within its job.
 #[derive(Clone, Copy)]
-pub(super) struct Said<'a> {
+pub(super) struct MessageContent<'a> {
     pub(super) topic: &'a str,
     /// The ordering key, if the handler set one. The default is left out, because it depends on the configuration.
     pub(super) key: Option<&'a str>,
@@ -45,7 +45,7 @@ pub(super) struct MessageIds {
 #[derive(Default)]
 struct Positions {
     /// The messages of earlier runs that this run has not published again.
-    earlier: BTreeMap<u32, Earlier>,
+    earlier: BTreeMap<u32, EarlierMessage>,
     free: u32,
 }
 
@@ -56,7 +56,7 @@ impl MessageIds {
 }
 
 /// Returns the id of the message that the handler is publishing.
-pub(super) async fn next(cx: &mut Context, said: Said<'_>) -> Result<Uuid, HandlerError> {
+pub(super) async fn next(cx: &mut Context, said: MessageContent<'_>) -> Result<Uuid, HandlerError> {
     let job = cx.downstream_key();
     let has_positions = cx.delivery().origin.is_none();
     if has_positions && !cx.message_ids().positions.contains_key(said.topic) {
@@ -67,7 +67,7 @@ pub(super) async fn next(cx: &mut Context, said: Said<'_>) -> Result<Uuid, Handl
 }
 
 impl MessageIds {
-    fn next(&mut self, job: Uuid, said: Said<'_>) -> Uuid {
+    fn next(&mut self, job: Uuid, said: MessageContent<'_>) -> Uuid {
         let (topic, payload) = (said.topic.as_bytes(), canonical(said.payload.as_bytes()));
         let identity = match (said.name, said.key) {
             (Some(name), _) => derived("hookgate named message 1", &[job.as_bytes(), topic, name.as_bytes()]),
@@ -100,14 +100,14 @@ impl MessageIds {
 
 impl Positions {
     /// Removes the first earlier message that equals this one, and returns its position.
-    fn take_equal(&mut self, said: Said<'_>, canonical_payload: &[u8]) -> Option<u32> {
+    fn take_equal(&mut self, said: MessageContent<'_>, canonical_payload: &[u8]) -> Option<u32> {
         let (hash, key) = (Sha256::digest(said.payload), said.key.map(|key| storable(key, READABLE)));
-        let is_equal = |earlier: &Earlier| match earlier {
-            Earlier::Whole { ordering_key, payload } => {
+        let is_equal = |earlier: &EarlierMessage| match earlier {
+            EarlierMessage::Whole { ordering_key, payload } => {
                 payload == canonical_payload
                     && (key.is_none() || key == ordering_key.as_deref().map(|key| storable(key, READABLE)))
             }
-            Earlier::Fingerprint(fingerprint) => hash.starts_with(fingerprint),
+            EarlierMessage::Fingerprint(fingerprint) => hash.starts_with(fingerprint),
         };
         let position = *self.earlier.iter().find(|(_, earlier)| is_equal(earlier))?.0;
         self.earlier.remove(&position);
@@ -131,7 +131,7 @@ async fn positions(cx: &mut Context, topic: &str) -> Result<Positions, HandlerEr
         }
         for (position, id) in (first..).zip(&ids) {
             let Some(mut earlier) = found.remove(id) else { continue };
-            if let Earlier::Whole { payload, .. } = &mut earlier {
+            if let EarlierMessage::Whole { payload, .. } = &mut earlier {
                 *payload = canonical(payload);
             }
             positions.earlier.insert(position, earlier);

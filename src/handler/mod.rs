@@ -32,7 +32,7 @@ pub use compensation::{Compensation, compensation};
 pub use context::Context;
 pub(crate) use context::ContextParts;
 pub use definition::Handler;
-pub(crate) use definition::{Approval, Kind};
+pub(crate) use definition::{Approval, HandlerKind};
 pub use delivery::Delivery;
 #[cfg(test)]
 pub(crate) use delivery::sample;
@@ -45,7 +45,7 @@ pub use options::{Named, On, on};
 pub use publish::Publish;
 pub(crate) use pull::Pulled;
 pub(crate) use rehearsal::Rehearsal;
-pub(crate) use state::State;
+pub(crate) use state::SharedState;
 pub use step::Step;
 pub(crate) use step::{CHOICES, Finding, check_call};
 pub use validation::DefinitionError;

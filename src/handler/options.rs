@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::definition::{Approval, Handler, Kind, OrderSettings};
+use super::definition::{Approval, Handler, HandlerKind, OrderSettings};
 use super::function::Function;
 use super::{FromDelivery, HandlerFn, Run};
 use crate::condition::Condition;
@@ -271,10 +271,10 @@ impl Named {
         E: FromDelivery<Via> + Send + 'static,
         Via: 'static,
     {
-        self.complete(Kind::Rust, Arc::new(Function::<F, E, Via>::new(function)))
+        self.complete(HandlerKind::Rust, Arc::new(Function::<F, E, Via>::new(function)))
     }
 
-    pub(crate) fn complete(self, kind: Kind, runner: Arc<dyn Run>) -> Handler {
+    pub(crate) fn complete(self, kind: HandlerKind, runner: Arc<dyn Run>) -> Handler {
         let (attempts, give_up_after) = config::bounds(self.attempts, self.give_up_after);
         let mut handler = Handler {
             name: self.name.into(),
@@ -285,7 +285,7 @@ impl Named {
             policy: Policy {
                 attempts,
                 give_up_after,
-                ends_deferral: kind == Kind::Forward,
+                ends_deferral: kind == HandlerKind::Forward,
                 block_for: self.block_for.unwrap_or(self.policy.block_for),
                 ..self.policy
             },
@@ -323,7 +323,7 @@ mod tests {
     #[test]
     fn a_plain_definition_is_accepted_with_the_documented_defaults() {
         let handler = named("credit").run(nothing);
-        assert_eq!((handler.kind, handler.order), (Kind::Rust, Order::None));
+        assert_eq!((handler.kind, handler.order), (HandlerKind::Rust, Order::None));
         assert_eq!((handler.timeout, handler.concurrency), (Duration::from_secs(30), 10));
         assert_eq!(handler.policy, Policy::default());
     }

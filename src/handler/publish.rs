@@ -6,11 +6,11 @@ use std::pin::Pin;
 use serde::Serialize;
 
 use super::journal::Journal;
-use super::message_ids::{self, Said};
+use super::message_ids::{self, MessageContent};
 use super::{Context, HandlerError};
 use crate::config::OUTBOX;
 use crate::hops;
-use crate::store::outbox_queries::{self, Message};
+use crate::store::outbox::{self, Message};
 
 /// The longest topic, in bytes.
 const LONGEST_TOPIC: usize = 200;
@@ -95,7 +95,7 @@ impl Publish<'_> {
             return Err(HandlerError::because(why).permanent());
         }
         let hops = i32::try_from(hops::so_far(received())).unwrap_or(i32::MAX);
-        let said = Said { topic: &topic, key: key.as_deref(), payload: &payload, name: name.as_deref() };
+        let said = MessageContent { topic: &topic, key: key.as_deref(), payload: &payload, name: name.as_deref() };
         let id = message_ids::next(cx, said).await?;
         let key = key.or_else(|| cx.delivery().ordering_key().map(str::to_owned));
         let message = Message {
@@ -111,7 +111,7 @@ impl Publish<'_> {
         match cx.journal().clone() {
             Journal::Stored { data_keys, .. } => {
                 let delivery = cx.delivery().id;
-                outbox_queries::add(cx.tx().await?, &data_keys, delivery, &message).await?;
+                outbox::add(cx.tx().await?, &data_keys, delivery, &message).await?;
             }
             Journal::Rehearsed(rehearsal) => {
                 cx.tx().await?;

@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::{Context, Delivery, FromDelivery, Handler, HandlerError, Kind, Named, Raw, Run, context, on};
+use super::{Context, Delivery, FromDelivery, Handler, HandlerError, HandlerKind, Named, Raw, Run, context, on};
 use crate::answers::Answer;
 use crate::breaker::names;
 use crate::config::{self, Pattern};
@@ -19,7 +19,7 @@ pub(crate) fn configured(pull: &config::PullSettings) -> Handler {
     let named = on(pull.from.as_str(), &patterns).name(pull.name.as_str()).policy(&pull.policy);
     let named = pull.when.iter().cloned().fold(named, Named::when);
     let breaker = pull.breaker.then(|| names::of_pull(pull.name.as_str()).into());
-    Handler { breaker, ..named.complete(Kind::Pull, Arc::new(Elsewhere)) }
+    Handler { breaker, ..named.complete(HandlerKind::Pull, Arc::new(Elsewhere)) }
 }
 
 /// A placeholder: a pull handler's code runs in external workers.

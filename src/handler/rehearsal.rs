@@ -7,7 +7,7 @@ use tokio::sync::Notify;
 use uuid::Uuid;
 
 use crate::store::durable_steps::{Begun, StepRequest, StepState};
-use crate::store::outbox_queries::Message;
+use crate::store::outbox::Message;
 
 /// A simulated delay, in seconds, after which every idempotency key has expired: a century.
 const LONG_AGO: f64 = 100.0 * 365.0 * 86_400.0;
@@ -38,20 +38,20 @@ struct Records {
     answers: BTreeMap<(String, Uuid), Vec<u8>>,
     /// The name of a step whose call took effect twice, because its idempotency key had expired.
     repeated: Option<String>,
-    committed: Written,
+    committed: Effects,
     /// The uncommitted writes of the current simulated transaction.
-    open: Written,
+    open: Effects,
     /// The possible crash points that the handler has reached, across all runs.
     reached: Vec<String>,
 }
 
 #[derive(Default)]
-struct Written {
+struct Effects {
     once: HashSet<Uuid>,
     messages: Vec<Message>,
 }
 
-impl Written {
+impl Effects {
     fn has(&self, message: &Message) -> bool {
         self.messages.iter().any(|known| known.id == message.id)
     }

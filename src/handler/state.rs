@@ -9,9 +9,9 @@ use super::HandlerError;
 
 /// The shared values, keyed by their type.
 #[derive(Default)]
-pub(crate) struct State(HashMap<TypeId, Box<dyn Any + Send + Sync>>);
+pub(crate) struct SharedState(HashMap<TypeId, Box<dyn Any + Send + Sync>>);
 
-impl State {
+impl SharedState {
     /// Adds a value, which replaces an earlier one of the same type.
     pub(crate) fn insert<T: Send + Sync + 'static>(&mut self, value: T) {
         self.0.insert(TypeId::of::<T>(), Box::new(value));
@@ -28,7 +28,7 @@ impl State {
     }
 }
 
-impl fmt::Debug for State {
+impl fmt::Debug for SharedState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "State({} values)", self.0.len())
     }
@@ -36,12 +36,12 @@ impl fmt::Debug for State {
 
 #[cfg(test)]
 mod tests {
-    use super::State;
+    use super::SharedState;
     use crate::job::Outcome;
 
     #[test]
     fn a_value_is_found_by_its_type_and_a_missing_one_is_a_permanent_error_that_says_what_to_do() {
-        let mut state = State::default();
+        let mut state = SharedState::default();
         state.insert(7u32);
         assert_eq!(*state.get::<u32>().expect("inserted above"), 7);
         let error = state.get::<String>().expect_err("never inserted");

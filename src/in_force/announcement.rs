@@ -13,7 +13,7 @@ use super::written::{class_of, shown};
 use crate::database::{begin, single};
 use crate::store::audit::audit;
 use crate::store::configuration::{self as store, Announced, Limits};
-use crate::store::registry_queries;
+use crate::store::registry;
 use crate::store::search::Stamp;
 
 /// The most changes that a sentence names.
@@ -103,7 +103,7 @@ pub(crate) async fn confirm(
     actor: &str,
 ) -> sqlx::Result<Result<Announcement, Option<Announcement>>> {
     let mut tx = begin(pool).await?;
-    registry_queries::lock(&mut tx).await?;
+    registry::lock(&mut tx).await?;
     let wanted = wanted(&mut tx).await?;
     match Announcement::of(&wanted, &store::limits(&mut tx).await?) {
         Some(announcement) if announcement.code == code => {
@@ -124,7 +124,7 @@ pub(super) async fn apply_due(pool: &PgPool) -> sqlx::Result<()> {
         return Ok(());
     }
     let mut tx = begin(pool).await?;
-    registry_queries::lock(&mut tx).await?;
+    registry::lock(&mut tx).await?;
     let due: Vec<Announced> = wanted(&mut tx).await?.into_iter().filter(|one| one.is_due).collect();
     if let Some(announcement) = Announcement::of(&due, &store::limits(&mut tx).await?) {
         apply(&mut tx, &due, &announcement, ACTOR).await?;
@@ -142,7 +142,7 @@ async fn apply(tx: &mut PgConnection, lower: &[Announced], shown: &Announcement,
     let limits: BTreeMap<String, i64> = limits.map(|one| (one.setting.clone(), one.value)).collect();
     store::set_limits(tx, &Limits(limits)).await?;
     store::withdraw(tx, &lower.iter().map(|one| one.setting.clone()).collect::<Vec<_>>()).await?;
-    registry_queries::raise(tx).await?;
+    registry::raise(tx).await?;
     audit(tx, actor, "config.confirm", &shown.code, &json!({ "changes": shown.changes })).await
 }
 

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use sqlx::PgConnection;
 
-use super::written::{Written, class_setting, shown};
+use super::written::{FileSettings, class_setting, shown};
 use crate::config::ProcessRole;
 use crate::store::configuration::{self as store, Limits, StoredHandler, StoredSource};
-use crate::store::registry_queries::{HandlerRow, SourceRow};
+use crate::store::registry::{HandlerRow, SourceRow};
 
 /// The most differences that are named one by one.
 const NAMED: usize = 10;
@@ -26,7 +26,7 @@ pub(super) struct Comparison {
     pub(super) highest: i64,
 }
 
-pub(super) async fn compare(conn: &mut PgConnection, file: &Written) -> sqlx::Result<Comparison> {
+pub(super) async fn compare(conn: &mut PgConnection, file: &FileSettings) -> sqlx::Result<Comparison> {
     let (leading, limits) = (store::leading(conn).await?, store::limits(conn).await?);
     let (sources, handlers) = (store::sources(conn).await?, store::handlers(conn).await?);
     let announced: BTreeMap<String, i64> =

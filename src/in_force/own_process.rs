@@ -12,12 +12,12 @@ use uuid::Uuid;
 
 use super::comparison::compare;
 use super::report::{self, About, Notice};
-use super::{Written, announcement};
+use super::{FileSettings, announcement};
 use crate::config::{ProcessRole, Retention};
 use crate::database::{polled, single, with_timeout};
 use crate::store::configuration::Limits;
 use crate::store::processes::{self, ProcessRow};
-use crate::store::registry_queries;
+use crate::store::registry;
 use crate::store::search::Stamp;
 use crate::telemetry::outage;
 
@@ -39,21 +39,21 @@ pub(crate) struct OwnProcess {
     pub(crate) retention: Arc<ArcSwap<Retention>>,
     /// Notified when the retention in force has changed.
     pub(crate) retention_changed: Arc<Notify>,
-    state: Mutex<State>,
+    state: Mutex<FileState>,
 }
 
 /// The process's file, and what was last found out about it.
 #[derive(Debug)]
-pub(crate) struct State {
-    file: Written,
+pub(crate) struct FileState {
+    file: FileSettings,
     /// The registry's generation at the last comparison. `None` if the file has not been compared yet.
     compared: Option<i64>,
     asks_for_less: bool,
     logged: Vec<Notice>,
 }
 
-impl State {
-    pub(crate) fn replace(&mut self, file: Written) {
+impl FileState {
+    pub(crate) fn replace(&mut self, file: FileSettings) {
         (self.file, self.compared) = (file, None);
     }
 }
@@ -68,7 +68,7 @@ pub(crate) struct Verdict {
 }
 
 impl OwnProcess {
-    pub(crate) fn new(pool: PgPool, file: Written, address: Option<SocketAddr>, can_reload: bool) -> Self {
+    pub(crate) fn new(pool: PgPool, file: FileSettings, address: Option<SocketAddr>, can_reload: bool) -> Self {
         Self {
             id: Uuid::now_v7(),
             pool,
@@ -76,21 +76,21 @@ impl OwnProcess {
             takes_reloads: can_reload && file.runs(ProcessRole::Operator),
             retention: Arc::new(ArcSwap::from_pointee(Limits::default().retention())),
             retention_changed: Arc::default(),
-            state: Mutex::new(State { file, compared: None, asks_for_less: false, logged: Vec::new() }),
+            state: Mutex::new(FileState { file, compared: None, asks_for_less: false, logged: Vec::new() }),
         }
     }
 
     /// Keeps [`Self::follow`] from comparing, for as long as the database and the file are being changed. Call this
     /// before taking a connection.
-    pub(crate) async fn lock(&self) -> MutexGuard<'_, State> {
+    pub(crate) async fn lock(&self) -> MutexGuard<'_, FileState> {
         self.state.lock().await
     }
 
     /// Compares the file with the configuration in force, stores the result, and logs what is new in it.
-    pub(crate) async fn judge(&self, state: &mut State) -> sqlx::Result<Verdict> {
+    pub(crate) async fn judge(&self, state: &mut FileState) -> sqlx::Result<Verdict> {
         let (mut conn, file) = (single(&self.pool).await?, &state.file);
         // Read the generation first. If it changes during the comparison, the next look compares again.
-        let generation = registry_queries::generation(&mut conn).await?;
+        let generation = registry::generation(&mut conn).await?;
         let found = compare(&mut conn, file).await?;
         let (retention, before) = (found.limits.retention(), self.retention.load_full());
         if retention != *before {
@@ -143,11 +143,11 @@ impl OwnProcess {
         loop {
             tokio::time::sleep(LOOK).await;
             let mut state = self.lock().await;
-            outage::noted("configuration", &with_timeout(TIME_LIMIT, self.look(&mut state, &mut beaten)).await);
+            outage::noted("configuration", &with_timeout(TIME_LIMIT, self.poll(&mut state, &mut beaten)).await);
         }
     }
 
-    async fn look(&self, state: &mut State, beaten: &mut Instant) -> sqlx::Result<()> {
+    async fn poll(&self, state: &mut FileState, beaten: &mut Instant) -> sqlx::Result<()> {
         if beaten.elapsed() >= BEAT {
             let beat = async {
                 let mut conn = single(&self.pool).await?;
@@ -162,7 +162,7 @@ impl OwnProcess {
                 announcement::apply_due(&self.pool).await?;
             }
         }
-        let generation = polled(async { registry_queries::generation(&mut *single(&self.pool).await?).await }).await?;
+        let generation = polled(async { registry::generation(&mut *single(&self.pool).await?).await }).await?;
         if state.compared != Some(generation) {
             self.judge(state).await?;
         }

@@ -8,11 +8,11 @@ use sha2::{Digest, Sha256};
 
 use crate::config::{OnConflict, ProcessRole, RetentionClass, Settings, show_duration, show_size, significant};
 use crate::store::configuration::{LONG, Limits, RECEIPTS, REQUESTS, SHORT, SIZE, STANDARD, StoredSource};
-use crate::store::registry_queries::{HandlerRow, SourceRow};
+use crate::store::registry::{HandlerRow, SourceRow};
 
 /// What a process's file says, whether or not the process has the roles that put it in force.
 #[derive(Debug)]
-pub(crate) struct Written {
+pub(crate) struct FileSettings {
     pub(super) release: i64,
     pub(super) fingerprint: String,
     pub(super) roles: BTreeSet<ProcessRole>,
@@ -23,7 +23,7 @@ pub(crate) struct Written {
     pub(super) handler_digests: BTreeMap<String, String>,
 }
 
-impl Written {
+impl FileSettings {
     pub(crate) fn of(config: &Settings, handlers: Vec<HandlerRow>) -> Self {
         let sources = config.sources.values().map(|source| SourceRow {
             name: source.name.to_string(),

@@ -24,7 +24,7 @@ const TIME: Duration = Duration::from_secs(10);
 /// Remembers the days whose remaining deliveries are all under a legal hold. Nothing more can be deleted from these
 /// days, so they are skipped until a hold is created or released.
 #[derive(Debug, Default)]
-pub(super) struct Held {
+pub(super) struct HeldDays {
     done: BTreeMap<Day, HoldCounts>,
     /// Where to resume each day whose cleanup ran out of time: the id of the last delivery examined.
     unfinished: BTreeMap<Day, (HoldCounts, Uuid)>,
@@ -32,7 +32,7 @@ pub(super) struct Held {
     data_keys: Arc<DataKeys>,
 }
 
-impl Held {
+impl HeldDays {
     pub(super) fn new(data_keys: &Arc<DataKeys>) -> Self {
         Self { data_keys: Arc::clone(data_keys), ..Self::default() }
     }

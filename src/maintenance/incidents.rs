@@ -14,7 +14,7 @@ use crate::attention::{self, Finding, Process};
 use crate::config::builtin_source;
 use crate::database::{begin, query, single, with_timeout};
 use crate::receive::release::Receiving;
-use crate::store::incidents::{self as store, Found, Incident};
+use crate::store::incidents::{self as store, Incident, Problem};
 use crate::telemetry::outage;
 
 /// The interval between checks for problems.
@@ -46,7 +46,7 @@ async fn detect_and_report(pool: &PgPool, process: &Process) -> sqlx::Result<()>
     let mut tx = begin(pool).await?;
     store::hear(&mut tx, &receiving.heard()).await?;
     let events = attention::find(&mut tx, process).await?.into_iter().filter(|finding| finding.is_event);
-    let found: Vec<Found> = events.map(problem).collect();
+    let found: Vec<Problem> = events.map(problem).collect();
     store::note(&mut tx, &found).await?;
     store::forget(&mut tx).await?;
     tx.commit().await?;
@@ -65,8 +65,8 @@ async fn detect_and_report(pool: &PgPool, process: &Process) -> sqlx::Result<()>
     Ok(())
 }
 
-fn problem(finding: Finding) -> Found {
-    Found { text: Some(finding.text()), kind: finding.kind, about: finding.about, detail: finding.detail }
+fn problem(finding: Finding) -> Problem {
+    Problem { text: Some(finding.text()), kind: finding.kind, about: finding.about, detail: finding.detail }
 }
 
 /// Builds the event's id and body. Both depend only on the incident's row, so reports from two gateways are
@@ -75,7 +75,7 @@ fn problem(finding: Finding) -> Found {
 /// The body can be forwarded unchanged to Slack and Mattermost, which show `text`, and to PagerDuty, which reads
 /// `event_action`, `dedup_key` and `payload`.
 fn event(incident: &Incident) -> (String, Value) {
-    let Incident { id, found: Found { kind, about, detail, text }, began_at } = incident;
+    let Incident { id, found: Problem { kind, about, detail, text }, began_at } = incident;
     // The id uses `_` as its separator, because the Standard Webhooks format allows no dot in an id.
     let (id, at) = (format!("incident_{id}"), began_at.to_rfc3339_opts(SecondsFormat::Millis, true));
     let severity = builtin_source::severity(kind);
@@ -103,7 +103,7 @@ mod tests {
 
     #[test]
     fn an_event_is_the_same_whoever_reports_it_and_suits_its_readers() {
-        let found = Found {
+        let found = Problem {
             kind: "refusals.burst".to_owned(),
             about: "stripe".to_owned(),
             detail: json!({"requests": 10, "reason": "signature_mismatch"}),

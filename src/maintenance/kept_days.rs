@@ -11,7 +11,7 @@ const HOURLY: Duration = Duration::from_secs(3600);
 
 /// Limits how often warnings are logged. Remembers the last warning for each handler, and the time of the last check.
 #[derive(Debug, Default)]
-pub(super) struct Kept {
+pub(super) struct KeptDays {
     told: BTreeMap<String, Instant>,
     asked: Option<Instant>,
 }
@@ -24,7 +24,7 @@ pub(super) struct Keeper {
     pub(super) oldest: Day,
 }
 
-impl Kept {
+impl KeptDays {
     /// Whether the hourly check for handlers that still need expired partitions is due.
     pub(super) fn asks(&mut self, now: Instant) -> bool {
         let is_due = self.asked.is_none_or(|asked| now.duration_since(asked) >= HOURLY);
@@ -67,7 +67,7 @@ mod tests {
         let days = |handlers: &[&str]| -> Vec<(Day, Vec<String>)> {
             (1..=3).rev().map(|n| (day(n), handlers.iter().map(|name| (*name).to_owned()).collect())).collect()
         };
-        let (mut kept, now) = (Kept::default(), Instant::now());
+        let (mut kept, now) = (KeptDays::default(), Instant::now());
         let told = kept.news(days(&["gone"]), now);
         assert_eq!(told, [Keeper { handler: "gone".to_owned(), days: 3, oldest: day(1) }]);
         let later = |hours: u64| now + Duration::from_secs(hours * 3600);

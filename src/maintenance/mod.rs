@@ -101,8 +101,8 @@ where
 async fn keep_forever(pool: &PgPool, settings: &Settings) {
     let mut tick = interval(SLOW);
     let mut sweep = Sweep::default();
-    let mut kept = kept_days::Kept::default();
-    let mut held = held_days::Held::new(&settings.data_keys);
+    let mut kept = kept_days::KeptDays::default();
+    let mut held = held_days::HeldDays::new(&settings.data_keys);
     // The first run covers the changes until now.
     settings.retention_changed.notified().now_or_never();
     loop {
@@ -153,7 +153,7 @@ async fn publish_compensations(pool: &PgPool) -> sqlx::Result<()> {
 
 async fn keep_erasures(pool: &PgPool, age: Duration) -> sqlx::Result<()> {
     let mut conn = single(pool).await?;
-    erasures::look_for_late(&mut conn).await?;
+    erasures::rescan_for_late(&mut conn).await?;
     erasures::purge(&mut conn, age).await?;
     conn.done().await
 }

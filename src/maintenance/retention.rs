@@ -11,12 +11,12 @@ use chrono::TimeDelta;
 use sqlx::PgPool;
 use uuid::Uuid;
 
-use super::held_days::Held;
-use super::kept_days::{Keeper, Kept};
+use super::held_days::HeldDays;
+use super::kept_days::{Keeper, KeptDays};
 use crate::config::{Retention, RetentionClass};
 use crate::database::{begin, query, single};
 use crate::operations::legal_hold::{self, HoldCounts};
-use crate::sqlstate::Refusal;
+use crate::sqlstate::ErrorClass;
 use crate::store::expired::{self, Attachment, Day};
 use crate::store::partitions::{self, first_id_at};
 use crate::store::{calls, guards, receipts};
@@ -44,8 +44,8 @@ pub(crate) enum Expiry {
 pub(super) async fn drop_days(
     pool: &PgPool,
     retention: &Retention,
-    told: &mut Kept,
-    held: &mut Held,
+    told: &mut KeptDays,
+    held: &mut HeldDays,
 ) -> sqlx::Result<()> {
     let (mut kept, asks) = (Vec::new(), told.asks(Instant::now()));
     let now = partitions::now(&mut *single(pool).await?).await?;
@@ -86,24 +86,24 @@ pub(super) async fn drop_days(
 
 /// Whether the error is a lock or statement timeout, which means that another session uses the partition.
 fn is_in_use(error: &sqlx::Error) -> bool {
-    matches!(Refusal::of(error), Some(Refusal::Locked | Refusal::Canceled))
+    matches!(ErrorClass::of(error), Some(ErrorClass::Locked | ErrorClass::Canceled))
 }
 
 /// Runs `drop_day`, and retries if a statement fails because another gateway ran it first. A retry skips what is
 /// finished. Without retries, two gateways could each fail at a different statement. Both would give up, and leave some
 /// of the day's partitions behind.
-async fn drop_day_with_retries(pool: &PgPool, day: &Day, held: &mut Held) -> sqlx::Result<Expiry> {
+async fn drop_day_with_retries(pool: &PgPool, day: &Day, held: &mut HeldDays) -> sqlx::Result<Expiry> {
     for _ in 0..STATEMENTS {
         let expiry = drop_day(pool, day, held).await;
         // Don't retry after a lock or statement timeout: the retry would only block again.
-        if !expiry.as_ref().is_err_and(|error| Refusal::of(error).is_some() && !is_in_use(error)) {
+        if !expiry.as_ref().is_err_and(|error| ErrorClass::of(error).is_some() && !is_in_use(error)) {
             return expiry;
         }
     }
     drop_day(pool, day, held).await
 }
 
-async fn drop_day(pool: &PgPool, day: &Day, held: &mut Held) -> sqlx::Result<Expiry> {
+async fn drop_day(pool: &PgPool, day: &Day, held: &mut HeldDays) -> sqlx::Result<Expiry> {
     if let Some(attachment) = attachment_of(pool, day, PARENTS[0]).await? {
         if attachment == Attachment::Attached && is_wanted(pool, day).await? {
             return Ok(Expiry::Kept);

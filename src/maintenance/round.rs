@@ -4,7 +4,7 @@ use sqlx::PgPool;
 
 use super::{TIME_LIMIT, noted};
 use crate::database::{query, with_timeout, without_rows};
-use crate::sqlstate::Refusal;
+use crate::sqlstate::ErrorClass;
 use crate::store::failing_steps::{self, FailingStep};
 use crate::telemetry::outage;
 
@@ -21,8 +21,8 @@ impl Round {
         let outcome = with_timeout(TIME_LIMIT, work).await;
         outage::noted(task, &outcome);
         let Err(error) = outcome else { return self.passed.push(task) };
-        if let Some(refusal) = Refusal::of(&error).filter(|refusal| !refusal.is_outage()) {
-            let is_timeout = matches!(refusal, Refusal::Locked | Refusal::Canceled | Refusal::Conflict);
+        if let Some(refusal) = ErrorClass::of(&error).filter(|refusal| !refusal.is_outage()) {
+            let is_timeout = matches!(refusal, ErrorClass::Locked | ErrorClass::Canceled | ErrorClass::Conflict);
             self.failed.push(FailingStep { step: task.to_owned(), error: without_rows(&error), is_timeout });
         }
     }

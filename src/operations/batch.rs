@@ -27,7 +27,7 @@ use crate::states::states;
 use crate::store::audit::audit;
 use crate::telemetry::outage;
 use crate::terminal::Invocation;
-use crate::terminal::client::{Answer, Api, Client};
+use crate::terminal::client::{Api, ApiResponse, Client};
 use crate::terminal::exit::{Exit, Failure};
 use crate::terminal::table::Table;
 
@@ -237,7 +237,7 @@ pub(super) async fn control_command<B: BulkOperation>(
 pub(super) async fn follow<B: BulkOperation>(
     invocation: &Invocation,
     client: &Client,
-    mut operation: Answer<B>,
+    mut operation: ApiResponse<B>,
     progress: impl Fn(&B),
 ) -> Result<Exit, Failure> {
     progress(&operation);

@@ -18,10 +18,10 @@ use crate::config::parse_duration;
 use crate::receive::arrival::{NO_KEY, storable_key};
 use crate::receive::stored_keys;
 use crate::store::partitions::{first_id_at, now};
-use crate::store::registry_queries;
+use crate::store::registry;
 use crate::store::scope::Scope;
 use crate::store::search::like;
-use crate::store::search::replayable::Range;
+use crate::store::search::scan::Range;
 use crate::terminal::format::ago;
 
 /// The time limit for counting the deliveries that a filter selects, and for reading their keys.
@@ -98,7 +98,7 @@ impl DeliveryFilter {
         self.check_ids()?;
         let source = match &self.source {
             None => None,
-            Some(name) => Some(source_id(&registry_queries::snapshot(conn).await?, name)?),
+            Some(name) => Some(source_id(&registry::snapshot(conn).await?, name)?),
         };
         let mut range = self.range(end)?;
         if let Some(ids) = &self.ids {
@@ -127,7 +127,7 @@ pub(super) async fn end_of_arrived(conn: &mut PgConnection) -> sqlx::Result<Uuid
 }
 
 /// Resolves the name in `filter.source`.
-pub(super) fn source_id(registry: &registry_queries::Snapshot, name: &str) -> Result<i32, ApiError> {
+pub(super) fn source_id(registry: &registry::Snapshot, name: &str) -> Result<i32, ApiError> {
     let found = registry.sources.iter().find(|(known, ..)| known == name).map(|(_, source, ..)| *source);
     found.ok_or_else(|| ApiError::Invalid(format!("filter.source: no source has this name: '{}'", name.escape_debug())))
 }

@@ -35,7 +35,7 @@ use sqlx::PgConnection;
 
 use crate::api::error::ApiError;
 use crate::api::routes::Routes;
-use crate::store::registry_queries;
+use crate::store::registry;
 use crate::terminal::exit::{Exit, Failure};
 use crate::terminal::{Invocation, Run};
 
@@ -152,13 +152,11 @@ impl From<ActionError> for ApiError {
 /// Returns an error if the handler or the source is unknown, or if the handler was never subscribed to the source.
 async fn must_exist(conn: &mut PgConnection, handler: Option<&str>, source: Option<&str>) -> Result<(), ActionError> {
     let (is_handler, is_source) =
-        registry_queries::known(&mut *conn, handler.unwrap_or_default(), source.unwrap_or_default()).await?;
+        registry::known(&mut *conn, handler.unwrap_or_default(), source.unwrap_or_default()).await?;
     match (handler, source) {
         (Some(handler), _) if !is_handler => Err(ActionError::UnknownHandler(handler.to_owned())),
         (_, Some(source)) if !is_source => Err(ActionError::UnknownSource(source.to_owned())),
-        (Some(handler), Some(source))
-            if registry_queries::places(conn, Some(handler), Some(source)).await?.is_empty() =>
-        {
+        (Some(handler), Some(source)) if registry::places(conn, Some(handler), Some(source)).await?.is_empty() => {
             Err(ActionError::NotSubscribed { handler: handler.to_owned(), source_name: source.to_owned() })
         }
         _ => Ok(()),

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 
 pub use network::Network;
-use place::Place;
+use place::HostKind;
 
 /// The party that controls which IP address a destination resolves to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,10 +54,10 @@ pub(crate) struct Unexpected {
 /// Checks whether hookgate may connect to `address`, given who controls the destination (`controller`). `allow` is the
 /// operator's list of additional networks.
 pub(crate) fn judge(controller: Controller, address: IpAddr, allow: &[Network]) -> Result<(), Unexpected> {
-    let what = match (Place::of(address), controller) {
-        (Place::Public, _) | (Place::Private, Controller::Operator) => return Ok(()),
-        (Place::Private, Controller::Owner) => "an address of a private network",
-        (Place::Special(what), _) => what,
+    let what = match (HostKind::of(address), controller) {
+        (HostKind::Public, _) | (HostKind::Private, Controller::Operator) => return Ok(()),
+        (HostKind::Private, Controller::Owner) => "an address of a private network",
+        (HostKind::Special(what), _) => what,
     };
     if allow.iter().any(|network| network.contains(address)) { Ok(()) } else { Err(Unexpected { address, what }) }
 }

@@ -7,7 +7,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// The kind of host that an address belongs to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Place {
+pub(super) enum HostKind {
     /// Any host on the internet.
     Public,
     /// This machine or a private network.
@@ -16,12 +16,12 @@ pub(super) enum Place {
     Special(&'static str),
 }
 
-const METADATA: Place = Place::Special("where cloud metadata services expose credentials");
-const NOBODY: Place = Place::Special("which is not a valid destination address; this machine is 127.0.0.1");
-const RESERVED: Place = Place::Special("which is a reserved address");
-const WRAPPED: Place = Place::Special("an IPv4 address embedded in IPv6; write the IPv4 address itself");
+const METADATA: HostKind = HostKind::Special("where cloud metadata services expose credentials");
+const NOBODY: HostKind = HostKind::Special("which is not a valid destination address; this machine is 127.0.0.1");
+const RESERVED: HostKind = HostKind::Special("which is a reserved address");
+const WRAPPED: HostKind = HostKind::Special("an IPv4 address embedded in IPv6; write the IPv4 address itself");
 
-impl Place {
+impl HostKind {
     pub(super) fn of(address: IpAddr) -> Self {
         match address {
             IpAddr::V4(v4) => Self::of_v4(v4),
@@ -72,25 +72,25 @@ impl Place {
 mod tests {
     use super::*;
 
-    fn are(place: Place, addresses: &[&str]) {
+    fn are(place: HostKind, addresses: &[&str]) {
         for address in addresses {
-            assert_eq!(Place::of(address.parse().unwrap()), place, "{address}");
+            assert_eq!(HostKind::of(address.parse().unwrap()), place, "{address}");
         }
     }
 
     #[test]
     fn only_what_the_internet_routes_is_public() {
         are(
-            Place::Public,
+            HostKind::Public,
             &["1.1.1.1", "52.94.5.1", "100.128.0.1", "172.32.0.1", "198.20.0.1", "2606:4700::1111", "2600:1f18::1"],
         );
-        are(Place::Public, &["64:ff9b::1.1.1.1"]);
+        are(HostKind::Public, &["64:ff9b::1.1.1.1"]);
     }
 
     #[test]
     fn a_machine_and_its_network_are_private() {
         are(
-            Place::Private,
+            HostKind::Private,
             &[
                 "127.0.0.1",
                 "127.9.9.9",

@@ -6,10 +6,10 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::arrival::{Arrival, Verification, Wire};
+use super::arrival::{Arrival, RawRequest, Verification};
 use super::body::Memory;
 use super::request_spans::Spans;
-use super::{Answered, Call, Ingest, command, reply, respond};
+use super::{Answered, Ingest, SourceRequest, command, reply, respond};
 use crate::hops;
 
 impl Ingest {
@@ -17,7 +17,7 @@ impl Ingest {
     /// requests, because anybody could otherwise forge a hop count or use up the source's rate.
     pub(super) async fn accept(
         &self,
-        call: &Call<'_>,
+        call: &SourceRequest<'_>,
         body: Bytes,
         memory: Memory,
         verification: Verification<'_>,
@@ -52,8 +52,13 @@ impl Ingest {
         (response, recorded.status.as_str())
     }
 
-    pub(super) fn build_arrival(&self, call: &Call<'_>, body: Bytes, verification: Verification<'_>) -> Arrival {
-        let wire = Wire::new(call.parts.method.as_str(), &call.kept_target, &call.headers, body);
+    pub(super) fn build_arrival(
+        &self,
+        call: &SourceRequest<'_>,
+        body: Bytes,
+        verification: Verification<'_>,
+    ) -> Arrival {
+        let wire = RawRequest::new(call.parts.method.as_str(), &call.kept_target, &call.headers, body);
         Arrival::new(self.clock.stamp(), Arc::clone(&call.source.name), wire, verification)
     }
 }

@@ -4,12 +4,12 @@ use axum::body::Body;
 use hookgate_providers::Coding;
 use tokio::time::Instant;
 
-use super::{Answered, Call, Ingest, command, reply};
+use super::{Answered, Ingest, SourceRequest, command, reply};
 
 impl Ingest {
     /// Reads the request's body if the sender's rate, the method and the coding allow it, and passes it on.
-    pub(super) async fn admit(&self, call: &Call<'_>, body: Body) -> Answered {
-        let Call { source, parts, .. } = call;
+    pub(super) async fn admit(&self, call: &SourceRequest<'_>, body: Body) -> Answered {
+        let SourceRequest { source, parts, .. } = call;
         if let Some(Err(wait)) =
             source.peers.as_ref().map(|peers| peers.take(call.origin.client.into(), Instant::now()))
         {

@@ -21,7 +21,7 @@ use super::stored_keys;
 use crate::config::OUTBOX;
 use crate::handler::envelope::Envelope;
 use crate::headers;
-use crate::registry::{Placement, Received, RoutedSource, RoutingTable, Subscription};
+use crate::registry::{Placement, RequestParts, RoutedSource, RoutingTable, Subscription};
 use crate::sealing::{DataKeys, SealedRequest, TooLarge};
 use crate::store::batch_events::BatchEvents;
 use crate::store::deliveries::Sender;
@@ -76,7 +76,7 @@ impl std::fmt::Debug for Arrival {
 }
 
 /// The request as received. It has no `Debug`, since it may hold secrets.
-pub(crate) struct Wire {
+pub(crate) struct RawRequest {
     pub(crate) method: String,
     pub(crate) target: String,
     pub(crate) headers: Vec<u8>,
@@ -84,7 +84,7 @@ pub(crate) struct Wire {
     pub(crate) body: Bytes,
 }
 
-impl Wire {
+impl RawRequest {
     /// `target` is the request target to store, without the source's URL key.
     pub(super) fn new(method: &str, target: &str, headers: &Headers, body: Bytes) -> Self {
         let content_type = headers.single("content-type").ok().flatten();
@@ -114,7 +114,7 @@ impl Arrival {
     pub(crate) fn new(
         (id, received_at): (Uuid, DateTime<Utc>),
         source: Arc<str>,
-        wire: Wire,
+        wire: RawRequest,
         Verification { provider, verified, secret }: Verification<'_>,
     ) -> Self {
         let sender = Envelope::sender(&wire.target, provider);
@@ -181,7 +181,7 @@ impl Arrival {
     fn placed_at(&self, placements: &[&Placement]) -> Vec<Vec<Placed>> {
         let pointers: Vec<_> = self.events.iter().map(|event| event.pointer.as_deref()).collect();
         let received =
-            Received { method: &self.method, target: &self.target, headers: &self.headers, body: &self.body };
+            RequestParts { method: &self.method, target: &self.target, headers: &self.headers, body: &self.body };
         received.place(&self.provider, &pointers, placements)
     }
 

@@ -48,14 +48,14 @@ pub(crate) type Memory = Arc<OwnedSemaphorePermit>;
 
 /// The limits on reading bodies.
 #[derive(Debug, Clone)]
-pub(crate) struct Limits {
+pub(crate) struct BodyLimits {
     timeout: Duration,
     /// The longest wait between two parts of a body.
     stall_timeout: Duration,
     memory: Arc<Semaphore>,
 }
 
-impl Limits {
+impl BodyLimits {
     pub(crate) fn new(bytes_in_flight: usize, timeout: Duration, stall_timeout: Duration) -> Self {
         Self { timeout, stall_timeout, memory: Arc::new(Semaphore::new(bytes_in_flight.div_ceil(PAGE))) }
     }
@@ -184,7 +184,7 @@ mod tests {
     #[test]
     fn many_large_bodies_leave_room_for_a_small_one() {
         for strangers in [1, 10, 100] {
-            let limits = Limits::new(1 << 20, SECOND, SECOND);
+            let limits = BodyLimits::new(1 << 20, SECOND, SECOND);
             let mut held: Vec<_> = (0..strangers).map(|_| limits.reserve(0, 0).unwrap()).collect();
             let grows = |held: &mut OwnedSemaphorePermit| {
                 limits.reserve(4096, held.num_permits()).map(|more| held.merge(more)).is_ok()
@@ -208,7 +208,7 @@ mod tests {
 
     #[test]
     fn half_of_the_memory_is_one_bodys_to_have() {
-        let limits = Limits::new(1 << 20, SECOND, SECOND);
+        let limits = BodyLimits::new(1 << 20, SECOND, SECOND);
         let held = limits.reserve(1 << 18, 0).unwrap();
         assert!(limits.reserve((1 << 18) + 1, held.num_permits()).is_err());
         assert!(limits.reserve(1 << 18, held.num_permits()).is_ok());

@@ -8,7 +8,7 @@ use chrono::{DateTime, Utc};
 use hookgate_providers::{Headers, Provider, Request, Secret, Unsigned, Verdict, Verified, find, sign, verify};
 use uuid::Uuid;
 
-use super::arrival::{Arrival, Verification, Wire};
+use super::arrival::{Arrival, RawRequest, Verification};
 use super::intake::LogStatus;
 use super::recorder::{NotDurable, Recorded};
 use super::release::Receiving;
@@ -51,7 +51,7 @@ impl Receiving {
         let (headers, verified) =
             signed(provider, id, body.as_bytes(), stamp.1.timestamp()).ok_or(NotDurable::Failed)?;
         let memory = ingest.limits.hold(body.as_bytes()).map_err(|_| NotDurable::Busy)?;
-        let wire = Wire::new("POST", "/", &headers, body.to_owned().into());
+        let wire = RawRequest::new("POST", "/", &headers, body.to_owned().into());
         let verification = Verification { provider, verified: &verified, secret: 0 };
         let arrival = Box::new(Arrival::new(stamp, SOURCE.into(), wire, verification));
         let mut spans = Spans::begin(ingest.tracer.as_ref(), &arrival, None);

@@ -21,11 +21,11 @@ const TICK: Duration = Duration::from_secs(5);
 /// Creates delivery ids from the database's time. The ids of one process always increase.
 #[derive(Debug)]
 pub(crate) struct DatabaseClock {
-    state: Mutex<State>,
+    state: Mutex<ClockReading>,
 }
 
 #[derive(Debug)]
-struct State {
+struct ClockReading {
     seen: DateTime<Utc>,
     at: Instant,
     sequence: ContextV7,
@@ -34,7 +34,7 @@ struct State {
 impl DatabaseClock {
     /// Starts from a time that the database just returned.
     pub(crate) fn new(now: DateTime<Utc>) -> Self {
-        Self { state: Mutex::new(State { seen: now, at: Instant::now(), sequence: ContextV7::new() }) }
+        Self { state: Mutex::new(ClockReading { seen: now, at: Instant::now(), sequence: ContextV7::new() }) }
     }
 
     /// Stores a time that the database just returned.
@@ -81,7 +81,7 @@ async fn query_time(pool: &PgPool) -> sqlx::Result<DateTime<Utc>> {
     partitions::now(&mut *single(pool).await?).await
 }
 
-impl State {
+impl ClockReading {
     fn now(&self) -> DateTime<Utc> {
         self.seen + TimeDelta::from_std(self.at.elapsed()).unwrap_or_default()
     }

@@ -32,12 +32,12 @@ const AT_ONCE: usize = 2;
 /// The queues of requests that may be duplicates, and must be compared with the stored receipts.
 #[derive(Debug)]
 pub(super) struct Duplicates {
-    queue: Mutex<Queue>,
+    queue: Mutex<LookupQueue>,
     places: Semaphore,
 }
 
 #[derive(Debug, Default)]
-struct Queue {
+struct LookupQueue {
     /// Arrivals whose receipts have not been looked up yet.
     fresh: VecDeque<Pending>,
     /// Duplicates of events whose jobs are dead or waiting.
@@ -54,7 +54,7 @@ impl Default for Duplicates {
 }
 
 impl Duplicates {
-    fn queue(&self) -> MutexGuard<'_, Queue> {
+    fn queue(&self) -> MutexGuard<'_, LookupQueue> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

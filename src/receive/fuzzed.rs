@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use sqlx::types::Json;
 use uuid::Uuid;
 
-use super::arrival::{Arrival, Verification, Wire};
+use super::arrival::{Arrival, RawRequest, Verification};
 use crate::deliver;
 use crate::handler::{Context, FromDelivery, Handler, Raw, on};
 use crate::headers;
@@ -23,7 +23,7 @@ use crate::registry::RoutingTable;
 use crate::store::deliveries::Stored;
 use crate::store::jobs::Job;
 use crate::store::record::{Batch, NewJob};
-use crate::store::registry_queries::{Snapshot, SubscriptionRow};
+use crate::store::registry::{Snapshot, SubscriptionRow};
 
 const NOW: i64 = 1_764_500_000;
 /// A secret whose format is valid for every signature scheme.
@@ -142,7 +142,7 @@ pub fn receive_any(bytes: &[u8]) -> bool {
     let Some(verified) = input.verified() else { return false };
     let kept = headers::encode(&input.headers);
     assert!(headers::decode(&kept) == input.headers, "headers are kept otherwise");
-    let wire = Wire {
+    let wire = RawRequest {
         method: "POST".to_owned(),
         target: input.target.clone(),
         headers: kept,

@@ -21,7 +21,7 @@ pub(super) const PACE: Pace = Pace::new(Duration::from_millis(100), 100);
 
 /// The result of a handshake.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Outcome {
+pub(crate) enum HandshakeOutcome {
     /// The handshake got the reply that the provider expects.
     Answered,
     /// The source's rate limit was reached.
@@ -40,7 +40,7 @@ pub(crate) enum Outcome {
     Unconfirmed,
 }
 
-impl Outcome {
+impl HandshakeOutcome {
     /// Returns the label that appears in metrics and in the operator API.
     pub(crate) fn as_str(self) -> &'static str {
         match self {
@@ -57,57 +57,65 @@ impl Outcome {
 }
 
 /// Answers a handshake that `hookgate-providers` accepted.
-pub(super) async fn answer(source: &Source, keys: &KeyStore, pairing: &Pairing, reply: Reply) -> (Response, Outcome) {
+pub(super) async fn answer(
+    source: &Source,
+    keys: &KeyStore,
+    pairing: &Pairing,
+    reply: Reply,
+) -> (Response, HandshakeOutcome) {
     let name = &*source.name;
     let outcome = match source.handshakes.take(Instant::now()) {
-        Err(wait) => return counted(name, reply::too_many(wait), Outcome::Limited),
+        Err(wait) => return counted(name, reply::too_many(wait), HandshakeOutcome::Limited),
         Ok(()) => match pair(name, pairing, reply.offers.as_ref()).await {
-            Outcome::Answered => confirm(name, keys, reply.visit.as_deref()).await,
+            HandshakeOutcome::Answered => confirm(name, keys, reply.visit.as_deref()).await,
             refused => refused,
         },
     };
     let response = match outcome {
-        Outcome::Answered => reply::handshake(reply),
-        Outcome::Limited | Outcome::NotDurable | Outcome::Unconfirmed => reply::retry_later(),
-        Outcome::PairingClosed | Outcome::PairingUsed | Outcome::PairingNoKey | Outcome::PairingFull => {
-            reply::refused(&source.refusal)
+        HandshakeOutcome::Answered => reply::handshake(reply),
+        HandshakeOutcome::Limited | HandshakeOutcome::NotDurable | HandshakeOutcome::Unconfirmed => {
+            reply::retry_later()
         }
+        HandshakeOutcome::PairingClosed
+        | HandshakeOutcome::PairingUsed
+        | HandshakeOutcome::PairingNoKey
+        | HandshakeOutcome::PairingFull => reply::refused(&source.refusal),
     };
     counted(name, response, outcome)
 }
 
-fn counted(source: &str, response: Response, outcome: Outcome) -> (Response, Outcome) {
+fn counted(source: &str, response: Response, outcome: HandshakeOutcome) -> (Response, HandshakeOutcome) {
     metrics::counter!(telemetry::HANDSHAKES, "source" => source.to_owned(), "outcome" => outcome.as_str()).increment(1);
     (response, outcome)
 }
 
 /// Stores the secret that the sender offers, if there is one and an operator has opened pairing.
-async fn pair(source: &str, pairing: &Pairing, offered: Option<&Secret>) -> Outcome {
-    let Some(offered) = offered else { return Outcome::Answered };
+async fn pair(source: &str, pairing: &Pairing, offered: Option<&Secret>) -> HandshakeOutcome {
+    let Some(offered) = offered else { return HandshakeOutcome::Answered };
     match pairing.offer(source, offered).await {
-        Ok(Offer::Taken) => Outcome::Answered,
-        Ok(Offer::Closed) => Outcome::PairingClosed,
-        Ok(Offer::Used) => Outcome::PairingUsed,
-        Ok(Offer::NoKey) => Outcome::PairingNoKey,
-        Ok(Offer::Full) => Outcome::PairingFull,
+        Ok(Offer::Taken) => HandshakeOutcome::Answered,
+        Ok(Offer::Closed) => HandshakeOutcome::PairingClosed,
+        Ok(Offer::Used) => HandshakeOutcome::PairingUsed,
+        Ok(Offer::NoKey) => HandshakeOutcome::PairingNoKey,
+        Ok(Offer::Full) => HandshakeOutcome::PairingFull,
         Err(error) => {
             outage::failed("pairing", &error);
-            Outcome::NotDurable
+            HandshakeOutcome::NotDurable
         }
     }
 }
 
 /// Fetches the URL that confirms the subscription to the provider, if the handshake names one.
-async fn confirm(source: &str, keys: &KeyStore, visit: Option<&str>) -> Outcome {
-    let Some(url) = visit else { return Outcome::Answered };
+async fn confirm(source: &str, keys: &KeyStore, visit: Option<&str>) -> HandshakeOutcome {
+    let Some(url) = visit else { return HandshakeOutcome::Answered };
     match keys.visit(url).await {
         Ok(()) => {
             tracing::info!(source, "handshake.confirmed");
-            Outcome::Answered
+            HandshakeOutcome::Answered
         }
         Err(failure) => {
             tracing::warn!(source, error = &failure as &dyn std::error::Error, "handshake.confirm_failed");
-            Outcome::Unconfirmed
+            HandshakeOutcome::Unconfirmed
         }
     }
 }

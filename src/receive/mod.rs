@@ -86,7 +86,7 @@ pub(crate) struct Ingest {
     /// a trusted proxy reports another.
     pub(crate) listens_at: String,
     pub(crate) trusted_proxies: Vec<Network>,
-    pub(crate) limits: body::Limits,
+    pub(crate) limits: body::BodyLimits,
     pub(crate) clock: Arc<DatabaseClock>,
     pub(crate) writer: Arc<Writer>,
     pub(crate) intake: Intake,
@@ -138,7 +138,7 @@ async fn receive(
 type Answered = (Response, &'static str);
 
 /// A request that is addressed to a configured source.
-struct Call<'r> {
+struct SourceRequest<'r> {
     source: &'r Source,
     parts: &'r Parts,
     headers: Headers,
@@ -178,8 +178,16 @@ impl Ingest {
         };
         let is_open = source.is_open_to(&origin);
         let kept_at = OnceLock::new();
-        let call =
-            |kept_target| Call { source: &source, parts, headers, origin, target, kept_target, started, kept_at };
+        let call = |kept_target| SourceRequest {
+            source: &source,
+            parts,
+            headers,
+            origin,
+            target,
+            kept_target,
+            started,
+            kept_at,
+        };
         let answered = match source.path_rules.check(address, target) {
             _ if !is_open => self.refuse(&call(String::new()), reply::unknown_source(), "address_not_allowed", 0),
             Ok(kept_target) => {

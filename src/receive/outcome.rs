@@ -12,13 +12,13 @@ use super::pending::{NotDurable, Pending, Recorded};
 use super::reply::Status;
 use super::write::Writer;
 use crate::registry::{RoutedSource, RoutingTable};
-use crate::store::record::Written;
+use crate::store::record::RecordedBatch;
 use crate::store::repeats::Repeat;
 use crate::telemetry;
 
 /// Responds at once to the requests that were recorded as new. Possible duplicates are checked in the background
 /// while the next batch is written.
-pub(super) fn report(writer: &Arc<Writer>, batch: Vec<Pending>, written: &Written) {
+pub(super) fn report(writer: &Arc<Writer>, batch: Vec<Pending>, written: &RecordedBatch) {
     let table = writer.routing_table();
     let new = NewRows::of(written);
     note_repeats(&batch, &written.repeats);
@@ -53,7 +53,7 @@ pub(super) fn report(writer: &Arc<Writer>, batch: Vec<Pending>, written: &Writte
 }
 
 /// Counts the new events that handlers' conditions filtered out.
-fn count_filtered(arrival: &Arrival, source: &RoutedSource, table: &RoutingTable, written: &Written) {
+fn count_filtered(arrival: &Arrival, source: &RoutedSource, table: &RoutingTable, written: &RecordedBatch) {
     if arrival.kept_from(|_| true).next().is_none() {
         return;
     }
@@ -107,7 +107,7 @@ struct NewRows {
 }
 
 impl NewRows {
-    fn of(written: &Written) -> Self {
+    fn of(written: &RecordedBatch) -> Self {
         let mut events = HashMap::with_capacity(written.new.len());
         for (delivery, _) in &written.new {
             *events.entry(*delivery).or_default() += 1;

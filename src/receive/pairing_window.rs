@@ -12,7 +12,7 @@ use crate::config::show_duration;
 use crate::database::begin;
 use crate::store::audit::audit;
 use crate::store::pairing;
-use crate::store::search::pairing_queries as search;
+use crate::store::search::pairing as search;
 
 /// Opens a window in which a source accepts one secret, replacing any current window. Returns the new window's closing
 /// time, or `None` if there is no such source.

@@ -16,7 +16,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::arrival::Wire;
+use super::arrival::RawRequest;
 use super::source::Source;
 use super::stored_keys;
 use crate::batcher::{self, Batcher, Batches};
@@ -24,7 +24,7 @@ use crate::config;
 use crate::database::{begin, with_timeout};
 use crate::sealing::{DataKeys, TooLarge};
 use crate::store::refusals::{self as store, NewRefusal};
-use crate::store::{configuration, key_queries, partitions, storable};
+use crate::store::{configuration, ordering_keys, partitions, storable};
 use crate::telemetry::{self, outage};
 
 /// The size limit for a quarantined request. Without it, a few large requests could push all of their source's other
@@ -46,11 +46,11 @@ pub(super) struct RefusedRequest {
     pub(super) peer: IpAddr,
     /// The scheme and host of the URL that the sender requested, if a trusted proxy reports them.
     pub(super) base: Option<String>,
-    pub(super) wire: Wire,
+    pub(super) wire: RawRequest,
 }
 
 /// A refused request that waits to be written.
-struct Waiting {
+struct QueuedRefusal {
     source: Arc<str>,
     provider: Provider,
     refused: RefusedRequest,
@@ -60,13 +60,13 @@ struct Waiting {
 /// The queue of refused requests.
 #[derive(Debug)]
 pub(crate) struct Quarantine {
-    queue: Batcher<Waiting>,
+    queue: Batcher<QueuedRefusal>,
     room: Arc<Semaphore>,
 }
 
 /// The background task that writes queued refused requests to the database.
 pub(crate) struct Writer {
-    queue: Batches<Waiting>,
+    queue: Batches<QueuedRefusal>,
     pool: PgPool,
     keys: Arc<DataKeys>,
     limits: config::Quarantine,
@@ -96,8 +96,12 @@ impl Quarantine {
         if pace.take(Instant::now()).is_err() {
             return count(&source.name, "rate", 1);
         }
-        let waiting =
-            |_room| Waiting { source: Arc::clone(&source.name), provider: source.provider, refused: refused(), _room };
+        let waiting = |_room| QueuedRefusal {
+            source: Arc::clone(&source.name),
+            provider: source.provider,
+            refused: refused(),
+            _room,
+        };
         let room = Arc::clone(&self.room).try_acquire_many_owned(size as u32);
         if !room.is_ok_and(|room| self.queue.push(|| waiting(room)).is_ok()) {
             count(&source.name, "queue", 1);
@@ -109,7 +113,7 @@ impl Writer {
     /// Writes queued requests until the `Quarantine` value is dropped.
     pub(crate) async fn run(mut self) {
         while let Some(batch) = self.queue.next().await {
-            let mut sources: BTreeMap<Arc<str>, Vec<Waiting>> = BTreeMap::new();
+            let mut sources: BTreeMap<Arc<str>, Vec<QueuedRefusal>> = BTreeMap::new();
             for waiting in batch {
                 sources.entry(Arc::clone(&waiting.source)).or_default().push(waiting);
             }
@@ -135,15 +139,15 @@ impl Writer {
 
     /// Stores as many of one source's requests as the rate limit allows, and returns how many were stored. The same
     /// transaction deletes the source's oldest requests if they exceed the count or size limit.
-    async fn write(&self, source: &str, waiting: Vec<Waiting>) -> sqlx::Result<u64> {
+    async fn write(&self, source: &str, waiting: Vec<QueuedRefusal>) -> sqlx::Result<u64> {
         let rate = self.limits.rate;
         let Some(now) = waiting.last().map(|last| last.refused.stamp.1) else { return Ok(0) };
         let since = now.checked_sub_signed(TimeDelta::from_std(rate.per).unwrap_or_default()).unwrap_or(now);
         let (rooms, rows): (Vec<_>, Vec<_>) =
-            waiting.into_iter().map(|Waiting { refused, _room, .. }| (_room, row(refused, &self.keys))).unzip();
+            waiting.into_iter().map(|QueuedRefusal { refused, _room, .. }| (_room, row(refused, &self.keys))).unzip();
         let rows = rows.into_iter().collect::<Result<Vec<_>, _>>().map_err(|why| sqlx::Error::Encode(why.into()))?;
         let mut tx = begin(&self.pool).await?;
-        key_queries::without_jit(&mut tx).await?;
+        ordering_keys::without_jit(&mut tx).await?;
         store::lock(&mut tx).await?;
         let since = partitions::first_id_at(since);
         let kept = store::insert(&mut tx, source, (rate.jobs.into(), since), &rows).await?;
@@ -159,7 +163,7 @@ fn row(
     RefusedRequest { stamp: (id, received_at), reason, peer, base, wire }: RefusedRequest,
     keys: &DataKeys,
 ) -> Result<NewRefusal, TooLarge> {
-    let Wire { method, target, headers, body, .. } = wire;
+    let RawRequest { method, target, headers, body, .. } = wire;
     let target = storable(&target, usize::MAX);
     let new = NewRefusal {
         id,
@@ -212,7 +216,7 @@ mod tests {
                 reason: "signature_mismatch",
                 peer: [127, 0, 0, 1].into(),
                 base: None,
-                wire: Wire::new("POST", "/in/github", &Headers::new(), bytes::Bytes::new()),
+                wire: RawRequest::new("POST", "/in/github", &Headers::new(), bytes::Bytes::new()),
             });
         };
         keep(LARGEST + 1);

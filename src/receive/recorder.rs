@@ -32,10 +32,10 @@ pub(crate) struct Settings {
 /// Queues verified requests for the tasks that write them to the database.
 #[derive(Debug, Clone)]
 pub(crate) struct Recorder {
-    small: Queue,
+    small: ArrivalQueue,
     /// The queue for arrivals that fill a whole batch. It has its own writer and memory budget, so that large arrivals
     /// do not hold up small ones.
-    large: Queue,
+    large: ArrivalQueue,
     large_from: usize,
     timeout: Duration,
     writer: Arc<Writer>,
@@ -43,7 +43,7 @@ pub(crate) struct Recorder {
 
 /// A queue of arrivals, bounded in number and bytes.
 #[derive(Debug, Clone)]
-struct Queue {
+struct ArrivalQueue {
     pending: Batcher<Pending>,
     bytes: Arc<Semaphore>,
 }
@@ -60,7 +60,7 @@ impl Recorder {
             for _ in 0..writers {
                 tasks.spawn(run(Arc::clone(&batches), Arc::clone(&writer), settings.batch_bytes));
             }
-            Queue { pending, bytes: Arc::new(Semaphore::new(settings.queue_bytes.div_ceil(PAGE))) }
+            ArrivalQueue { pending, bytes: Arc::new(Semaphore::new(settings.queue_bytes.div_ceil(PAGE))) }
         };
         let (small, large) = (served_by(settings.writers), served_by(1));
         (Self { small, large, large_from: settings.batch_bytes, timeout: settings.timeout, writer }, tasks)

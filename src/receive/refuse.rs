@@ -3,15 +3,15 @@
 use axum::response::Response;
 use bytes::Bytes;
 
-use super::arrival::Wire;
+use super::arrival::RawRequest;
 use super::quarantine::RefusedRequest;
-use super::{Answered, Call, Ingest};
+use super::{Answered, Ingest, SourceRequest};
 
 impl Ingest {
     /// Queues a refused request for storage, so that operators can inspect it. Never waits: if the quarantine is full,
     /// the request is not kept.
-    pub(super) fn quarantine_request(&self, call: &Call<'_>, body: &Bytes, why: &'static str) {
-        let Call { source, parts, headers, origin, kept_target, .. } = call;
+    pub(super) fn quarantine_request(&self, call: &SourceRequest<'_>, body: &Bytes, why: &'static str) {
+        let SourceRequest { source, parts, headers, origin, kept_target, .. } = call;
         self.quarantine.keep(source, headers, body.len(), || {
             let stamp = self.clock.stamp();
             RefusedRequest {
@@ -19,14 +19,20 @@ impl Ingest {
                 reason: why,
                 peer: origin.client,
                 base: origin.base.clone(),
-                wire: Wire::new(parts.method.as_str(), kept_target, headers, body.clone()),
+                wire: RawRequest::new(parts.method.as_str(), kept_target, headers, body.clone()),
             }
         });
     }
 
     /// Records for the operator why the request was refused, and returns `response`. `read` is the number of body bytes
     /// that were read.
-    pub(super) fn refuse(&self, call: &Call<'_>, response: Response, why: &'static str, read: usize) -> Answered {
+    pub(super) fn refuse(
+        &self,
+        call: &SourceRequest<'_>,
+        response: Response,
+        why: &'static str,
+        read: usize,
+    ) -> Answered {
         let names = call.headers.iter().map(|(name, _)| name);
         let client = Some(call.origin.client);
         // If the request was quarantined, log the refusal with the timestamp that the quarantine stores. When an

@@ -13,18 +13,18 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::address::PathRules;
-use super::arrival::{Arrival, Verification, Wire};
+use super::arrival::{Arrival, RawRequest, Verification};
 use super::recorder::{NotDurable, Recorded};
 use super::reply::Status;
 use super::request_spans::Spans;
 use super::source::Source;
-use super::verify::Accepted;
+use super::verify::Authentic;
 use super::{Ingest, command};
 use crate::database::{begin, partition_creation, single};
-use crate::explain::{self, Answer, Asked};
+use crate::explain::{self, CapturedRequest, Treatment};
 use crate::sealing::DataKeys;
 use crate::store::audit::audit;
-use crate::store::refusals::{self as store, Refusal};
+use crate::store::refusals::{self as store, StoredRefusal};
 use crate::{headers, hops, registry};
 
 /// The time limit for one API call that releases quarantined requests.
@@ -64,7 +64,7 @@ impl Receiving {
     /// Explains how the gateway would treat the request under the current configuration. The signature's timestamp is
     /// checked against the request's original arrival time. Returns `None` if this process does not serve the request's
     /// source.
-    pub(crate) async fn explain(&self, refusal: &Refusal) -> Option<Answer> {
+    pub(crate) async fn explain(&self, refusal: &StoredRefusal) -> Option<Treatment> {
         let recheck = Recheck::of(&*self.ingest.upgrade()?, refusal).await?;
         let _alone = self.explaining.lock().await;
         tokio::task::spawn_blocking(move || recheck.explain()).await.ok()
@@ -73,7 +73,7 @@ impl Receiving {
     /// Verifies a refused request again, with the current secrets and its original arrival time. If the request passes,
     /// it is recorded. The new delivery reuses the refused request's id, so releasing a request twice records it only
     /// once.
-    pub(crate) async fn release(&self, refusal: Refusal) -> Result<Released, NotDurable> {
+    pub(crate) async fn release(&self, refusal: StoredRefusal) -> Result<Released, NotDurable> {
         let ingest = self.ingest.upgrade().ok_or(NotDurable::Failed)?;
         let (source, received_at) = (refusal.source.clone(), refusal.received_at);
         let released = Self::record(&ingest, refusal).await?;
@@ -84,7 +84,7 @@ impl Receiving {
     }
 
     /// Verifies the request and records it if it is accepted now.
-    async fn record(ingest: &Ingest, refusal: Refusal) -> Result<Released, NotDurable> {
+    async fn record(ingest: &Ingest, refusal: StoredRefusal) -> Result<Released, NotDurable> {
         let Some(source) = verifier(ingest, &refusal).await.map_err(|_| NotDurable::Failed)? else {
             return Ok(Released::Refused("unknown_source"));
         };
@@ -93,15 +93,15 @@ impl Receiving {
         let request = Request { method: &refusal.method, url: &url, headers: &received, body: &refusal.body };
         let (verified, secret) =
             match ingest.verify_with_secrets(&source, &request, refusal.received_at, Instant::now()).await {
-                Ok(Accepted::Delivery { .. }) if hops::so_far(received.iter()) >= hops::MOST => {
+                Ok(Authentic::Delivery { .. }) if hops::so_far(received.iter()) >= hops::MOST => {
                     return Ok(Released::Refused("circle"));
                 }
-                Ok(Accepted::Delivery { verified, secret, .. }) => (verified, secret),
-                Ok(Accepted::Handshake(_)) => return Ok(Released::Handshake),
+                Ok(Authentic::Delivery { verified, secret, .. }) => (verified, secret),
+                Ok(Authentic::Handshake(_)) => return Ok(Released::Handshake),
                 Err(why) => return Ok(Released::Refused(why.as_str())),
             };
         let memory = ingest.limits.hold(&refusal.body).map_err(|_| NotDurable::Busy)?;
-        let wire = Wire::new(&refusal.method, &refusal.target, &received, refusal.body.into());
+        let wire = RawRequest::new(&refusal.method, &refusal.target, &received, refusal.body.into());
         let verification = Verification { provider: &source.provider, verified: &verified, secret };
         let stamp = (refusal.id, refusal.received_at);
         let mut arrival = Arrival::new(stamp, refusal.source.as_str().into(), wire, verification);
@@ -186,7 +186,7 @@ pub(crate) async fn release(
 
 /// Finds the source whose secrets verify a refused request: the one that it was sent to, under its new name if it was
 /// renamed. If several sources could be that one, none is chosen, because one sender's secret must not vouch for another.
-async fn verifier(ingest: &Ingest, refusal: &Refusal) -> sqlx::Result<Option<Arc<Source>>> {
+async fn verifier(ingest: &Ingest, refusal: &StoredRefusal) -> sqlx::Result<Option<Arc<Source>>> {
     if let Some(source) = ingest.endpoints.get(&refusal.source) {
         return Ok(Some(source));
     }
@@ -199,7 +199,7 @@ async fn verifier(ingest: &Ingest, refusal: &Refusal) -> sqlx::Result<Option<Arc
 }
 
 /// Reconstructs the URL that the sender requested, as closely as possible.
-fn url(ingest: &Ingest, source: &Source, refusal: &Refusal) -> String {
+fn url(ingest: &Ingest, source: &Source, refusal: &StoredRefusal) -> String {
     let base = source.public_url.as_ref().or(refusal.base.as_ref()).unwrap_or(&ingest.listens_at);
     let key = source.url_key.as_ref().map(|key| key.expose());
     format!("{base}{}", PathRules::restore(&refusal.target, key))
@@ -211,11 +211,11 @@ struct Recheck {
     secrets: Vec<Secret>,
     max_body: usize,
     url: String,
-    refusal: Refusal,
+    refusal: StoredRefusal,
 }
 
 impl Recheck {
-    async fn of(ingest: &Ingest, refusal: &Refusal) -> Option<Self> {
+    async fn of(ingest: &Ingest, refusal: &StoredRefusal) -> Option<Self> {
         let source = verifier(ingest, refusal).await.ok()??;
         Some(Self {
             provider: source.provider,
@@ -226,9 +226,9 @@ impl Recheck {
         })
     }
 
-    fn explain(&self) -> Answer {
+    fn explain(&self) -> Treatment {
         let headers = headers::decode(&self.refusal.headers);
-        explain::answer(&Asked {
+        explain::answer(&CapturedRequest {
             provider: &self.provider,
             request: Request {
                 method: &self.refusal.method,

@@ -10,7 +10,7 @@ use uuid::Uuid;
 use super::arrival::Arrival;
 use super::recorder::{NotDurable, Recorded};
 use crate::headers;
-use crate::telemetry::traces::{Kind, Span, SpanContext, TRACEPARENT, Tracer, attribute};
+use crate::telemetry::traces::{Span, SpanContext, SpanKind, TRACEPARENT, Tracer, attribute};
 
 /// The spans of one delivery. Does nothing if the delivery is not traced.
 #[derive(Debug)]
@@ -27,11 +27,11 @@ struct Open {
     /// The span for recording the delivery. It is the parent span of all attempts.
     recorded: SpanContext,
     verified: SystemTime,
-    outcome: Option<Outcome>,
+    outcome: Option<SpanOutcome>,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Outcome {
+struct SpanOutcome {
     word: &'static str,
     is_failure: bool,
 }
@@ -49,9 +49,9 @@ impl Spans {
             Ok(recorded) => {
                 // For a duplicate, this is the id of the original delivery.
                 open.delivery = recorded.delivery;
-                open.end_recording(Outcome { word: recorded.status.as_str(), is_failure: false });
+                open.end_recording(SpanOutcome { word: recorded.status.as_str(), is_failure: false });
             }
-            Err(_) => open.end_recording(Outcome { word: "not_durable", is_failure: true }),
+            Err(_) => open.end_recording(SpanOutcome { word: "not_durable", is_failure: true }),
         }
     }
 }
@@ -73,20 +73,20 @@ impl Open {
         })
     }
 
-    fn end_recording(&mut self, outcome: Outcome) {
+    fn end_recording(&mut self, outcome: SpanOutcome) {
         self.outcome = Some(outcome);
         let parent = self.request.map(|(_, request)| request).or(self.sender);
-        self.end("record", Kind::Producer, self.recorded, parent, self.verified, outcome);
+        self.end("record", SpanKind::Producer, self.recorded, parent, self.verified, outcome);
     }
 
     fn end(
         &self,
         what: &str,
-        kind: Kind,
+        kind: SpanKind,
         context: SpanContext,
         parent: Option<SpanContext>,
         started: SystemTime,
-        outcome: Outcome,
+        outcome: SpanOutcome,
     ) {
         self.tracer.end(Span {
             context,
@@ -108,12 +108,12 @@ impl Open {
 /// and its attempts need their parent span.
 impl Drop for Open {
     fn drop(&mut self) {
-        let outcome = self.outcome.unwrap_or(Outcome { word: "disconnected", is_failure: false });
+        let outcome = self.outcome.unwrap_or(SpanOutcome { word: "disconnected", is_failure: false });
         if self.outcome.is_none() {
             self.end_recording(outcome);
         }
         if let Some((head, request)) = self.request {
-            self.end("receive", Kind::Server, request, self.sender, head, outcome);
+            self.end("receive", SpanKind::Server, request, self.sender, head, outcome);
         }
     }
 }

@@ -10,13 +10,13 @@ use std::time::Duration;
 use sqlx::PgPool;
 use tokio::time::Instant;
 
-use super::Call;
+use super::SourceRequest;
 use super::database_timeouts::{give_back, with_ingest_timeout};
 use super::recorder::Recorded;
 use crate::answers::{Answer, AnswerKey, Answers, Waited};
 use crate::database::{acquire, single_on};
 use crate::sealing::DataKeys;
-use crate::store::answer_queries as store;
+use crate::store::answers as store;
 use crate::telemetry;
 
 /// To allow for network latency, the gateway responds before the provider's timeout. The safety margin is `MARGIN` or
@@ -33,7 +33,11 @@ const POLL_SOON: Duration = Duration::from_millis(10);
 /// Waits for the handler's answer to this event. Returns `None` if no handler answers in time. Waiting is cheap,
 /// because the request's body was freed after recording. The request holds only its HTTP connection, and counts towards
 /// the limit on waiting requests.
-pub(super) async fn await_answer(answers: &Answers, call: &Call<'_>, recorded: &Recorded) -> Option<Arc<Answer>> {
+pub(super) async fn await_answer(
+    answers: &Answers,
+    call: &SourceRequest<'_>,
+    recorded: &Recorded,
+) -> Option<Arc<Answer>> {
     let subscription = recorded.responder?;
     let key = AnswerKey { delivery: recorded.delivery, event: recorded.event, subscription };
     let waited = answers.wait(key, call.started + call.source.respond_within).await;

@@ -1,4 +1,4 @@
-//! Reads the ordering keys of stored requests, so that SQL can select requests by key (`store/key_queries.rs`).
+//! Reads the ordering keys of stored requests, so that SQL can select requests by key (`store/ordering_keys.rs`).
 //!
 //! A delivery lacks a handler's keys if it was stored before the handler was declared, or by an earlier release.
 //! Whoever selects by key reads such deliveries first. Keys are only added, so a key stays known after its handler has
@@ -18,12 +18,12 @@ use uuid::Uuid;
 use super::arrival::storable_key;
 use crate::database::{begin, single};
 use crate::headers;
-use crate::registry::{Placement, Received};
+use crate::registry::{Placement, RequestParts};
 use crate::sealing::DataKeys;
 use crate::store::deliveries;
-use crate::store::key_queries::{self as store, Unread};
-use crate::store::refusals::{self, Refusal};
-use crate::store::search::replayable::{self, Range};
+use crate::store::ordering_keys::{self as store, Unread};
+use crate::store::refusals::{self, StoredRefusal};
+use crate::store::search::scan::{self, Range};
 
 /// The number of requests that one query examines.
 const EXAMINED: i64 = 5_000;
@@ -48,7 +48,7 @@ pub(crate) async fn read_range(
     loop {
         let mut tx = begin(pool).await?;
         store::without_jit(&mut tx).await?;
-        let end = replayable::nth(&mut tx, range, EXAMINED).await?;
+        let end = scan::nth(&mut tx, range, EXAMINED).await?;
         let unread = store::unread_in(&mut tx, range, EXAMINED, source).await?;
         tx.commit().await?;
         for batch in unread.chunks(BATCH) {
@@ -110,8 +110,12 @@ async fn load_keys(
             Some(events) => events.iter().map(|event| event.pointer.as_deref()).collect(),
             None => vec![None],
         };
-        let received =
-            Received { method: &stored.method, target: &stored.target, headers: &stored.headers, body: &stored.body };
+        let received = RequestParts {
+            method: &stored.method,
+            target: &stored.target,
+            headers: &stored.headers,
+            body: &stored.body,
+        };
         let provider = find(&stored.provider).unwrap_or(&Provider::DEFAULT);
         ids.push(*id);
         found.push(handler_keys(received, provider, &pointers, places, storable_key));
@@ -121,7 +125,7 @@ async fn load_keys(
 
 /// Finds the keys of the events at `pointers`, for each list of locations. `stored` gives a key's stored form.
 fn handler_keys(
-    received: Received<'_>,
+    received: RequestParts<'_>,
     provider: &Provider,
     pointers: &[Option<&str>],
     places: &[Vec<String>],
@@ -191,7 +195,7 @@ fn settings_hash(provider: &Provider) -> Vec<u8> {
 }
 
 /// Returns the values of a refused request's columns `claims` and `handler_keys`.
-fn claims(refusal: &Refusal, provider: &Provider, places: &[Vec<String>]) -> (Value, Value) {
+fn claims(refusal: &StoredRefusal, provider: &Provider, places: &[Vec<String>]) -> (Value, Value) {
     let headers = headers::decode(&refusal.headers);
     let is_readable = Coding::of(&headers).is_none_or(|coding| coding.decode(&refusal.body, DECODED).is_some());
     let body = if is_readable { &refusal.body[..] } else { &[] };
@@ -203,6 +207,6 @@ fn claims(refusal: &Refusal, provider: &Provider, places: &[Vec<String>]) -> (Va
     let keys: BTreeSet<String> = events.iter().filter_map(|event| event.ordering_key.as_deref()).map(hashed).collect();
     let claims = types.iter().map(|name| json!({"type": name})).chain(keys.iter().map(|key| json!({"key": key})));
     let pointers: Vec<_> = events.iter().map(|event| event.pointer.as_deref()).collect();
-    let received = Received { method: &refusal.method, target: &refusal.target, headers: &refusal.headers, body };
+    let received = RequestParts { method: &refusal.method, target: &refusal.target, headers: &refusal.headers, body };
     (claims.collect(), handler_keys(received, provider, &pointers, places, hashed))
 }

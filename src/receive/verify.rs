@@ -10,10 +10,10 @@ use tokio::time::Instant;
 
 use super::arrival::Verification;
 use super::body::Memory;
-use super::handshake::{self, Outcome};
+use super::handshake::{self, HandshakeOutcome};
 use super::keys::{KeyStore, Unavailable};
 use super::source::Source;
-use super::{Answered, Call, Ingest, reply};
+use super::{Answered, Ingest, SourceRequest, reply};
 
 /// The maximum number of key lookups for one request. Fetching an access token for a key server counts as a separate
 /// lookup.
@@ -21,7 +21,7 @@ const ROUNDS: usize = 4;
 
 /// An authentic request.
 #[derive(Debug)]
-pub(crate) enum Accepted {
+pub(crate) enum Authentic {
     Delivery {
         verified: Verified,
         /// The stored number of the secret that verified the request.
@@ -77,26 +77,26 @@ impl From<Unavailable> for NotAccepted {
 
 impl Ingest {
     /// Verifies a request, and passes it on if it is an authentic event. Answers a handshake, and refuses the rest.
-    pub(super) async fn verify(&self, call: &Call<'_>, body: Bytes, memory: Memory) -> Answered {
+    pub(super) async fn verify(&self, call: &SourceRequest<'_>, body: Bytes, memory: Memory) -> Answered {
         let source = call.source;
         let base = source.public_url.as_ref().or(call.origin.base.as_ref()).unwrap_or(&self.listens_at);
         let url = format!("{base}{}", call.target);
         let request = Request { method: call.parts.method.as_str(), url: &url, headers: &call.headers, body: &body };
         match self.verify_with_secrets(source, &request, self.clock.now(), call.started).await {
-            Ok(Accepted::Delivery { ref verified, secret, usage_id }) => {
+            Ok(Authentic::Delivery { ref verified, secret, usage_id }) => {
                 if let Some(usage_id) = usage_id {
                     self.uses.note(&source.name, usage_id, self.clock.now());
                 }
                 self.accept(call, body, memory, Verification { provider: &source.provider, verified, secret }).await
             }
-            Ok(Accepted::Handshake(reply)) => Box::pin(self.answer_handshake(call, &body, reply)).await,
+            Ok(Authentic::Handshake(reply)) => Box::pin(self.answer_handshake(call, &body, reply)).await,
             Err(why) => self.refuse_unverified(call, &body, why),
         }
     }
 
-    async fn answer_handshake(&self, call: &Call<'_>, body: &Bytes, reply: Reply) -> Answered {
+    async fn answer_handshake(&self, call: &SourceRequest<'_>, body: &Bytes, reply: Reply) -> Answered {
         let (response, outcome) = handshake::answer(call.source, &self.keys, &self.pairing, reply).await;
-        if !matches!(outcome, Outcome::Answered) {
+        if !matches!(outcome, HandshakeOutcome::Answered) {
             return self.refuse(call, response, outcome.as_str(), body.len());
         }
         if call.source.provider.needs_handshakes_kept() {
@@ -105,7 +105,7 @@ impl Ingest {
         (response, outcome.as_str())
     }
 
-    fn refuse_unverified(&self, call: &Call<'_>, body: &Bytes, why: NotAccepted) -> Answered {
+    fn refuse_unverified(&self, call: &SourceRequest<'_>, body: &Bytes, why: NotAccepted) -> Answered {
         if !why.is_of_handshake() {
             self.quarantine_request(call, body, why.as_str());
         }
@@ -127,7 +127,7 @@ impl Ingest {
         request: &Request<'_>,
         at: DateTime<Utc>,
         started: Instant,
-    ) -> Result<Accepted, NotAccepted> {
+    ) -> Result<Authentic, NotAccepted> {
         let live = source.secrets.now();
         let verdict = source.verify_signature(request, at, &self.keys).await;
         // If no secret matched, the request may be signed with a new secret that another gateway has just received in a
@@ -148,7 +148,7 @@ impl Source {
         request: &Request<'_>,
         now: DateTime<Utc>,
         store: &Arc<KeyStore>,
-    ) -> Result<Accepted, NotAccepted> {
+    ) -> Result<Authentic, NotAccepted> {
         let (mut keys, mut asked) = (Keys::new(), Vec::new());
         let (since, live) = (Instant::now(), self.secrets.now());
         loop {
@@ -157,10 +157,10 @@ impl Source {
             };
             let verdict = self.decompression.run(&self.provider, request, verify).await;
             match verdict.ok_or(NotAccepted::NotOpened)? {
-                Ok(Verdict::Handshake(reply)) => return Ok(Accepted::Handshake(reply)),
+                Ok(Verdict::Handshake(reply)) => return Ok(Authentic::Handshake(reply)),
                 Ok(Verdict::Delivery(verified)) if self.provider.sends_events_by(request.method) => {
                     let place = verified.secret_index();
-                    return Ok(Accepted::Delivery {
+                    return Ok(Authentic::Delivery {
                         verified,
                         secret: live.number(place),
                         usage_id: live.usage_id(place),

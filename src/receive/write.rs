@@ -22,7 +22,7 @@ use crate::database::{acquire, partition_creation, single_on, without_rows};
 use crate::registry::{self, RoutingTable};
 use crate::sealing::DataKeys;
 use crate::store::receipts::of_objects;
-use crate::store::record::{self as store, Batch, Written};
+use crate::store::record::{self as store, Batch, RecordedBatch};
 use crate::telemetry::{self, outage};
 use crate::wake::Wake;
 
@@ -133,7 +133,7 @@ impl Writer {
 
     /// Writes one batch of requests. If the cached registry turns out to be outdated, reloads it and writes the batch
     /// again.
-    async fn try_write(&self, pending: &mut Vec<Pending>, tries: Tries) -> sqlx::Result<Written> {
+    async fn try_write(&self, pending: &mut Vec<Pending>, tries: Tries) -> sqlx::Result<RecordedBatch> {
         loop {
             let mut conn = if tries.again { self.writable_connection().await? } else { acquire(&self.pool).await? };
             // Acquiring a connection may have taken seconds. Skip requests that timed out meanwhile. Their senders got

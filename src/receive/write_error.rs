@@ -1,6 +1,6 @@
 //! Decides how to react to a database error. This module does no I/O.
 
-use crate::sqlstate::Refusal;
+use crate::sqlstate::ErrorClass;
 
 /// The category of a database error, which determines how a failed write is handled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -18,9 +18,9 @@ pub(crate) enum WriteError {
 
 /// Classifies an error. An unknown error counts as a server failure, so the batch is not split to search for a bad row.
 pub(crate) fn classify(error: &sqlx::Error) -> WriteError {
-    match Refusal::of(error) {
-        Some(Refusal::NoPartition) => WriteError::NoPartition,
-        Some(Refusal::Conflict | Refusal::Locked) => WriteError::Contention,
+    match ErrorClass::of(error) {
+        Some(ErrorClass::NoPartition) => WriteError::NoPartition,
+        Some(ErrorClass::Conflict | ErrorClass::Locked) => WriteError::Contention,
         Some(refusal) if refusal.is_of_the_value() => WriteError::BadData,
         _ => WriteError::Unreachable,
     }

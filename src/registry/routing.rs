@@ -5,7 +5,7 @@
 use hookgate_providers::{Locate, Placed, Places, Provider, Request, find, place};
 
 use crate::headers;
-use crate::store::registry_queries::Routing;
+use crate::store::registry::Routing;
 
 impl Routing {
     /// Returns the handler's own locations for the ordering key and version. They override the source's locations.
@@ -35,7 +35,7 @@ impl Placement {
 
 /// The parts of a stored request from which ordering keys and versions are extracted.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Received<'a> {
+pub(crate) struct RequestParts<'a> {
     pub(crate) method: &'a str,
     pub(crate) target: &'a str,
     /// The request's headers, as encoded by [`headers::encode`].
@@ -43,7 +43,7 @@ pub(crate) struct Received<'a> {
     pub(crate) body: &'a [u8],
 }
 
-impl Received<'_> {
+impl RequestParts<'_> {
     /// Extracts each event's ordering key and version, once for each set of locations in `placements`. Values that
     /// can't be found are left out.
     pub(crate) fn place(
@@ -65,7 +65,7 @@ impl Received<'_> {
         (0..placements.len()).map(|n| by_event.iter().map(|placed| placed[n].clone()).collect()).collect()
     }
 
-    /// Like [`Received::place`], for one event and one placement. `provider` is a name, and only built-in providers can
+    /// Like [`RequestParts::place`], for one event and one placement. `provider` is a name, and only built-in providers can
     /// be found by name. For a custom provider, `Provider::DEFAULT` is used instead. The result is the same, because
     /// custom providers and the default both read JSON values from the plain request body.
     pub(crate) fn place_one(&self, provider: &str, pointer: Option<&str>, placement: &Placement) -> Placed {

@@ -27,7 +27,7 @@ use super::framing::Framing;
 use super::hang_up::{Line, Socket};
 use super::progress::{Begun, Phase, Progress};
 use super::tls::Certificates;
-use super::wire::Wire;
+use super::wire::TimedStream;
 use crate::config;
 
 /// The maximum number of headers in a request. Providers and proxies send a few dozen.
@@ -106,7 +106,7 @@ impl Connections {
                 }
             },
         };
-        let wire = Wire::new(io, Arc::clone(progress), self.stall_timeout);
+        let wire = TimedStream::new(io, Arc::clone(progress), self.stall_timeout);
         let service =
             hyper::service::service_fn(|request| self.respond(peer, &line, progress.begin(&request), request));
         let connection = self.http.serve_connection(TokioIo::new(wire), service);

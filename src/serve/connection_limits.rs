@@ -25,12 +25,12 @@ struct Inner {
     taken: usize,
     of_peer: HashMap<Peer, usize>,
     /// The idle connections, with the longest idle first.
-    waiting: BTreeMap<u64, Waiting>,
+    waiting: BTreeMap<u64, WaitingConnection>,
     next: u64,
 }
 
 #[derive(Debug, Clone)]
-struct Waiting {
+struct WaitingConnection {
     peer: Option<Peer>,
     eviction: CancellationToken,
 }
@@ -57,7 +57,7 @@ impl Crowded {
 #[derive(Debug)]
 pub(super) struct ConnectionSlot {
     slots: Arc<ConnectionSlots>,
-    held: Waiting,
+    held: WaitingConnection,
 }
 
 /// While this guard exists, the connection counts as idle and may be evicted.
@@ -87,7 +87,10 @@ impl ConnectionSlots {
         if let Some(peer) = peer {
             *inner.of_peer.entry(peer).or_default() += 1;
         }
-        Ok(ConnectionSlot { slots: Arc::clone(self), held: Waiting { peer, eviction: CancellationToken::new() } })
+        Ok(ConnectionSlot {
+            slots: Arc::clone(self),
+            held: WaitingConnection { peer, eviction: CancellationToken::new() },
+        })
     }
 
     fn inner(&self) -> MutexGuard<'_, Inner> {
@@ -97,7 +100,7 @@ impl ConnectionSlots {
 
 impl Inner {
     /// Evicts the longest-idle connection that matches `of`. Returns `false` if there is none.
-    fn evict_idle(&mut self, of: impl Fn(&Waiting) -> bool) -> bool {
+    fn evict_idle(&mut self, of: impl Fn(&WaitingConnection) -> bool) -> bool {
         let Some(number) = self.waiting.iter().find(|(_, waiting)| of(waiting)).map(|(number, _)| *number) else {
             return false;
         };

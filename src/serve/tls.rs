@@ -20,20 +20,20 @@ const BETWEEN_LOOKS: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub(crate) struct Certificates {
     files: ServerTls,
-    shown: Arc<Shown>,
+    shown: Arc<CurrentCertificate>,
     settings: Arc<ServerConfig>,
 }
 
 #[derive(Debug)]
-struct Shown(RwLock<Arc<CertifiedKey>>);
+struct CurrentCertificate(RwLock<Arc<CertifiedKey>>);
 
-impl Shown {
+impl CurrentCertificate {
     fn now(&self) -> Arc<CertifiedKey> {
         Arc::clone(&self.0.read().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
-impl ResolvesServerCert for Shown {
+impl ResolvesServerCert for CurrentCertificate {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         Some(self.now())
     }
@@ -41,7 +41,7 @@ impl ResolvesServerCert for Shown {
 
 impl Certificates {
     pub(crate) fn open(files: &ServerTls) -> Result<Self, Error> {
-        let shown = Arc::new(Shown(RwLock::new(Arc::new(files.read().map_err(Error::contradiction)?))));
+        let shown = Arc::new(CurrentCertificate(RwLock::new(Arc::new(files.read().map_err(Error::contradiction)?))));
         let mut settings = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_safe_default_protocol_versions()
             .map_err(Error::configuration)?

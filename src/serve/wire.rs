@@ -14,7 +14,7 @@ use super::progress::Progress;
 
 /// A connection's byte stream, with timeouts.
 #[derive(Debug)]
-pub(super) struct Wire<S> {
+pub(super) struct TimedStream<S> {
     io: S,
     progress: Arc<Progress>,
     /// How long a client may be inactive.
@@ -25,7 +25,7 @@ pub(super) struct Wire<S> {
     lingering: Option<Pin<Box<Sleep>>>,
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> TimedStream<S> {
     pub(super) fn new(io: S, progress: Arc<Progress>, time_limit: Duration) -> Self {
         Self { io, progress, time_limit, stuck: None, lingering: None }
     }
@@ -59,7 +59,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
     }
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Wire<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for TimedStream<S> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         ready!(Pin::new(&mut self.io).poll_read(cx, buffer))?;
@@ -71,7 +71,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Wire<S> {
     }
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Wire<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for TimedStream<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.io).poll_write(cx, bytes);
         self.track_write(cx, [bytes], written)

@@ -31,7 +31,7 @@ pub(super) fn may_have_acted() -> String {
 /// have taken effect and approved repeating it, only the attempts since then count. An approval to start the job leaves
 /// none out.
 #[derive(Debug, Clone, Copy, Default, FromRow)]
-pub(crate) struct Earlier {
+pub(crate) struct EarlierAttempts {
     /// Whether this run has such an approval.
     pub(crate) is_approved: bool,
     /// The number of these attempts that belong to this run.
@@ -44,14 +44,14 @@ pub(crate) struct Earlier {
     pub(crate) first_ago: Option<f64>,
 }
 
-impl Earlier {
+impl EarlierAttempts {
     /// Whether an attempt before this one left no record. Such an attempt may have sent its request.
     pub(crate) fn has_gaps(&self, attempt: u32) -> bool {
         !self.is_approved && self.logged + 1 < i64::from(attempt)
     }
 }
 
-pub(crate) async fn earlier(conn: &mut PgConnection, key: JobKey) -> sqlx::Result<Earlier> {
+pub(crate) async fn earlier(conn: &mut PgConnection, key: JobKey) -> sqlx::Result<EarlierAttempts> {
     let sql = format!(
         "with approval as (
              select max(decided_at) as at, bool_or(run = $4) is true as is_own from hookgate.holds

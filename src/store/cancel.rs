@@ -10,7 +10,7 @@ use super::JobKey;
 
 /// Selects unfinished jobs. `None` matches any value.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Selection {
+pub(crate) struct JobSelection {
     pub(crate) subscriptions: Option<Vec<i32>>,
     pub(crate) delivery: Option<Uuid>,
     pub(crate) event: Option<i32>,
@@ -19,7 +19,7 @@ pub(crate) struct Selection {
     pub(crate) running: bool,
 }
 
-impl Selection {
+impl JobSelection {
     fn deliveries(&self) -> (Uuid, Uuid) {
         (self.delivery.unwrap_or(Uuid::nil()), self.delivery.unwrap_or(Uuid::max()))
     }
@@ -48,7 +48,7 @@ pub(crate) const FIRST: JobKey = JobKey { delivery: Uuid::nil(), event: i32::MIN
 /// primary key only once. Call this function in a separate transaction, after [`super::session::plan_by_index`].
 pub(crate) async fn pick(
     conn: &mut PgConnection,
-    wanted: &Selection,
+    wanted: &JobSelection,
     after: JobKey,
     limit: i64,
 ) -> sqlx::Result<Vec<Picked>> {
@@ -79,7 +79,7 @@ pub(crate) async fn pick(
 }
 
 /// Returns how many of the selected jobs would be cancelled, and how many are running.
-pub(crate) async fn count(conn: &mut PgConnection, wanted: &Selection) -> sqlx::Result<(i64, i64)> {
+pub(crate) async fn count(conn: &mut PgConnection, wanted: &JobSelection) -> sqlx::Result<(i64, i64)> {
     let (first, last) = wanted.deliveries();
     sqlx::query_as(
         "select count(*) filter (where $6 or state <> 'running'), count(*) filter (where state = 'running')
@@ -110,7 +110,7 @@ pub(crate) async fn lock(conn: &mut PgConnection, lanes: &[&[u8]]) -> sqlx::Resu
 
 /// The details that are stored with cancelled jobs.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Epitaph<'a> {
+pub(crate) struct CancelNote<'a> {
     /// Says who cancelled the jobs, and why.
     pub(crate) text: &'a str,
     /// The handler that takes over the cancelled jobs, if any.
@@ -129,7 +129,7 @@ pub(crate) async fn cancel(
     jobs: &[JobKey],
     locked: &[&[u8]],
     running: bool,
-    epitaph: Epitaph<'_>,
+    note: CancelNote<'_>,
 ) -> sqlx::Result<Vec<Picked>> {
     let deliveries: Vec<Uuid> = jobs.iter().map(|job| job.delivery).collect();
     let events: Vec<i32> = jobs.iter().map(|job| job.event).collect();
@@ -198,8 +198,8 @@ pub(crate) async fn cancel(
     .bind(runs)
     .bind(locked)
     .bind(running)
-    .bind(epitaph.text)
-    .bind(epitaph.redriven_to)
+    .bind(note.text)
+    .bind(note.redriven_to)
     .fetch_all(conn)
     .await
 }

@@ -5,7 +5,7 @@ use chrono::{DateTime, Utc};
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
-use super::answer_queries::Decided;
+use super::answers::Decided;
 use super::attempts::may_have_acted;
 use super::derived_keys::of_job;
 use super::{data_keys, durable_steps};
@@ -14,7 +14,7 @@ use crate::sealing::DataKeys;
 
 /// The progress and result of one handler for a command.
 #[derive(Debug)]
-pub(crate) struct Work {
+pub(crate) struct HandlerProgress {
     pub(crate) handler: String,
     /// The job's state: `pending`, `held`, `uncertain`, `completed` or `failed`.
     pub(crate) state: String,
@@ -60,7 +60,11 @@ pub(crate) async fn received_at(conn: &mut PgConnection, delivery: Uuid) -> sqlx
 ///
 /// A job that has failed or awaits approval is `uncertain` if any of its attempts may have taken effect. A dead job is
 /// also `uncertain` if it reached a durable step, or if the record of an attempt is missing.
-pub(crate) async fn works(conn: &mut PgConnection, keys: &DataKeys, delivery: Uuid) -> sqlx::Result<Vec<Work>> {
+pub(crate) async fn works(
+    conn: &mut PgConnection,
+    keys: &DataKeys,
+    delivery: Uuid,
+) -> sqlx::Result<Vec<HandlerProgress>> {
     let may_have_acted = may_have_acted();
     let rows: Vec<Row> = sqlx::query_as(AssertSqlSafe(format!(
         "with tried as materialized (
@@ -127,7 +131,7 @@ pub(crate) async fn works(conn: &mut PgConnection, keys: &DataKeys, delivery: Uu
             error = Some("left out for a newer command with the same ordering key (`order = \"latest\"`)".to_owned());
         }
         let (_, result) = answer.into_answer(&mut *conn, keys).await?;
-        works.push(Work { handler, state, reason, error, status: last_status, result });
+        works.push(HandlerProgress { handler, state, reason, error, status: last_status, result });
     }
     Ok(works)
 }

@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::JobKey;
 use super::derived_keys::receipt_key;
-use super::outbox_queries::Message;
+use super::outbox::Message;
 use crate::config::OUTBOX;
 use crate::sealing::DataKeys;
 

@@ -10,7 +10,7 @@ use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
 use super::processes::RUNNING;
-use super::registry_queries::Routing;
+use super::registry::Routing;
 use super::search::Stamp;
 use crate::config::Retention;
 

@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 /// The action taken when a duplicate of an event arrived.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Act {
+pub(crate) enum DuplicateAction {
     /// The duplicate was recorded, and no job was changed.
     Noted,
     /// A dead job went back into the queue.
@@ -16,7 +16,7 @@ pub(crate) enum Act {
     MadeDue,
 }
 
-impl Act {
+impl DuplicateAction {
     /// The name used in the `act` column and in the metrics.
     pub(crate) fn as_str(self) -> &'static str {
         match self {
@@ -32,7 +32,7 @@ pub(crate) async fn insert(
     conn: &mut PgConnection,
     delivery: Uuid,
     event: i32,
-    act: Act,
+    act: DuplicateAction,
     gateway: Uuid,
 ) -> sqlx::Result<()> {
     // The row gets the original delivery's retention class. If the original was purged, nothing is stored.
@@ -56,7 +56,7 @@ pub(crate) struct Copy {
     pub(crate) arrival: i32,
     /// The original event: its delivery id and its index within that delivery.
     pub(crate) event: (Uuid, i32),
-    pub(crate) act: Act,
+    pub(crate) act: DuplicateAction,
 }
 
 /// Sorts the ids and removes duplicates, which occur because all events of one request share a delivery.

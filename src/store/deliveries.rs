@@ -16,7 +16,7 @@ use super::receipts::origins::NO_FORMER_WORKER;
 use super::record::{NewDelivery, NewReceipt};
 use super::{data_keys, partitions};
 use crate::sealing::{Cipher, DataKeys, SealedRequest};
-use crate::sqlstate::Refusal;
+use crate::sqlstate::ErrorClass;
 
 /// A stored request, with extracted values such as its event type. The `Debug` output omits the payload.
 #[derive(Clone, FromRow)]
@@ -182,7 +182,7 @@ pub(crate) async fn size(conn: &mut PgConnection, id: Uuid, retention: &str) -> 
 /// Whether the error says that the daily partition `table` does not exist, which means that it was purged. Returns
 /// `false` if the missing table is a different one.
 pub(super) fn is_missing_table(table: &str, error: &sqlx::Error) -> bool {
-    Refusal::of(error) == Some(Refusal::NoTable)
+    ErrorClass::of(error) == Some(ErrorClass::NoTable)
         && error.as_database_error().is_some_and(|refusal| refusal.message().contains(table))
 }
 

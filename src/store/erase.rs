@@ -10,9 +10,9 @@ use uuid::Uuid;
 
 use super::LaneKey;
 use super::refusals::AS_DELIVERIES;
-use super::scope::{COLUMNS, Kind, Scope, bound, covers, given, is_held};
+use super::scope::{COLUMNS, RequestKind, Scope, bound, covers, given, is_held};
 use super::search::Stamp;
-use super::search::replayable::{Range, oldest_first};
+use super::search::scan::{Range, oldest_first};
 use crate::config::OUTBOX;
 
 /// A delivery that an erasure may erase: one that matches its filter, or a message that came from such a delivery.
@@ -198,7 +198,7 @@ pub(crate) async fn idle_lanes(conn: &mut PgConnection, lanes: &[LaneKey]) -> sq
 
 /// Returns a query for the refused requests that match the scope in $1 to $6, with the columns `id` and `held`.
 fn refused() -> String {
-    let (held, matches) = (Kind::Refusal.is_held(), Kind::Refusal.covers("f"));
+    let (held, matches) = (RequestKind::Refusal.is_held(), RequestKind::Refusal.covers("f"));
     format!("select d.id, {held} as held from {AS_DELIVERIES} d, {} f where {matches}", given(1))
 }
 
@@ -264,7 +264,7 @@ pub(crate) async fn covers_time(conn: &mut PgConnection, source: &str, first: Uu
                                     hookgate.erasures f
                          where f.state <> 'cancelled' and {} and not {})",
         covers("f"),
-        Kind::Opaque.is_held()
+        RequestKind::Opaque.is_held()
     );
     sqlx::query_scalar(AssertSqlSafe(sql)).bind(source).bind(first).fetch_one(conn).await
 }

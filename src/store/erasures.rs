@@ -19,7 +19,7 @@ fn rewind(to: &str) -> String {
 
 /// Moves erasures' cursors back so that they also scan the deliveries from `first` to `last`. These deliveries were
 /// stored long after they were received, so an erasure may have missed them.
-pub(crate) async fn look_again(conn: &mut PgConnection, first: Uuid, last: Uuid) -> sqlx::Result<()> {
+pub(crate) async fn rescan(conn: &mut PgConnection, first: Uuid, last: Uuid) -> sqlx::Result<()> {
     let sql = format!(
         "update hookgate.erasures set {}
           where after < $2 and last >= $1 and (state = 'done' or state = 'running' and cursor >= $1)",
@@ -38,7 +38,7 @@ pub(crate) async fn look_again(conn: &mut PgConnection, first: Uuid, last: Uuid)
 /// take up to a minute. So this affects erasures that finished less than a minute after they were requested. Once that
 /// minute is over, such an erasure runs again. It scans the deliveries received since one minute before it was
 /// requested.
-pub(crate) async fn look_for_late(conn: &mut PgConnection) -> sqlx::Result<()> {
+pub(crate) async fn rescan_for_late(conn: &mut PgConnection) -> sqlx::Result<()> {
     // The smallest UUIDv7 whose timestamp is one minute before the erasure was requested.
     let to = "(lpad(to_hex((extract(epoch from asked_at) * 1000)::bigint - 60000), 12, '0') || repeat('0', 20))::uuid";
     let sql = format!(

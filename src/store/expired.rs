@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use super::partitions::{first_id, name};
 use super::scope::{COLUMNS, is_held};
-use super::search::replayable::Range;
+use super::search::scan::Range;
 
 /// Whether a daily partition is attached to its parent table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use sqlx::{FromRow, PgConnection};
 
 /// An operational problem that the gateway detected.
 #[derive(Debug, Clone, PartialEq, FromRow)]
-pub(crate) struct Found {
+pub(crate) struct Problem {
     pub(crate) kind: String,
     pub(crate) about: String,
     pub(crate) detail: Value,
@@ -20,7 +20,7 @@ pub(crate) struct Found {
 pub(crate) struct Incident {
     pub(crate) id: i64,
     #[sqlx(flatten)]
-    pub(crate) found: Found,
+    pub(crate) found: Problem,
     pub(crate) began_at: DateTime<Utc>,
 }
 
@@ -46,7 +46,7 @@ pub(crate) async fn are_wanted(conn: &mut PgConnection, source: &str) -> sqlx::R
 }
 
 /// Records the current problems. If a problem is already recorded, only its `seen_at` is updated.
-pub(crate) async fn note(conn: &mut PgConnection, found: &[Found]) -> sqlx::Result<()> {
+pub(crate) async fn note(conn: &mut PgConnection, found: &[Problem]) -> sqlx::Result<()> {
     sqlx::query(
         "insert into hookgate.incidents as i (kind, about, detail, text)
          select * from unnest($1::text[], $2::text[], $3::jsonb[], $4::text[]) order by 1, 2

@@ -7,7 +7,7 @@
 //! To avoid deadlocks, every transaction locks rows in this order: `dead` → `lanes` (sorted by key) → `jobs`. For the
 //! same reason, receipts are sorted before they are inserted.
 
-pub(crate) mod answer_queries;
+pub(crate) mod answers;
 pub(crate) mod attempts;
 pub(crate) mod audit;
 pub(crate) mod batch_events;
@@ -37,13 +37,13 @@ pub(crate) mod holds;
 pub(crate) mod incidents;
 pub(crate) mod job_updates;
 pub(crate) mod jobs;
-pub(crate) mod key_queries;
-pub(crate) mod lane_acts;
+pub(crate) mod lane_actions;
 pub(crate) mod lanes;
 pub(crate) mod newest;
 pub(crate) mod once;
 pub(crate) mod open_calls;
-pub(crate) mod outbox_queries;
+pub(crate) mod ordering_keys;
+pub(crate) mod outbox;
 pub(crate) mod pairing;
 pub(crate) mod partitions;
 pub(crate) mod pauses;
@@ -54,7 +54,7 @@ pub(crate) mod pulled;
 pub(crate) mod receipts;
 pub(crate) mod record;
 pub(crate) mod refusals;
-pub(crate) mod registry_queries;
+pub(crate) mod registry;
 pub(crate) mod repeats;
 pub(crate) mod replays;
 pub(crate) mod request_keys;

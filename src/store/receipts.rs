@@ -158,13 +158,13 @@ pub(crate) async fn purge(conn: &mut PgConnection, pages: Range<i64>, end: Uuid)
 
 /// One of the bodies that came with a dedup key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Body {
+pub(crate) struct ReceiptBody {
     pub(crate) fingerprint: [u8; 16],
     /// Set if the body has returned as a new event. Tells this time from the others.
     pub(crate) turn: Option<[u8; 16]>,
 }
 
-impl Body {
+impl ReceiptBody {
     /// The value of `conflicts.fingerprint`: the fingerprint, followed by the turn if there is one.
     pub(crate) fn stored(&self) -> Vec<u8> {
         self.fingerprint.into_iter().chain(self.turn.into_iter().flatten()).collect()
@@ -187,7 +187,7 @@ pub(crate) async fn history(
     fingerprints: &[[u8; 16]],
     own: Uuid,
     before: Uuid,
-) -> sqlx::Result<Vec<Body>> {
+) -> sqlx::Result<Vec<ReceiptBody>> {
     let conflicts: Vec<Vec<u8>> = sqlx::query_scalar(
         "with earlier as not materialized (
              select fingerprint, delivery, event from hookgate.conflicts
@@ -208,8 +208,8 @@ pub(crate) async fn history(
     .bind(fingerprints.contains(&receipt.fingerprint))
     .fetch_all(conn)
     .await?;
-    let first = (receipt.delivery != own).then_some(Body { fingerprint: receipt.fingerprint, turn: None });
-    Ok(first.into_iter().chain(conflicts.iter().filter_map(|stored| Body::from_stored(stored))).collect())
+    let first = (receipt.delivery != own).then_some(ReceiptBody { fingerprint: receipt.fingerprint, turn: None });
+    Ok(first.into_iter().chain(conflicts.iter().filter_map(|stored| ReceiptBody::from_stored(stored))).collect())
 }
 
 /// Whether a conflicting body has been seen before with the same dedup key.
@@ -221,9 +221,9 @@ pub(crate) enum ConflictNote {
     Known { delivery: Uuid, event: i32 },
 }
 
-/// Records that a different body arrived with an existing dedup key. Each [`Body`] is recorded only once.
+/// Records that a different body arrived with an existing dedup key. Each [`ReceiptBody`] is recorded only once.
 pub(crate) async fn note_conflict(conn: &mut PgConnection, receipt: &NewReceipt) -> sqlx::Result<ConflictNote> {
-    let body = Body { fingerprint: receipt.fingerprint, turn: receipt.turn }.stored();
+    let body = ReceiptBody { fingerprint: receipt.fingerprint, turn: receipt.turn }.stored();
     let inserted = sqlx::query(
         "insert into hookgate.conflicts (source, key, fingerprint, delivery, event)
          values ($1, $2, $3, $4, $5) on conflict do nothing",

@@ -20,7 +20,7 @@ pub(crate) use rows::{Batch, NewDelivery, NewJob, NewReceipt};
 
 /// The result of writing a batch of deliveries to the database.
 #[derive(Debug)]
-pub(crate) struct Written {
+pub(crate) struct RecordedBatch {
     /// The registry's current generation. If the batch was planned for a different generation, nothing was written.
     pub(crate) generation: i64,
     /// The events that are new, as (delivery, event). The rest were recorded before.
@@ -40,14 +40,14 @@ const REST_OF_A_ROW: usize = 640;
 
 /// Writes a batch of deliveries. Writes nothing if the registry has changed since `generation`, because the batch's
 /// jobs were planned for that version.
-pub(crate) async fn record(conn: &mut PgConnection, generation: i64, batch: &Batch<'_>) -> sqlx::Result<Written> {
+pub(crate) async fn record(conn: &mut PgConnection, generation: i64, batch: &Batch<'_>) -> sqlx::Result<RecordedBatch> {
     let rekeyed: Vec<_> = batch.receipts.iter().filter(|receipt| receipt.former_key.is_some()).copied().collect();
     receipts::carry_over(&mut *conn, &rekeyed).await?;
     let checks_repeats = batch.receipts.iter().any(|receipt| receipt.guard != Guard::Off || receipt.mistyped);
     let row = query(generation, batch, checks_repeats).fetch_one(conn).await?;
     let deliveries: Vec<Uuid> = row.try_get("deliveries")?;
     let events: Vec<i32> = row.try_get("events")?;
-    Ok(Written {
+    Ok(RecordedBatch {
         generation: row.try_get("generation")?,
         new: deliveries.into_iter().zip(events).collect(),
         stored: row.try_get("stored")?,

@@ -8,7 +8,7 @@ use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
 use super::data_keys;
-use super::scope::Kind;
+use super::scope::RequestKind;
 use crate::config::Retention;
 use crate::sealing::{DataKeys, SealedRequest};
 
@@ -87,7 +87,7 @@ pub(crate) async fn trim(conn: &mut PgConnection, source: &str, requests: i64, b
                    from {AS_DELIVERIES} d where source = (select id from hookgate.sources where name = $1)
                  window newest as (order by {} desc, id desc)) k
           where k.id = r.id and (k.requests > $2 or k.bytes > $3)",
-        Kind::Refusal.is_surely_held()
+        RequestKind::Refusal.is_surely_held()
     )))
     .bind(source)
     .bind(requests)
@@ -107,7 +107,7 @@ pub(crate) async fn purge(conn: &mut PgConnection, retention: &Retention, limit:
                                 case s.retention when 'short' then $1 when 'long' then $3 else $2 end)
                           and not {}
                         limit $4)",
-        Kind::Refusal.is_held()
+        RequestKind::Refusal.is_held()
     );
     let done = sqlx::query(AssertSqlSafe(sql))
         .bind(retention.short.as_secs_f64())
@@ -121,7 +121,7 @@ pub(crate) async fn purge(conn: &mut PgConnection, retention: &Retention, limit:
 
 /// A stored refused request, with its payload. The `Debug` output omits the payload.
 #[derive(Clone, FromRow)]
-pub(crate) struct Refusal {
+pub(crate) struct StoredRefusal {
     pub(crate) id: Uuid,
     pub(crate) source: String,
     pub(crate) provider: String,
@@ -135,21 +135,21 @@ pub(crate) struct Refusal {
     pub(crate) body: Vec<u8>,
 }
 
-impl fmt::Debug for Refusal {
+impl fmt::Debug for StoredRefusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Refusal").field("id", &self.id).finish_non_exhaustive()
+        f.debug_struct("StoredRefusal").field("id", &self.id).finish_non_exhaustive()
     }
 }
 
 #[derive(FromRow)]
 struct Row {
     #[sqlx(flatten)]
-    refusal: Refusal,
+    refusal: StoredRefusal,
     data_key: Option<i32>,
 }
 
 /// Loads a refused request and decrypts its payload.
-pub(crate) async fn load(conn: &mut PgConnection, keys: &DataKeys, id: Uuid) -> sqlx::Result<Option<Refusal>> {
+pub(crate) async fn load(conn: &mut PgConnection, keys: &DataKeys, id: Uuid) -> sqlx::Result<Option<StoredRefusal>> {
     let row: Option<Row> = sqlx::query_as(
         "select r.id, s.name as source, s.provider, r.received_at, r.reason, r.peer, r.method, r.base, r.target, r.headers,
                 r.body, r.data_key
@@ -161,11 +161,11 @@ pub(crate) async fn load(conn: &mut PgConnection, keys: &DataKeys, id: Uuid) -> 
     .await?;
     let Some(Row { mut refusal, data_key }) = row else { return Ok(None) };
     if let Some(data_key) = data_key {
-        let Refusal { headers: head, body, .. } = refusal;
+        let StoredRefusal { headers: head, body, .. } = refusal;
         let sealed = SealedRequest { data_key, head, body };
         let cipher = data_keys::cipher(conn, keys, data_key).await?;
         let (target, headers, body) = cipher.open_request(id, &sealed)?;
-        refusal = Refusal { target, headers, body, ..refusal };
+        refusal = StoredRefusal { target, headers, body, ..refusal };
     }
     Ok(Some(refusal))
 }

@@ -10,7 +10,7 @@ use crate::sealing::{DataKeys, SealedRequest};
 
 /// The request that first used a key. `Debug` is not implemented, because the stored response may quote a payload.
 #[derive(FromRow)]
-pub(crate) struct Earlier {
+pub(crate) struct EarlierRequest {
     pub(crate) fingerprint: Vec<u8>,
     /// The number of seconds since the request reserved the key.
     pub(crate) age: f64,
@@ -27,15 +27,21 @@ pub(crate) async fn claim(conn: &mut PgConnection, id: Uuid, fingerprint: [u8; 1
 }
 
 /// Returns the request that first used this key, with its stored response decrypted.
-pub(crate) async fn earlier(conn: &mut PgConnection, keys: &DataKeys, id: Uuid) -> sqlx::Result<Option<Earlier>> {
-    let mut earlier: Option<Earlier> = sqlx::query_as(
+pub(crate) async fn earlier(
+    conn: &mut PgConnection,
+    keys: &DataKeys,
+    id: Uuid,
+) -> sqlx::Result<Option<EarlierRequest>> {
+    let mut earlier: Option<EarlierRequest> = sqlx::query_as(
         "select fingerprint, extract(epoch from clock_timestamp() - began_at)::float8 as age, status, headers, body, data_key
            from hookgate.request_keys where id = $1",
     )
     .bind(id)
     .fetch_optional(&mut *conn)
     .await?;
-    if let Some(Earlier { data_key: Some(data_key), headers: Some(headers), body: Some(body), .. }) = &mut earlier {
+    if let Some(EarlierRequest { data_key: Some(data_key), headers: Some(headers), body: Some(body), .. }) =
+        &mut earlier
+    {
         let sealed = SealedRequest { data_key: *data_key, head: std::mem::take(headers), body: std::mem::take(body) };
         (_, *headers, *body) = data_keys::cipher(conn, keys, *data_key).await?.open_request(id, &sealed)?;
     }

@@ -4,8 +4,8 @@
 use sqlx::FromRow;
 use uuid::Uuid;
 
-use super::key_queries::{has_key, hashed, is_unread};
-use super::search::replayable::{Range, takes};
+use super::ordering_keys::{has_key, hashed, is_unread};
+use super::search::scan::{Range, takes};
 
 /// A filter on deliveries, with the source's name resolved to its id. A field that is `None` matches any value.
 #[derive(Debug, Clone, PartialEq, Eq, FromRow)]
@@ -54,7 +54,7 @@ pub(crate) use bound;
 
 /// How much is known about the request `d` that a filter is compared with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum RequestKind {
     Delivery,
     /// A refused request. It has hashes in place of its keys, and `batch` is null until it has been read.
     Refusal,
@@ -62,14 +62,14 @@ pub(super) enum Kind {
     Opaque,
 }
 
-impl Kind {
+impl RequestKind {
     /// SQL condition: `d` matches the filter row whose alias is `scope`. Do not pass the alias `e`, because [`takes`]
     /// uses that name internally.
     pub(super) fn covers(self, scope: &str) -> String {
         self.covers_or(scope, ("false", "false"))
     }
 
-    /// Like [`Kind::covers`]. The two SQL conditions make the filter's event type and its key, in this order, count as
+    /// Like [`RequestKind::covers`]. The two SQL conditions make the filter's event type and its key, in this order, count as
     /// matched.
     fn covers_or(self, scope: &str, (any_type, any_key): (&str, &str)) -> String {
         let key = format!("{scope}.ordering_key");
@@ -103,12 +103,12 @@ impl Kind {
 
 /// SQL condition: the delivery `d` matches the filter row whose alias is `scope`.
 pub(super) fn covers(scope: &str) -> String {
-    Kind::Delivery.covers(scope)
+    RequestKind::Delivery.covers(scope)
 }
 
 /// SQL condition: the delivery `d` is under an active legal hold.
 pub(super) fn is_held() -> String {
-    Kind::Delivery.is_held()
+    RequestKind::Delivery.is_held()
 }
 
 fn under_a_hold(covers: &str) -> String {

@@ -3,9 +3,9 @@
 //! The row types are serialised directly as API resources, except that `admin/` first masks headers, bodies and URL
 //! targets. The caller uses a read-only transaction with a statement timeout.
 
-pub(crate) mod attention_queries;
-pub(crate) mod pairing_queries;
-pub(crate) mod replayable;
+pub(crate) mod attention;
+pub(crate) mod pairing;
+pub(crate) mod scan;
 
 use std::borrow::Cow;
 

@@ -13,7 +13,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use crate::database::without_rows;
-use crate::sqlstate::Refusal;
+use crate::sqlstate::ErrorClass;
 pub(crate) use timeouts::examine;
 
 /// Time between two log lines about the same outage.
@@ -44,15 +44,15 @@ pub(crate) fn noted<T>(step: &'static str, outcome: &sqlx::Result<T>) {
 pub(crate) fn failed(step: &'static str, error: &sqlx::Error) {
     let said = without_rows(error);
     tracing::debug!(step, error = said, "step.failed");
-    let cause = Cause::of(step, error);
-    let is_known_away = locked().0.contains_key(&Cause::Database);
-    if cause != Cause::Database || is_known_away || !timeouts::defer(step, error) {
+    let cause = OutageCause::of(step, error);
+    let is_known_away = locked().0.contains_key(&OutageCause::Database);
+    if cause != OutageCause::Database || is_known_away || !timeouts::defer(step, error) {
         tell(cause, step, &said);
     }
 }
 
 /// Counts a failure towards its outage, and logs a line if one is due.
-fn tell(cause: Cause, step: &'static str, said: &str) {
+fn tell(cause: OutageCause, step: &'static str, said: &str) {
     let news = {
         let mut outages = locked();
         TROUBLED.store(true, Ordering::Relaxed);
@@ -96,7 +96,7 @@ fn locked() -> MutexGuard<'static, Outages> {
 
 /// The cause of a failed database operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Cause {
+enum OutageCause {
     /// The server is unreachable, read-only or out of resources. All operations that fail for this cause share one
     /// outage.
     Database,
@@ -108,7 +108,7 @@ enum Cause {
     Step(&'static str),
 }
 
-impl Cause {
+impl OutageCause {
     fn of(step: &'static str, error: &sqlx::Error) -> Self {
         match error {
             sqlx::Error::PoolTimedOut if step == LENT => Self::Connections(step),
@@ -117,7 +117,7 @@ impl Cause {
             sqlx::Error::Configuration(_) | sqlx::Error::Decode(_) | sqlx::Error::ColumnDecode { .. } => {
                 Self::Step(step)
             }
-            _ if Refusal::of(error).is_none_or(Refusal::is_outage) => Self::Database,
+            _ if ErrorClass::of(error).is_none_or(ErrorClass::is_outage) => Self::Database,
             _ => Self::Step(step),
         }
     }
@@ -158,7 +158,7 @@ impl Cause {
 
 /// The current outages by cause.
 #[derive(Debug, Default)]
-struct Outages(BTreeMap<Cause, Outage>);
+struct Outages(BTreeMap<OutageCause, Outage>);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Outage {
@@ -183,11 +183,14 @@ enum News {
 }
 
 impl Outages {
-    fn failed(&mut self, cause: Cause, now: Instant) -> Option<News> {
+    fn failed(&mut self, cause: OutageCause, now: Instant) -> Option<News> {
         // During a database outage, a pool timeout is only a symptom, so count it as part of that outage.
-        let is_known_away = self.0.contains_key(&Cause::Database);
-        let cause =
-            if is_known_away && matches!(cause, Cause::Connections(_) | Cause::Slow) { Cause::Database } else { cause };
+        let is_known_away = self.0.contains_key(&OutageCause::Database);
+        let cause = if is_known_away && matches!(cause, OutageCause::Connections(_) | OutageCause::Slow) {
+            OutageCause::Database
+        } else {
+            cause
+        };
         let Some(outage) = self.0.get_mut(&cause) else {
             self.0.insert(cause, Outage { began: now, last: now, told: now, failures: 1 });
             return Some(News::Begins);
@@ -203,8 +206,8 @@ impl Outages {
 
     /// Removes and returns the outages that are over now that the operation named `step` has succeeded. Any successful
     /// operation can end a database outage. An outage specific to one operation ends only when that operation succeeds.
-    fn went_well(&mut self, step: &'static str, now: Instant) -> Vec<(Cause, Outage)> {
-        let mine = [Cause::Database, Cause::Slow, Cause::Connections(step), Cause::Step(step)];
+    fn went_well(&mut self, step: &'static str, now: Instant) -> Vec<(OutageCause, Outage)> {
+        let mine = [OutageCause::Database, OutageCause::Slow, OutageCause::Connections(step), OutageCause::Step(step)];
         self.0.extract_if(.., |cause, outage| mine.contains(cause) && now - outage.last >= QUIET).collect()
     }
 }
@@ -222,7 +225,7 @@ mod tests {
         let mut lines = Vec::new();
         for second in 0..180 {
             let now = began + second * SECOND;
-            lines.extend(outages.failed(Cause::Database, now).map(|_| second));
+            lines.extend(outages.failed(OutageCause::Database, now).map(|_| second));
             // Reading the database's clock succeeds between the failures. That must not end the outage, because a
             // server that refuses writes still answers reads.
             assert_eq!(outages.went_well("clock", now), []);
@@ -233,40 +236,43 @@ mod tests {
             over.iter().map(|(_, outage)| (outage.seconds(), outage.failures)).collect::<Vec<_>>(),
             [(179, 180)]
         );
-        assert_eq!(outages.failed(Cause::Database, began + 190 * SECOND), Some(News::Begins));
+        assert_eq!(outages.failed(OutageCause::Database, began + 190 * SECOND), Some(News::Begins));
     }
 
     #[test]
     fn a_step_that_fails_by_itself_is_over_when_it_works_itself() {
         let (mut outages, now) = (Outages::default(), Instant::now());
-        assert_eq!(outages.failed(Cause::Step("partitions"), now), Some(News::Begins));
-        assert_eq!(outages.failed(Cause::Database, now), Some(News::Begins), "another matter");
-        let over = |found: Vec<(Cause, Outage)>| found.into_iter().map(|(cause, _)| cause).collect::<Vec<_>>();
-        assert_eq!(over(outages.went_well("claim", now + 60 * SECOND)), [Cause::Database]);
-        assert_eq!(over(outages.went_well("partitions", now + 60 * SECOND)), [Cause::Step("partitions")]);
+        assert_eq!(outages.failed(OutageCause::Step("partitions"), now), Some(News::Begins));
+        assert_eq!(outages.failed(OutageCause::Database, now), Some(News::Begins), "another matter");
+        let over = |found: Vec<(OutageCause, Outage)>| found.into_iter().map(|(cause, _)| cause).collect::<Vec<_>>();
+        assert_eq!(over(outages.went_well("claim", now + 60 * SECOND)), [OutageCause::Database]);
+        assert_eq!(over(outages.went_well("partitions", now + 60 * SECOND)), [OutageCause::Step("partitions")]);
     }
 
     #[test]
     fn a_database_that_says_nothing_is_away() {
-        assert_eq!(Cause::of("claim", &sqlx::Error::Io(std::io::ErrorKind::TimedOut.into())), Cause::Database);
+        assert_eq!(
+            OutageCause::of("claim", &sqlx::Error::Io(std::io::ErrorKind::TimedOut.into())),
+            OutageCause::Database
+        );
     }
 
     #[test]
     fn a_pool_that_handlers_used_up_is_no_outage_of_the_database() {
         let (mut outages, now) = (Outages::default(), Instant::now());
-        let cause = Cause::of("transaction", &sqlx::Error::PoolTimedOut);
+        let cause = OutageCause::of("transaction", &sqlx::Error::PoolTimedOut);
         assert_eq!(outages.failed(cause, now), Some(News::Begins));
         assert_eq!(outages.went_well("record", now + 60 * SECOND), [], "which has connections of its own");
         assert_eq!(outages.went_well("transaction", now + 60 * SECOND).len(), 1);
 
-        outages.failed(Cause::Database, now);
+        outages.failed(OutageCause::Database, now);
         assert_eq!(outages.failed(cause, now), None, "which is why there is none");
     }
 
     #[test]
     fn a_missing_key_is_no_outage_of_the_database() {
         for why in [Unopened::KeyUnknown([0; 8]), Unopened::Forgotten(1)] {
-            assert_eq!(Cause::of("payload", &why.into()), Cause::Step("payload"));
+            assert_eq!(OutageCause::of("payload", &why.into()), OutageCause::Step("payload"));
         }
     }
 }

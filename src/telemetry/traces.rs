@@ -80,7 +80,7 @@ pub(crate) struct Span {
     /// The parent span, or `None` for the root span of a trace.
     pub(crate) parent: Option<SpanContext>,
     pub(crate) name: String,
-    pub(crate) kind: Kind,
+    pub(crate) kind: SpanKind,
     pub(crate) started: SystemTime,
     /// The span's attributes. They contain only configured names, hookgate's own ids and fixed labels, never values
     /// from a request.
@@ -91,7 +91,7 @@ pub(crate) struct Span {
 
 /// OpenTelemetry's `SpanKind`. The discriminants are the numbers that OTLP uses.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Kind {
+pub(crate) enum SpanKind {
     /// The span covers the handling of an incoming request.
     Server = 2,
     /// The span covers an outgoing request.

@@ -35,12 +35,12 @@ pub(crate) struct Api {
 /// An answer of the operator API, read as `T`. It serializes as the JSON that was received, so `--json` also prints
 /// members that only a newer gateway knows.
 #[derive(Debug, Clone)]
-pub(crate) struct Answer<T> {
+pub(crate) struct ApiResponse<T> {
     typed: T,
     json: Value,
 }
 
-impl<T> Deref for Answer<T> {
+impl<T> Deref for ApiResponse<T> {
     type Target = T;
 
     fn deref(&self) -> &T {
@@ -48,13 +48,13 @@ impl<T> Deref for Answer<T> {
     }
 }
 
-impl<T> Serialize for Answer<T> {
+impl<T> Serialize for ApiResponse<T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         self.json.serialize(serializer)
     }
 }
 
-impl<'de, T: DeserializeOwned> Deserialize<'de> for Answer<T> {
+impl<'de, T: DeserializeOwned> Deserialize<'de> for ApiResponse<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let json = Value::deserialize(deserializer)?;
         Ok(Self { typed: serde_json::from_value(json.clone()).map_err(D::Error::custom)?, json })
@@ -105,13 +105,13 @@ impl Client {
         &self,
         path: &str,
         query: &[(&str, String)],
-    ) -> Result<Answer<T>, Failure> {
+    ) -> Result<ApiResponse<T>, Failure> {
         json(self.send(self.request(Method::GET, path)?, query).await?).await
     }
 
     /// Fetches the items of a list that has only one page.
-    pub(crate) async fn all<T: DeserializeOwned>(&self, path: &str) -> Result<Vec<Answer<T>>, Failure> {
-        Ok(json::<Page<Answer<T>>>(self.send(self.request(Method::GET, path)?, &[]).await?).await?.items)
+    pub(crate) async fn all<T: DeserializeOwned>(&self, path: &str) -> Result<Vec<ApiResponse<T>>, Failure> {
+        Ok(json::<Page<ApiResponse<T>>>(self.send(self.request(Method::GET, path)?, &[]).await?).await?.items)
     }
 
     /// Fetches up to `most` items of a paginated list. Returns the items and, if more may exist, the next page's
@@ -121,7 +121,7 @@ impl Client {
         path: &str,
         filters: &[(&str, String)],
         most: usize,
-    ) -> Result<(Vec<Answer<T>>, Option<String>), Failure> {
+    ) -> Result<(Vec<ApiResponse<T>>, Option<String>), Failure> {
         self.list_while(path, filters, most, || true).await
     }
 
@@ -132,14 +132,14 @@ impl Client {
         filters: &[(&str, String)],
         most: usize,
         goes_on: impl Fn() -> bool,
-    ) -> Result<(Vec<Answer<T>>, Option<String>), Failure> {
+    ) -> Result<(Vec<ApiResponse<T>>, Option<String>), Failure> {
         let (mut items, mut next) = (Vec::new(), None);
         // A short or empty page need not be the last one. The list ends only at a page without `next`.
         loop {
             let mut query = filters.to_vec();
             query.push(("limit", PAGE.min(most - items.len()).to_string()));
             query.extend(next.take().map(|cursor: String| ("cursor", cursor)));
-            let page: Page<Answer<T>> = json(self.send(self.request(Method::GET, path)?, &query).await?).await?;
+            let page: Page<ApiResponse<T>> = json(self.send(self.request(Method::GET, path)?, &query).await?).await?;
             items.extend(page.items);
             next = page.next;
             if next.is_none() || items.len() >= most || !goes_on() {
@@ -152,7 +152,7 @@ impl Client {
         &self,
         path: &str,
         body: &impl Serialize,
-    ) -> Result<Answer<T>, Failure> {
+    ) -> Result<ApiResponse<T>, Failure> {
         json(self.send(self.request(Method::POST, path)?.json(body), &[]).await?).await
     }
 

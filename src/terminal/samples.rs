@@ -3,14 +3,14 @@
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::client::Answer;
+use super::client::ApiResponse;
 use super::table::Table;
 
 pub(crate) const ID: &str = "01998f6e-7a11-7c3e-9d0b-2f4c1a7be502";
 pub(crate) const TIME: &str = "2026-11-30T22:00:00.000000Z";
 
 /// Reads `base` as an answer, with the members of `changes` in place of its own.
-pub(crate) fn answer<T: DeserializeOwned>(mut base: Value, changes: Value) -> Answer<T> {
+pub(crate) fn answer<T: DeserializeOwned>(mut base: Value, changes: Value) -> ApiResponse<T> {
     base.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
     serde_json::from_value(base).unwrap()
 }

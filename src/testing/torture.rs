@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 use super::Event;
 use super::tables::{Tables, Volatile};
-use crate::handler::{Context, ContextParts, Delivery, Handler, HandlerError, Journal, Rehearsal, State};
+use crate::handler::{Context, ContextParts, Delivery, Handler, HandlerError, Journal, Rehearsal, SharedState};
 use crate::job::Outcome;
 use crate::store::{JobKey, Token, handler_tx};
 use other_system::OtherSystem;
@@ -191,7 +191,7 @@ struct Victim<'a> {
     handler: &'a Handler,
     other: &'a OtherSystem,
     delivery: Delivery,
-    state: Arc<State>,
+    state: Arc<SharedState>,
     pool: &'a PgPool,
 }
 

@@ -18,7 +18,7 @@ use crate::database::Pools;
 use crate::embedded::Embedded;
 use crate::handler::{Context, Handler, HandlerError, Order, Raw, on};
 use crate::registry;
-use crate::store::registry_queries::SourceRow;
+use crate::store::registry::SourceRow;
 
 const PLACES: usize = 10;
 const KEYS: u64 = 10_000;

@@ -43,9 +43,9 @@ pub(super) struct Sender {
 
 /// The signing secret of each demo source. Every demo run generates new secrets.
 #[derive(Debug)]
-pub(super) struct Secrets(BTreeMap<&'static str, String>);
+pub(super) struct DemoSecrets(BTreeMap<&'static str, String>);
 
-impl Secrets {
+impl DemoSecrets {
     pub(super) fn fresh() -> Self {
         let sources = PROVIDERS.into_iter().chain([DESCRIBED]);
         Self(sources.map(|source| (source, secret())).collect())
@@ -57,7 +57,7 @@ impl Secrets {
 }
 
 /// The demo's configuration as TOML.
-pub(super) fn configuration(ingest: SocketAddr, operator: SocketAddr, secrets: &Secrets) -> String {
+pub(super) fn configuration(ingest: SocketAddr, operator: SocketAddr, secrets: &DemoSecrets) -> String {
     let mut text = format!(
         "# Written by `hookgate dev --demo`, for commands that talk to it while it runs.\n\n\
          [server]\ningest = \"{ingest}\"\noperator = \"{operator}\"\n\n\
@@ -140,7 +140,7 @@ mod tests {
 
     #[test]
     fn the_demo_has_a_sender_for_each_of_its_providers_and_one_described() {
-        let text = configuration(([127, 0, 0, 1], 8080).into(), ([127, 0, 0, 1], 8081).into(), &Secrets::fresh());
+        let text = configuration(([127, 0, 0, 1], 8080).into(), ([127, 0, 0, 1], 8081).into(), &DemoSecrets::fresh());
         let config = resolve(&text, None).expect("accepted");
         let doubts = config.contradictions().into_iter().filter(|problem| problem.severity != Severity::Note);
         assert_eq!(doubts.map(|problem| problem.sentence).collect::<Vec<_>>(), [""; 0]);

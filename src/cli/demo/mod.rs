@@ -17,7 +17,7 @@ use crate::terminal::client::Client;
 use crate::terminal::exit::{Exit, Failure};
 use crate::terminal::screen::Screen;
 use crate::terminal::{Invocation, local_url};
-use cast::{Secrets, Sender};
+use cast::{DemoSecrets, Sender};
 use story::Story;
 use verdict::{RequestKind, Sent, differences};
 
@@ -29,7 +29,7 @@ pub(super) async fn run(invocation: &Invocation, exit: bool) -> Result<Exit, Fai
     let screen = invocation.screen;
     let stop = Stop::listen()?;
     let [ingest, operator] = PORTS.map(cast::address);
-    let secrets = Secrets::fresh();
+    let secrets = DemoSecrets::fresh();
     let text = cast::configuration(ingest, operator, &secrets);
     let config = cast::resolve(&text, invocation.variable("HOOKGATE_PG_BIN"))?;
     let senders = cast::senders(&config);
@@ -69,7 +69,7 @@ async fn run_scenario(
     screen: Screen,
     running: &Running,
     senders: &[Sender],
-    secrets: &Secrets,
+    secrets: &DemoSecrets,
 ) -> Result<Exit, Failure> {
     let (Some(ingest), Some(operator)) = (running.ingest_addr(), running.operator_addr()) else {
         return Err(Failure::no("the demo's gateway started without its listeners"));

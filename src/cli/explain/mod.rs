@@ -12,7 +12,7 @@ use hookgate_providers::{Request, Secret};
 use serde_json::json;
 
 use crate::config::{Mode, Name, Settings, SourceSettings, fault};
-use crate::explain::{self, Answer, Asked};
+use crate::explain::{self, CapturedRequest, Treatment};
 use crate::terminal::exit::{Exit, Failure};
 use crate::terminal::{Invocation, local_url};
 use captured::Captured;
@@ -46,7 +46,7 @@ pub(super) fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Failure>
     let about = format!("`source.{}.secrets`", source.name);
     let doubts = config.contradictions().into_iter().map(|problem| problem.sentence);
     captured.notes.extend(doubts.filter(|sentence| sentence.starts_with(&about)));
-    let received = Received::of(args, &captured);
+    let received = ReceivedAt::of(args, &captured);
     let base = public_url(&config, source).unwrap_or_else(|| {
         if source.provider.scheme.signs_url() {
             captured
@@ -57,7 +57,7 @@ pub(super) fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Failure>
     });
     let url = format!("{base}{}", captured.target);
     let request = Request { method: &captured.method, url: &url, headers: &captured.headers, body: &captured.body };
-    let asked = Asked {
+    let asked = CapturedRequest {
         provider: &source.provider,
         request,
         secrets: &source.keys,
@@ -68,8 +68,8 @@ pub(super) fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Failure>
     let answer = explain::answer(&asked);
     print_report(invocation, args, source, &captured, &received, &answer);
     Ok(match answer {
-        Answer::Refused(..) => Exit::No,
-        Answer::Delivery | Answer::Handshake => Exit::Done,
+        Treatment::Refused(..) => Exit::No,
+        Treatment::Delivery | Treatment::Handshake => Exit::Done,
     })
 }
 
@@ -114,12 +114,12 @@ fn public_url(config: &Settings, source: &SourceSettings) -> Option<String> {
 }
 
 /// When the request was received, and where this time comes from.
-struct Received {
+struct ReceivedAt {
     at: DateTime<Utc>,
     by: &'static str,
 }
 
-impl Received {
+impl ReceivedAt {
     fn of(args: &Args, captured: &Captured) -> Self {
         let date = captured.headers.single("date").ok().flatten().and_then(|date| std::str::from_utf8(date).ok());
         let date = date.and_then(|date| httpdate::parse_http_date(date).ok()).map(DateTime::<Utc>::from);
@@ -140,8 +140,8 @@ fn print_report(
     args: &Args,
     source: &SourceSettings,
     captured: &Captured,
-    received: &Received,
-    answer: &Answer,
+    received: &ReceivedAt,
+    answer: &Treatment,
 ) {
     let print_line = |label: &str, text: String| invocation.screen.line(format!("{label:<9} {text}"));
     let provider = &source.provider;
@@ -166,9 +166,9 @@ fn print_report(
     print_line(
         "verdict",
         match answer {
-            Answer::Delivery => "it would be accepted".to_owned(),
-            Answer::Handshake => "it is a handshake: it would be answered, and is not an event".to_owned(),
-            Answer::Refused(why, _) => format!("it would be refused: {why}"),
+            Treatment::Delivery => "it would be accepted".to_owned(),
+            Treatment::Handshake => "it is a handshake: it would be answered, and is not an event".to_owned(),
+            Treatment::Refused(why, _) => format!("it would be refused: {why}"),
         },
     );
     if !reasons.is_empty() {
@@ -189,7 +189,7 @@ fn print_report(
         "secrets": secrets,
         "retired": args.old_secret_env,
         "notes": notes,
-        "accepted": !matches!(answer, Answer::Refused(..)),
+        "accepted": !matches!(answer, Treatment::Refused(..)),
         "verdict": answer.verdict(),
         "reasons": reasons,
     }));

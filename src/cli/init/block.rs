@@ -3,7 +3,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-use super::guide::{Form, Guide, Origin};
+use super::guide::{Form, Guide, SecretOrigin};
 
 /// Returns the TOML block that configures the new source. `init` appends the block to the configuration file.
 pub(super) fn source(name: &str, provider: &str, docs: &str, notes: &[String], variable: &str) -> String {
@@ -95,9 +95,9 @@ pub(super) fn variable_for(name: &str) -> String {
 /// blank value is written as `''`, so that a shell does not interpret `$` or `\` in a secret pasted between the quotes.
 pub(super) fn env_line(variable: &str, guide: &Guide, random: [u8; 32]) -> String {
     match guide.secret {
-        Origin::Ours(Form::Hex) => format!("{variable}={}\n", hex::encode(random)),
-        Origin::Ours(Form::Whsec) => format!("{variable}=whsec_{}\n", STANDARD.encode(random)),
-        Origin::Theirs(place) => format!("# {}: {place}\n{variable}=''\n", guide.name),
+        SecretOrigin::Ours(Form::Hex) => format!("{variable}={}\n", hex::encode(random)),
+        SecretOrigin::Ours(Form::Whsec) => format!("{variable}=whsec_{}\n", STANDARD.encode(random)),
+        SecretOrigin::Theirs(place) => format!("# {}: {place}\n{variable}=''\n", guide.name),
     }
 }
 
@@ -163,8 +163,8 @@ mod tests {
             let line = env_line("X", &guide, [7; 32]);
             let value = line.lines().last().and_then(|line| line.strip_prefix("X=")).expect("X is set");
             match guide.secret {
-                Origin::Theirs(_) => assert_eq!(value, "''", "{}", provider.name),
-                Origin::Ours(_) => {
+                SecretOrigin::Theirs(_) => assert_eq!(value, "''", "{}", provider.name),
+                SecretOrigin::Ours(_) => {
                     let secret = hookgate_providers::Secret::new(value).expect("not blank");
                     assert_eq!(provider.check_secret(&secret), Ok(()), "{}", provider.name);
                 }

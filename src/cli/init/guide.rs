@@ -12,12 +12,12 @@ pub(super) struct Guide {
     pub(super) paste: &'static str,
     /// Advice on which event types to subscribe to.
     pub(super) events: &'static str,
-    pub(super) secret: Origin,
+    pub(super) secret: SecretOrigin,
 }
 
 /// Where the secret comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Origin {
+pub(super) enum SecretOrigin {
     /// The provider lets the receiver choose the secret, so `init` generates one.
     Ours(Form),
     /// The provider generates the secret. The text says where the user finds it.
@@ -37,19 +37,19 @@ const GUIDES: &[Guide] = &[
         paste: "Repository or organisation > Settings > Webhooks > Add webhook: payload URL, content type application/json, and the secret from .env",
         events: "\"Let me select individual events\": the events that your handlers need, such as \
                  Pushes, Issues, Pull requests",
-        secret: Origin::Ours(Form::Hex),
+        secret: SecretOrigin::Ours(Form::Hex),
     },
     Guide {
         name: "stripe",
         paste: "Workbench > Webhooks > Add destination > Webhook endpoint (or: stripe listen --forward-to URL)",
         events: "the events that your handlers need, such as invoice.paid, customer.subscription.updated",
-        secret: Origin::Theirs("Workbench > Webhooks > your endpoint > Signing secret (whsec_...)"),
+        secret: SecretOrigin::Theirs("Workbench > Webhooks > your endpoint > Signing secret (whsec_...)"),
     },
     Guide {
         name: "shopify",
         paste: "your app's configuration (shopify.app.toml, [webhooks] subscriptions), or Settings > Notifications > Webhooks in the store's admin",
         events: "the topics your handlers name, such as orders/create",
-        secret: Origin::Theirs(
+        secret: SecretOrigin::Theirs(
             "the app's client secret; for webhooks made in the admin, the value shown below their list",
         ),
     },
@@ -57,25 +57,25 @@ const GUIDES: &[Guide] = &[
         name: "slack",
         paste: "api.slack.com/apps > your app > Event Subscriptions > Request URL (hookgate answers its challenge)",
         events: "bot events such as message.channels, app_mention; interactivity and slash commands take the same URL",
-        secret: Origin::Theirs("api.slack.com/apps > your app > Basic Information > Signing Secret"),
+        secret: SecretOrigin::Theirs("api.slack.com/apps > your app > Basic Information > Signing Secret"),
     },
     Guide {
         name: "standard-webhooks",
         paste: "the sender's webhook settings: endpoint URL; give it the secret from .env, or put the one it shows there",
         events: "the events that your handlers need",
-        secret: Origin::Ours(Form::Whsec),
+        secret: SecretOrigin::Ours(Form::Whsec),
     },
     Guide {
         name: "api",
         paste: "your services and agents: they post to this URL and /OPERATION, with `Authorization: Bearer` and the secret from .env, and with an Idempotency-Key",
         events: "an operation is an event type: those that your handlers name, such as charge",
-        secret: Origin::Ours(Form::Hex),
+        secret: SecretOrigin::Ours(Form::Hex),
     },
     Guide {
         name: "hmac",
         paste: "the sender's webhook settings; then describe in [source.NAME.hmac] how it signs",
         events: "the events that your handlers need",
-        secret: Origin::Ours(Form::Hex),
+        secret: SecretOrigin::Ours(Form::Hex),
     },
 ];
 
@@ -87,7 +87,7 @@ pub(super) fn guide(name: &str, provider: Option<&'static Provider>) -> Option<G
         name: provider.name,
         paste: "the provider's webhook settings",
         events: "the events that your handlers need",
-        secret: Origin::Theirs(provider.docs),
+        secret: SecretOrigin::Theirs(provider.docs),
     }))
 }
 

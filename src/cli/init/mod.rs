@@ -19,7 +19,7 @@ use crate::config::Name;
 use crate::terminal::exit::{Exit, Failure};
 use crate::terminal::{Invocation, local_url};
 use files::Existing;
-use guide::{Guide, Origin, guide, tunnels};
+use guide::{Guide, SecretOrigin, guide, tunnels};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
@@ -58,7 +58,7 @@ pub(super) fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Failure>
     files::append(&file, &block::source(name, &args.provider, docs, &notes, &variable))?;
 
     let url = webhook_url(&existing, name)?;
-    let report = Report { name, variable: &variable, file, url, docs, notes, wrote_secret };
+    let report = InitReport { name, variable: &variable, file, url, docs, notes, wrote_secret };
     report.print(invocation, args, &guide, &existing);
     invocation.screen.value(&json!({
         "source": name,
@@ -68,8 +68,8 @@ pub(super) fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Failure>
         "variable": variable,
         "secret": match (wrote_secret, guide.secret) {
             (false, _) => "kept",
-            (true, Origin::Ours(_)) => "generated",
-            (true, Origin::Theirs(_)) => "blank",
+            (true, SecretOrigin::Ours(_)) => "generated",
+            (true, SecretOrigin::Theirs(_)) => "blank",
         },
         "url": report.url,
         "docs": docs,
@@ -109,7 +109,7 @@ fn config_file(invocation: &Invocation) -> PathBuf {
         .unwrap_or_else(|| "hookgate.toml".into())
 }
 
-struct Report<'a> {
+struct InitReport<'a> {
     name: &'a str,
     variable: &'a str,
     file: PathBuf,
@@ -119,15 +119,15 @@ struct Report<'a> {
     wrote_secret: bool,
 }
 
-impl Report<'_> {
+impl InitReport<'_> {
     fn print(&self, invocation: &Invocation, args: &Args, guide: &Guide, existing: &Existing) {
         let print_line = |line: String| invocation.screen.line(line);
         let env = args.env_file.display();
         print_line(format!("wrote    [source.{}] to {}", self.name, self.file.display()));
         print_line(match (self.wrote_secret, guide.secret) {
             (false, _) => format!("kept     {} as it is in {env}", self.variable),
-            (true, Origin::Ours(_)) => format!("wrote    {} to {env}: a fresh secret", self.variable),
-            (true, Origin::Theirs(place)) => {
+            (true, SecretOrigin::Ours(_)) => format!("wrote    {} to {env}: a fresh secret", self.variable),
+            (true, SecretOrigin::Theirs(place)) => {
                 format!("wrote    {}='' to {env}; fill it in between the quotes: {place}", self.variable)
             }
         });

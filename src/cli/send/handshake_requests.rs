@@ -31,7 +31,7 @@ pub(super) fn requests(wish: &Wish<'_>) -> Result<Vec<Signed>, Failure> {
 }
 
 fn request(handshake: &Handshake, wish: &Wish<'_>) -> Result<Signed, Failure> {
-    let mut asked = Asked::default();
+    let mut asked = DraftRequest::default();
     for place in asked_for(&handshake.answer) {
         asked.set_value(place, CHALLENGE);
     }
@@ -101,7 +101,7 @@ fn asked_for(answer: &Answer) -> Vec<Locate> {
 
 /// A request that is being built.
 #[derive(Default)]
-struct Asked {
+struct DraftRequest {
     method: Option<&'static str>,
     headers: Headers,
     query: Vec<(&'static str, String)>,
@@ -109,7 +109,7 @@ struct Asked {
     json: Value,
 }
 
-impl Asked {
+impl DraftRequest {
     fn set_value(&mut self, place: Locate, text: &str) {
         let set = |pairs: &mut Vec<(&'static str, String)>, name: &'static str| {
             pairs.retain(|(known, _)| *known != name);

@@ -54,7 +54,7 @@ pub(super) struct Args {
 
 /// The gateway's answer.
 #[derive(Debug)]
-pub(super) struct Answer {
+pub(super) struct GatewayResponse {
     pub(super) status: StatusCode,
     pub(super) body: String,
     /// The delivery's id, from the `hookgate-delivery-id` header. The response body can't be used for this, because
@@ -63,7 +63,7 @@ pub(super) struct Answer {
     pub(super) took: Duration,
 }
 
-impl Answer {
+impl GatewayResponse {
     /// The `status` field of the response body. If the body has none, as with a provider-specific reply, returns
     /// `accepted` or `refused` according to the HTTP status.
     pub(super) fn word(&self) -> String {
@@ -211,7 +211,7 @@ fn below(base: &Url, path: &str) -> Result<Url, Failure> {
 }
 
 /// Sends the request as it is and waits for the answer.
-pub(super) async fn post(http: &reqwest::Client, to: &Url, request: Signed) -> Result<Answer, Failure> {
+pub(super) async fn post(http: &reqwest::Client, to: &Url, request: Signed) -> Result<GatewayResponse, Failure> {
     let lost = |error: reqwest::Error| {
         Failure::new(Exit::Unreachable, format!("{} does not answer: {}", host(to), with_causes(&error.without_url())))
             .advise("start the gateway with `hookgate dev`, or say where to post with --to URL")
@@ -231,7 +231,7 @@ pub(super) async fn post(http: &reqwest::Client, to: &Url, request: Signed) -> R
     let delivery = response.headers().get("hookgate-delivery-id");
     let delivery = delivery.and_then(|id| id.to_str().ok()).map(str::to_owned);
     let body = response.text().await.map_err(lost)?;
-    Ok(Answer { status, body, delivery, took: begun.elapsed() })
+    Ok(GatewayResponse { status, body, delivery, took: begun.elapsed() })
 }
 
 /// Returns the URL's scheme, host and port, for messages. The path is left out, because it may end in the source's
@@ -320,7 +320,7 @@ mod tests {
     fn the_answer_is_told_in_one_word_whatever_the_provider_demands() {
         let word = |status: u16, body: &str| {
             let status = StatusCode::from_u16(status).expect("a status");
-            Answer { status, body: body.to_owned(), delivery: None, took: Duration::ZERO }.word()
+            GatewayResponse { status, body: body.to_owned(), delivery: None, took: Duration::ZERO }.word()
         };
         assert_eq!(word(202, r#"{"id":"x","status":"duplicate"}"#), "duplicate");
         assert_eq!(word(200, ""), "accepted");

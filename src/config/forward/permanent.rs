@@ -116,8 +116,8 @@ impl Serialize for Statuses {
 
 impl<'de> Deserialize<'de> for Statuses {
     fn deserialize<D: Deserializer<'de>>(input: D) -> Result<Self, D::Error> {
-        struct Written;
-        impl Visitor<'_> for Written {
+        struct StatusesVisitor;
+        impl Visitor<'_> for StatusesVisitor {
             type Value = Statuses;
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str("an HTTP status such as 410, or \"4xx\"")
@@ -132,7 +132,7 @@ impl<'de> Deserialize<'de> for Statuses {
                 text.parse().map_err(E::custom)
             }
         }
-        input.deserialize_any(Written)
+        input.deserialize_any(StatusesVisitor)
     }
 }
 

@@ -10,7 +10,7 @@ use crate::condition::{Filter, When};
 use crate::config::declare::options;
 use crate::config::reader::{Reader, Table};
 use crate::config::rules::refuse_if;
-use crate::config::secret::{Place, WrittenSecret};
+use crate::config::secret::{SecretLocation, WrittenSecret};
 use crate::config::{HandlerPolicy, Name, Pattern, SourceSettings};
 
 options! {
@@ -88,9 +88,10 @@ impl WrittenForward {
         Reader { keyring, errors, .. }: &mut Reader<'_>,
     ) -> Option<(Forward, &'static Rules)> {
         let prefix = &table.path;
-        let to_is_secret = !matches!(self.to.place, Place::Literal(_)) || shown::is_overridden(&self.name, keyring.env);
+        let to_is_secret =
+            !matches!(self.to.place, SecretLocation::Literal(_)) || shown::is_overridden(&self.name, keyring.env);
         let to = match &self.to.place {
-            Place::Literal(text) => text.expose_secret().to_owned(),
+            SecretLocation::Literal(text) => text.expose_secret().to_owned(),
             _ => errors.take(keyring.fetch_any(&table.key("to"), self.to))?.expose().to_owned(),
         };
         let rules = Rules::of(&to);

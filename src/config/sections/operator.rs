@@ -9,7 +9,7 @@ use sha2::{Digest, Sha256};
 use crate::config::Name;
 use crate::config::declare::{Declared, Group, Read, declare, settings};
 use crate::config::reader::{Entry, Reader, Stop, Table};
-use crate::config::secret::{Place, Secret, WrittenSecret};
+use crate::config::secret::{Secret, SecretLocation, WrittenSecret};
 use crate::config::value::{Value, values};
 
 settings! {
@@ -67,8 +67,7 @@ impl Value for Token {
         let secret: WrittenSecret = table.get("secret", reader)?;
         let setting = table.key("secret");
         // A hash is not a secret, so it may be written in the configuration.
-        let is_hash =
-            matches!(&secret.place, Place::Literal(text) if text.expose_secret().starts_with(TokenHash::PREFIX));
+        let is_hash = matches!(&secret.place, SecretLocation::Literal(text) if text.expose_secret().starts_with(TokenHash::PREFIX));
         let keyring = &reader.keyring;
         let secret = if is_hash { keyring.fetch_any(&setting, secret) } else { keyring.fetch(&setting, secret) };
         Ok(Self { name, role, secret: reader.accept(secret.and_then(|secret| usable(&setting, secret)))? })

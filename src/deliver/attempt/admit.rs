@@ -5,12 +5,12 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::OwnedSemaphorePermit;
 
-use crate::breaker::{Availability, Report};
+use crate::breaker::{Availability, HealthReport};
 use crate::deliver::Worker;
 use crate::deliver::claim::Claim;
 use crate::deliver::payload::{self, Payload};
 use crate::deliver::stall::Stage;
-use crate::deliver::unclaim::{Reason, unclaim};
+use crate::deliver::unclaim::{UnclaimReason, unclaim};
 use crate::store::deliveries::PayloadRow;
 use crate::store::jobs::Job;
 
@@ -60,9 +60,9 @@ fn may_start(worker: &Worker, claim: &Claim) -> bool {
 /// immediately.
 async fn requeue(worker: &Worker, claim: &Claim, job: &Job, wait: Duration) {
     if let Some(name) = claim.active.handler.breaker.as_ref().filter(|_| claim.is_probe) {
-        worker.breakers.report(name, claim.token, Report::Unclear, true).await;
+        worker.breakers.report(name, claim.token, HealthReport::Unclear, true).await;
     }
-    let reason = Reason::NotStarted(wait);
+    let reason = UnclaimReason::NotStarted(wait);
     let update = reason.update(claim.target, claim.token, Some(job.key()));
     if !matches!(worker.update_batches.store(update).await, Ok(Some(_))) {
         unclaim(worker, claim.target, claim.token, reason).await;

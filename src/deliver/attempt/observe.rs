@@ -3,7 +3,7 @@
 use chrono::Utc;
 
 use super::{Attempt, AttemptResult};
-use crate::breaker::{self, Availability, Report};
+use crate::breaker::{self, Availability, HealthReport};
 use crate::job::{Outcome, Transition};
 use crate::store::partitions::stamped_at;
 use crate::telemetry;
@@ -21,8 +21,8 @@ impl Attempt<'_> {
     pub(super) async fn tell_breaker_of_pulled(&self, result: &AttemptResult) {
         let Some(name) = &self.claim.active.handler.breaker else { return };
         let report = match result.outcome {
-            Outcome::Failed { .. } => Report::Failed { unavailable_for: None },
-            _ => Report::Succeeded,
+            Outcome::Failed { .. } => HealthReport::Failed { unavailable_for: None },
+            _ => HealthReport::Succeeded,
         };
         let breakers = &self.worker.breakers;
         breakers.refresh().await;

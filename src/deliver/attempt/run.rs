@@ -18,7 +18,7 @@ use super::store_result::NotStored;
 use crate::answers::Answer;
 use crate::deliver::stall::{InStage, Stage};
 use crate::deliver::{Worker, event};
-use crate::handler::{Context, ContextParts, Delivery, Handler, HandlerError, Journal, Kind};
+use crate::handler::{Context, ContextParts, Delivery, Handler, HandlerError, HandlerKind, Journal};
 use crate::job::Outcome;
 use crate::store::jobs::Job;
 use crate::store::{Token, handler_tx};
@@ -138,7 +138,7 @@ impl<'a> Attempt<'a> {
 
     /// Whether the job may have durable steps to compensate if it is marked dead, from this attempt or an earlier one.
     pub(super) fn may_undo(&self, result: &AttemptResult) -> bool {
-        result.has_undoable || (self.claim.active.handler.kind == Kind::Rust && self.job.attempt > 1)
+        result.has_undoable || (self.claim.active.handler.kind == HandlerKind::Rust && self.job.attempt > 1)
     }
 }
 

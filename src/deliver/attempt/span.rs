@@ -5,10 +5,10 @@ use std::time::SystemTime;
 use http::HeaderMap;
 
 use super::AttemptResult;
-use crate::handler::{Delivery, Handler, Kind as Handles};
+use crate::handler::{Delivery, Handler, HandlerKind};
 use crate::job::Outcome;
 use crate::store::jobs::Job;
-use crate::telemetry::traces::{Kind, Span, SpanContext, TRACEPARENT, Tracer, attribute, number};
+use crate::telemetry::traces::{Span, SpanContext, SpanKind, TRACEPARENT, Tracer, attribute, number};
 
 /// A traced attempt. If the process exits during the attempt, no span is exported.
 pub(super) struct AttemptSpan<'w> {
@@ -42,7 +42,7 @@ impl<'w> AttemptSpan<'w> {
             parent: Some(self.recorded),
             name: format!("attempt {}", handler.name),
             // An attempt of a forward is one outgoing request, so it gets a client span.
-            kind: if handler.kind == Handles::Rust { Kind::Consumer } else { Kind::Client },
+            kind: if handler.kind == HandlerKind::Rust { SpanKind::Consumer } else { SpanKind::Client },
             started: self.started,
             attributes,
             error: is_error.then_some(outcome),

@@ -12,11 +12,11 @@ use sqlx::{Postgres, Transaction};
 use super::{Attempt, AttemptResult};
 use crate::answers::AnswerKey;
 use crate::database::{begin, with_timeout, without_rows};
-use crate::deliver::unclaim::{Reason, unclaim};
+use crate::deliver::unclaim::{UnclaimReason, unclaim};
 use crate::deliver::{IDLE_AT_MOST, payload, savepoints};
 use crate::handler::Approval;
 use crate::job::{self, LaneTransition, Outcome, Transition};
-use crate::sqlstate::Refusal;
+use crate::sqlstate::ErrorClass;
 use crate::store::job_updates::{Applied, AttemptRow, ERROR_LIMIT, JobUpdate, NextJob, Rank};
 use crate::store::jobs::Job;
 use crate::store::lanes::{self, Sequence};
@@ -79,7 +79,7 @@ impl Attempt<'_> {
             // Count errors that a retry is unlikely to fix. Never give up if the handler committed or rolled back its
             // transaction itself: its writes may be committed, and another run would repeat them.
             let may_give_up = result.outcome != Outcome::Escaped;
-            refusals += u32::from(may_give_up && Refusal::of(&error).is_some_and(Refusal::is_final));
+            refusals += u32::from(may_give_up && ErrorClass::of(&error).is_some_and(ErrorClass::is_final));
             // The handler's transaction is gone, and it is unknown whether it committed. So try to record a failure. If
             // the transaction rolled back, a failure is the correct result. If it committed, the job is already
             // finished and recording the failure changes nothing.
@@ -112,7 +112,7 @@ impl Attempt<'_> {
                 None
             }
             Some(Applied::Unchanged) => {
-                Box::pin(unclaim(worker, claim.target, claim.token, Reason::NotStarted(Duration::ZERO))).await;
+                Box::pin(unclaim(worker, claim.target, claim.token, UnclaimReason::NotStarted(Duration::ZERO))).await;
                 None
             }
             stored => stored,

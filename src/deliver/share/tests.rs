@@ -3,11 +3,11 @@ use std::collections::BTreeMap;
 use super::*;
 
 /// The number of waiting jobs in each queue. Like the real query, `claim` reads the queues in the requested order.
-type Work = BTreeMap<(i32, i16, bool), i64>;
+type Backlog = BTreeMap<(i32, i16, bool), i64>;
 
 const LIVE: [u32; 3] = [6, 3, 1];
 
-fn work(waiting: &[((i32, i16, bool), i64)]) -> Work {
+fn work(waiting: &[((i32, i16, bool), i64)]) -> Backlog {
     waiting.iter().copied().collect()
 }
 
@@ -16,9 +16,9 @@ fn key(queue: Queue) -> (i32, i16, bool) {
 }
 
 /// Simulates one claim query. Returns the number of jobs taken from each queue.
-fn claim(shares: &mut Shares, sources: &[(i32, u16)], places: i64, work: &mut Work) -> Work {
+fn claim(shares: &mut Shares, sources: &[(i32, u16)], places: i64, work: &mut Backlog) -> Backlog {
     let sources = weights(sources);
-    let (mut read, mut taken, mut left) = (Vec::new(), Work::new(), places);
+    let (mut read, mut taken, mut left) = (Vec::new(), Backlog::new(), places);
     for (queue, at_most) in shares.order(&sources, places) {
         if left == 0 {
             break;
@@ -38,9 +38,9 @@ fn weights(sources: &[(i32, u16)]) -> HashMap<i32, f64> {
 }
 
 /// Claims repeatedly, cycling through `sizes`, until a total of `until` jobs has been claimed.
-fn taken(sources: &[(i32, u16)], sizes: &[i64], until: i64, work: &mut Work) -> Work {
+fn taken(sources: &[(i32, u16)], sizes: &[i64], until: i64, work: &mut Backlog) -> Backlog {
     let mut shares = Shares::new(LIVE);
-    let mut taken = Work::new();
+    let mut taken = Backlog::new();
     for size in sizes.iter().cycle() {
         let left = until - taken.values().sum::<i64>();
         if left <= 0 {
@@ -139,7 +139,7 @@ fn who_had_nothing_for_long_is_owed_nothing_for_it() {
 #[test]
 fn fewer_places_than_sources_leave_nobody_out() {
     let sources: Vec<(i32, u16)> = (1..=7).map(|id| (id, 1)).collect();
-    let mut work: Work = sources.iter().map(|(id, _)| ((*id, 0, true), 9_999)).collect();
+    let mut work: Backlog = sources.iter().map(|(id, _)| ((*id, 0, true), 9_999)).collect();
     let taken = taken(&sources, &[2], 700, &mut work);
     assert!(taken.values().all(|got| (98..=102).contains(got)), "{taken:?}");
 }
@@ -186,7 +186,7 @@ fn a_large_claim_leaves_room_for_a_source_that_had_work_in_the_claim_before() {
 fn a_busy_source_gets_every_slot_that_idle_sources_leave() {
     let sources: Vec<(i32, u16)> = (1..=20).map(|id| (id, 1)).collect();
     let mut shares = Shares::new(LIVE);
-    let mut work: Work = sources.iter().map(|(id, _)| ((*id, 0, false), if *id == 7 { 9_999 } else { 1 })).collect();
+    let mut work: Backlog = sources.iter().map(|(id, _)| ((*id, 0, false), if *id == 7 { 9_999 } else { 1 })).collect();
     let sizes: Vec<i64> = (0..8).map(|_| claim(&mut shares, &sources, 100, &mut work).values().sum()).collect();
     assert_eq!(sizes[4..], [100; 4], "{sizes:?}");
 }

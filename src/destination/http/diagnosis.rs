@@ -10,18 +10,18 @@ use hyper_util::client::legacy;
 use reqwest::Url;
 use rustls::CertificateError;
 
-use super::echoed_secrets::Secrets;
+use super::echoed_secrets::MaskedSecrets;
 use super::response::Excerpt;
 use super::wire::Heard;
 use crate::config::ForwardSettings;
 use crate::outbound::Unexpected;
 
-type Cause = dyn Error + 'static;
+type DynError = dyn Error + 'static;
 
 /// Builds the error message for an attempt's record. `secrets` are masked in any text quoted from the destination.
-pub(super) fn attempt_error(error: &legacy::Error, forward: &ForwardSettings, secrets: &Secrets) -> String {
+pub(super) fn attempt_error(error: &legacy::Error, forward: &ForwardSettings, secrets: &MaskedSecrets) -> String {
     let host = called(&forward.to, forward.connection.proxy.as_ref());
-    let chain: Vec<&Cause> = std::iter::successors(error.source(), |error: &&Cause| (*error).source()).collect();
+    let chain: Vec<&DynError> = std::iter::successors(error.source(), |error: &&DynError| (*error).source()).collect();
     if let Some(unexpected) = chain.iter().find_map(|error| error.downcast_ref::<Unexpected>()) {
         return format!("{host} was not called, since its name {unexpected}");
     }
@@ -84,7 +84,7 @@ fn other_protocol(heard: &[u8]) -> &'static str {
 }
 
 /// Says what went wrong with `host`, and what to check.
-fn advice(error: &legacy::Error, chain: &[&Cause], host: &str, heard: &[u8], forward: &ForwardSettings) -> String {
+fn advice(error: &legacy::Error, chain: &[&DynError], host: &str, heard: &[u8], forward: &ForwardSettings) -> String {
     let tls = chain.iter().find_map(|error| tls_error(*error));
     let is_io = |kind| chain.iter().any(|error| error.downcast_ref::<io::Error>().is_some_and(|io| io.kind() == kind));
     // Only the text can be checked of a TLS error that the `h2` crate has converted, and of the errors of hyper-util's
@@ -114,7 +114,7 @@ fn advice(error: &legacy::Error, chain: &[&Cause], host: &str, heard: &[u8], for
 }
 
 /// Says why no answer could be read from a connection that was made.
-fn unanswered(chain: &[&Cause], host: &str, heard: &[u8], forward: &ForwardSettings) -> String {
+fn unanswered(chain: &[&DynError], host: &str, heard: &[u8], forward: &ForwardSettings) -> String {
     match chain.iter().find_map(|error| error.downcast_ref::<hyper::Error>()) {
         Some(error) if error.is_parse_too_large() => {
             format!("{host} answered with a head of more than 400 kB or 100 headers, which is not read; {UNKNOWN}")
@@ -137,6 +137,6 @@ fn unanswered(chain: &[&Cause], host: &str, heard: &[u8], forward: &ForwardSetti
 
 /// Finds the rustls error inside nested I/O errors. This needs `get_ref`, because `io::Error::source` skips the wrapped
 /// error.
-fn tls_error(error: &Cause) -> Option<&rustls::Error> {
+fn tls_error(error: &DynError) -> Option<&rustls::Error> {
     error.downcast_ref().or_else(|| tls_error(error.downcast_ref::<io::Error>()?.get_ref()?))
 }

@@ -16,9 +16,9 @@ const SHORTEST: usize = 4;
 const LONG: usize = 16;
 
 /// The secrets to mask. They are sorted longest first, since one secret may be part of another.
-pub(super) struct Secrets(Vec<Vec<u8>>);
+pub(super) struct MaskedSecrets(Vec<Vec<u8>>);
 
-impl Secrets {
+impl MaskedSecrets {
     /// Collects the secrets in a request's URL, its configured headers, and the headers that were actually sent.
     pub(super) fn of(forward: &ForwardSettings, sent: &HeaderMap) -> Self {
         let is_signature = |name: &str| matches!(&forward.signing, Signing::Provider { provider, .. } if provider.vouches_in_header(name));
@@ -93,7 +93,7 @@ mod tests {
 
     fn masked(to: &str, headers: &[(&'static str, &'static str)], text: &str) -> String {
         let sent = headers.iter().map(|(name, value)| (name.parse().unwrap(), HeaderValue::from_static(value)));
-        let secrets = Secrets::of(&settings(to, UNSIGNED), &sent.collect());
+        let secrets = MaskedSecrets::of(&settings(to, UNSIGNED), &sent.collect());
         String::from_utf8(secrets.mask(text.as_bytes())).unwrap()
     }
 
@@ -102,7 +102,7 @@ mod tests {
         let mut forward = settings("https://example.com/our-alerts", UNSIGNED);
         let mut mask = |is_secret| {
             forward.to_is_secret = is_secret;
-            Secrets::of(&forward, &HeaderMap::new()).mask(b"POST /our-alerts")
+            MaskedSecrets::of(&forward, &HeaderMap::new()).mask(b"POST /our-alerts")
         };
         assert_eq!((mask(true), mask(false)), (b"POST /***".to_vec(), b"POST /our-alerts".to_vec()));
     }

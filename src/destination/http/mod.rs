@@ -30,7 +30,7 @@ use tokio::time::Instant;
 use super::{Accepted, BoxError, Destination, Dialer, Failure, Kind, Message, headers, left};
 use crate::config::{self, ForwardSettings};
 use client::Client;
-use echoed_secrets::Secrets;
+use echoed_secrets::MaskedSecrets;
 use response::Excerpt;
 
 pub(super) const KIND: Kind = Kind {
@@ -105,7 +105,7 @@ impl Http {
             Failure::Unsendable("`to` is not a valid URL after the idempotency key is inserted".to_owned())
         })?;
         self.client.request(method, uri, headers.clone(), body).await.map_err(|error| {
-            let why = diagnosis::attempt_error(&error, &self.forward, &Secrets::of(&self.forward, headers));
+            let why = diagnosis::attempt_error(&error, &self.forward, &MaskedSecrets::of(&self.forward, headers));
             if error.is_connect() { Failure::Unreachable(why) } else { Failure::Unanswered(why) }
         })
     }
@@ -123,7 +123,7 @@ impl Http {
         let limit = left(deadline) / 2;
         if !status.is_success() {
             let (head, body) = response.into_parts();
-            let excerpt = excerpt(body, EXPLAIN.min(limit)).await.without(&Secrets::of(&self.forward, sent));
+            let excerpt = excerpt(body, EXPLAIN.min(limit)).await.without(&MaskedSecrets::of(&self.forward, sent));
             let config::Forward { to, permanent, .. } = &self.forward.frozen;
             return Err(Failure::Refused(response::refusal(
                 status,

@@ -8,7 +8,7 @@ use http::StatusCode;
 use http::header::{self, HeaderMap};
 use reqwest::Url;
 
-use super::echoed_secrets::Secrets;
+use super::echoed_secrets::MaskedSecrets;
 use crate::config::Permanent;
 use crate::destination::{Refusal, Retry};
 use crate::hops;
@@ -45,7 +45,7 @@ impl Excerpt {
     }
 
     /// Masks these secrets in the excerpt. Call this before `text`.
-    pub(super) fn without(self, secrets: &Secrets) -> Self {
+    pub(super) fn without(self, secrets: &MaskedSecrets) -> Self {
         Self { kept: secrets.mask(&self.kept), ..self }
     }
 

@@ -11,7 +11,7 @@ use uuid::Uuid;
 use super::*;
 use crate::destination::forward::Forwarder;
 use crate::destination::testing::{UNSIGNED, settings};
-use crate::handler::{Context, ContextParts, Delivery, Journal, Run, State, sample};
+use crate::handler::{Context, ContextParts, Delivery, Journal, Run, SharedState, sample};
 use crate::job::Outcome;
 use crate::outbound::Resolver;
 use crate::store::{JobKey, Token};
@@ -72,7 +72,7 @@ fn context(delivery: Delivery) -> Context {
         deadline: Instant::now() + Duration::from_secs(30),
         handler: "billing".into(),
         intent: 0,
-        state: Arc::new(State::default()),
+        state: Arc::new(SharedState::default()),
         breakers: None,
         responds: false,
         journal: Journal::Rehearsed(Arc::default()),
@@ -114,7 +114,7 @@ async fn every_2xx_is_success() {
 
 #[tokio::test]
 async fn a_redirect_is_not_followed() {
-    let (elsewhere, mut stray) = destination(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").await;
+    let (elsewhere, mut redirected) = destination(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").await;
     let answer =
         format!("HTTP/1.1 307 Temporary Redirect\r\nlocation: http://{elsewhere}/\r\ncontent-length: 0\r\n\r\n");
     let (address, mut requests) = destination(answer.leak().as_bytes()).await;
@@ -125,7 +125,7 @@ async fn a_redirect_is_not_followed() {
     assert!(error.describe().contains("127.0.0.1"), "{error:?}");
     assert_eq!(cx.status(), Some(307));
     assert!(requests.recv().await.is_some());
-    assert!(stray.try_recv().is_err(), "the redirect was followed");
+    assert!(redirected.try_recv().is_err(), "the redirect was followed");
 }
 
 #[tokio::test]

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use uuid::Uuid;
 
 use crate::database::single;
-use crate::handler::{Context, Delivery, Dependency, HandlerError, Kind, step};
+use crate::handler::{Context, Delivery, Dependency, HandlerError, HandlerKind, step};
 use crate::job::Outcome;
 use crate::store::{attempts, derived_keys as keys, holds};
 
@@ -60,8 +60,8 @@ impl Context {
 
     /// Summarizes this job's earlier attempts. If the job was approved, only the attempts since the last approval
     /// count.
-    pub(crate) async fn earlier(&self) -> Result<attempts::Earlier, HandlerError> {
-        let Some(pool) = &self.parts.pool else { return Ok(attempts::Earlier::default()) };
+    pub(crate) async fn earlier(&self) -> Result<attempts::EarlierAttempts, HandlerError> {
+        let Some(pool) = &self.parts.pool else { return Ok(attempts::EarlierAttempts::default()) };
         self.patiently(async { attempts::earlier(&mut *single(pool).await?, self.parts.job).await }).await
     }
 
@@ -77,8 +77,8 @@ impl Context {
 
     /// Whether this attempt may have called another system, if its outcome and status don't show that. With a permanent
     /// error, a Rust handler declares that it did nothing outside its steps.
-    pub(crate) fn called(&self, kind: Kind, outcome: &Outcome) -> Option<bool> {
-        if kind != Kind::Rust {
+    pub(crate) fn called(&self, kind: HandlerKind, outcome: &Outcome) -> Option<bool> {
+        if kind != HandlerKind::Rust {
             return self.sent;
         }
         let has_steps = !self.steps.lock().unwrap_or_else(PoisonError::into_inner).is_empty();

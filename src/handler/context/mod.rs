@@ -17,7 +17,7 @@ use uuid::Uuid;
 
 use super::journal::Journal;
 use super::message_ids::MessageIds;
-use super::{Delivery, HandlerError, State};
+use super::{Delivery, HandlerError, SharedState};
 use crate::answers::Answer;
 use crate::breaker::Breakers;
 use crate::store::{JobKey, Token};
@@ -66,7 +66,7 @@ pub(crate) struct ContextParts {
     /// An input to the idempotency key, currently always 0. Other values are reserved for runs in which an operator
     /// wants external effects to be repeated.
     pub(crate) intent: u32,
-    pub(crate) state: Arc<State>,
+    pub(crate) state: Arc<SharedState>,
     /// The circuit breakers for `cx.dependency`. If `None`, no call to a dependency is ever blocked.
     pub(crate) breakers: Option<Arc<Breakers>>,
     /// Whether the handler produces the HTTP response for the webhook's sender.

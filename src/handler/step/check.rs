@@ -14,13 +14,13 @@ use serde::de::DeserializeOwned;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use uuid::Uuid;
 
-use super::Call;
+use super::StepFn;
 use super::errors::unwritable;
 use super::run::{next_key, read};
 use crate::handler::compensation::Undo;
 use crate::handler::{Context, Handler, HandlerError, lookup_wait};
 use crate::store::durable_steps::{StepRequest, StepState};
-use crate::store::outbox_queries::Message;
+use crate::store::outbox::Message;
 
 /// When to ask again about a call whose attempt has not reached its deadline. A cancelled job may still be running.
 const RUNNING: Duration = Duration::from_secs(5);
@@ -88,7 +88,7 @@ impl Check {
         cx: &Context,
         mut wanted: StepRequest<'_>,
         undo: Option<&Undo>,
-        verify: Option<Call<'_, Option<T>>>,
+        verify: Option<StepFn<'_, Option<T>>>,
         wait: Duration,
     ) -> Result<T, HandlerError> {
         while wanted.key != self.step {

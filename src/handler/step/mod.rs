@@ -23,7 +23,7 @@ const KEY_TTL: Duration = Duration::from_secs(24 * 3600);
 /// The maximum length of a step's name, in bytes.
 const LONGEST_NAME: usize = 200;
 
-type Call<'a, T> = Box<dyn FnOnce(String) -> CallFuture<'a, T> + Send + 'a>;
+type StepFn<'a, T> = Box<dyn FnOnce(String) -> CallFuture<'a, T> + Send + 'a>;
 type CallFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, HandlerError>> + Send + 'a>>;
 
 /// A call to an external system, created by [`Context::step`]. The call is made when you await the step.
@@ -31,8 +31,8 @@ type CallFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, HandlerError>> + 
 pub struct Step<'a, T> {
     cx: &'a Context,
     name: String,
-    call: Call<'a, T>,
-    verify: Option<Call<'a, Option<T>>>,
+    call: StepFn<'a, T>,
+    verify: Option<StepFn<'a, Option<T>>>,
     /// The step's compensation: the name of the handler that undoes the call, and the JSON payload for that handler.
     undo: Option<(String, Result<String, serde_json::Error>)>,
     /// The scope and business key that were passed to `for_key`.
@@ -80,7 +80,7 @@ impl Context {
     where
         Called: Future<Output = Result<T, HandlerError>> + Send + 'a,
     {
-        let call: Call<'a, T> = Box::new(move |key| Box::pin(call(key)));
+        let call: StepFn<'a, T> = Box::new(move |key| Box::pin(call(key)));
         Step {
             cx: self,
             name: name.into(),

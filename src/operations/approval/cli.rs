@@ -5,7 +5,7 @@ use serde_json::value::RawValue;
 
 use super::api::{DecisionMade, DecisionRequest, HeldJob, HeldState};
 use crate::config::Name;
-use crate::terminal::client::{Answer, Api, Client};
+use crate::terminal::client::{Api, ApiResponse, Client};
 use crate::terminal::exit::{Exit, Failure};
 use crate::terminal::format::text;
 use crate::terminal::table::Table;
@@ -100,7 +100,7 @@ async fn list(invocation: &Invocation, args: &List) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
-fn table(items: &[Answer<HeldJob>]) -> Table {
+fn table(items: &[ApiResponse<HeldJob>]) -> Table {
     let mut table = Table::new(["ID", "HELD AT", "HANDLER", "EVENT", "DELIVERY", "STATE", "BY", "WHY"]);
     for job in items {
         table.row([

@@ -17,9 +17,9 @@ use crate::answers::Answer;
 use crate::database::{begin, single};
 use crate::sealing::DataKeys;
 use crate::store::audit::audit;
-use crate::store::cancel::{self, Epitaph};
+use crate::store::cancel::{self, CancelNote};
 use crate::store::holds::{self as store, Hold};
-use crate::store::{answer_queries, compensations, decisions};
+use crate::store::{answers, compensations, decisions};
 
 pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Command>()] };
 
@@ -123,7 +123,7 @@ pub(crate) async fn confirm(
         end(&mut tx, &hold, CONFIRMED).await?;
         decisions::finish_cancelled(&mut tx, &hold).await?;
         if let Some(answer) = result {
-            answer_queries::insert(&mut tx, keys, hold.key, answer).await?;
+            answers::insert(&mut tx, keys, hold.key, answer).await?;
         }
     } else {
         let result = result.map_or(b"null".as_slice(), |answer| &answer.body[..]);
@@ -174,8 +174,8 @@ async fn record(
 
 /// Takes a held job out of the queue, as cancelled.
 async fn end(tx: &mut PgConnection, hold: &Hold, text: &str) -> sqlx::Result<()> {
-    let (lane, epitaph) = (hold.lane.as_deref(), Epitaph { text, redriven_to: None });
-    cancel::cancel(tx, &[hold.key], lane.as_slice(), false, epitaph).await.map(drop)
+    let (lane, note) = (hold.lane.as_deref(), CancelNote { text, redriven_to: None });
+    cancel::cancel(tx, &[hold.key], lane.as_slice(), false, note).await.map(drop)
 }
 
 fn detail(hold: &Hold, decision: &str, reason: Option<&str>) -> serde_json::Value {

@@ -16,7 +16,7 @@ use crate::api::confirmation::reason;
 use crate::api::cursor::{self, Page};
 use crate::api::error::ApiError;
 use crate::api::parameters::{CURSOR, HANDLER, LIMIT, Parameter, Parameters};
-use crate::api::path::{Acted, Number, Segment};
+use crate::api::path::{ActionPath, Number, Segment};
 use crate::api::routes::Routes;
 use crate::handler::pull;
 
@@ -70,7 +70,7 @@ impl Segment for Verb {
 async fn decide(
     State(operator): State<Arc<Operator>>,
     caller: MayOperate,
-    Acted(Number(id), verb): Acted<Number, Verb>,
+    ActionPath(Number(id), verb): ActionPath<Number, Verb>,
     Body(asked): Body<DecisionRequest>,
 ) -> Result<Json<DecisionMade>, ApiError> {
     let Some(reason) = reason(Some(&asked.reason))? else {

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::api::AuditEntry;
 use crate::config::parse_duration;
-use crate::terminal::client::{Answer, Api, Client};
+use crate::terminal::client::{Api, ApiResponse, Client};
 use crate::terminal::exit::{Exit, Failure};
 use crate::terminal::format::{ago, at_least_one, query, text, time};
 use crate::terminal::table::Table;
@@ -65,7 +65,7 @@ impl Run for Args {
     }
 }
 
-fn table(items: &[Answer<AuditEntry>]) -> Table {
+fn table(items: &[ApiResponse<AuditEntry>]) -> Table {
     let mut table = Table::new(["WHEN", "WHO", "WHAT", "ON", "BEFORE", "AFTER", "MORE"]);
     for item in items {
         // `detail` is stored as free-form JSON, whose members differ from action to action.

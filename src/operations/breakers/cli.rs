@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::api::{Breaker, BreakerChange, BreakerRequest, BreakerState};
 use crate::config::{parse_duration, show_duration};
-use crate::terminal::client::{Answer, Api, Client};
+use crate::terminal::client::{Api, ApiResponse, Client};
 use crate::terminal::exit::{Exit, Failure};
 use crate::terminal::format::text;
 use crate::terminal::screen::Screen;
@@ -78,14 +78,14 @@ impl Run for Command {
 }
 
 /// Lists the breakers that changed, if the given name matched more than one.
-fn print_change(screen: Screen, done: &Answer<BreakerChange>) {
+fn print_change(screen: Screen, done: &ApiResponse<BreakerChange>) {
     if done.breakers.len() > 1 {
         screen.line(format!("Breakers: {}", done.breakers.iter().map(text).collect::<Vec<_>>().join(", ")));
     }
     screen.value(done);
 }
 
-fn table(items: &[Answer<Breaker>]) -> Table {
+fn table(items: &[ApiResponse<Breaker>]) -> Table {
     let mut table = Table::new(["BREAKER", "STATE", "FAILURES", "OPENED", "UNTIL"]);
     for breaker in items {
         let is_open = breaker.state != BreakerState::Closed;

@@ -16,7 +16,7 @@ use sqlx::{PgConnection, PgPool};
 
 use super::{Command, Feature};
 use crate::breaker::State;
-use crate::breaker::names::{Meant, at_host};
+use crate::breaker::names::{BreakerTarget, at_host};
 use crate::config::show_duration;
 use crate::database::begin;
 use crate::store::audit::audit;
@@ -26,14 +26,14 @@ pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &
 
 /// The breakers that an operator wants to open or close, and the operator's name.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Selection<'a> {
-    pub(crate) meant: &'a Meant,
+pub(crate) struct BreakerSelection<'a> {
+    pub(crate) meant: &'a BreakerTarget,
     /// The breakers of all forwards in this gateway's configuration.
     pub(crate) forwards: &'a BTreeSet<String>,
     pub(crate) actor: &'a str,
 }
 
-impl Selection<'_> {
+impl BreakerSelection<'_> {
     /// The names of the breakers that the command applies to, in lock order. A forward's name selects that forward's
     /// breaker. A host selects the breakers of all forwards to that host, whether they are configured in this gateway
     /// or only stored in the database. A host also selects the breaker of a dependency that is named after the host.
@@ -47,7 +47,7 @@ impl Selection<'_> {
         if names.is_empty() || breakers::beginning_with(tx, name).await?.iter().any(|known| known == name) {
             names.insert(name.to_owned());
         }
-        if let Meant::Host(host) = self.meant {
+        if let BreakerTarget::Host(host) = self.meant {
             let start = at_host(host);
             names.extend(self.forwards.iter().filter(|name| name.starts_with(&start)).cloned());
             names.extend(breakers::beginning_with(tx, &start).await?);
@@ -65,7 +65,7 @@ pub(crate) struct Opened {
 
 /// Opens the breakers for the duration `length`, creating any missing rows. Transaction: the rows and the audit record
 /// commit together.
-pub(crate) async fn open(pool: &PgPool, selection: Selection<'_>, length: Duration) -> sqlx::Result<Opened> {
+pub(crate) async fn open(pool: &PgPool, selection: BreakerSelection<'_>, length: Duration) -> sqlx::Result<Opened> {
     let mut tx = begin(pool).await?;
     let names = selection.names(&mut tx).await?;
     let (mut until, mut was) = (None, State::Closed);
@@ -86,7 +86,7 @@ pub(crate) async fn open(pool: &PgPool, selection: Selection<'_>, length: Durati
 
 /// Closes the selected circuit breakers that exist in the database, and returns their names. Transaction: the changes
 /// and the audit record commit together.
-pub(crate) async fn close(pool: &PgPool, selection: Selection<'_>) -> sqlx::Result<BTreeSet<String>> {
+pub(crate) async fn close(pool: &PgPool, selection: BreakerSelection<'_>) -> sqlx::Result<BTreeSet<String>> {
     let mut tx = begin(pool).await?;
     let (mut closed, mut was) = (BTreeSet::new(), State::Closed);
     for name in selection.names(&mut tx).await? {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::Json;
 use axum::extract::State;
 
-use super::Selection;
+use super::BreakerSelection;
 use super::api::{Breaker, BreakerChange, BreakerRequest, BreakerState};
 use super::sql;
 use crate::api::Operator;
@@ -16,7 +16,7 @@ use crate::api::cursor::Page;
 use crate::api::error::ApiError;
 use crate::api::routes::Routes;
 use crate::api::settings::Settings;
-use crate::breaker::names::{self, Meant};
+use crate::breaker::names::{self, BreakerTarget};
 use crate::config::parse_duration;
 use crate::store::search::Stamp;
 
@@ -40,8 +40,8 @@ async fn list(State(operator): State<Arc<Operator>>) -> Result<Json<Page<Breaker
 
 impl BreakerRequest {
     /// Returns the breakers that the request selects, and the unparsed duration from its `for` field.
-    fn meant(self) -> Result<(Meant, Option<String>), ApiError> {
-        let meant = Meant::by(self.name);
+    fn meant(self) -> Result<(BreakerTarget, Option<String>), ApiError> {
+        let meant = BreakerTarget::by(self.name);
         if meant.name().is_empty() || meant.name().len() > names::LONGEST || meant.name().contains('\0') {
             return Err(ApiError::Invalid("a breaker's `name` must be 1 to 255 bytes, without NUL".to_owned()));
         }
@@ -50,8 +50,8 @@ impl BreakerRequest {
 }
 
 impl Settings {
-    fn selection<'a>(&'a self, meant: &'a Meant, caller: &'a MayOperate) -> Selection<'a> {
-        Selection { meant, forwards: &self.configured.breakers, actor: &caller.name }
+    fn selection<'a>(&'a self, meant: &'a BreakerTarget, caller: &'a MayOperate) -> BreakerSelection<'a> {
+        BreakerSelection { meant, forwards: &self.configured.breakers, actor: &caller.name }
     }
 }
 

@@ -33,15 +33,15 @@ pub(super) enum Command {
         api: Api,
     },
     /// Pause a replay; jobs that it queued already still run
-    Pause(One),
+    Pause(ReplayArgs),
     /// Continue a paused replay
-    Resume(One),
+    Resume(ReplayArgs),
     /// End a replay; jobs that it queued already still run
-    Cancel(One),
+    Cancel(ReplayArgs),
 }
 
 #[derive(Debug, clap::Args)]
-pub(super) struct One {
+pub(super) struct ReplayArgs {
     /// The replay's number
     number: u32,
     #[command(flatten)]

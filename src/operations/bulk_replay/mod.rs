@@ -28,8 +28,8 @@ use crate::database::{begin, single};
 use crate::sealing::DataKeys;
 use crate::store::audit::audit;
 use crate::store::search::like;
-use crate::store::search::replayable::{self, Range};
-use crate::store::{registry_queries, session};
+use crate::store::search::scan::{self, Range};
+use crate::store::{registry, session};
 use crate::wake::Wake;
 use api::BulkReplay;
 use sql::{Criteria, NewBulkReplay, RunningReplay};
@@ -57,14 +57,14 @@ impl BulkOperation for BulkReplay {
 /// Describes which deliveries and jobs a bulk replay covers. It is stored as JSON, and two replay requests are
 /// duplicates if these values are equal.
 #[derive(Debug, Serialize, Deserialize)]
-struct Selection {
+struct ReplaySelection {
     filter: DeliveryFilter,
     only: Only,
     handlers: Option<Vec<String>>,
     force: bool,
 }
 
-impl Selection {
+impl ReplaySelection {
     /// The replay of each delivery. Without `handlers`, it runs the handler that the filter names, or else all.
     fn of_each(&self) -> ReplayRequest {
         let handlers = self.handlers.clone().or_else(|| Some(vec![self.filter.handler.clone()?]));
@@ -73,7 +73,7 @@ impl Selection {
 
     /// Refuses the first unknown name of a source or handler.
     async fn check_names(&self, conn: &mut PgConnection) -> Result<(), ApiError> {
-        let snapshot = registry_queries::snapshot(&mut *conn).await?;
+        let snapshot = registry::snapshot(&mut *conn).await?;
         let unknown = |field: &str, name: &str| {
             ApiError::Invalid(format!("{field}: no handler of this name takes events: '{}'", name.escape_debug()))
         };
@@ -81,7 +81,7 @@ impl Selection {
             source_id(&snapshot, name)?;
         }
         if let Some(name) = &self.filter.handler
-            && registry_queries::places(conn, Some(name), None).await?.is_empty()
+            && registry::places(conn, Some(name), None).await?.is_empty()
         {
             return Err(unknown("filter.handler", name));
         }
@@ -92,10 +92,10 @@ impl Selection {
     /// Resolves the names to ids. A name that no longer exists matches nothing.
     async fn criteria(&self, conn: &mut PgConnection) -> sqlx::Result<Criteria> {
         let filter = &self.filter;
-        let snapshot = registry_queries::snapshot(&mut *conn).await?;
+        let snapshot = registry::snapshot(&mut *conn).await?;
         let of = match &filter.handler {
             Some(name) => {
-                let places = registry_queries::places(conn, Some(name), None).await?;
+                let places = registry::places(conn, Some(name), None).await?;
                 Some(places.iter().map(|place| place.subscription).collect())
             }
             None => None,
@@ -152,7 +152,7 @@ async fn advance(pool: &PgPool, keys: &DataKeys, wake: &Wake, running: RunningRe
     if limit <= 0 {
         return Ok(true);
     }
-    let selection: Selection =
+    let selection: ReplaySelection =
         serde_json::from_value(running.request.clone()).map_err(|error| sqlx::Error::Decode(error.into()))?;
     let range = Range { after: running.cursor, last: running.last };
     let (ids, end) = search(pool, &selection, range, limit).await?;
@@ -195,7 +195,7 @@ fn batches(deliveries: &[(Uuid, i32)]) -> Vec<Vec<Uuid>> {
 /// reached the end of the range. Transaction: reads only.
 async fn search(
     pool: &PgPool,
-    selection: &Selection,
+    selection: &ReplaySelection,
     range: Range,
     limit: i64,
 ) -> sqlx::Result<(Vec<(Uuid, i32)>, Option<Uuid>)> {
@@ -208,7 +208,7 @@ async fn search(
         let end = nearest.last().map(|(id, _)| *id);
         return Ok((nearest, end));
     }
-    let end = replayable::nth(&mut tx, range, EXAMINED).await?;
+    let end = scan::nth(&mut tx, range, EXAMINED).await?;
     Ok((sql::next(&mut tx, range, EXAMINED, &criteria, limit).await?, end))
 }
 

@@ -6,28 +6,28 @@ use std::time::Instant;
 use sqlx::PgConnection;
 
 use super::api::{ReplayPart, ReplayPlan};
-use super::{Selection, sql};
+use super::{ReplaySelection, sql};
 use crate::operations::batch::EXAMINED;
 use crate::operations::filter::COUNTING;
 use crate::operations::replay::PartState;
-use crate::store::registry_queries;
-use crate::store::search::replayable::{self, Range};
+use crate::store::registry;
+use crate::store::search::scan::{self, Range};
 
 /// Counts the deliveries that a bulk replay would cover. Returns `None` if counting times out.
 pub(super) async fn plan(
     conn: &mut PgConnection,
-    selection: &Selection,
+    selection: &ReplaySelection,
     mut range: Range,
     rate: i32,
 ) -> sqlx::Result<Option<ReplayPlan>> {
     let started = Instant::now();
     let names: BTreeMap<i32, String> =
-        registry_queries::snapshot(&mut *conn).await?.subscriptions.into_iter().map(|s| (s.id, s.handler)).collect();
+        registry::snapshot(&mut *conn).await?.subscriptions.into_iter().map(|s| (s.id, s.handler)).collect();
     let criteria = selection.criteria(&mut *conn).await?;
     let mut plan = ReplayPlan::default();
     let mut parts = BTreeMap::new();
     loop {
-        let end = replayable::nth(&mut *conn, range, EXAMINED).await?;
+        let end = scan::nth(&mut *conn, range, EXAMINED).await?;
         for count in sql::count(&mut *conn, range, EXAMINED, &criteria).await? {
             match (count.subscription.and_then(|id| names.get(&id)), count.state) {
                 (Some(handler), Some(state)) => {

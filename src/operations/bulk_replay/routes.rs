@@ -8,7 +8,7 @@ use hookgate_idempotency::contract;
 use http::request::Parts;
 use serde_json::{Value, json};
 
-use super::Selection;
+use super::ReplaySelection;
 use super::api::{BulkReplay, BulkReplayRequest, ReplayPlan};
 use super::plan::plan;
 use super::sql::{self, NewBulkReplay};
@@ -19,7 +19,7 @@ use crate::api::confirmation::{UNCONFIRMED, is_confirmed, reason};
 use crate::api::error::ApiError;
 use crate::api::openapi::{Description, Reads};
 use crate::api::parameters::{CURSOR, LIMIT};
-use crate::api::path::{Acted, Number, Segment};
+use crate::api::path::{ActionPath, Number, Segment};
 use crate::api::routes::Routes;
 use crate::operations::batch::{self, Control, Started};
 use crate::operations::deliveries::api::DeliveryState;
@@ -53,7 +53,7 @@ async fn start(
     let key = key.0.as_deref();
     let BulkReplayRequest { mut filter, only, handlers, force, .. } = asked;
     filter.ordering_key = stored_key(filter.ordering_key.as_deref())?;
-    let selection = Selection { filter, only, handlers, force };
+    let selection = ReplaySelection { filter, only, handlers, force };
     let request = json!(selection);
 
     let mut reading = operator.read().await?;
@@ -178,7 +178,7 @@ impl Segment for Control {
 async fn control(
     State(operator): State<Arc<Operator>>,
     caller: MayOperate,
-    Acted(Number(id), control): Acted<Number, Control>,
+    ActionPath(Number(id), control): ActionPath<Number, Control>,
 ) -> Result<Json<BulkReplay>, ApiError> {
     batch::control(&operator.pool, id, control, &caller.name, |before, after| json!({"before": before, "after": after}))
         .await

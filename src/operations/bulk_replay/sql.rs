@@ -10,10 +10,10 @@ use crate::api::error::ApiError;
 use crate::operations::numbered::Numbered;
 use crate::operations::replay::PartState;
 use crate::operations::replay::api::Replayed;
-use crate::store::key_queries::has_key;
+use crate::store::ordering_keys::has_key;
 use crate::store::replays::ORPHANED_CALL;
 use crate::store::search::Stamp;
-use crate::store::search::replayable::{Range, oldest_first, takes};
+use crate::store::search::scan::{Range, oldest_first, takes};
 
 const COLUMNS: &str =
     "id, state, asked_at, asked_by, reason, request, rate, expected, replayed, queued, redriven, hastened,

@@ -10,7 +10,7 @@ use super::api::{Attempt, Delivery, DeliveryState, DeliverySummary, Job, LaneSto
 use super::export::{self, Export};
 use crate::config::parse_duration;
 use crate::operations::sources::api::secret_name;
-use crate::terminal::client::{Answer, Api, Client, refuse_unknown_source};
+use crate::terminal::client::{Api, ApiResponse, Client, refuse_unknown_source};
 use crate::terminal::exit::{Exit, Failure};
 use crate::terminal::format::{ago, at_least_one, query, text, time};
 use crate::terminal::id::Id;
@@ -185,7 +185,7 @@ impl Filters {
     }
 }
 
-fn table(items: &[Answer<DeliverySummary>]) -> Table {
+fn table(items: &[ApiResponse<DeliverySummary>]) -> Table {
     let mut table = Table::new(["DELIVERY", "RECEIVED", "SOURCE", "EVENT", "STATE", "COPIES", "BYTES", "PROVIDER ID"]);
     for item in items {
         table.row([

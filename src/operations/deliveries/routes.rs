@@ -19,7 +19,7 @@ use crate::api::path::Path;
 use crate::api::routes::Routes;
 use crate::operations::filter::{self, stored_key};
 use crate::store::deliveries;
-use crate::store::search::{like, replayable};
+use crate::store::search::{like, scan};
 
 #[rustfmt::skip]
 pub(super) fn table(routes: Routes) -> Routes {
@@ -129,7 +129,7 @@ fn by_source_and_event(parameters: &Parameters) -> Filter {
 async fn read_keys(operator: &Operator, range: Range) -> Result<(), ApiError> {
     let end = sql::nth_newest(&mut *operator.read().await?, range, EXAMINED + 1).await?;
     let after = end.unwrap_or(Uuid::from_u128(range.from.as_u128().saturating_sub(1)));
-    filter::read_keys(operator, replayable::Range { after, last: range.below }).await
+    filter::read_keys(operator, scan::Range { after, last: range.below }).await
 }
 
 async fn conflicts(

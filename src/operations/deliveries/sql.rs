@@ -10,7 +10,7 @@ use uuid::Uuid;
 use super::Range;
 use super::api::{DeliverySummary, Duplicate};
 use crate::config::OUTBOX;
-use crate::store::key_queries::has_key;
+use crate::store::ordering_keys::has_key;
 use crate::store::partitions::CLASSES;
 use crate::store::search::{STATE, like};
 

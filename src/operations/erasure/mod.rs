@@ -28,8 +28,8 @@ use crate::receive::stored_keys;
 use crate::sealing::DataKeys;
 use crate::store::audit::audit;
 use crate::store::scope::Scope;
-use crate::store::search::replayable::{self, Range};
-use crate::store::{LaneKey, deliveries, erase as content, key_queries, refusals, registry_queries};
+use crate::store::search::scan::{self, Range};
+use crate::store::{LaneKey, deliveries, erase as content, ordering_keys, refusals, registry};
 use api::Erasure;
 use families::Families;
 pub(super) use plan::plan;
@@ -97,7 +97,7 @@ async fn advance(pool: &PgPool, keys: &DataKeys, running: &RunningErasure) -> sq
 }
 
 /// The next deliveries that match an erasure's filter.
-struct Found {
+struct Matches {
     ids: Vec<Uuid>,
     families: Families,
     /// The id of the last delivery examined, or `None` if the search reached the end of the range.
@@ -112,8 +112,8 @@ async fn search(
     scope: &Scope,
     (range, limit): (Range, i64),
     deadline: Instant,
-) -> sqlx::Result<Option<Found>> {
-    let end = replayable::nth(&mut *single(pool).await?, range, EXAMINED).await?;
+) -> sqlx::Result<Option<Matches>> {
+    let end = scan::nth(&mut *single(pool).await?, range, EXAMINED).await?;
     let range = Range { last: end.unwrap_or(range.last), ..range };
     if scope.ordering_key.is_some() && !stored_keys::read_range(pool, keys, (range, scope.source), deadline).await? {
         return Ok(None);
@@ -121,7 +121,7 @@ async fn search(
     let mut has_read = false;
     loop {
         let mut tx = begin(pool).await?;
-        key_queries::without_jit(&mut tx).await?;
+        ordering_keys::without_jit(&mut tx).await?;
         // Deliveries may have been recorded in the range since `end` was found, so the scan must not stop short of it.
         let ids = content::next(&mut tx, range, 2 * EXAMINED, scope, limit).await?;
         let families = Families::of(&mut tx, scope, &ids).await?;
@@ -129,7 +129,7 @@ async fn search(
         // A delivery with unread keys counts as held. Read its keys, and look again.
         if has_read || !stored_keys::read(pool, keys, &families.held()).await? {
             let end = if ids.len() as i64 == limit { ids.last().copied() } else { end };
-            return Ok(Some(Found { ids, families, end }));
+            return Ok(Some(Matches { ids, families, end }));
         }
         has_read = true;
     }
@@ -155,9 +155,9 @@ async fn cancel_jobs(pool: &PgPool, ids: &[Uuid], actor: &str) -> sqlx::Result<(
 }
 
 /// Erases one batch of deliveries. The same transaction advances the erasure's cursor and updates its progress.
-async fn erase_batch(pool: &PgPool, running: &RunningErasure, found: &Found) -> sqlx::Result<()> {
+async fn erase_batch(pool: &PgPool, running: &RunningErasure, found: &Matches) -> sqlx::Result<()> {
     let mut tx = begin(pool).await?;
-    key_queries::without_jit(&mut tx).await?;
+    ordering_keys::without_jit(&mut tx).await?;
     legal_hold::keep_out(&mut tx).await?;
     let end = found.end.unwrap_or(running.scope.last);
     if !batch::move_cursor::<Erasure>(&mut tx, running.id, running.cursor, Some(end)).await? {
@@ -174,7 +174,7 @@ async fn erase_batch(pool: &PgPool, running: &RunningErasure, found: &Found) -> 
     let free: Vec<Uuid> = verdict.erased.iter().copied().collect();
     if !free.is_empty() {
         let mut keys: BTreeMap<i32, Vec<String>> = BTreeMap::new();
-        for (source, key) in key_queries::of(&mut tx, &free).await? {
+        for (source, key) in ordering_keys::of(&mut tx, &free).await? {
             keys.entry(source).or_default().push(key);
         }
         let lanes = lanes(&mut tx, |source| keys.get(&source).map_or(&[][..], Vec::as_slice)).await?;
@@ -188,7 +188,7 @@ async fn erase_batch(pool: &PgPool, running: &RunningErasure, found: &Found) -> 
 /// shows the ordering key, so the label must be erased too.
 async fn lanes<'k>(conn: &mut PgConnection, keys_of: impl Fn(i32) -> &'k [String]) -> sqlx::Result<Vec<LaneKey>> {
     let mut lanes = Vec::new();
-    for subscription in registry_queries::subscriptions(conn, true).await? {
+    for subscription in registry::subscriptions(conn, true).await? {
         lanes.extend(keys_of(subscription.source).iter().map(|key| lane(subscription.id, Some(key)).0));
     }
     Ok(lanes)
@@ -213,7 +213,7 @@ async fn finish(pool: &PgPool, running: &RunningErasure) -> sqlx::Result<()> {
     let mut after = Uuid::nil();
     loop {
         let mut tx = begin(pool).await?;
-        key_queries::without_jit(&mut tx).await?;
+        ordering_keys::without_jit(&mut tx).await?;
         legal_hold::keep_out(&mut tx).await?;
         let covered = content::refusals(&mut tx, &running.scope, after, BATCH).await?;
         if let Some(last) = covered.last() {

@@ -11,7 +11,7 @@ use crate::database::begin;
 use crate::operations::batch::EXAMINED;
 use crate::receive::stored_keys;
 use crate::store::scope::Scope;
-use crate::store::{erase as content, key_queries};
+use crate::store::{erase as content, ordering_keys};
 
 /// Counts what an erasure would affect. Returns `None` if that takes longer than `limit`. The caller must hold no
 /// connection.
@@ -49,7 +49,7 @@ pub(crate) async fn plan(
         range.after = end;
     }
     let mut tx = begin(pool).await?;
-    key_queries::without_jit(&mut tx).await?;
+    ordering_keys::without_jit(&mut tx).await?;
     (plan.refusals, plan.held_refusals) = content::count_refusals(&mut tx, scope).await?;
     if unfinished {
         plan.messages = content::count_messages(&mut tx, scope, OUTBOX).await?;

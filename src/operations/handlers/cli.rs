@@ -5,7 +5,7 @@ use serde_json::json;
 use super::api::{DeclaredHandler, Handler, Handover, RedriveRequest, RetireRequest, Retirement};
 use crate::config::Name;
 use crate::plural::counted;
-use crate::terminal::client::{Answer, Api, Client};
+use crate::terminal::client::{Api, ApiResponse, Client};
 use crate::terminal::exit::{Exit, Failure};
 use crate::terminal::format::text;
 use crate::terminal::job_count::JobCount;
@@ -125,7 +125,7 @@ fn moved(done: &Handover) -> String {
     line
 }
 
-fn table(items: &[Answer<Handler>]) -> Table {
+fn table(items: &[ApiResponse<Handler>]) -> Table {
     let mut table = Table::new(["HANDLER", "KIND", "ORDER", "WORKERS", "STATE", "SOURCES"]);
     for handler in items.iter().map(|handler| &handler.row) {
         table.row([

@@ -15,12 +15,12 @@ use crate::operations::{ActionError, BATCHES, must_exist};
 use crate::receive::stored_keys;
 use crate::sealing::DataKeys;
 use crate::store::audit::audit;
-use crate::store::cancel::{self, Epitaph, FIRST};
+use crate::store::cancel::{self, CancelNote, FIRST};
 use crate::store::deliveries::{self, Locked, Stored};
 use crate::store::derived_keys::of_job;
 use crate::store::handover::{self as store, Movable};
 use crate::store::record::NewJob;
-use crate::store::registry_queries::{self, Place, SubscriptionRow};
+use crate::store::registry::{self, SubscriptionIds, SubscriptionRow};
 use crate::store::{JobKey, durable_steps, lanes, pauses, processes, replays, session};
 use crate::telemetry;
 
@@ -77,9 +77,9 @@ pub(crate) async fn redrive(
         };
         after = last.key();
         let mut tx = begin(pool).await?;
-        registry_queries::lock_shared(&mut tx).await?;
+        registry::lock_shared(&mut tx).await?;
         let whole = picked.len() as i64 == BATCH;
-        let batch = Batch { keys, old: &old, new: &new, from, to };
+        let batch = RedriveBatch { keys, old: &old, new: &new, from, to };
         let (moved, made) = batch.move_all(&mut tx, &picked).await?;
         if moved > 0 {
             batches += 1;
@@ -114,7 +114,7 @@ async fn load_subscriptions(
     from: &str,
     to: &str,
     dry_run: bool,
-) -> Result<(Vec<Place>, HashMap<i32, SubscriptionRow>), ActionError> {
+) -> Result<(Vec<SubscriptionIds>, HashMap<i32, SubscriptionRow>), ActionError> {
     if from == to {
         return Err(ActionError::Itself(to.to_owned()));
     }
@@ -122,7 +122,7 @@ async fn load_subscriptions(
     must_exist(&mut conn, Some(from), None).await?;
     must_exist(&mut conn, Some(to), None).await?;
     let mut old = Vec::new();
-    for place in registry_queries::places(&mut conn, Some(from), None).await? {
+    for place in registry::places(&mut conn, Some(from), None).await? {
         let (movable, _) = store::count(&mut conn, &[place.subscription]).await?;
         if movable > 0 {
             old.push(place);
@@ -136,13 +136,13 @@ async fn load_subscriptions(
     if !gone.is_empty() && !dry_run {
         // Transaction: the subscriptions commit together with the registry's new generation number.
         let mut tx = begin(pool).await?;
-        registry_queries::lock(&mut tx).await?;
-        registry_queries::subscribe_inactive(&mut tx, &gone, to).await?;
+        registry::lock(&mut tx).await?;
+        registry::subscribe_inactive(&mut tx, &gone, to).await?;
         pauses::resolve(&mut tx).await?;
-        registry_queries::raise(&mut tx).await?;
+        registry::raise(&mut tx).await?;
         tx.commit().await?;
     }
-    let snapshot = registry_queries::snapshot(&mut *single(pool).await?).await?;
+    let snapshot = registry::snapshot(&mut *single(pool).await?).await?;
     let taken =
         snapshot.subscriptions.into_iter().filter(|s| (s.active || gone.contains(&s.source)) && s.handler == to);
     let new: HashMap<i32, SubscriptionRow> = taken.map(|subscription| (subscription.source, subscription)).collect();
@@ -152,9 +152,9 @@ async fn load_subscriptions(
     if missing.is_empty() { Ok((old, new)) } else { Err(ActionError::NotTaken { to: to.to_owned(), sources: missing }) }
 }
 
-struct Batch<'a> {
+struct RedriveBatch<'a> {
     keys: &'a DataKeys,
-    old: &'a [Place],
+    old: &'a [SubscriptionIds],
     new: &'a HashMap<i32, SubscriptionRow>,
     from: &'a str,
     to: &'a str,
@@ -170,7 +170,7 @@ struct Move<'a> {
     events: Vec<i32>,
 }
 
-impl Batch<'_> {
+impl RedriveBatch<'_> {
     /// Moves a batch of jobs. Returns how many old jobs were ended and how many new jobs were created. The lock order
     /// is the same as in a replay: deliveries, dead jobs, lanes, jobs. Both handlers' lanes are locked together.
     async fn move_all(&self, tx: &mut PgConnection, picked: &[Movable]) -> sqlx::Result<(i64, i64)> {
@@ -270,12 +270,12 @@ impl Batch<'_> {
         let dead: Vec<JobKey> = dead.iter().map(|job| job.key()).collect();
         let keys: Vec<JobKey> = queued.iter().map(|job| job.key()).collect();
         let locked: Vec<&[u8]> = queued.iter().filter_map(|job| job.lane.as_deref()).collect();
-        let epitaph = Epitaph { text: &text, redriven_to: Some(self.to) };
+        let note = CancelNote { text: &text, redriven_to: Some(self.to) };
         let mut ended: HashSet<JobKey> = HashSet::new();
         for (delivery, event, subscription, run) in store::hand_over(&mut *tx, &dead, self.to, &text).await? {
             ended.insert(JobKey { delivery, event, subscription, run });
         }
-        ended.extend(cancel::cancel(tx, &keys, &locked, false, epitaph).await?.iter().map(|job| job.key()));
+        ended.extend(cancel::cancel(tx, &keys, &locked, false, note).await?.iter().map(|job| job.key()));
         Ok(ended)
     }
 }

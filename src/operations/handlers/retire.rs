@@ -7,8 +7,8 @@ use crate::database::{begin, single};
 use crate::operations::jobs::{Cancellation, Cancelled, end};
 use crate::operations::{ActionError, must_exist};
 use crate::store::audit::audit;
-use crate::store::cancel::{Selection, count};
-use crate::store::{compensations, registry_queries, unserved};
+use crate::store::cancel::{JobSelection, count};
+use crate::store::{compensations, registry, unserved};
 
 /// The result of retiring a handler.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,14 +30,14 @@ pub(crate) struct Retired {
 pub(crate) async fn retire(pool: &PgPool, handler: &str, actor: &str, force: bool) -> Result<Retired, ActionError> {
     let mut tx = begin(pool).await?;
     must_exist(&mut tx, Some(handler), None).await?;
-    registry_queries::lock(&mut tx).await?;
+    registry::lock(&mut tx).await?;
     let steps = if force { 0 } else { compensations::awaited(&mut tx, handler).await? };
     if steps > 0 {
         return Err(ActionError::Undoes { handler: handler.to_owned(), steps });
     }
-    let changed = registry_queries::retire(&mut tx, handler).await?;
+    let changed = registry::retire(&mut tx, handler).await?;
     if changed {
-        registry_queries::raise(&mut tx).await?;
+        registry::raise(&mut tx).await?;
         let detail = json!({ "before": "active", "after": "retired" });
         audit(&mut tx, actor, "handler.retire", handler, &detail).await?;
     }
@@ -55,9 +55,9 @@ pub(crate) async fn sweep(pool: &PgPool) -> sqlx::Result<()> {
 }
 
 async fn end_all(pool: &PgPool, handler: &str, actor: &str) -> sqlx::Result<Cancelled> {
-    let places = registry_queries::places(&mut *single(pool).await?, Some(handler), None).await?;
+    let places = registry::places(&mut *single(pool).await?, Some(handler), None).await?;
     let subscriptions = Some(places.iter().map(|place| place.subscription).collect());
-    let wanted = Selection { subscriptions, ..Selection::default() };
+    let wanted = JobSelection { subscriptions, ..JobSelection::default() };
     let asked = json!({ "handler": handler });
     let order = Cancellation { text: "its handler was retired", actor, asked: &asked, retired: Some(handler) };
     let mut done = end(pool, &wanted, order).await?;

@@ -5,7 +5,7 @@ use serde_json::json;
 use super::api::{CancelRequest, CancelResult, QueuedJob, QueuedState};
 use crate::config::Name;
 use crate::plural::counted;
-use crate::terminal::client::{Answer, Api, Client};
+use crate::terminal::client::{Api, ApiResponse, Client};
 use crate::terminal::exit::{Exit, Failure};
 use crate::terminal::format::{query, text};
 use crate::terminal::id::Id;
@@ -168,7 +168,7 @@ async fn cancel(invocation: &Invocation, args: &Cancel) -> Result<Exit, Failure>
     Ok(Exit::Done)
 }
 
-fn table(items: &[Answer<QueuedJob>]) -> Table {
+fn table(items: &[ApiResponse<QueuedJob>]) -> Table {
     let mut table = Table::new(["DELIVERY", "EVENT", "RUN", "SOURCE", "HANDLER", "STATE", "DUE", "FAILURES", "LANE"]);
     for job in items {
         let state = match job.paused && job.state != QueuedState::Running {

@@ -12,8 +12,8 @@ use uuid::Uuid;
 use super::{ActionError, BATCH, BATCHES, Command, Feature, must_exist};
 use crate::database::{begin, single};
 use crate::store::audit::audit;
-use crate::store::cancel::{self as store, Epitaph, FIRST, Picked, Selection};
-use crate::store::{JobKey, registry_queries, session};
+use crate::store::cancel::{self as store, CancelNote, FIRST, JobSelection, Picked};
+use crate::store::{JobKey, registry, session};
 use crate::telemetry;
 
 pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Command>()] };
@@ -97,34 +97,28 @@ pub(crate) async fn count_cancellable(pool: &PgPool, filter: &JobFilter) -> Resu
     Ok(Cancelled { cancelled, running: if filter.running { 0 } else { running }, more: false })
 }
 
-async fn select(pool: &PgPool, filter: &JobFilter) -> Result<Selection, ActionError> {
+async fn select(pool: &PgPool, filter: &JobFilter) -> Result<JobSelection, ActionError> {
     let (handler, source) = (filter.handler.as_deref(), filter.source.as_deref());
     let mut conn = single(pool).await?;
     must_exist(&mut conn, handler, source).await?;
     let subscriptions = match (handler, source) {
         (None, None) => None,
-        _ => Some(
-            registry_queries::places(&mut conn, handler, source)
-                .await?
-                .iter()
-                .map(|place| place.subscription)
-                .collect(),
-        ),
+        _ => Some(registry::places(&mut conn, handler, source).await?.iter().map(|place| place.subscription).collect()),
     };
     let JobFilter { delivery, event, run, running, .. } = *filter;
-    Ok(Selection { subscriptions, delivery, event, run, running })
+    Ok(JobSelection { subscriptions, delivery, event, run, running })
 }
 
 /// Selects the next jobs to cancel, without locking them. A transaction is needed only to keep the planner settings
 /// local to this query.
-async fn pick(pool: &PgPool, selection: &Selection, after: JobKey) -> sqlx::Result<Vec<Picked>> {
+async fn pick(pool: &PgPool, selection: &JobSelection, after: JobKey) -> sqlx::Result<Vec<Picked>> {
     let mut tx = begin(pool).await?;
     session::plan_by_index(&mut tx).await?;
     store::pick(&mut tx, selection, after, BATCH).await
 }
 
 /// Cancels the selected jobs in batches. Transaction: each batch commits together with its audit record.
-pub(crate) async fn end(pool: &PgPool, selection: &Selection, order: Cancellation<'_>) -> sqlx::Result<Cancelled> {
+pub(crate) async fn end(pool: &PgPool, selection: &JobSelection, order: Cancellation<'_>) -> sqlx::Result<Cancelled> {
     let Cancellation { text, actor, asked, retired } = order;
     let mut done = Cancelled::default();
     let mut after = FIRST;
@@ -136,16 +130,16 @@ pub(crate) async fn end(pool: &PgPool, selection: &Selection, order: Cancellatio
         after = last.key();
         let mut tx = begin(pool).await?;
         if let Some(handler) = retired {
-            registry_queries::lock_shared(&mut tx).await?;
-            if !registry_queries::is_retired(&mut tx, handler).await? {
+            registry::lock_shared(&mut tx).await?;
+            if !registry::is_retired(&mut tx, handler).await? {
                 return Ok(done);
             }
         }
         let keys: Vec<_> = picked.iter().map(|job| job.key()).collect();
         let lanes: Vec<&[u8]> = picked.iter().filter_map(|job| job.lane.as_deref()).collect();
         store::lock(&mut tx, &lanes).await?;
-        let epitaph = Epitaph { text, redriven_to: None };
-        let ended = store::cancel(&mut tx, &keys, &lanes, selection.running, epitaph).await?.len() as i64;
+        let note = CancelNote { text, redriven_to: None };
+        let ended = store::cancel(&mut tx, &keys, &lanes, selection.running, note).await?.len() as i64;
         if ended > 0 {
             let detail = json!({ "asked": asked, "cancelled": ended, "text": text });
             audit(&mut tx, actor, "jobs.cancel", "jobs", &detail).await?;

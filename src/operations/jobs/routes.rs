@@ -19,7 +19,7 @@ use crate::api::parameters::{CURSOR, HANDLER, LIMIT, Parameter, Parameters, SOUR
 use crate::api::routes::Routes;
 use crate::operations::deliveries::{delivery_id, must_exist};
 use crate::receive::arrival::lane;
-use crate::store::{JobKey, registry_queries};
+use crate::store::{JobKey, registry};
 
 #[rustfmt::skip]
 pub(super) fn table(routes: Routes) -> Routes {
@@ -79,7 +79,7 @@ async fn filter(conn: &mut PgConnection, parameters: &Parameters) -> Result<Filt
         ..Filter::default()
     };
     if handler.is_some() || source.is_some() || key.is_some() {
-        let places = registry_queries::places(conn, handler, source).await?;
+        let places = registry::places(conn, handler, source).await?;
         // A lane's id is a hash of the subscription and the ordering key, so no query is needed to find the lanes.
         filter.lanes =
             key.map(|key| places.iter().map(|place| lane(place.subscription, Some(key)).0.to_vec()).collect());

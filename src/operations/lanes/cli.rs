@@ -6,7 +6,7 @@ use serde_json::json;
 use super::LaneAction;
 use super::api::{Lane, LaneChange, LaneRequest};
 use crate::plural::counted;
-use crate::terminal::client::{Answer, Api, Client};
+use crate::terminal::client::{Api, ApiResponse, Client};
 use crate::terminal::exit::{Exit, Failure};
 use crate::terminal::format::{query, text};
 use crate::terminal::job_count::JobCount;
@@ -20,21 +20,21 @@ pub(crate) enum Command {
     /// List lanes that are busy or stopped, or that have dead jobs
     List(List),
     /// Show a lane with its next job
-    Show(One),
+    Show(LaneArgs),
     /// Pause a lane: a running job ends normally, and no other starts
-    Pause(One),
+    Pause(LaneArgs),
     /// Continue a lane after a pause or a halt; the job that halted it is tried first
-    Resume(One),
+    Resume(LaneArgs),
     /// Mark a lane's first job as dead, and continue with the next
     #[command(
         after_help = "The skipped job can be redriven: `hookgate replay DELIVERY`. It then runs next in its lane."
     )]
-    Skip(One),
+    Skip(LaneArgs),
     /// Mark all queued jobs of a lane as dead
     #[command(after_help = "To queue a job again, run `hookgate replay DELIVERY`. A running job ends normally.")]
     Cancel {
         #[command(flatten)]
-        one: One,
+        one: LaneArgs,
         #[command(flatten)]
         count: JobCount,
     },
@@ -62,7 +62,7 @@ pub(crate) struct List {
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct One {
+pub(crate) struct LaneArgs {
     /// The lane's id, as `list` shows it
     id: LaneId,
     #[command(flatten)]
@@ -87,9 +87,9 @@ impl std::str::FromStr for LaneId {
 impl Run for Command {
     async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
         let screen = invocation.screen;
-        let (action, One { id, api }, count) = match self {
+        let (action, LaneArgs { id, api }, count) = match self {
             Command::List(args) => return list(invocation, args).await,
-            Command::Show(One { id, api }) => {
+            Command::Show(LaneArgs { id, api }) => {
                 let lane = Client::connect(invocation, api)?.get::<Lane>(&format!("lanes/{}", id.0), &[]).await?;
                 details(&lane).iter().for_each(|line| screen.line(line));
                 screen.value(&lane);
@@ -132,7 +132,7 @@ fn result_line(action: LaneAction, LaneChange { left, lane }: &LaneChange) -> St
     }
 }
 
-fn table(items: &[Answer<Lane>]) -> Table {
+fn table(items: &[ApiResponse<Lane>]) -> Table {
     let mut table =
         Table::new(["LANE", "HANDLER", "SOURCE", "STATE", "PENDING", "FAILURES", "NEXT TRY", "GAPS", "KEY"]);
     for lane in items {
@@ -193,7 +193,7 @@ mod tests {
     use super::*;
     use crate::terminal::samples::{ID, TIME, answer, cells};
 
-    fn halted(changes: serde_json::Value) -> Answer<Lane> {
+    fn halted(changes: serde_json::Value) -> ApiResponse<Lane> {
         let head = json!({"delivery": ID, "event": 0, "run": 0, "attempt": 2, "failures": 2, "next_try": TIME, "blocked_seconds": 61.4});
         let lane = json!({
             "id": "00ff", "key": "in_1", "handler": "billing", "source": "stripe", "order": "lane", "state": "halted",

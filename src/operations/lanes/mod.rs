@@ -17,8 +17,8 @@ use super::{Command, Feature};
 use crate::database::begin;
 use crate::store::audit::audit;
 use crate::store::dead::{self, Requester};
-use crate::store::lane_acts::{self, DeadHead, LockedLane};
-use crate::store::{LaneKey, deliveries, key_queries, lanes};
+use crate::store::lane_actions::{self, DeadHead, LockedLane};
+use crate::store::{LaneKey, deliveries, lanes, ordering_keys};
 
 pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Command>()] };
 
@@ -123,7 +123,7 @@ pub(crate) async fn act(pool: &PgPool, lane: &LaneKey, act: LaneAction, actor: &
     };
     let left = carry_out(&mut tx, lane, change, locked.latest).await?;
     let name = hex::encode(lane);
-    let after = lane_acts::lock(&mut tx, lane).await?.ok_or(LaneError::NotFound)?;
+    let after = lane_actions::lock(&mut tx, lane).await?.ok_or(LaneError::NotFound)?;
     let detail = json!({ "was": locked.state, "left": left, "before": locked.as_text(), "after": after.as_text() });
     audit(&mut tx, actor, &format!("lane.{}", act.as_str()), &name, &detail).await?;
     tx.commit().await?;
@@ -144,12 +144,12 @@ async fn lock(
             deliveries::lock(&mut tx, &[job.delivery]).await?;
             lanes::lock(&mut tx, &[(job.delivery, job.event)], &[]).await?;
         }
-        let locked = lane_acts::lock(&mut tx, lane).await?.ok_or(LaneError::NotFound)?;
+        let locked = lane_actions::lock(&mut tx, lane).await?.ok_or(LaneError::NotFound)?;
         if locked.state != "halted" {
             return Ok((tx, locked, None));
         }
-        key_queries::without_jit(&mut tx).await?;
-        let head = lane_acts::dead_head(&mut tx, lane).await?;
+        ordering_keys::without_jit(&mut tx).await?;
+        let head = lane_actions::dead_head(&mut tx, lane).await?;
         if act != LaneAction::Resume || head.is_none() || head == known {
             return Ok((tx, locked, head));
         }
@@ -161,22 +161,22 @@ async fn lock(
 async fn carry_out(tx: &mut PgConnection, lane: &LaneKey, change: Change, latest: bool) -> Result<i64, LaneError> {
     match change {
         Change::Nothing => {}
-        Change::Pause => lane_acts::pause(tx, lane).await?,
-        Change::PauseLater => lane_acts::set_pausing(tx, lane, true).await?,
-        Change::PauseNotAfterAll => lane_acts::set_pausing(tx, lane, false).await?,
-        Change::Resume => lane_acts::resume(tx, lane).await?,
+        Change::Pause => lane_actions::pause(tx, lane).await?,
+        Change::PauseLater => lane_actions::set_pausing(tx, lane, true).await?,
+        Change::PauseNotAfterAll => lane_actions::set_pausing(tx, lane, false).await?,
+        Change::Resume => lane_actions::resume(tx, lane).await?,
         Change::SkipHead { resumes } => {
-            let (head, has_failed) = lane_acts::head(&mut *tx, lane, latest).await?.ok_or(LaneError::Empty)?;
+            let (head, has_failed) = lane_actions::head(&mut *tx, lane, latest).await?.ok_or(LaneError::Empty)?;
             if resumes && !has_failed {
                 return Err(LaneError::HeadIsDead);
             }
-            let left = lane_acts::mark_dead(&mut *tx, lane, Some(head), "skipped by an operator").await?;
+            let left = lane_actions::mark_dead(&mut *tx, lane, Some(head), "skipped by an operator").await?;
             if resumes {
-                lane_acts::resume(tx, lane).await?;
+                lane_actions::resume(tx, lane).await?;
             }
             return Ok(left);
         }
-        Change::CancelAll => return Ok(lane_acts::mark_dead(tx, lane, None, "cancelled by an operator").await?),
+        Change::CancelAll => return Ok(lane_actions::mark_dead(tx, lane, None, "cancelled by an operator").await?),
     }
     Ok(0)
 }

@@ -17,7 +17,7 @@ use crate::api::confirmation::confirm_jobs;
 use crate::api::cursor::{self, Page};
 use crate::api::error::ApiError;
 use crate::api::parameters::{CURSOR, HANDLER, LIMIT, Parameter, Parameters, SOURCE};
-use crate::api::path::{Acted, Path, Segment};
+use crate::api::path::{ActionPath, Path, Segment};
 use crate::api::routes::Routes;
 use crate::receive::arrival::storable_key;
 use crate::store::LaneKey;
@@ -116,7 +116,7 @@ async fn read(operator: &Operator, lane: &LaneKey) -> Result<Lane, ApiError> {
 async fn act(
     State(operator): State<Arc<Operator>>,
     caller: MayOperate,
-    Acted(Id(lane), act): Acted<Id, LaneAction>,
+    ActionPath(Id(lane), act): ActionPath<Id, LaneAction>,
     Body(LaneRequest { count }): Body<LaneRequest>,
 ) -> Result<Json<LaneChange>, ApiError> {
     if let Some(count) = count {

@@ -9,9 +9,9 @@ use uuid::Uuid;
 
 use super::api::{LaneState, Ordering};
 use crate::sealing::DataKeys;
-use crate::store::lane_acts::DEAD_HEAD;
+use crate::store::lane_actions::DEAD_HEAD;
 use crate::store::search::Stamp;
-use crate::store::{LaneKey, data_keys, key_queries};
+use crate::store::{LaneKey, data_keys, ordering_keys};
 
 /// A lane and its next job.
 #[derive(Debug, Clone, PartialEq, FromRow)]
@@ -139,7 +139,7 @@ pub(crate) async fn list(
           order by l.lane limit $7",
         examined(filter)
     );
-    key_queries::without_jit(&mut *conn).await?;
+    ordering_keys::without_jit(&mut *conn).await?;
     let mut rows: Vec<LaneRow> = sqlx::query_as(AssertSqlSafe(sql))
         .bind(after)
         .bind(examine)
@@ -171,7 +171,7 @@ pub(crate) async fn nth(
 pub(crate) async fn one(conn: &mut PgConnection, keys: &DataKeys, lane: &LaneKey) -> sqlx::Result<Option<LaneRow>> {
     let sql =
         format!("{SELECT} from hookgate.lanes l {FROM} left join lateral ({DEAD_HEAD}) x on true where l.lane = $1");
-    key_queries::without_jit(&mut *conn).await?;
+    ordering_keys::without_jit(&mut *conn).await?;
     let lane = sqlx::query_as(AssertSqlSafe(sql)).bind(lane.as_slice());
     let mut row: Option<LaneRow> = lane.fetch_optional(&mut *conn).await?;
     if let Some(row) = &mut row {

@@ -3,7 +3,7 @@
 use super::api::{PauseChange, PauseRequest};
 use crate::config::Name;
 use crate::store::pauses::{PauseKind, PauseRow};
-use crate::terminal::client::{Answer, Api, Client};
+use crate::terminal::client::{Api, ApiResponse, Client};
 use crate::terminal::exit::{Exit, Failure};
 use crate::terminal::format::text;
 use crate::terminal::table::Table;
@@ -96,7 +96,7 @@ impl Run for Resume {
     }
 }
 
-fn print_result(invocation: &Invocation, sentence: &str, done: &Answer<PauseChange>) {
+fn print_result(invocation: &Invocation, sentence: &str, done: &ApiResponse<PauseChange>) {
     let screen = invocation.screen;
     screen.line(sentence);
     match done.pauses.is_empty() {

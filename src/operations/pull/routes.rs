@@ -33,7 +33,7 @@ use crate::job::Outcome;
 use crate::serve::Line;
 use crate::store::JobKey;
 use crate::store::search::Stamp;
-use reported_text::Reason;
+use reported_text::ReportedText;
 
 #[rustfmt::skip]
 pub(super) fn table(routes: Routes) -> Routes {
@@ -206,7 +206,7 @@ pub(crate) struct JobFailed {
     delay: Option<String>,
     /// Why the job failed. Of a long text, the beginning and the end are kept.
     #[schemars(with = "Option<String>")]
-    reason: Option<Reason>,
+    reason: Option<ReportedText>,
     /// Whether the failure is permanent, so that the job must not be retried.
     #[serde(default)]
     permanent: bool,
@@ -234,7 +234,7 @@ async fn nack(
         ));
     }
     let outcome = if permanent { Outcome::Permanent } else { Outcome::Failed { retry_after } };
-    let reason = why.and_then(Reason::into_text).unwrap_or_else(|| "its worker gave no reason".to_owned());
+    let reason = why.and_then(ReportedText::into_text).unwrap_or_else(|| "its worker gave no reason".to_owned());
     let result = AttemptResult::new(outcome, Some(reason));
     worker(&operator)?.report(&name, &claim, read(&job)?, result).await?;
     Ok(Json(JobReported {}))

@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use crate::api::body::RequestBody;
 use crate::api::masking::HeaderLine;
-use crate::explain::Reason;
+use crate::explain::Diagnosis;
 use crate::operations::deliveries::api::Body;
 use crate::receive::refusal_log::{Count, Refusal};
 use crate::states::states;
@@ -54,7 +54,7 @@ pub(super) struct KeptRefusal {
 pub(super) struct Explanation {
     pub(super) accepted: bool,
     pub(super) verdict: String,
-    pub(super) reasons: Vec<Reason>,
+    pub(super) reasons: Vec<Diagnosis>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]

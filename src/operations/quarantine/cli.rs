@@ -12,7 +12,7 @@ use super::api::{
 };
 use crate::config::parse_duration;
 use crate::receive::refusal_log::Refusal;
-use crate::terminal::client::{Answer, Api, Client, refuse_unknown_source};
+use crate::terminal::client::{Api, ApiResponse, Client, refuse_unknown_source};
 use crate::terminal::exit::{Exit, Failure};
 use crate::terminal::format::{ago, query, text, time};
 use crate::terminal::table::Table;
@@ -231,7 +231,7 @@ async fn release(invocation: &Invocation, args: &Release) -> Result<Exit, Failur
     let mut items = Vec::new();
     // One API call releases only a limited batch, so follow the cursor until all requests are processed.
     loop {
-        let page = client.post::<Released<Answer<ReleasedItem>>>("refusals/release", &request).await?;
+        let page = client.post::<Released<ApiResponse<ReleasedItem>>>("refusals/release", &request).await?;
         items.extend_from_slice(&page.items);
         request.cursor.clone_from(&page.next);
         if page.next.is_none() {

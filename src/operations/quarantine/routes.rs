@@ -24,12 +24,12 @@ use crate::api::masking;
 use crate::api::parameters::{AFTER, BEFORE, CURSOR, LIMIT, Parameter, Parameters, SOURCE, bound};
 use crate::api::path::{Path, Segment};
 use crate::api::routes::Routes;
-use crate::explain::Answer;
+use crate::explain::Treatment;
 use crate::headers;
 use crate::operations::deliveries::{self, Range};
 use crate::receive::release;
 use crate::store::search::Stamp;
-use crate::store::{refusals as store, registry_queries};
+use crate::store::{refusals as store, registry};
 
 #[rustfmt::skip]
 pub(super) fn table(routes: Routes) -> Routes {
@@ -65,12 +65,12 @@ async fn list(
     Ok(Json(Page::cut(items, limit, |last| cursor::of_delivery(last.id))))
 }
 
-impl From<Answer> for Explanation {
-    fn from(answer: Answer) -> Self {
+impl From<Treatment> for Explanation {
+    fn from(answer: Treatment) -> Self {
         let verdict = answer.verdict().to_owned();
         match answer {
-            Answer::Delivery | Answer::Handshake => Self { accepted: true, verdict, reasons: Vec::new() },
-            Answer::Refused(_, reasons) => Self { accepted: false, verdict, reasons },
+            Treatment::Delivery | Treatment::Handshake => Self { accepted: true, verdict, reasons: Vec::new() },
+            Treatment::Refused(_, reasons) => Self { accepted: false, verdict, reasons },
         }
     }
 }
@@ -173,7 +173,7 @@ async fn release(
     }
     let mut reading = operator.read().await?;
     if let Some(source) = &filter.source
-        && !registry_queries::known(&mut reading, "", source).await?.1
+        && !registry::known(&mut reading, "", source).await?.1
     {
         return Err(ApiError::Unknown(format!("filter.source: no source has the name '{}'", source.escape_debug())));
     }

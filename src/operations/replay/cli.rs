@@ -12,7 +12,7 @@ use crate::operations::bulk_replay::cli::{FILTERS, StartArgs};
 use crate::operations::deliveries::api::{DeliverySummary, Job};
 use crate::operations::handlers::api::Handler;
 use crate::store::pauses::PauseRow;
-use crate::terminal::client::{Answer, Api, Client};
+use crate::terminal::client::{Api, ApiResponse, Client};
 use crate::terminal::exit::{Exit, Failure};
 use crate::terminal::format::text;
 use crate::terminal::id::Id;
@@ -48,7 +48,7 @@ pub(super) struct Args {
 #[derive(Serialize)]
 struct Output<'a> {
     #[serde(flatten)]
-    done: &'a Answer<Replayed>,
+    done: &'a ApiResponse<Replayed>,
     delivery: Uuid,
     /// Why the jobs can't start yet.
     held: Vec<String>,

@@ -24,13 +24,13 @@ use crate::config::Pattern;
 use crate::database::begin;
 use crate::receive::arrival::{JobOptions, storable_key};
 use crate::receive::stored_keys;
-use crate::registry::Received;
+use crate::registry::RequestParts;
 use crate::sealing::DataKeys;
 use crate::store::audit::audit;
 use crate::store::batch_events;
 use crate::store::deliveries::{self, Locked, Stored};
 use crate::store::record::NewJob;
-use crate::store::registry_queries::{self, SubscriptionRow};
+use crate::store::registry::{self, SubscriptionRow};
 use crate::store::replays::{self, ExistingJob};
 use crate::store::{commands, session};
 use crate::telemetry;
@@ -105,7 +105,7 @@ pub(super) async fn replay_in_transaction(
     actor: &str,
 ) -> Result<Replayed, ReplayError> {
     // This lock makes a concurrent handler retirement wait, so that the retirement also cancels the jobs queued here.
-    registry_queries::lock_shared(&mut *tx).await?;
+    registry::lock_shared(&mut *tx).await?;
     session::plan_by_index(&mut *tx).await?;
     // This lock serializes concurrent replays of a delivery, so the second replay sees the jobs that the first created.
     let locked = deliveries::lock(&mut *tx, ids).await?;
@@ -115,7 +115,7 @@ pub(super) async fn replay_in_transaction(
         return Err(ReplayError::Erased(at));
     }
     stored_keys::read_locked(&mut *tx, keys, ids).await?;
-    let snapshot = registry_queries::snapshot(&mut *tx).await?;
+    let snapshot = registry::snapshot(&mut *tx).await?;
     let jobs = replays::existing_jobs(&mut *tx, ids).await?;
 
     let mut done = Replayed::default();
@@ -241,8 +241,12 @@ pub(super) fn job(stored: Option<&Stored>, locked: &Locked, event: i32, subscrip
     let (_, key, version) = facts(locked, event);
     let placed = stored.zip(subscription.routing.placement()).map(|(stored, placement)| {
         let element = batch_events::nth(locked.batch.as_ref(), event).and_then(|event| event.pointer.as_deref());
-        let received =
-            Received { method: &stored.method, target: &stored.target, headers: &stored.headers, body: &stored.body };
+        let received = RequestParts {
+            method: &stored.method,
+            target: &stored.target,
+            headers: &stored.headers,
+            body: &stored.body,
+        };
         received.place_one(&stored.provider, element, &placement)
     });
     let placed = placed.unwrap_or_default();

@@ -4,7 +4,7 @@
 use serde_json::json;
 
 use super::api::Call;
-use crate::terminal::client::{Answer, Api, Client, segment};
+use crate::terminal::client::{Api, ApiResponse, Client, segment};
 use crate::terminal::exit::{Exit, Failure};
 use crate::terminal::format::{text, time};
 use crate::terminal::table::Table;
@@ -38,7 +38,7 @@ impl Run for Args {
     }
 }
 
-fn table(items: &[Answer<Call>]) -> Table {
+fn table(items: &[ApiResponse<Call>]) -> Table {
     let mut table = Table::new(["CALLED", "STEP", "CALLER", "OPERATION", "OUTCOME", "DELIVERY", "STATE"]);
     for item in items {
         table.row([

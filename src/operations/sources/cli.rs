@@ -9,7 +9,7 @@ use super::api::{
 };
 use crate::config::{Name, parse_duration, show_duration};
 use crate::sealing::KeyAge;
-use crate::terminal::client::{Answer, Api, Client};
+use crate::terminal::client::{Api, ApiResponse, Client};
 use crate::terminal::exit::{Exit, Failure};
 use crate::terminal::format::text;
 use crate::terminal::table::Table;
@@ -129,7 +129,7 @@ async fn pair(invocation: &Invocation, args: &Pair) -> Result<Exit, Failure> {
     }
 }
 
-fn table(items: &[Answer<Source>]) -> Table {
+fn table(items: &[ApiResponse<Source>]) -> Table {
     let mut table = Table::new(["SOURCE", "PROVIDER", "SECRETS", "PAIRED", "SIGNED", "PAIRING", "SECRETS LAST USED"]);
     for source in items {
         table.row([

@@ -25,7 +25,7 @@ use crate::config::{RetentionClass, parse_duration};
 use crate::receive::pairing_window;
 use crate::store::configuration::{self, Limits};
 use crate::store::search::Stamp;
-use crate::store::search::pairing_queries;
+use crate::store::search::pairing;
 use crate::store::secret_uses::{self, UseRow};
 
 #[rustfmt::skip]
@@ -56,8 +56,8 @@ async fn list(State(operator): State<Arc<Operator>>) -> Result<Json<Page<Source>
 async fn show(State(operator): State<Arc<Operator>>, Path(name): Path<String>) -> Result<Json<SourceDetail>, ApiError> {
     let mut reading = operator.read().await?;
     let row = sql::sources(&mut reading).await?.into_iter().find(|row| row.name == name).ok_or(NO_SOURCE)?;
-    let window = pairing_queries::window(&mut reading, &name).await?;
-    let rows = pairing_queries::secrets(&mut reading, &name).await?;
+    let window = pairing::window(&mut reading, &name).await?;
+    let rows = pairing::secrets(&mut reading, &name).await?;
     let uses = secret_uses::all(&mut reading).await?;
     let (settings, limits) = (operator.settings(), configuration::limits(&mut reading).await?);
     let secrets = rows.into_iter().map(|row| {

@@ -8,7 +8,7 @@ use super::api::Attention;
 use crate::config::show_duration;
 use crate::operations::breakers::api::{Breaker, BreakerState};
 use crate::operations::traffic::api::Backlog;
-use crate::terminal::client::{Answer, Api, Client};
+use crate::terminal::client::{Api, ApiResponse, Client};
 use crate::terminal::exit::{Exit, Failure};
 use crate::terminal::format::text;
 use crate::terminal::table::Table;
@@ -57,7 +57,7 @@ impl Run for Args {
     }
 }
 
-async fn attention(client: &Client) -> Result<Answer<Attention>, Failure> {
+async fn attention(client: &Client) -> Result<ApiResponse<Attention>, Failure> {
     client.get("attention", &[]).await.map_err(|failure| match failure.exit {
         Exit::NotFound => {
             failure.advise("check --api; if that gateway is older than this command, use its own program")
@@ -66,7 +66,7 @@ async fn attention(client: &Client) -> Result<Answer<Attention>, Failure> {
     })
 }
 
-fn table(backlog: &[Answer<Backlog>]) -> Table {
+fn table(backlog: &[ApiResponse<Backlog>]) -> Table {
     let mut table = Table::new(["HANDLER", "READY", "RUNNING", "WAITING", "DEAD", "LATE BY"]);
     for handler in backlog {
         let jobs = |state: &str| handler.jobs.get(state).unwrap_or(&0).to_string();

@@ -5,7 +5,7 @@ use uuid::Uuid;
 use super::hashes::lane;
 use crate::registry::Subscription;
 use crate::store::record::NewJob;
-use crate::store::registry_queries::SubscriptionRow;
+use crate::store::registry::SubscriptionRow;
 
 /// The options of a subscription that decide what its jobs look like.
 #[derive(Debug, Clone, Copy)]

@@ -10,7 +10,7 @@ use uuid::Uuid;
 use super::Arrival;
 use super::event::ArrivedEvent;
 use super::hashes::{first_16, receipt_key, storable_key};
-use crate::store::outbox_queries::Message;
+use crate::store::outbox::Message;
 use crate::store::repeats::Guard;
 use crate::{headers, hops};
 

@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 use super::Arrival;
 use super::event::{ArrivedEvent, describe};
-use crate::receive::intake::{Entry, Kept};
+use crate::receive::intake::{Entry, StoredEntry};
 use crate::sealing::{DataKeys, KeyId, Sealed};
 use crate::store::deliveries::Sender;
 
@@ -69,7 +69,7 @@ impl Arrival {
     /// Rebuilds a request from an entry of the intake log, or explains why the entry can't be read. The request is not
     /// verified again, because only verified requests are written to the log. `provider` is the source's provider, if
     /// the source is still configured.
-    pub(crate) fn from_log(kept: &Kept, provider: Option<Provider>, keys: &DataKeys) -> Result<Self, String> {
+    pub(crate) fn from_log(kept: &StoredEntry, provider: Option<Provider>, keys: &DataKeys) -> Result<Self, String> {
         let Entry { source, received_at, bytes } = kept.entry();
         let mut rest = opened(bytes, &name(source), keys)?;
         let version = take(&mut rest, 1).ok_or("the entry is empty")?[0];

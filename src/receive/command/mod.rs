@@ -37,7 +37,7 @@ use super::reply::{self, Status};
 use super::request_spans::Spans;
 use super::source::Source;
 use super::write::Writer;
-use super::{Answered, Call, Ingest};
+use super::{Answered, Ingest, SourceRequest};
 use crate::database::{acquire, single_on};
 use crate::store::calls::Called;
 use crate::store::search::Stamp;
@@ -123,7 +123,7 @@ impl Commands {
     /// Stores a record of the request and its outcome, if the request has a `Hookgate-Task` header (see `call_log.rs`).
     async fn keep(
         &self,
-        call: &Call<'_>,
+        call: &SourceRequest<'_>,
         (id, at): (Uuid, DateTime<Utc>),
         tenant: &str,
         key: Option<&str>,
@@ -158,7 +158,7 @@ impl Commands {
 /// they are ready in time.
 pub(super) async fn post(
     ingest: &Ingest,
-    call: &Call<'_>,
+    call: &SourceRequest<'_>,
     body: Bytes,
     memory: Memory,
     verification: Verification<'_>,
@@ -215,7 +215,7 @@ pub(super) async fn post(
 }
 
 /// Answers with the state of a command and the results of its handlers.
-pub(super) async fn get(ingest: &Ingest, call: &Call<'_>) -> Answered {
+pub(super) async fn get(ingest: &Ingest, call: &SourceRequest<'_>) -> Answered {
     let source = call.source;
     let request = hookgate_providers::Request { method: "GET", url: call.target, headers: &call.headers, body: b"" };
     let live = source.secrets.now();
@@ -239,7 +239,7 @@ pub(super) async fn get(ingest: &Ingest, call: &Call<'_>) -> Answered {
     }
 }
 
-async fn state(ingest: &Ingest, call: &Call<'_>, tenant: &str, wait: Duration) -> Result<Response, Problem> {
+async fn state(ingest: &Ingest, call: &SourceRequest<'_>, tenant: &str, wait: Duration) -> Result<Response, Problem> {
     let (operation, key) = pointer::asked(behind(call.source, &call.kept_target))?;
     let pointer = Pointer { tenant: tenant.to_owned(), operation: operation.to_owned(), key };
     match ingest.commands.poll_state(&call.source.name, &pointer, wait).await? {

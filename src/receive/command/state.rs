@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::pointer::Pointer;
 use crate::answers::Answer;
-use crate::store::commands::Work;
+use crate::store::commands::HandlerProgress;
 use crate::store::search::Stamp;
 
 /// The result of looking up a command.
@@ -27,7 +27,7 @@ pub(super) enum Lookup {
 pub(super) struct CommandStatus {
     pub(super) delivery: Uuid,
     pub(super) received_at: Stamp,
-    pub(super) works: Vec<Work>,
+    pub(super) works: Vec<HandlerProgress>,
 }
 
 impl CommandStatus {
@@ -52,7 +52,7 @@ impl CommandStatus {
 
     /// Builds the JSON body of the status response.
     pub(super) fn shown(&self, Pointer { operation, key, .. }: &Pointer) -> String {
-        let results = self.works.iter().map(Shown::of).collect();
+        let results = self.works.iter().map(HandlerResult::of).collect();
         let state = self.state();
         let command = Command { id: self.delivery, operation, key, state, received_at: self.received_at, results };
         // Serialization can't fail, because the value contains only text and numbers.
@@ -67,12 +67,12 @@ struct Command<'a> {
     key: &'a str,
     state: &'static str,
     received_at: Stamp,
-    results: Vec<Shown<'a>>,
+    results: Vec<HandlerResult<'a>>,
 }
 
 /// A handler's result.
 #[derive(Serialize)]
-struct Shown<'a> {
+struct HandlerResult<'a> {
     handler: &'a str,
     state: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -87,19 +87,19 @@ struct Shown<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     encoding: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    body: Option<Body<'a>>,
+    body: Option<ResultBody<'a>>,
 }
 
 #[derive(Serialize)]
 #[serde(untagged)]
-enum Body<'a> {
+enum ResultBody<'a> {
     Json(&'a RawValue),
     Text(&'a str),
     Base64(String),
 }
 
-impl<'a> Shown<'a> {
-    fn of(work: &'a Work) -> Self {
+impl<'a> HandlerResult<'a> {
+    fn of(work: &'a HandlerProgress) -> Self {
         let result = work.result.as_ref();
         let content_type = result.and_then(|answer| answer.headers.get(CONTENT_TYPE)?.to_str().ok());
         let (encoding, body) = result.map(|answer| body(answer, content_type)).unzip();
@@ -116,14 +116,14 @@ impl<'a> Shown<'a> {
     }
 }
 
-fn body<'a>(answer: &'a Answer, content_type: Option<&str>) -> (&'static str, Body<'a>) {
+fn body<'a>(answer: &'a Answer, content_type: Option<&str>) -> (&'static str, ResultBody<'a>) {
     let essence = content_type.unwrap_or_default().split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
     let is_json = essence == "application/json" || essence.ends_with("+json");
     let json = is_json.then(|| serde_json::from_slice(&answer.body).ok()).flatten();
     match (json, std::str::from_utf8(&answer.body)) {
-        (Some(json), _) => ("json", Body::Json(json)),
-        (None, Ok(text)) => ("utf-8", Body::Text(text)),
-        (None, Err(_)) => ("base64", Body::Base64(STANDARD.encode(&answer.body))),
+        (Some(json), _) => ("json", ResultBody::Json(json)),
+        (None, Ok(text)) => ("utf-8", ResultBody::Text(text)),
+        (None, Err(_)) => ("base64", ResultBody::Base64(STANDARD.encode(&answer.body))),
     }
 }
 
@@ -135,17 +135,17 @@ mod tests {
 
     use super::*;
 
-    fn status(works: Vec<Work>) -> CommandStatus {
+    fn status(works: Vec<HandlerProgress>) -> CommandStatus {
         CommandStatus { delivery: Uuid::nil(), received_at: Stamp(DateTime::UNIX_EPOCH), works }
     }
 
-    fn work(state: &str, result: Option<(&'static str, &'static [u8])>) -> Work {
+    fn work(state: &str, result: Option<(&'static str, &'static [u8])>) -> HandlerProgress {
         let result = result.map(|(content_type, body)| Answer {
             status: StatusCode::CREATED,
             headers: [(CONTENT_TYPE, HeaderValue::from_static(content_type))].into_iter().collect(),
             body: Bytes::from_static(body),
         });
-        Work { handler: "h".into(), state: state.into(), reason: None, error: None, status: None, result }
+        HandlerProgress { handler: "h".into(), state: state.into(), reason: None, error: None, status: None, result }
     }
 
     #[test]

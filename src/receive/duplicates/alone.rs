@@ -11,7 +11,7 @@ use sqlx::pool::PoolConnection;
 use sqlx::{PgConnection, Postgres};
 use uuid::Uuid;
 
-use super::known::{Found, Known, is_past};
+use super::known::{DedupResult, Known, is_past};
 use super::recurring;
 use crate::database::{acquire, begin_on};
 use crate::receive::arrival::Arrival;
@@ -20,7 +20,7 @@ use crate::receive::database_timeouts::{give_back, with_ingest_timeout};
 use crate::receive::pending::{NotDurable, Pending, Recorded};
 use crate::receive::write::Writer;
 use crate::registry::{RoutedSource, RoutingTable};
-use crate::store::copies::Act;
+use crate::store::copies::DuplicateAction;
 use crate::store::dead::Requester;
 use crate::store::receipts::{ConflictNote, Receipt, Receipts};
 use crate::store::record::{NewJob, NewReceipt};
@@ -46,13 +46,13 @@ pub(super) async fn process(writer: &Arc<Writer>, mut pending: Pending) {
     }
     outage::noted("duplicate", &outcome);
     match outcome {
-        Ok(Handled::Recorded(recorded, Work(is_due))) => {
+        Ok(RequestOutcome::Recorded(recorded, JobReady(is_due))) => {
             if is_due {
                 writer.wake.notify();
             }
             pending.answer(Ok(recorded));
         }
-        Ok(Handled::Expired) => Box::pin(writer.write(vec![pending])).await,
+        Ok(RequestOutcome::Expired) => Box::pin(writer.write(vec![pending])).await,
         Err(_) => pending.answer(Err(NotDurable::Failed)),
     }
 }
@@ -66,17 +66,17 @@ struct Parts<'a> {
 }
 
 /// The outcome for a request in which at least one event was received before.
-enum Handled {
-    Recorded(Recorded, Work),
+enum RequestOutcome {
+    Recorded(Recorded, JobReady),
     /// A receipt had expired and is deleted now, so the arrival has to be recorded as new.
     Expired,
 }
 
 /// Whether a job became ready to run. Workers are woken after the commit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Work(bool);
+struct JobReady(bool);
 
-async fn look_up(conn: sqlx::Result<PoolConnection<Postgres>>, parts: &Parts<'_>) -> sqlx::Result<Handled> {
+async fn look_up(conn: sqlx::Result<PoolConnection<Postgres>>, parts: &Parts<'_>) -> sqlx::Result<RequestOutcome> {
     let mut conn = conn?;
     let outcome = with_ingest_timeout(transact(&mut conn, parts)).await;
     give_back(conn, &outcome);
@@ -84,7 +84,7 @@ async fn look_up(conn: sqlx::Result<PoolConnection<Postgres>>, parts: &Parts<'_>
 }
 
 /// Records the duplicate or conflict, and requeues the affected dead jobs, in one transaction.
-async fn transact(conn: &mut PgConnection, parts: &Parts<'_>) -> sqlx::Result<Handled> {
+async fn transact(conn: &mut PgConnection, parts: &Parts<'_>) -> sqlx::Result<RequestOutcome> {
     let mut wanted: Vec<NewReceipt> = parts.arrival.receipts(parts.source).collect();
     // Sort by key, so that two transactions that record the same conflicts lock rows in the same order and can't
     // deadlock.
@@ -93,13 +93,13 @@ async fn transact(conn: &mut PgConnection, parts: &Parts<'_>) -> sqlx::Result<Ha
     let existing = receipts::find(&mut tx, wanted.iter()).await?;
     mark_returns(&mut tx, parts.arrival, &mut wanted, &existing).await?;
     let Some(known) = Known::of(&wanted, &existing, |delivery| is_past(delivery, parts.writer)) else {
-        return Ok(Handled::Expired);
+        return Ok(RequestOutcome::Expired);
     };
     if let Some(past) = known.past {
         let former_key = wanted.iter().find(|event| event.key == past.key).and_then(|event| event.former_key);
         receipts::expire(&mut tx, past, former_key).await?;
         tx.commit().await?;
-        return Ok(Handled::Expired);
+        return Ok(RequestOutcome::Expired);
     }
     let released: Vec<NewJob> = known.conflicts.iter().flat_map(|(event, _)| released(parts, event)).collect();
     let copied: Vec<_> = known.copies.iter().map(|receipt| receipt.id()).collect();
@@ -108,7 +108,7 @@ async fn transact(conn: &mut PgConnection, parts: &Parts<'_>) -> sqlx::Result<Ha
     let mut found = known.own(parts.arrival);
     // `released` holds the new jobs for the conflicting events. Wake the workers if there are any. The jobs are not
     // queued if the same conflicting body was received before, but a needless wake-up is harmless.
-    let mut work = Work(!released.is_empty());
+    let mut work = JobReady(!released.is_empty());
     for (event, receipt) in known.conflicts {
         found = found.max(Some(conflict(&mut tx, event, receipt, parts).await?));
     }
@@ -117,7 +117,7 @@ async fn transact(conn: &mut PgConnection, parts: &Parts<'_>) -> sqlx::Result<Ha
         (found, work) = (found.max(Some(copied)), work.max(due));
     }
     tx.commit().await?;
-    Ok(Handled::Recorded(Found::recorded(found, parts.arrival, parts.source, parts.table), work))
+    Ok(RequestOutcome::Recorded(DedupResult::recorded(found, parts.arrival, parts.source, parts.table), work))
 }
 
 /// Gives a turn to each event whose body has returned. `events` must be sorted by key, and then by index.
@@ -145,23 +145,23 @@ async fn mark_returns(
 
 /// Handles a duplicate of a known event. Requeues the event's dead jobs, unless an operator cancelled them, and makes
 /// its waiting jobs due. The duplicate is always recorded.
-async fn copy(tx: &mut PgConnection, receipt: &Receipt, parts: &Parts<'_>) -> sqlx::Result<(Found, Work)> {
+async fn copy(tx: &mut PgConnection, receipt: &Receipt, parts: &Parts<'_>) -> sqlx::Result<(DedupResult, JobReady)> {
     let (delivery, event) = (receipt.delivery, receipt.event);
     if parts.arrival.is_command() {
-        copies::insert(tx, delivery, event, Act::Noted, parts.writer.gateway).await?;
-        return Ok((Found::Copy((delivery, event)), Work(false)));
+        copies::insert(tx, delivery, event, DuplicateAction::Noted, parts.writer.gateway).await?;
+        return Ok((DedupResult::Copy((delivery, event)), JobReady(false)));
     }
     let redriven = dead::redrive(&mut *tx, &[delivery], Some(&[event]), None, Requester::Sender).await?;
     let made_due = waiting::run_now(&mut *tx, &[(delivery, event)], None, Requester::Sender).await?.len();
     let act = match (redriven.is_empty(), made_due) {
-        (false, _) => Act::Requeued,
-        (true, 1..) => Act::MadeDue,
-        (true, 0) => Act::Noted,
+        (false, _) => DuplicateAction::Requeued,
+        (true, 1..) => DuplicateAction::MadeDue,
+        (true, 0) => DuplicateAction::Noted,
     };
     copies::insert(tx, delivery, event, act, parts.writer.gateway).await?;
     let source = parts.arrival.source.to_string();
     metrics::counter!(telemetry::DUPLICATES, "source" => source, "act" => act.as_str()).increment(1);
-    Ok((Found::copy((delivery, event), act), Work(act != Act::Noted)))
+    Ok((DedupResult::copy((delivery, event), act), JobReady(act != DuplicateAction::Noted)))
 }
 
 /// Stores a conflict (a known id with a different body) as a separate delivery. The delivery gets jobs only if the
@@ -172,20 +172,20 @@ async fn conflict(
     event: &NewReceipt,
     receipt: &Receipt,
     parts: &Parts<'_>,
-) -> sqlx::Result<Found> {
+) -> sqlx::Result<DedupResult> {
     if parts.arrival.is_command() {
         if same_form::is_same(&mut *tx, &parts.writer.data_keys, receipt.delivery, parts.arrival).await? {
             return Ok(copy(tx, receipt, parts).await?.0);
         }
-        return Ok(Found::Conflict(receipt.id()));
+        return Ok(DedupResult::Conflict(receipt.id()));
     }
     match receipts::note_conflict(&mut *tx, event).await? {
         ConflictNote::Known { delivery, event: noted } if delivery == event.delivery => {
-            Ok(Found::Conflict((delivery, noted)))
+            Ok(DedupResult::Conflict((delivery, noted)))
         }
         ConflictNote::Known { delivery, event } => {
-            copies::insert(tx, delivery, event, Act::Noted, parts.writer.gateway).await?;
-            Ok(Found::Conflict((delivery, event)))
+            copies::insert(tx, delivery, event, DuplicateAction::Noted, parts.writer.gateway).await?;
+            Ok(DedupResult::Conflict((delivery, event)))
         }
         ConflictNote::First { bodies } => {
             raise_alarm(parts.source.parks_conflicts, &parts.arrival.source, event, receipt, bodies);
@@ -193,7 +193,7 @@ async fn conflict(
             for job in released(parts, event) {
                 replays::queue(&mut *tx, &[replays::Queued::first(&job)]).await?;
             }
-            Ok(Found::Conflict((event.delivery, event.event)))
+            Ok(DedupResult::Conflict((event.delivery, event.event)))
         }
     }
 }

@@ -7,7 +7,7 @@ use crate::receive::recorder::Recorded;
 use crate::receive::reply::Status;
 use crate::receive::write::Writer;
 use crate::registry::{RoutedSource, RoutingTable};
-use crate::store::copies::Act;
+use crate::store::copies::DuplicateAction;
 use crate::store::partitions::stamped_at;
 use crate::store::receipts::{Receipt, Receipts};
 use crate::store::record::NewReceipt;
@@ -18,17 +18,17 @@ pub(super) type EventId = (Uuid, i32);
 /// The deduplication result for one event. The variants are in ascending order of priority, and a request with several
 /// events reports the highest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Found {
+pub(super) enum DedupResult {
     Copy(EventId),
     Requeued(EventId),
     Conflict(EventId),
     New(EventId),
 }
 
-impl Found {
+impl DedupResult {
     /// Returns the result for a duplicate event. `act` says what the duplicate did to the original event's jobs.
-    pub(super) fn copy(event: EventId, act: Act) -> Self {
-        if act == Act::Requeued { Self::Requeued(event) } else { Self::Copy(event) }
+    pub(super) fn copy(event: EventId, act: DuplicateAction) -> Self {
+        if act == DuplicateAction::Requeued { Self::Requeued(event) } else { Self::Copy(event) }
     }
 
     /// Builds the outcome that is reported to the sender. `found` is `None` if the request has no events and an earlier
@@ -98,9 +98,9 @@ impl<'a> Known<'a> {
         self.past.is_none() && self.conflicts.is_empty() && !self.may_recur
     }
 
-    /// `Found::New` if this arrival itself created any of the stored receipts.
-    pub(super) fn own(&self, arrival: &Arrival) -> Option<Found> {
-        self.own.then_some(Found::New((arrival.id, 0)))
+    /// `DedupResult::New` if this arrival itself created any of the stored receipts.
+    pub(super) fn own(&self, arrival: &Arrival) -> Option<DedupResult> {
+        self.own.then_some(DedupResult::New((arrival.id, 0)))
     }
 }
 

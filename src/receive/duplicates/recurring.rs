@@ -5,13 +5,13 @@
 //! in the request tells the two apart, and in doubt an event runs.
 
 use crate::store::derived_keys::short_hash;
-use crate::store::receipts::Body;
+use crate::store::receipts::ReceiptBody;
 
-/// Finds out which bodies of a request have returned, and gives each its [`Body::turn`].
+/// Finds out which bodies of a request have returned, and gives each its [`ReceiptBody::turn`].
 ///
 /// `history` is what came under one id before, oldest first. `fingerprints` is what the request has under that id. A
 /// batch may have several, and those that repeat the end of the history are retries.
-pub(super) fn bodies(mut history: Vec<Body>, fingerprints: &[[u8; 16]]) -> Vec<Body> {
+pub(super) fn bodies(mut history: Vec<ReceiptBody>, fingerprints: &[[u8; 16]]) -> Vec<ReceiptBody> {
     let runs: Vec<_> = fingerprints.chunk_by(PartialEq::eq).collect();
     let is_retry = |count: &usize| {
         let end = &history[history.len() - count..];
@@ -23,7 +23,7 @@ pub(super) fn bodies(mut history: Vec<Body>, fingerprints: &[[u8; 16]]) -> Vec<B
         let has_returned = history.iter().any(|body| body.fingerprint == run[0]);
         // The turn follows from the body before it, so it is the same if the events are resent to a restored backup.
         let turn = history.last().filter(|_| has_returned).map(|last| short_hash(&[b"turn", &last.stored()]));
-        history.push(Body { fingerprint: run[0], turn });
+        history.push(ReceiptBody { fingerprint: run[0], turn });
     }
     history[first..].iter().zip(runs).flat_map(|(body, run)| std::iter::repeat_n(*body, run.len())).collect()
 }

@@ -6,13 +6,13 @@ use sqlx::pool::PoolConnection;
 use sqlx::{PgConnection, Postgres};
 use uuid::Uuid;
 
-use super::known::{EventId, Found, Known, is_past};
+use super::known::{DedupResult, EventId, Known, is_past};
 use crate::database::{acquire, begin_on};
 use crate::receive::database_timeouts::{give_back, with_ingest_timeout};
 use crate::receive::pending::{NotDurable, Pending, Recorded};
 use crate::receive::write::Writer;
 use crate::registry::RoutingTable;
-use crate::store::copies::{self, Act, Copy};
+use crate::store::copies::{self, Copy, DuplicateAction};
 use crate::store::dead::{self, Requester};
 use crate::store::record::NewReceipt;
 use crate::store::{lanes, receipts, waiting};
@@ -28,7 +28,7 @@ pub(super) enum Pass {
 }
 
 /// The outcome for one request after its batch of duplicates was processed.
-enum Handled {
+enum BatchedOutcome {
     Recorded(Recorded),
     /// The request duplicates events whose jobs are dead or waiting for a retry, so it needs `Pass::Revive`.
     ToRevive,
@@ -46,7 +46,7 @@ pub(super) async fn process(writer: &Writer, mut arrivals: Vec<Pending>, pass: P
     for pending in &mut arrivals {
         pending.arrival.apply_conditions(&table);
     }
-    let batch = Batch { writer, table: &table, pass };
+    let batch = DuplicateBatch { writer, table: &table, pass };
     let mut outcome = batch.look_up(acquire(&writer.pool).await, &arrivals).await;
     if outcome.is_err() && pass == Pass::Revive {
         // If another transaction holds the lock on one lane for too long, the whole batch fails. Retry the arrivals one
@@ -65,26 +65,26 @@ pub(super) async fn process(writer: &Writer, mut arrivals: Vec<Pending>, pass: P
     let mut queue = writer.duplicates.queue();
     for (pending, handled) in arrivals.into_iter().zip(handled) {
         match handled {
-            Handled::Recorded(recorded) => pending.answer(Ok(recorded)),
-            Handled::ToRevive => queue.reviving.push_back(pending),
-            Handled::Alone => queue.alone.push_back(pending),
+            BatchedOutcome::Recorded(recorded) => pending.answer(Ok(recorded)),
+            BatchedOutcome::ToRevive => queue.reviving.push_back(pending),
+            BatchedOutcome::Alone => queue.alone.push_back(pending),
         }
     }
 }
 
 #[derive(Clone, Copy)]
-struct Batch<'a> {
+struct DuplicateBatch<'a> {
     writer: &'a Writer,
     table: &'a RoutingTable,
     pass: Pass,
 }
 
-impl Batch<'_> {
+impl DuplicateBatch<'_> {
     async fn look_up(
         &self,
         conn: sqlx::Result<PoolConnection<Postgres>>,
         arrivals: &[Pending],
-    ) -> sqlx::Result<Vec<Handled>> {
+    ) -> sqlx::Result<Vec<BatchedOutcome>> {
         let mut conn = conn?;
         let outcome = with_ingest_timeout(self.transact(&mut conn, arrivals)).await;
         give_back(conn, &outcome);
@@ -92,7 +92,7 @@ impl Batch<'_> {
     }
 
     /// Records all duplicates, and updates their dead and waiting jobs, in one transaction.
-    async fn transact(&self, conn: &mut PgConnection, arrivals: &[Pending]) -> sqlx::Result<Vec<Handled>> {
+    async fn transact(&self, conn: &mut PgConnection, arrivals: &[Pending]) -> sqlx::Result<Vec<BatchedOutcome>> {
         let Self { writer, table, pass } = *self;
         let events = |pending: &Pending| -> Vec<NewReceipt> {
             let source = table.source(&pending.arrival.source);
@@ -108,7 +108,7 @@ impl Batch<'_> {
         let mut came = Vec::new();
         for (arrival, known) in (0..).zip(&known) {
             let copies = known.iter().flat_map(|known| &known.copies);
-            came.extend(copies.map(|receipt| Copy { arrival, event: receipt.id(), act: Act::Noted }));
+            came.extend(copies.map(|receipt| Copy { arrival, event: receipt.id(), act: DuplicateAction::Noted }));
         }
         let unfinished = match pass {
             Pass::Note => copies::note(&mut tx, &came, writer.gateway).await?,
@@ -123,25 +123,25 @@ impl Batch<'_> {
         };
         tx.commit().await?;
 
-        if came.iter().any(|copy| copy.act != Act::Noted) {
+        if came.iter().any(|copy| copy.act != DuplicateAction::Noted) {
             writer.wake.notify();
         }
         let mut came = came.iter().peekable();
         let handled = (0..).zip(known).zip(arrivals).map(|((n, known), Pending { arrival, .. })| {
             let copies: Vec<_> = std::iter::from_fn(|| came.next_if(|copy| copy.arrival == n)).collect();
             let (Some(known), Some(source)) = (known, table.source(&arrival.source)) else {
-                return Handled::Alone;
+                return BatchedOutcome::Alone;
             };
             if unfinished.contains(&n) {
-                return Handled::ToRevive;
+                return BatchedOutcome::ToRevive;
             }
             let mut found = known.own(arrival);
             for Copy { event, act, .. } in copies {
                 let source = arrival.source.to_string();
                 metrics::counter!(telemetry::DUPLICATES, "source" => source, "act" => act.as_str()).increment(1);
-                found = found.max(Some(Found::copy(*event, *act)));
+                found = found.max(Some(DedupResult::copy(*event, *act)));
             }
-            Handled::Recorded(Found::recorded(found, arrival, source, table))
+            BatchedOutcome::Recorded(DedupResult::recorded(found, arrival, source, table))
         });
         Ok(handled.collect())
     }
@@ -169,9 +169,9 @@ async fn revive(conn: &mut PgConnection, came: Vec<&mut Copy>) -> sqlx::Result<(
     let made_due: HashSet<_> = made_due.into_iter().map(|(delivery, event, _)| (delivery, event)).collect();
     for copy in came {
         copy.act = match (requeued.remove(&copy.event), made_due.contains(&copy.event)) {
-            (true, _) => Act::Requeued,
-            (false, true) => Act::MadeDue,
-            (false, false) => Act::Noted,
+            (true, _) => DuplicateAction::Requeued,
+            (false, true) => DuplicateAction::MadeDue,
+            (false, false) => DuplicateAction::Noted,
         };
     }
     Ok(())

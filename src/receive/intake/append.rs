@@ -18,11 +18,11 @@ const BATCH: usize = 256;
 #[derive(Debug)]
 pub(super) struct Appender {
     // The memory budget for request bodies limits how many entries can be queued.
-    queue: Batcher<Awaited<Waiting, bool>>,
+    queue: Batcher<Awaited<QueuedEntry, bool>>,
 }
 
 #[derive(Debug)]
-struct Waiting {
+struct QueuedEntry {
     entry: Entry,
     // Keeps the request's share of the memory budget reserved, even if the sender disconnects. Otherwise entries could
     // queue up without limit while the disk hangs.
@@ -46,7 +46,7 @@ impl Appender {
     /// Appends an entry to the intake log, and returns whether the entry became durable before the timeout. The caller
     /// must have reserved space for the entry.
     pub(super) async fn append(&self, entry: Entry, memory: Memory, within: Duration) -> bool {
-        let Ok(durable) = self.queue.submit(Waiting { entry, _memory: memory }) else { return false };
+        let Ok(durable) = self.queue.submit(QueuedEntry { entry, _memory: memory }) else { return false };
         matches!(tokio::time::timeout(within, durable).await, Ok(Ok(true)))
     }
 }
@@ -55,7 +55,7 @@ async fn run(
     log: Arc<dyn Log>,
     occupancy: Arc<Occupancy>,
     appended: Arc<Notify>,
-    mut batches: Batches<Awaited<Waiting, bool>>,
+    mut batches: Batches<Awaited<QueuedEntry, bool>>,
 ) {
     while let Some(batch) = batches.next().await {
         let entries = batch.iter().map(|(waiting, _)| &waiting.entry);
@@ -82,7 +82,7 @@ mod tests {
     use tokio::sync::Semaphore;
 
     use super::*;
-    use crate::receive::intake::log::{Contents, Kept, LogError, Position, SetAside};
+    use crate::receive::intake::log::{Contents, LogError, Position, SetAside, StoredEntry};
 
     /// A log on a disk that never responds.
     #[derive(Debug)]
@@ -101,7 +101,7 @@ mod tests {
             Box::pin(pending())
         }
 
-        fn read(&self, _: Option<Position>, _: (usize, usize)) -> BoxFuture<'_, Result<Vec<Kept>, LogError>> {
+        fn read(&self, _: Option<Position>, _: (usize, usize)) -> BoxFuture<'_, Result<Vec<StoredEntry>, LogError>> {
             Box::pin(pending())
         }
 

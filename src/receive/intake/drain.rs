@@ -8,7 +8,7 @@ use chrono::Days;
 use tokio::sync::{Notify, oneshot};
 use uuid::Uuid;
 
-use super::log::{Entry, Kept, Log, Position, SetAside};
+use super::log::{Entry, Log, Position, SetAside, StoredEntry};
 use super::occupancy::Occupancy;
 use crate::database::partition_creation::ensure_day;
 use crate::database::single;
@@ -115,7 +115,7 @@ impl Drain {
 
     /// Records as much of a batch as the database accepts. Returns the position after which reading continues, and the
     /// number of entries that were recorded or permanently refused.
-    async fn record(&self, kept: Vec<Kept>, after: Option<Position>) -> (Option<Position>, usize) {
+    async fn record(&self, kept: Vec<StoredEntry>, after: Option<Position>) -> (Option<Position>, usize) {
         if let Some(first) = kept.first() {
             self.occupancy.set_oldest(first.entry.received_at);
             self.occupancy.show_age(self.writer.clock.now());
@@ -138,7 +138,7 @@ impl Drain {
     }
 
     /// Writes a batch of log entries to the database. This is safe even if some of them were recorded before.
-    async fn write(&self, kept: &[Kept]) -> Vec<EntryOutcome> {
+    async fn write(&self, kept: &[StoredEntry]) -> Vec<EntryOutcome> {
         let arrivals: Vec<_> = kept.iter().map(|kept| self.arrival(kept)).collect();
         let ids: Vec<Uuid> = arrivals.iter().flatten().map(|arrival| arrival.id).collect();
         self.create_old_partitions(ids.iter().copied()).await;
@@ -170,7 +170,7 @@ impl Drain {
         outcomes
     }
 
-    fn arrival(&self, kept: &Kept) -> Result<Arrival, String> {
+    fn arrival(&self, kept: &StoredEntry) -> Result<Arrival, String> {
         let provider = self.endpoints.provider(&kept.entry.source);
         let mut arrival = Arrival::from_log(kept, provider, &self.writer.data_keys)?;
         arrival.prepare(&self.writer.routing_table(), &self.writer.data_keys).map_err(|why| why.to_string())?;
@@ -205,7 +205,7 @@ impl Drain {
         let (Some(first), Some(last)) = (ids.iter().min(), ids.iter().max()) else { return true };
         let updated = with_ingest_timeout(async {
             let mut conn = single(&self.writer.pool).await?;
-            erasures::look_again(&mut conn, *first, *last).await?;
+            erasures::rescan(&mut conn, *first, *last).await?;
             conn.done().await
         });
         let updated = updated.await;
@@ -235,7 +235,12 @@ impl Drain {
 
     /// Deletes recorded entries from the log, and sets aside entries that the database will never accept. Returns the
     /// position after which reading continues.
-    async fn forget(&self, done: &[Kept], outcomes: Vec<EntryOutcome>, after: Option<Position>) -> Option<Position> {
+    async fn forget(
+        &self,
+        done: &[StoredEntry],
+        outcomes: Vec<EntryOutcome>,
+        after: Option<Position>,
+    ) -> Option<Position> {
         let mut apart = Vec::new();
         for (kept, outcome) in done.iter().zip(outcomes) {
             if let EntryOutcome::Never(why) = outcome {

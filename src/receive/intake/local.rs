@@ -17,7 +17,7 @@ use chrono::DateTime;
 use futures_util::future::BoxFuture;
 use redb::{Database, ReadableDatabase, ReadableTable, ReadableTableMetadata, TableDefinition};
 
-use super::log::{Contents, Entry, Kept, Log, LogError, Position, SetAside};
+use super::log::{Contents, Entry, Log, LogError, Position, SetAside, StoredEntry};
 
 /// Each entry's source, arrival time in microseconds, and size. These are stored separately from the entry's bytes, so
 /// that counting entries does not read their payloads.
@@ -69,7 +69,7 @@ pub(crate) enum Unopened {
     Store(Box<dyn std::error::Error + Send + Sync>),
 }
 
-type Outcome<T> = Result<T, redb::Error>;
+type RedbResult<T> = Result<T, redb::Error>;
 
 impl Local {
     /// Opens or creates the intake log in `folder`. Entries that the database refused earlier are queued for another
@@ -96,7 +96,7 @@ impl Local {
     /// Runs `act` on the store, on a thread that may block.
     fn on_disk<T: Send + 'static>(
         &self,
-        act: impl FnOnce(&mut Store) -> Outcome<T> + Send + 'static,
+        act: impl FnOnce(&mut Store) -> RedbResult<T> + Send + 'static,
     ) -> BoxFuture<'_, Result<T, LogError>> {
         let store = Arc::clone(&self.store);
         Box::pin(async move {
@@ -122,7 +122,11 @@ impl Log for Local {
         self.on_disk(move |store| store.append(&entries))
     }
 
-    fn read(&self, after: Option<Position>, limit: (usize, usize)) -> BoxFuture<'_, Result<Vec<Kept>, LogError>> {
+    fn read(
+        &self,
+        after: Option<Position>,
+        limit: (usize, usize),
+    ) -> BoxFuture<'_, Result<Vec<StoredEntry>, LogError>> {
         self.on_disk(move |store| store.read(after, limit))
     }
 
@@ -144,7 +148,7 @@ impl Log for Local {
 }
 
 impl Store {
-    fn database(&mut self) -> Outcome<&Database> {
+    fn database(&mut self) -> RedbResult<&Database> {
         if self.database.is_none() {
             let file = self.folder.join(FILE);
             let database = Database::builder().set_cache_size(CACHE).create(&file)?;
@@ -166,7 +170,7 @@ impl Store {
         self.database.as_ref().ok_or(redb::Error::DatabaseClosed)
     }
 
-    fn append(&mut self, entries: &[Entry]) -> Outcome<()> {
+    fn append(&mut self, entries: &[Entry]) -> RedbResult<()> {
         self.sync_folder()?;
         let refused = self.refused;
         let tx = self.database()?.begin_write()?;
@@ -196,7 +200,7 @@ impl Store {
         after.map_or(0, |after| after + 1)..self.refused.unwrap_or(u64::MAX)
     }
 
-    fn read(&mut self, after: Option<Position>, (most, most_bytes): (usize, usize)) -> Outcome<Vec<Kept>> {
+    fn read(&mut self, after: Option<Position>, (most, most_bytes): (usize, usize)) -> RedbResult<Vec<StoredEntry>> {
         let positions = self.behind(after.map(|Position(after)| after));
         let tx = self.database()?.begin_read()?;
         let (heads, bytes) = (tx.open_table(HEADS)?, tx.open_table(BYTES)?);
@@ -212,12 +216,12 @@ impl Store {
             let bytes = bytes.get(position.value())?.map(|bytes| Bytes::copy_from_slice(bytes.value()));
             let received_at = DateTime::from_timestamp_micros(received_at).unwrap_or_default();
             let entry = Entry { source: source.into(), received_at, bytes: bytes.unwrap_or_default() };
-            found.push(Kept { position: Position(position.value()), entry });
+            found.push(StoredEntry { position: Position(position.value()), entry });
         }
         Ok(found)
     }
 
-    fn forget(&mut self, Position(through): Position, apart: &[SetAside]) -> Outcome<()> {
+    fn forget(&mut self, Position(through): Position, apart: &[SetAside]) -> RedbResult<()> {
         // Move `next` past these entries before deleting them, so that their positions are not reused. `next` starts at
         // 0 after a restart, and `append` normally raises it past the last entry in the file. But that entry may be
         // removed first: by this delete, or by `replace_file` if the delete fails.
@@ -241,7 +245,7 @@ impl Store {
 
     /// Replaces the file with an empty one. Fails if the old file has entries after `through`, or entries that were set
     /// aside.
-    fn replace_file(&mut self, Position(through): Position) -> Outcome<()> {
+    fn replace_file(&mut self, Position(through): Position) -> RedbResult<()> {
         self.database = None;
         let positions = self.behind(Some(through));
         let tx = self.database()?.begin_read()?;
@@ -256,7 +260,7 @@ impl Store {
 
     /// Replaces the file with a new one that has only the entries that were set aside, unless the queue has entries.
     /// The rename is atomic, so a crash leaves one complete file or the other.
-    fn scrub(&mut self) -> Outcome<bool> {
+    fn scrub(&mut self) -> RedbResult<bool> {
         let positions = self.behind(None);
         let old = self.database()?.begin_read()?;
         if old.open_table(HEADS)?.range(positions)?.next().is_some() {
@@ -292,7 +296,7 @@ impl Store {
         Ok(())
     }
 
-    fn put_back(&mut self) -> Outcome<()> {
+    fn put_back(&mut self) -> RedbResult<()> {
         let tx = self.database()?.begin_write()?;
         {
             let (mut heads, mut bytes, mut apart) =
@@ -310,7 +314,7 @@ impl Store {
         Ok(tx.commit()?)
     }
 
-    fn contents(&mut self) -> Outcome<Contents> {
+    fn contents(&mut self) -> RedbResult<Contents> {
         let tx = self.database()?.begin_read()?;
         let mut contents = Contents::default();
         for head in tx.open_table(HEADS)?.iter()? {

@@ -22,7 +22,8 @@ pub(crate) trait Log: fmt::Debug + Send + Sync {
 
     /// Reads the oldest entries after the given position. `limit` is the maximum number of entries and of bytes. The
     /// first entry is returned even if it exceeds the byte limit.
-    fn read(&self, after: Option<Position>, limit: (usize, usize)) -> BoxFuture<'_, Result<Vec<Kept>, LogError>>;
+    fn read(&self, after: Option<Position>, limit: (usize, usize))
+    -> BoxFuture<'_, Result<Vec<StoredEntry>, LogError>>;
 
     /// Removes all entries up to and including `through` from the queue. The entries listed in `apart` are moved to
     /// separate storage for refused entries. If this call fails, nothing is moved, and deleted entries may reappear
@@ -63,14 +64,14 @@ pub(crate) struct Entry {
 }
 
 /// An entry read from the intake log. Only a `Log` creates this type, and only verified requests are appended to a log.
-/// A `Kept` therefore proves that its request was verified on arrival.
+/// A `StoredEntry` therefore proves that its request was verified on arrival.
 #[derive(Debug)]
-pub(crate) struct Kept {
+pub(crate) struct StoredEntry {
     pub(super) position: Position,
     pub(super) entry: Entry,
 }
 
-impl Kept {
+impl StoredEntry {
     pub(crate) fn entry(&self) -> &Entry {
         &self.entry
     }

@@ -34,7 +34,7 @@ use drain::Drain;
 use occupancy::SpoolReason;
 
 pub(crate) use local::Local;
-pub(crate) use log::{Entry, Kept, Log, LogError};
+pub(crate) use log::{Entry, Log, LogError, StoredEntry};
 pub(crate) use occupancy::LogStatus;
 pub use occupancy::Occupancy;
 

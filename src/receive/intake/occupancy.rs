@@ -23,7 +23,7 @@ const REST: Duration = Duration::from_secs(5);
 /// entry.
 #[derive(Debug)]
 pub struct Occupancy {
-    state: Mutex<State>,
+    state: Mutex<Totals>,
     /// Whether the database is known to be unreachable. Always false while the log is empty. hookgate notices that the
     /// database is back only by recording the log's entries, so with an empty log nothing would reset this flag.
     away: watch::Sender<bool>,
@@ -31,7 +31,7 @@ pub struct Occupancy {
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct Totals {
     sources: BTreeMap<Arc<str>, Part>,
     bytes: u64,
     oldest: Option<DateTime<Utc>>,
@@ -80,7 +80,7 @@ impl Occupancy {
         let bytes: u64 = sources.values().map(|part| part.bytes).sum();
         sources.iter().for_each(|(source, part)| update_gauges(source, *part, bytes));
         let since = (deliveries > 0).then(|| (Instant::now(), deliveries));
-        let state = Mutex::new(State { sources, bytes, oldest, since, ..State::default() });
+        let state = Mutex::new(Totals { sources, bytes, oldest, since, ..Totals::default() });
         Self { state, away: watch::Sender::new(false), limit }
     }
 
@@ -188,12 +188,12 @@ impl Occupancy {
         self.away.send_if_modified(|known| std::mem::replace(known, is_away) != is_away);
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, State> {
+    fn lock(&self) -> std::sync::MutexGuard<'_, Totals> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl State {
+impl Totals {
     fn add(&mut self, entry: &Entry) {
         let size = entry.bytes.len() as u64;
         let part = self.sources.entry(Arc::clone(&entry.source)).or_default();

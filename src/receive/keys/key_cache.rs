@@ -24,7 +24,7 @@ pub(super) type KeyFetch = Shared<BoxFuture<'static, Result<Arc<[u8]>, Unavailab
 
 /// The result of looking up a key in the cache.
 #[derive(Debug)]
-pub(super) enum Found {
+pub(super) enum CacheLookup {
     /// The key is cached and still fresh.
     Fresh(Arc<[u8]>),
     /// The cached key is stale but usable. If `refresh` is set, the caller should refetch the key in the background.
@@ -53,11 +53,11 @@ pub(super) enum Newer {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct KeyCache(HashMap<String, Entry>);
+pub(super) struct KeyCache(HashMap<String, CacheEntry>);
 
 #[derive(Debug)]
-struct Entry {
-    kept: Option<Kept>,
+struct CacheEntry {
+    kept: Option<CachedKey>,
     fetch: Option<KeyFetch>,
     tried: Instant,
     failed: Option<Instant>,
@@ -65,14 +65,14 @@ struct Entry {
 }
 
 #[derive(Debug)]
-struct Kept {
+struct CachedKey {
     bytes: Arc<[u8]>,
     asked: Instant,
     fresh_until: Instant,
     usable_until: Instant,
 }
 
-impl Entry {
+impl CacheEntry {
     /// The fetch in progress, if any. A fetch normally unregisters itself when it ends. If its task panicked, the
     /// finished fetch is still registered, and is ignored here.
     fn running_fetch(&self) -> Option<&KeyFetch> {
@@ -81,22 +81,22 @@ impl Entry {
 }
 
 impl KeyCache {
-    pub(super) fn lookup(&mut self, id: &str, now: Instant) -> Found {
-        let Some(entry) = self.0.get_mut(id) else { return Found::Nothing };
+    pub(super) fn lookup(&mut self, id: &str, now: Instant) -> CacheLookup {
+        let Some(entry) = self.0.get_mut(id) else { return CacheLookup::Nothing };
         entry.used = now;
         let failed = entry.failed.is_some_and(|at| now < at + FAILED);
         match &entry.kept {
-            Some(kept) if now < kept.fresh_until => return Found::Fresh(Arc::clone(&kept.bytes)),
+            Some(kept) if now < kept.fresh_until => return CacheLookup::Fresh(Arc::clone(&kept.bytes)),
             Some(kept) if now < kept.usable_until => {
                 let refresh = !failed && entry.running_fetch().is_none();
-                return Found::Stale { bytes: Arc::clone(&kept.bytes), refresh };
+                return CacheLookup::Stale { bytes: Arc::clone(&kept.bytes), refresh };
             }
             _ => {}
         }
         match entry.running_fetch() {
-            Some(fetch) => Found::Awaited(fetch.clone()),
-            None if failed => Found::Failed,
-            None => Found::Nothing,
+            Some(fetch) => CacheLookup::Awaited(fetch.clone()),
+            None if failed => CacheLookup::Failed,
+            None => CacheLookup::Nothing,
         }
     }
 
@@ -123,7 +123,7 @@ impl KeyCache {
 
     /// Makes room among the entries that `is_in_group` selects. If there are `ROOM` of them, evicts the least recently
     /// used entry that has no fetch in progress. Returns whether there is room now.
-    fn evict_if_full(&mut self, is_in_group: fn(&Entry) -> bool) -> bool {
+    fn evict_if_full(&mut self, is_in_group: fn(&CacheEntry) -> bool) -> bool {
         if self.0.values().filter(|entry| is_in_group(entry)).count() < ROOM {
             return true;
         }
@@ -136,8 +136,13 @@ impl KeyCache {
     }
 
     pub(super) fn start_fetch(&mut self, id: String, fetch: KeyFetch, now: Instant) {
-        let entry =
-            self.0.entry(id).or_insert_with(|| Entry { kept: None, fetch: None, tried: now, failed: None, used: now });
+        let entry = self.0.entry(id).or_insert_with(|| CacheEntry {
+            kept: None,
+            fetch: None,
+            tried: now,
+            failed: None,
+            used: now,
+        });
         entry.fetch = Some(fetch);
         entry.tried = now;
     }
@@ -162,7 +167,7 @@ impl KeyCache {
         };
         let bytes: Arc<[u8]> = fetched.bytes.into();
         entry.failed = None;
-        entry.kept = Some(Kept {
+        entry.kept = Some(CachedKey {
             bytes: Arc::clone(&bytes),
             asked: entry.tried,
             fresh_until: now + fetched.fresh_for,
@@ -195,12 +200,12 @@ mod tests {
     fn lookup(cache: &mut KeyCache, id: &str, now: Instant) -> String {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         match cache.lookup(id, now) {
-            Found::Fresh(bytes) => format!("fresh {}", text(&bytes)),
-            Found::Stale { bytes, refresh: true } => format!("stale {}, refresh", text(&bytes)),
-            Found::Stale { bytes, refresh: false } => format!("stale {}", text(&bytes)),
-            Found::Awaited(_) => "awaited".to_owned(),
-            Found::Failed => "failed".to_owned(),
-            Found::Nothing => "nothing".to_owned(),
+            CacheLookup::Fresh(bytes) => format!("fresh {}", text(&bytes)),
+            CacheLookup::Stale { bytes, refresh: true } => format!("stale {}, refresh", text(&bytes)),
+            CacheLookup::Stale { bytes, refresh: false } => format!("stale {}", text(&bytes)),
+            CacheLookup::Awaited(_) => "awaited".to_owned(),
+            CacheLookup::Failed => "failed".to_owned(),
+            CacheLookup::Nothing => "nothing".to_owned(),
         }
     }
 

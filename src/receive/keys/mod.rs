@@ -24,9 +24,9 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use crate::telemetry;
-use key_cache::{Found, KeyCache, KeyFetch, Newer};
+use key_cache::{CacheLookup, KeyCache, KeyFetch, Newer};
 use outbound::KeyServerRequest;
-pub(crate) use outbound::{FetchError, Outbound, Seam};
+pub(crate) use outbound::{FetchError, Outbound, TestServer};
 
 /// The maximum number of concurrent fetches. A limit is needed, because any sender can trigger a fetch by naming a key
 /// on a provider's host.
@@ -88,17 +88,17 @@ impl KeyStore {
         let fetch = {
             let mut cache = self.cache();
             match cache.lookup(&wanted.id, Instant::now()) {
-                Found::Fresh(bytes) => return Ok(bytes),
-                Found::Stale { bytes, refresh } => {
+                CacheLookup::Fresh(bytes) => return Ok(bytes),
+                CacheLookup::Stale { bytes, refresh } => {
                     if refresh {
                         // The caller gets the stale key at once. The refresh only benefits later requests.
                         let _ = self.spawn_fetch(&mut cache, wanted);
                     }
                     return Ok(bytes);
                 }
-                Found::Awaited(fetch) => fetch,
-                Found::Failed => return Err(Unavailable),
-                Found::Nothing => self.spawn_fetch(&mut cache, wanted)?,
+                CacheLookup::Awaited(fetch) => fetch,
+                CacheLookup::Failed => return Err(Unavailable),
+                CacheLookup::Nothing => self.spawn_fetch(&mut cache, wanted)?,
             }
         };
         fetch.await

@@ -69,7 +69,7 @@ pub(crate) enum FetchError {
 
 /// Lets tests replace the internet with a local server.
 #[derive(Debug, Clone)]
-pub(crate) struct Seam {
+pub(crate) struct TestServer {
     /// The test server's address, to which every host name resolves.
     pub(crate) at: SocketAddr,
     /// The test server's root certificate, in PEM format.
@@ -80,13 +80,13 @@ pub(crate) struct Seam {
 /// without CA certificates.
 #[derive(Debug)]
 pub(crate) struct Outbound {
-    seam: Option<Seam>,
+    test_server: Option<TestServer>,
     client: OnceLock<Client>,
 }
 
 impl Outbound {
-    pub(crate) fn new(seam: Option<Seam>) -> Self {
-        Self { seam, client: OnceLock::new() }
+    pub(crate) fn new(test_server: Option<TestServer>) -> Self {
+        Self { test_server, client: OnceLock::new() }
     }
 
     fn client(&self) -> Result<&Client, FetchError> {
@@ -115,9 +115,11 @@ impl Outbound {
             .no_brotli()
             .no_zstd()
             .no_deflate();
-        let client = match &self.seam {
+        let client = match &self.test_server {
             None => client.dns_resolver(Resolver::of_strangers()),
-            Some(seam) => client.dns_resolver(Always(seam.at)).tls_certs_only([Certificate::from_pem(&seam.root)?]),
+            Some(test_server) => {
+                client.dns_resolver(Always(test_server.at)).tls_certs_only([Certificate::from_pem(&test_server.root)?])
+            }
         };
         client.build()
     }

@@ -11,7 +11,7 @@ use crate::store::derived_keys::receipt_key;
 use crate::store::{data_keys, deliveries};
 
 /// What is still known of a message. `Debug` is not implemented, because the value may contain the payload.
-pub(crate) enum Earlier {
+pub(crate) enum EarlierMessage {
     Whole {
         ordering_key: Option<String>,
         payload: Vec<u8>,
@@ -25,7 +25,7 @@ pub(crate) async fn find(
     conn: &mut PgConnection,
     keys: &DataKeys,
     ids: &[Uuid],
-) -> sqlx::Result<HashMap<Uuid, Earlier>> {
+) -> sqlx::Result<HashMap<Uuid, EarlierMessage>> {
     let waiting: Vec<(Uuid, Option<String>, String, Option<i32>)> =
         sqlx::query_as("select id, aggregateid, payload::text, data_key from hookgate.outbox where id = any($1)")
             .bind(ids)
@@ -36,7 +36,7 @@ pub(crate) async fn find(
         if let Some(number) = data_key {
             payload = data_keys::cipher(conn, keys, number).await?.open_message(id, &payload)?;
         }
-        found.insert(id, Earlier::Whole { ordering_key, payload: payload.into_bytes() });
+        found.insert(id, EarlierMessage::Whole { ordering_key, payload: payload.into_bytes() });
     }
     let recorded: Vec<(Uuid, Uuid, [u8; 16])> = sqlx::query_as(
         "select m.id, r.delivery, r.fingerprint
@@ -53,8 +53,8 @@ pub(crate) async fn find(
     let mut stored: HashMap<Uuid, _> = stored.into_iter().map(|stored| (stored.id, stored)).collect();
     for (id, delivery, fingerprint) in recorded {
         let earlier = match stored.remove(&delivery).filter(|stored| !stored.body.is_empty()) {
-            Some(stored) => Earlier::Whole { ordering_key: stored.ordering_key, payload: stored.body },
-            None => Earlier::Fingerprint(fingerprint),
+            Some(stored) => EarlierMessage::Whole { ordering_key: stored.ordering_key, payload: stored.body },
+            None => EarlierMessage::Fingerprint(fingerprint),
         };
         found.insert(id, earlier);
     }

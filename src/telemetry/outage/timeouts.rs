@@ -8,26 +8,26 @@ use std::time::Duration;
 use sqlx::{Connection, PgConnection, PgPool};
 use tokio::sync::Notify;
 
-use super::{Cause, tell};
+use super::{OutageCause, tell};
 use crate::database::{with_timeout, without_rows};
-use crate::sqlstate::{Refusal, is_at_connection_limit};
+use crate::sqlstate::{ErrorClass, is_at_connection_limit};
 
 /// How long the database may take to accept a connection.
 const TIME_LIMIT: Duration = Duration::from_secs(3);
 /// The pause between two examinations, so that they add no load to a slow database.
 const PAUSE: Duration = Duration::from_secs(1);
 
-static WAITING: Mutex<Waiting> = Mutex::new(Waiting { examiners: 0, errors: BTreeMap::new() });
+static WAITING: Mutex<Examinations> = Mutex::new(Examinations { examiners: 0, errors: BTreeMap::new() });
 static ADDED: Notify = Notify::const_new();
 
-struct Waiting {
+struct Examinations {
     /// The number of running calls of [`examine`].
     examiners: usize,
     /// The last error of each operation that timed out.
     errors: BTreeMap<&'static str, String>,
 }
 
-fn waiting() -> MutexGuard<'static, Waiting> {
+fn waiting() -> MutexGuard<'static, Examinations> {
     WAITING.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -64,8 +64,8 @@ pub(crate) async fn examine(pool: PgPool) {
         let errors = std::mem::take(&mut waiting().errors);
         for (step, said) in errors {
             match &reached {
-                Err(error) if !is_up(error) => tell(Cause::Database, step, &without_rows(error)),
-                _ => tell(Cause::Slow, step, &said),
+                Err(error) if !is_up(error) => tell(OutageCause::Database, step, &without_rows(error)),
+                _ => tell(OutageCause::Slow, step, &said),
             }
         }
         tokio::time::sleep(PAUSE).await;
@@ -81,5 +81,5 @@ async fn reach(pool: &PgPool) -> sqlx::Result<()> {
 
 /// Whether the error is the answer of a server that works for its other clients.
 fn is_up(error: &sqlx::Error) -> bool {
-    is_at_connection_limit(error) || Refusal::of(error) == Some(Refusal::Canceled)
+    is_at_connection_limit(error) || ErrorClass::of(error) == Some(ErrorClass::Canceled)
 }

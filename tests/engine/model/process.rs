@@ -18,7 +18,7 @@ use super::reference::{self, Policy, Violation, Work};
 use crate::answers::Answers;
 use crate::breaker;
 use crate::database::Pools;
-use crate::handler::{Context, Fail, Handler, HandlerError, OnFailure, Order, Raw, State, on};
+use crate::handler::{Context, Fail, Handler, HandlerError, OnFailure, Order, Raw, SharedState, on};
 use crate::registry::RoutingTable;
 
 /// The workers' lease. It is longer than any test, so a worker looks dead only when the test simulates that.
@@ -70,7 +70,7 @@ impl Process {
     /// Creates a simulated worker process with the registry `table` already loaded.
     pub(super) fn new(pool: PgPool, engine: PgPool, table: RoutingTable, wake: Arc<Wake>, policy: Policy) -> Self {
         let (told, started) = unbounded_channel();
-        let mut state = State::default();
+        let mut state = SharedState::default();
         state.insert(Stage(told));
         let settings = Settings {
             poll: LEASE,
@@ -164,7 +164,7 @@ fn handlers(policy: Policy) -> Vec<Handler> {
 }
 
 /// The handlers' rows in the registry.
-pub(super) fn rows(policy: Policy) -> Vec<crate::store::registry_queries::HandlerRow> {
+pub(super) fn rows(policy: Policy) -> Vec<crate::store::registry::HandlerRow> {
     handlers(policy).iter().map(Handler::row).collect()
 }
 

@@ -19,12 +19,12 @@ use super::process::{self, Process};
 use super::reference::{Handler, JobId, Key, Policy, Violation};
 use crate::config::Retention;
 use crate::database::ENGINE;
-use crate::receive::arrival::{Arrival, Verification, Wire, lane};
+use crate::receive::arrival::{Arrival, RawRequest, Verification, lane};
 use crate::receive::database_clock::DatabaseClock;
 use crate::receive::recorder::{NotDurable, Recorded, Recorder, Settings};
 use crate::receive::write::Writer;
 use crate::registry::{self, RoutingTable};
-use crate::store::registry_queries::SourceRow;
+use crate::store::registry::SourceRow;
 use crate::store::session::BY_INDEX;
 use crate::store::{JobKey, LaneKey, partitions};
 
@@ -236,7 +236,7 @@ impl Stage {
         let Ok(Verdict::Delivery(verified)) = verify(stripe, &request, &[secret], now) else {
             return Err("what was signed does not verify".to_owned());
         };
-        let wire = Wire {
+        let wire = RawRequest {
             method: "POST".to_owned(),
             target: "/in/s".to_owned(),
             headers: Vec::new(),

@@ -7,7 +7,7 @@ use hookgate::{Context, HandlerError, Raw, Running};
 use serde_json::{Value, json};
 
 use super::repeats::forward;
-use super::uncertain::{approve, becomes, charge, hold, replay, steer, until_tried};
+use super::uncertain::{approve, becomes, charge, hold, operate, replay, until_tried};
 use super::{ACME, Ask, SOURCE, pays};
 use crate::erase::erase;
 use crate::support::destination::Destination;
@@ -27,7 +27,7 @@ async fn run(gateway: &Running, arguments: &[&str]) -> (bool, String) {
 
 async fn confirm(gateway: &Running, result: Value) {
     let path = format!("held/{}/confirm", hold(gateway).await["id"]);
-    steer(gateway, &path, json!({"reason": "the bank has it", "result": result})).await;
+    operate(gateway, &path, json!({"reason": "the bank has it", "result": result})).await;
 }
 
 async fn result(gateway: &Running, key: &str) -> Value {
@@ -44,7 +44,7 @@ async fn no_replay_approves_an_uncertain_call() {
     api.next().await;
     let asked = hold(&gateway).await["id"].take();
     for options in [json!({}), json!({"force": true}), json!({"handlers": ["pay"]})] {
-        let done = steer(&gateway, &format!("deliveries/{id}/replay"), options).await;
+        let done = operate(&gateway, &format!("deliveries/{id}/replay"), options).await;
         assert_eq!(done["hastened"], json!([]), "{done}");
     }
     let (_, said) = run(&gateway, &["replay", &id]).await;
@@ -52,9 +52,9 @@ async fn no_replay_approves_an_uncertain_call() {
     assert_eq!(hold(&gateway).await["id"], asked);
 
     // A forced replay is a new job, which must know what the earlier job may have done.
-    steer(&gateway, &format!("held/{asked}/reject"), json!({"reason": "later"})).await;
+    operate(&gateway, &format!("held/{asked}/reject"), json!({"reason": "later"})).await;
     execute(&pool, "delete from hookgate.dead").await;
-    let forced = steer(&gateway, &format!("deliveries/{id}/replay"), json!({"force": true})).await;
+    let forced = operate(&gateway, &format!("deliveries/{id}/replay"), json!({"force": true})).await;
     assert_eq!(hold(&gateway).await["run"], forced["run"]);
     assert!(!api.has_more());
     gateway.shutdown().await;
@@ -102,7 +102,7 @@ async fn a_forced_replay_of_a_confirmed_command_needs_its_own_approval() {
     api.next().await;
     confirm(&gateway, Value::Null).await;
     becomes(&gateway, "k", "completed").await;
-    let forced = steer(&gateway, &format!("deliveries/{id}/replay"), json!({"force": true})).await;
+    let forced = operate(&gateway, &format!("deliveries/{id}/replay"), json!({"force": true})).await;
     assert_eq!(hold(&gateway).await["run"], forced["run"]);
     assert!(!api.has_more());
     approve(&gateway).await;
@@ -177,7 +177,8 @@ async fn an_approval_to_start_does_not_cover_an_uncertain_step() {
     let id = charge(&gateway, "k").await;
     approve(&gateway).await;
     until_tried(&pool, &["failed", "held"]).await;
-    steer(&gateway, &format!("held/{}/reject", hold(&gateway).await["id"]), json!({"reason": "it was charged"})).await;
+    operate(&gateway, &format!("held/{}/reject", hold(&gateway).await["id"]), json!({"reason": "it was charged"}))
+        .await;
     replay(&gateway, &id).await;
     assert_eq!(hold(&gateway).await["why"], Value::Null, "this person is not told of the call");
     approve(&gateway).await;

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use tokio::net::TcpSocket;
 
 use super::repeats::{forward, state};
-use super::uncertain::{becomes, charge, steer};
+use super::uncertain::{becomes, charge, operate};
 use super::{ACME, Ask, SOURCE, pays};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
@@ -45,9 +45,10 @@ async fn a_pull_worker_refuses_a_command_only_with_a_permanent_failure() {
         for (n, permanent) in failures.iter().enumerate() {
             let claim = format!("{key}-{n}");
             let job =
-                async || steer(&gateway, "pull/pay/claim", json!({"claim": claim})).await["jobs"][0]["job"].take();
+                async || operate(&gateway, "pull/pay/claim", json!({"claim": claim})).await["jobs"][0]["job"].take();
             eventually("a job is given", true, async || job().await != Value::Null).await;
-            steer(&gateway, "pull/pay/nack", json!({"claim": claim, "job": job().await, "permanent": permanent})).await;
+            operate(&gateway, "pull/pay/nack", json!({"claim": claim, "job": job().await, "permanent": permanent}))
+                .await;
         }
         becomes(&gateway, key, expected).await;
     }

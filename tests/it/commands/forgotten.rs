@@ -8,7 +8,7 @@ use sqlx::PgPool;
 use tokio::net::TcpSocket;
 
 use super::repeats::forward;
-use super::uncertain::{approve, becomes, charge, hold, replay, steer, until_tried};
+use super::uncertain::{approve, becomes, charge, hold, operate, replay, until_tried};
 use crate::support::destination::Destination;
 use crate::support::gateway::{Signed, start};
 use crate::support::postgres::database;
@@ -79,7 +79,7 @@ async fn neither_a_resend_nor_a_replay_repeats_a_call_whose_key_is_forgotten() {
         pass(&pool, 24).await;
         match force {
             Some(force) => {
-                drop(steer(&gateway, &format!("deliveries/{}/replay", sent.id()), json!({"force": force})).await)
+                drop(operate(&gateway, &format!("deliveries/{}/replay", sent.id()), json!({"force": force})).await)
             }
             None => drop(event.send(gateway.ingest_addr().unwrap()).await),
         }

@@ -141,7 +141,7 @@ async fn a_bulk_replay_does_not_send_a_rejected_command_again() {
     let to = gateway.ingest_addr().unwrap();
     Ask::of(to, ACME).post("/in/payments/charge", "k", order("order-7")).await;
     let state = async || state(&Ask::of(to, ACME).get("/in/payments/charge/k").await.json);
-    let steer = async |path: String, body: Value| {
+    let operate = async |path: String, body: Value| {
         let url = format!("http://{}/api/v1/{path}", gateway.operator_addr().unwrap());
         let answer = client().post(url).json(&body).send().await.unwrap();
         assert!(answer.status().is_success(), "{}", answer.text().await.unwrap());
@@ -149,13 +149,13 @@ async fn a_bulk_replay_does_not_send_a_rejected_command_again() {
     let held = "select count(*) from hookgate.jobs where state = 'held'";
     let last_hold = async || number(&pool, "select max(id) from hookgate.holds where decision is null").await;
     eventually("it is held", "uncertain", state).await;
-    steer(format!("held/{}/reject", last_hold().await), json!({"reason": "it was charged"})).await;
+    operate(format!("held/{}/reject", last_hold().await), json!({"reason": "it was charged"})).await;
     assert_eq!(deaths(&pool).await, ["cancelled"]);
 
-    steer("replays".to_owned(), json!({"filter": {"state": "dead"}})).await;
+    operate("replays".to_owned(), json!({"filter": {"state": "dead"}})).await;
     eventually("it is held again", 1, async || number(&pool, held).await).await;
     assert_eq!(charges.lock().unwrap().len(), 1);
-    steer(format!("held/{}/approve", last_hold().await), json!({"reason": "it was refunded"})).await;
+    operate(format!("held/{}/approve", last_hold().await), json!({"reason": "it was refunded"})).await;
     eventually("a person approved it", "completed", state).await;
     assert_eq!(charges.lock().unwrap().len(), 2);
     gateway.shutdown().await;

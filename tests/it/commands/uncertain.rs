@@ -24,7 +24,7 @@ pub(super) async fn becomes(gateway: &Running, key: &str, expected: &'static str
     eventually(key, expected, async || state(&Ask::of(to, ACME).get(&path).await.json)).await;
 }
 
-pub(super) async fn steer(gateway: &Running, path: &str, body: Value) -> Value {
+pub(super) async fn operate(gateway: &Running, path: &str, body: Value) -> Value {
     let url = format!("http://{}/api/v1/{path}", gateway.operator_addr().unwrap());
     let answer = client().post(url).json(&body).send().await.unwrap();
     assert!(answer.status().is_success(), "{}", answer.text().await.unwrap());
@@ -32,7 +32,7 @@ pub(super) async fn steer(gateway: &Running, path: &str, body: Value) -> Value {
 }
 
 pub(super) async fn replay(gateway: &Running, id: &str) -> Value {
-    steer(gateway, &format!("deliveries/{id}/replay"), json!({})).await
+    operate(gateway, &format!("deliveries/{id}/replay"), json!({})).await
 }
 
 /// Waits until exactly one job is held, and returns its hold.
@@ -45,7 +45,7 @@ pub(super) async fn hold(gateway: &Running) -> Value {
 
 pub(super) async fn approve(gateway: &Running) {
     let path = format!("held/{}/approve", hold(gateway).await["id"]);
-    steer(gateway, &path, json!({"reason": "it had no effect"})).await;
+    operate(gateway, &path, json!({"reason": "it had no effect"})).await;
 }
 
 pub(super) async fn until_tried(pool: &PgPool, outcomes: &[&str]) {
@@ -60,7 +60,7 @@ async fn a_later_attempt_that_sent_nothing_does_not_hide_a_lost_one() {
         let gateway =
             start(&database, &forward(&format!("to = '{}'\nhold = true\nretry = ['1h', '1h']", api.url())), vec![])
                 .await;
-        steer(&gateway, "pause", json!({"all": true})).await;
+        operate(&gateway, "pause", json!({"all": true})).await;
         charge(&gateway, "k").await;
         let history = format!(
             "insert into hookgate.attempts (retention, delivery, event, subscription, run, attempt, outcome, started_at, ended_at)
@@ -69,7 +69,7 @@ async fn a_later_attempt_that_sent_nothing_does_not_hide_a_lost_one() {
              update hookgate.jobs set attempt = 2"
         );
         execute(&pool, &history).await;
-        steer(&gateway, "resume", json!({"all": true})).await;
+        operate(&gateway, "resume", json!({"all": true})).await;
         until_tried(&pool, &["lost", later, "held"]).await;
         assert!(!api.has_more());
         // An approval permits one retry. The API answers that retry with 400, which proves that the retry had no
@@ -132,9 +132,9 @@ async fn a_cancelled_command_is_uncertain_only_if_it_was_running() {
         charge(&gateway, "running").await;
         let call = calls.next().await;
         assert_eq!(number(&database.pool().await, "select count(*) from hookgate.lanes").await, lanes);
-        steer(&gateway, "pause", json!({"all": true})).await;
+        operate(&gateway, "pause", json!({"all": true})).await;
         charge(&gateway, "queued").await;
-        steer(&gateway, "jobs/cancel", json!({"handler": "pay", "running": true})).await;
+        operate(&gateway, "jobs/cancel", json!({"handler": "pay", "running": true})).await;
         becomes(&gateway, "running", "uncertain").await;
         becomes(&gateway, "queued", "failed").await;
         drop(call);
@@ -161,11 +161,11 @@ async fn a_command_that_a_newer_one_replaces_has_not_completed() {
     let options = "idempotent = true\norder = 'latest'\nordering_key = 'json:/customer'";
     let gateway = start(&database, &forward(&format!("to = '{}'\n{options}", api.url())), vec![]).await;
     let to = gateway.ingest_addr().unwrap();
-    steer(&gateway, "pause", json!({"all": true})).await;
+    operate(&gateway, "pause", json!({"all": true})).await;
     for key in ["older", "newer"] {
         Ask::of(to, ACME).post("/in/payments/charge", key, json!({"customer": "c"}).to_string()).await;
     }
-    steer(&gateway, "resume", json!({"all": true})).await;
+    operate(&gateway, "resume", json!({"all": true})).await;
     becomes(&gateway, "newer", "completed").await;
     becomes(&gateway, "older", "failed").await;
     let seen = Ask::of(to, ACME).get("/in/payments/charge/older").await.json;
@@ -197,18 +197,18 @@ async fn a_renamed_forward_repeats_a_command_only_if_it_is_named() {
     before.shutdown().await;
 
     let gateway = start(&database, &config.replace("'pay'", "'new'"), vec![]).await;
-    let done = steer(&gateway, "handlers/pay/redrive", json!({"to": "new"})).await;
+    let done = operate(&gateway, "handlers/pay/redrive", json!({"to": "new"})).await;
     assert_eq!((&done["made"], &done["left"]), (&json!(1), &json!(1)), "{done}");
     becomes(&gateway, "failed", "completed").await;
     for (handlers, deliveries) in [(json!(null), 0), (json!(["new"]), 2)] {
         let asked = json!({"filter": {"source": "payments"}, "only": "unhandled", "handlers": handlers, "plan": true});
-        let preview = steer(&gateway, "replays", asked).await;
+        let preview = operate(&gateway, "replays", asked).await;
         assert_eq!(preview["deliveries"], deliveries, "{preview}");
     }
     for id in &ids {
         assert_eq!(replay(&gateway, id).await["queued"], json!([]));
     }
-    let named = steer(&gateway, &format!("deliveries/{}/replay", ids[0]), json!({"handlers": ["new"]})).await;
+    let named = operate(&gateway, &format!("deliveries/{}/replay", ids[0]), json!({"handlers": ["new"]})).await;
     assert_eq!(named["queued"], json!(["new"]));
     gateway.shutdown().await;
 }
@@ -231,8 +231,8 @@ async fn a_renamed_forward_repeats_an_undecided_call_only_if_it_is_named() {
     assert_eq!(plain["queued"], json!([]), "{plain}");
     assert!(plain["skipped"].to_string().contains("may have had its effect"), "{plain}");
     let asked = json!({"filter": {"source": "stripe"}, "only": "unhandled", "plan": true});
-    assert_eq!(steer(&gateway, "replays", asked).await["deliveries"], 0);
-    let named = steer(&gateway, &format!("deliveries/{}/replay", sent.id()), json!({"handlers": ["new"]})).await;
+    assert_eq!(operate(&gateway, "replays", asked).await["deliveries"], 0);
+    let named = operate(&gateway, &format!("deliveries/{}/replay", sent.id()), json!({"handlers": ["new"]})).await;
     assert_eq!(named["queued"], json!(["new"]));
     gateway.shutdown().await;
 }
@@ -244,8 +244,8 @@ async fn a_job_with_a_step_is_not_handed_over() {
     let gateway = start(&database, "", dying("stripe")).await;
     Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
     eventually("both are dead", 2, async || deaths(&pool).await.len()).await;
-    assert_eq!(steer(&gateway, "handlers/calls/redrive", json!({"to": "refuses"})).await["moved"], 0);
-    assert_eq!(steer(&gateway, "handlers/refuses/redrive", json!({"to": "calls"})).await["moved"], 1);
+    assert_eq!(operate(&gateway, "handlers/calls/redrive", json!({"to": "refuses"})).await["moved"], 0);
+    assert_eq!(operate(&gateway, "handlers/refuses/redrive", json!({"to": "calls"})).await["moved"], 1);
     gateway.shutdown().await;
 }
 

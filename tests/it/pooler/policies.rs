@@ -105,18 +105,18 @@ async fn forwards_breakers_rates_versions_answers_and_pauses_are_as_they_are_wit
     let answer = asked.await.expect("no panic");
     assert_eq!((answer.status, answer.text.as_str()), (201, "as you wish"));
 
-    let steer = async |act: &str| {
+    let operate = async |act: &str| {
         let url = format!("http://{}/api/v1/{act}", gateway.operator_addr().unwrap());
         let done = client().post(url).json(&json!({"handler": "newest"})).send().await.expect("an answer");
         assert!(done.status().is_success(), "{act}: {}", done.status());
     };
-    steer("pause").await;
+    operate("pause").await;
     change(4).await;
     // Let another handler process an event, to prove that the worker has polled for jobs since the pause.
     Signed::github("3", "push", "{}").send(to).await;
     rated_calls.next().await.succeed();
     assert!(!newest_calls.has_more(), "it is paused");
-    steer("resume").await;
+    operate("resume").await;
     newest_calls.next().await.succeed();
     all_done(&pool).await;
     gateway.shutdown().await;

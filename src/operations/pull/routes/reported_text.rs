@@ -12,9 +12,9 @@ const END: usize = 1_350;
 
 /// A JSON string that may hold anything, even half of a surrogate pair.
 #[derive(Debug)]
-pub(crate) struct Reason(String);
+pub(crate) struct ReportedText(String);
 
-impl Reason {
+impl ReportedText {
     /// The text to store, or `None` if it is blank.
     pub(crate) fn into_text(self) -> Option<String> {
         let text = storable(self.0.trim(), usize::MAX);
@@ -26,7 +26,7 @@ impl Reason {
     }
 }
 
-impl<'de> Deserialize<'de> for Reason {
+impl<'de> Deserialize<'de> for ReportedText {
     /// serde_json does not validate a string that is read as bytes.
     /// <https://docs.rs/serde_json/1/serde_json/struct.Deserializer.html#method.deserialize_bytes>
     fn deserialize<D: Deserializer<'de>>(input: D) -> Result<Self, D::Error> {
@@ -37,13 +37,13 @@ impl<'de> Deserialize<'de> for Reason {
 struct Lossy;
 
 impl Visitor<'_> for Lossy {
-    type Value = Reason;
+    type Value = ReportedText;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a string")
     }
 
-    fn visit_bytes<E: Error>(self, bytes: &[u8]) -> Result<Reason, E> {
-        Ok(Reason(String::from_utf8_lossy(bytes).into_owned()))
+    fn visit_bytes<E: Error>(self, bytes: &[u8]) -> Result<ReportedText, E> {
+        Ok(ReportedText(String::from_utf8_lossy(bytes).into_owned()))
     }
 }

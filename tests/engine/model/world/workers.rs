@@ -7,7 +7,7 @@ use std::time::Duration;
 use uuid::Uuid;
 
 use super::{Command, Doing, Operation, Polled, Violation, Work, World, introduce, reference, text};
-use crate::deliver::unclaim::{Reason, sweep, unclaim};
+use crate::deliver::unclaim::{UnclaimReason, sweep, unclaim};
 use crate::store::workers;
 
 impl World<'_> {
@@ -28,7 +28,7 @@ impl World<'_> {
             if work.suspect && std::mem::replace(&mut suspected, true) {
                 return Err(format!("suspects: {job:?} was claimed beside another one"));
             }
-            unclaim(&self.processes[process].worker, claim.target, token, Reason::NotStarted(wait)).await;
+            unclaim(&self.processes[process].worker, claim.target, token, UnclaimReason::NotStarted(wait)).await;
             self.reference.unclaim(held, token, reference::Reason::NotStarted(when));
         }
         drop(claims);

@@ -329,7 +329,7 @@ pub(crate) async fn retire(conn: &mut PgConnection, handler: &str) -> sqlx::Resu
 
 /// The ids of a subscription and its source, with the source's name. The subscription may be inactive.
 #[derive(Debug, Clone, PartialEq, Eq, FromRow)]
-pub(crate) struct Place {
+pub(crate) struct SubscriptionIds {
     pub(crate) subscription: i32,
     pub(crate) source: i32,
     pub(crate) source_name: String,
@@ -340,7 +340,7 @@ pub(crate) async fn places(
     conn: &mut PgConnection,
     handler: Option<&str>,
     source: Option<&str>,
-) -> sqlx::Result<Vec<Place>> {
+) -> sqlx::Result<Vec<SubscriptionIds>> {
     sqlx::query_as(
         "select u.id as subscription, u.source, s.name as source_name
            from hookgate.subscriptions u

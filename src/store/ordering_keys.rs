@@ -10,7 +10,7 @@ use sqlx::types::Json;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
-use super::search::replayable::{Range, oldest_first};
+use super::search::scan::{Range, oldest_first};
 
 /// SQL condition: the request `d` has the ordering key that the SQL expression `key` gives.
 pub(crate) fn has_key(key: &str) -> String {
@@ -33,7 +33,7 @@ pub(super) fn hashed(key: &str) -> String {
 
 /// The SQL `from` and `where` clauses for the subscriptions `u` whose handlers look for a key of their own in the
 /// request `d`. `w.place` is a list of locations, as JSON text: the present one, or a former one that was replaced after
-/// the request arrived (see `registry_queries::subscribe`).
+/// the request arrived (see `registry::subscribe`).
 const LOOKING: &str = "from hookgate.subscriptions u join hookgate.handlers n on n.id = u.handler
     cross join lateral (select u.routing ->> 'ordering_key' as place where u.routing ? 'ordering_key'
                          union all

@@ -91,7 +91,7 @@ pub(crate) async fn stopped_lanes(conn: &mut PgConnection) -> sqlx::Result<Vec<S
 
 /// A handler's unfinished jobs.
 #[derive(Debug, FromRow)]
-pub(crate) struct Queue {
+pub(crate) struct Backlog {
     pub(crate) handler: String,
     pub(crate) takes_alerts: bool,
     pub(crate) is_pulled: bool,
@@ -112,7 +112,7 @@ pub(crate) struct Queue {
 
 /// Describes each handler that has unfinished jobs or no worker, in one scan of `jobs`. A job is late if it has been due
 /// for longer than `late`.
-pub(crate) async fn queues(conn: &mut PgConnection, late: Duration) -> sqlx::Result<Vec<Queue>> {
+pub(crate) async fn queues(conn: &mut PgConnection, late: Duration) -> sqlx::Result<Vec<Backlog>> {
     sqlx::query_as(
         "with counted as (
              select j.subscription, count(*) as jobs, count(*) filter (where j.state = 'held') as held,
@@ -164,7 +164,7 @@ pub(crate) async fn open_breakers(conn: &mut PgConnection) -> sqlx::Result<Vec<(
 
 /// A source's refused requests.
 #[derive(Debug, FromRow)]
-pub(crate) struct Refused {
+pub(crate) struct RefusedRequests {
     pub(crate) source: String,
     pub(crate) requests: i64,
     pub(crate) recent: i64,
@@ -174,7 +174,7 @@ pub(crate) struct Refused {
 
 /// Counts the quarantined requests that arrived at or after `since`. A handshake that is kept for the operator to
 /// read is no refusal.
-pub(crate) async fn refused(conn: &mut PgConnection, since: DateTime<Utc>) -> sqlx::Result<Vec<Refused>> {
+pub(crate) async fn refused(conn: &mut PgConnection, since: DateTime<Utc>) -> sqlx::Result<Vec<RefusedRequests>> {
     let recent = first_id_at(now(conn).await? - RECENT);
     sqlx::query_as(
         "select s.name as source, count(*) as requests, count(*) filter (where r.id >= $2) as recent,
