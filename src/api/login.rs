@@ -7,11 +7,10 @@
 //! configuration could then forge a cookie. For such a token, the MAC's key comes from `secrets.sealing_key`. If that
 //! setting is missing, each process uses a random key.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use axum::Json;
-use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use chrono::Utc;
 use hmac::{Hmac, KeyInit, Mac};
@@ -22,11 +21,11 @@ use serde::{Deserialize, Serialize};
 use sha2::Sha256;
 use subtle::ConstantTimeEq;
 
-use super::Operator;
 use super::auth::{self, Caller, OperatorToken};
 use super::body::{Body, RequestBody};
 use super::error::ApiError;
 use super::openapi::{Answers, Description};
+use super::routes::{JsonResult, OperatorState};
 use super::settings::Settings;
 use crate::config::TokenHash;
 
@@ -52,7 +51,7 @@ impl From<Caller> for Session {
     }
 }
 
-pub(crate) async fn show(caller: Caller) -> Result<Json<Session>, ApiError> {
+pub(crate) async fn show(caller: Caller) -> JsonResult<Session> {
     Ok(Json(caller.into()))
 }
 
@@ -74,7 +73,7 @@ impl RequestBody for LoginRequest {
 
 /// Checks the token in the request body. If it is valid, the response sets a session cookie.
 pub(crate) async fn login(
-    State(operator): State<Arc<Operator>>,
+    operator: OperatorState,
     headers: HeaderMap,
     Body(asked): Body<LoginRequest>,
 ) -> Result<([(HeaderName, HeaderValue); 1], Json<Session>), ApiError> {

@@ -4,12 +4,12 @@
 use std::fmt::Write;
 use std::sync::Arc;
 
-use axum::Router;
-use axum::extract::Request;
+use axum::extract::{Request, State};
 use axum::handler::Handler;
 use axum::middleware::{Next, from_fn};
 use axum::response::Response;
 use axum::routing::{self, MethodRouter};
+use axum::{Json, Router};
 
 use super::auth::{Caller, Role};
 use super::error::ApiError;
@@ -19,6 +19,12 @@ use super::{Operator, idempotent_requests};
 
 /// The path prefix of all API routes.
 pub(crate) const API: &str = "/api/v1";
+
+/// The argument through which a route's handler gets the [`Operator`].
+pub(crate) type OperatorState = State<Arc<Operator>>;
+
+/// What most handlers return: JSON with status 200, or a problem.
+pub(crate) type JsonResult<T> = Result<Json<T>, ApiError>;
 
 /// An entry of the route table (`route_table.rs`).
 #[derive(Debug, Clone)]

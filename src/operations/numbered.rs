@@ -1,17 +1,14 @@
 //! Reads and lists the things that an operator names by number: bulk replays, erasures and legal holds.
 
-use std::sync::Arc;
-
 use axum::Json;
-use axum::extract::State;
 use sqlx::postgres::PgRow;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
-use crate::api::Operator;
 use crate::api::cursor::{Page, limits, page};
 use crate::api::error::ApiError;
 use crate::api::parameters::Parameters;
 use crate::api::path::{Number, Path};
+use crate::api::routes::{JsonResult, OperatorState};
 
 /// A row of a table whose primary key is a growing number, `id`.
 pub(super) trait Numbered: for<'r> FromRow<'r, PgRow> + Send + Unpin {
@@ -28,10 +25,7 @@ pub(super) async fn read<T: Numbered>(conn: &mut PgConnection, id: i64) -> sqlx:
 }
 
 /// The route that lists the rows, newest first. It takes `limit` and `cursor`.
-pub(super) async fn list<T: Numbered>(
-    State(operator): State<Arc<Operator>>,
-    parameters: Parameters,
-) -> Result<Json<Page<T>>, ApiError> {
+pub(super) async fn list<T: Numbered>(operator: OperatorState, parameters: Parameters) -> JsonResult<Page<T>> {
     let (limit, below) = limits(&parameters)?;
     let mut reading = operator.read().await?;
     let sql = format!("select {} from {} where id < $1 order by id desc limit $2", T::COLUMNS, T::TABLE);
@@ -40,9 +34,6 @@ pub(super) async fn list<T: Numbered>(
 }
 
 /// The route that shows one row.
-pub(super) async fn show<T: Numbered>(
-    State(operator): State<Arc<Operator>>,
-    Path(Number(id)): Path<Number>,
-) -> Result<Json<T>, ApiError> {
+pub(super) async fn show<T: Numbered>(operator: OperatorState, Path(Number(id)): Path<Number>) -> JsonResult<T> {
     read(&mut *operator.read().await?, id).await?.map(Json).ok_or(T::NOT_FOUND)
 }

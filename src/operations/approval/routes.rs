@@ -1,15 +1,11 @@
 //! `/held`: jobs that wait for a person to approve or reject them.
 
-use std::sync::Arc;
-
 use axum::Json;
-use axum::extract::State;
 use serde_json::{Value, json};
 
 use super::api::{DecisionMade, DecisionRequest, HeldJob, HeldState};
 use super::sql;
 use super::{CONFIRMED, Decision, HeldError};
-use crate::api::Operator;
 use crate::api::auth::{MayOperate, Role};
 use crate::api::body::Body;
 use crate::api::confirmation::reason;
@@ -17,7 +13,7 @@ use crate::api::cursor::{self, Page};
 use crate::api::error::ApiError;
 use crate::api::parameters::{CURSOR, HANDLER, LIMIT, Parameter, Parameters};
 use crate::api::path::{ActionPath, Number, Segment};
-use crate::api::routes::Routes;
+use crate::api::routes::{JsonResult, OperatorState, Routes};
 use crate::handler::pull;
 
 #[rustfmt::skip]
@@ -34,7 +30,7 @@ const SEARCH: &[Parameter] = &[
     CURSOR,
 ];
 
-async fn list(State(operator): State<Arc<Operator>>, parameters: Parameters) -> Result<Json<Page<HeldJob>>, ApiError> {
+async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Page<HeldJob>> {
     let limit = parameters.limit()?;
     let state = parameters.word("state")?.unwrap_or("waiting");
     let below = parameters.get("cursor").map(cursor::number).transpose()?.unwrap_or(i64::MAX);
@@ -68,11 +64,11 @@ impl Segment for Verb {
 }
 
 async fn decide(
-    State(operator): State<Arc<Operator>>,
+    operator: OperatorState,
     caller: MayOperate,
     ActionPath(Number(id), verb): ActionPath<Number, Verb>,
     Body(asked): Body<DecisionRequest>,
-) -> Result<Json<DecisionMade>, ApiError> {
+) -> JsonResult<DecisionMade> {
     let Some(reason) = reason(Some(&asked.reason))? else {
         return Err(ApiError::Invalid("the reason is empty: explain the decision for other operators".to_owned()));
     };

@@ -1,17 +1,12 @@
 //! `/audit`: lists the changes that operators made.
 
-use std::sync::Arc;
-
 use axum::Json;
-use axum::extract::State;
 
 use super::api::AuditEntry;
 use super::sql::{self, Filter};
-use crate::api::Operator;
 use crate::api::cursor::{self, Page};
-use crate::api::error::ApiError;
 use crate::api::parameters::{CURSOR, LIMIT, Parameter, Parameters};
-use crate::api::routes::Routes;
+use crate::api::routes::{JsonResult, OperatorState, Routes};
 use crate::store::search::like;
 
 #[rustfmt::skip]
@@ -33,10 +28,7 @@ const SEARCH: &[Parameter] = &[
     CURSOR,
 ];
 
-async fn list(
-    State(operator): State<Arc<Operator>>,
-    parameters: Parameters,
-) -> Result<Json<Page<AuditEntry>>, ApiError> {
+async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Page<AuditEntry>> {
     let limit = parameters.limit()?;
     let below = parameters.get("cursor").map(cursor::number).transpose()?.unwrap_or(i64::MAX);
     let filter = Filter {

@@ -1,20 +1,17 @@
 //! `/breakers`: lists the circuit breakers of destinations and dependencies, and lets an operator open or close them.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Json;
-use axum::extract::State;
 
 use super::BreakerSelection;
 use super::api::{Breaker, BreakerChange, BreakerRequest, BreakerState};
 use super::sql;
-use crate::api::Operator;
 use crate::api::auth::{MayOperate, Role};
 use crate::api::body::Body;
 use crate::api::cursor::Page;
 use crate::api::error::ApiError;
-use crate::api::routes::Routes;
+use crate::api::routes::{JsonResult, OperatorState, Routes};
 use crate::api::settings::Settings;
 use crate::breaker::names::{self, BreakerTarget};
 use crate::config::parse_duration;
@@ -33,7 +30,7 @@ const OPEN: Duration = Duration::from_secs(600);
 const SHORTEST: Duration = Duration::from_secs(1);
 const LONGEST: Duration = Duration::from_secs(30 * 86_400);
 
-async fn list(State(operator): State<Arc<Operator>>) -> Result<Json<Page<Breaker>>, ApiError> {
+async fn list(operator: OperatorState) -> JsonResult<Page<Breaker>> {
     let items = sql::all(&mut *operator.read().await?).await?;
     Ok(Json(Page { items, next: None }))
 }
@@ -57,10 +54,10 @@ impl Settings {
 
 /// Opens a circuit breaker, which stops calls to its destination for the requested duration.
 async fn open(
-    State(operator): State<Arc<Operator>>,
+    operator: OperatorState,
     caller: MayOperate,
     Body(asked): Body<BreakerRequest>,
-) -> Result<Json<BreakerChange>, ApiError> {
+) -> JsonResult<BreakerChange> {
     let (meant, asked_for) = asked.meant()?;
     let length = length(asked_for.as_deref())?;
     let opened = super::open(&operator.pool, operator.settings().selection(&meant, &caller), length).await?;
@@ -70,10 +67,10 @@ async fn open(
 
 /// Closes a breaker: its destination is called again.
 async fn close(
-    State(operator): State<Arc<Operator>>,
+    operator: OperatorState,
     caller: MayOperate,
     Body(asked): Body<BreakerRequest>,
-) -> Result<Json<BreakerChange>, ApiError> {
+) -> JsonResult<BreakerChange> {
     let (meant, asked_for) = asked.meant()?;
     if asked_for.is_some() {
         return Err(ApiError::Invalid(

@@ -1,9 +1,7 @@
 //! `/replays`: starts, lists and controls replays of many deliveries.
 
-use std::sync::Arc;
-
 use axum::Json;
-use axum::extract::{FromRequestParts, State};
+use axum::extract::FromRequestParts;
 use hookgate_idempotency::contract;
 use http::request::Parts;
 use serde_json::{Value, json};
@@ -12,7 +10,6 @@ use super::ReplaySelection;
 use super::api::{BulkReplay, BulkReplayRequest, ReplayPlan};
 use super::plan::plan;
 use super::sql::{self, NewBulkReplay};
-use crate::api::Operator;
 use crate::api::auth::{MayOperate, Role};
 use crate::api::body::Body;
 use crate::api::confirmation::{UNCONFIRMED, is_confirmed, reason};
@@ -20,7 +17,7 @@ use crate::api::error::ApiError;
 use crate::api::openapi::{Description, Reads};
 use crate::api::parameters::{CURSOR, LIMIT};
 use crate::api::path::{ActionPath, Number, Segment};
-use crate::api::routes::Routes;
+use crate::api::routes::{JsonResult, OperatorState, Routes};
 use crate::operations::batch::{self, Control, Started};
 use crate::operations::deliveries::api::DeliveryState;
 use crate::operations::filter::{DeliveryFilter, end_of_arrived, read_keys, stored_key};
@@ -42,7 +39,7 @@ const RATE: i32 = 50;
 const HIGHEST_RATE: i32 = 1_000;
 
 async fn start(
-    State(operator): State<Arc<Operator>>,
+    operator: OperatorState,
     caller: MayOperate,
     key: IdempotencyKey,
     Body(asked): Body<BulkReplayRequest>,
@@ -176,10 +173,10 @@ impl Segment for Control {
 }
 
 async fn control(
-    State(operator): State<Arc<Operator>>,
+    operator: OperatorState,
     caller: MayOperate,
     ActionPath(Number(id), control): ActionPath<Number, Control>,
-) -> Result<Json<BulkReplay>, ApiError> {
+) -> JsonResult<BulkReplay> {
     batch::control(&operator.pool, id, control, &caller.name, |before, after| json!({"before": before, "after": after}))
         .await
         .map(Json)

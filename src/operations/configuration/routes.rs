@@ -1,16 +1,12 @@
 //! `/configuration`: shows which configuration is in force, and confirms a shorter retention.
 
-use std::sync::Arc;
-
 use axum::Json;
-use axum::extract::State;
 
 use super::api::{Configuration, ConfirmRequest, KeptLimits};
-use crate::api::Operator;
 use crate::api::auth::{MayAdmin, Role};
 use crate::api::body::Body;
 use crate::api::error::ApiError;
-use crate::api::routes::Routes;
+use crate::api::routes::{JsonResult, OperatorState, Routes};
 use crate::in_force::announcement::{self, Announcement};
 use crate::in_force::report::{self, Notice};
 use crate::store::configuration as store;
@@ -23,7 +19,7 @@ pub(super) fn table(routes: Routes) -> Routes {
         .post(Role::Admin, "/configuration/confirm", "Puts an announced shorter retention in force", confirm)
 }
 
-async fn show(State(operator): State<Arc<Operator>>) -> Result<Json<Configuration>, ApiError> {
+async fn show(operator: OperatorState) -> JsonResult<Configuration> {
     let mut reading = operator.read().await?;
     let (leading, limits) = (store::leading(&mut reading).await?, store::limits(&mut reading).await?);
     let (kept, (quarantine_requests, quarantine_bytes)) = (limits.retention(), limits.quarantine());
@@ -46,10 +42,10 @@ async fn show(State(operator): State<Arc<Operator>>) -> Result<Json<Configuratio
 }
 
 async fn confirm(
-    State(operator): State<Arc<Operator>>,
+    operator: OperatorState,
     caller: MayAdmin,
     Body(asked): Body<ConfirmRequest>,
-) -> Result<Json<Announcement>, ApiError> {
+) -> JsonResult<Announcement> {
     let confirmed = announcement::confirm(&operator.pool, &asked.code, &caller.name).await?;
     confirmed.map(Json).map_err(|instead| {
         ApiError::Conflict(match instead {

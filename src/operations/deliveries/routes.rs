@@ -1,9 +1,6 @@
 //! `/deliveries`: searches deliveries, shows one in full, returns its body.
 
-use std::sync::Arc;
-
 use axum::Json;
-use axum::extract::State;
 use uuid::Uuid;
 
 use super::api::{Attempt, Delivery, DeliveryState, DeliverySummary, Job};
@@ -16,7 +13,7 @@ use crate::api::cursor::{self, Page};
 use crate::api::error::ApiError;
 use crate::api::parameters::{AFTER, BEFORE, CURSOR, LIMIT, Parameter, Parameters, SOURCE};
 use crate::api::path::Path;
-use crate::api::routes::Routes;
+use crate::api::routes::{JsonResult, OperatorState, Routes};
 use crate::operations::filter::{self, stored_key};
 use crate::store::deliveries;
 use crate::store::search::{like, scan};
@@ -62,10 +59,7 @@ const SEARCH: &[Parameter] = &[
     CURSOR,
 ];
 
-async fn list(
-    State(operator): State<Arc<Operator>>,
-    parameters: Parameters,
-) -> Result<Json<Page<DeliverySummary>>, ApiError> {
+async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Page<DeliverySummary>> {
     let mut filter = Filter {
         state: parameters.word("state")?,
         retrying: parameters.word("retrying")?.map(|word| word == "true"),
@@ -132,10 +126,7 @@ async fn read_keys(operator: &Operator, range: Range) -> Result<(), ApiError> {
     filter::read_keys(operator, scan::Range { after, last: range.below }).await
 }
 
-async fn conflicts(
-    State(operator): State<Arc<Operator>>,
-    parameters: Parameters,
-) -> Result<Json<Page<DeliverySummary>>, ApiError> {
+async fn conflicts(operator: OperatorState, parameters: Parameters) -> JsonResult<Page<DeliverySummary>> {
     let filter =
         Filter { source: parameters.get("source").map(str::to_owned), conflicts_only: true, ..Filter::default() };
     let range = Range::of(&parameters)?;
@@ -146,10 +137,7 @@ async fn conflicts(
 
 /// A delivery's id has the time at which it was received. So a delivery that is released, or that waited in an intake
 /// log, appears behind the position of a reader that follows `/deliveries`. Such a reader finds it here.
-async fn late(
-    State(operator): State<Arc<Operator>>,
-    parameters: Parameters,
-) -> Result<Json<Page<DeliverySummary>>, ApiError> {
+async fn late(operator: OperatorState, parameters: Parameters) -> JsonResult<Page<DeliverySummary>> {
     let filter = by_source_and_event(&parameters);
     let from = parameters.time("recorded_after")?.unwrap_or_default();
     let limit = parameters.limit()?;
@@ -160,27 +148,18 @@ async fn late(
     Ok(Json(Page { items, next: ids.next }))
 }
 
-async fn show(
-    State(operator): State<Arc<Operator>>,
-    Path(DeliveryId(id)): Path<DeliveryId>,
-) -> Result<Json<Delivery>, ApiError> {
+async fn show(operator: OperatorState, Path(DeliveryId(id)): Path<DeliveryId>) -> JsonResult<Delivery> {
     super::read(&operator, id).await.map(Json)
 }
 
-async fn jobs(
-    State(operator): State<Arc<Operator>>,
-    Path(DeliveryId(id)): Path<DeliveryId>,
-) -> Result<Json<Page<Job>>, ApiError> {
+async fn jobs(operator: OperatorState, Path(DeliveryId(id)): Path<DeliveryId>) -> JsonResult<Page<Job>> {
     let mut reading = operator.read().await?;
     must_exist(&mut reading, id).await?;
     let items = jobs_sql::jobs(&mut reading, &operator.data_keys, id, ROWS).await?;
     Ok(Json(Page { items, next: None }))
 }
 
-async fn attempts(
-    State(operator): State<Arc<Operator>>,
-    Path(DeliveryId(id)): Path<DeliveryId>,
-) -> Result<Json<Page<Attempt>>, ApiError> {
+async fn attempts(operator: OperatorState, Path(DeliveryId(id)): Path<DeliveryId>) -> JsonResult<Page<Attempt>> {
     let mut reading = operator.read().await?;
     must_exist(&mut reading, id).await?;
     let items = jobs_sql::attempts(&mut reading, &operator.data_keys, id, ROWS).await?;
@@ -189,10 +168,7 @@ async fn attempts(
 
 /// Returns the body as received. The sender controls these bytes, so they are served as a download that no browser
 /// executes.
-async fn body(
-    State(operator): State<Arc<Operator>>,
-    Path(DeliveryId(id)): Path<DeliveryId>,
-) -> Result<Download, ApiError> {
+async fn body(operator: OperatorState, Path(DeliveryId(id)): Path<DeliveryId>) -> Result<Download, ApiError> {
     let mut reading = operator.read().await?;
     if let Some(at) = deliveries::erased_at(&mut reading, id).await? {
         return Err(ApiError::Erased(at));

@@ -1,21 +1,17 @@
 //! `/erasures`: starts, lists and cancels erasures of the content of deliveries.
 
-use std::sync::Arc;
-
 use axum::Json;
-use axum::extract::State;
 use serde_json::json;
 
 use super::api::{Erasure, ErasurePlan, ErasureRequest};
 use super::sql::{self, NewErasure};
-use crate::api::Operator;
 use crate::api::auth::{MayAdmin, Role};
 use crate::api::body::Body;
 use crate::api::confirmation::{UNCONFIRMED, is_confirmed, reason};
 use crate::api::error::ApiError;
 use crate::api::parameters::{CURSOR, LIMIT};
 use crate::api::path::{Number, Path};
-use crate::api::routes::Routes;
+use crate::api::routes::{JsonResult, OperatorState, Routes};
 use crate::operations::batch::{self, Control, Started};
 use crate::operations::filter::{COUNTING, end_of_arrived};
 use crate::operations::numbered;
@@ -30,7 +26,7 @@ pub(super) fn table(routes: Routes) -> Routes {
 }
 
 async fn start(
-    State(operator): State<Arc<Operator>>,
+    operator: OperatorState,
     caller: MayAdmin,
     Body(asked): Body<ErasureRequest>,
 ) -> Result<Started<ErasurePlan, Erasure>, ApiError> {
@@ -66,10 +62,6 @@ async fn start(
     Ok(Started::New(super::start(&operator.pool, &scope, &new).await?))
 }
 
-async fn cancel(
-    State(operator): State<Arc<Operator>>,
-    caller: MayAdmin,
-    Path(Number(id)): Path<Number>,
-) -> Result<Json<Erasure>, ApiError> {
+async fn cancel(operator: OperatorState, caller: MayAdmin, Path(Number(id)): Path<Number>) -> JsonResult<Erasure> {
     batch::control(&operator.pool, id, Control::Cancel, &caller.name, |_, _| json!({})).await.map(Json)
 }

@@ -1,22 +1,17 @@
 //! `/handlers` and `/workers`. The lists are not paginated, because the configuration limits their size.
 
-use std::sync::Arc;
-
 use axum::Json;
-use axum::extract::State;
 
 use super::api::{DeclaredHandler, Handler, Handover, RedriveRequest, RetireRequest, Retirement, Worker};
 use super::redrive::Redriven;
 use super::retire::Retired;
 use super::sql;
-use crate::api::Operator;
 use crate::api::auth::{MayOperate, Role};
 use crate::api::body::Body;
 use crate::api::confirmation::confirm_jobs;
 use crate::api::cursor::Page;
-use crate::api::error::ApiError;
 use crate::api::path::Path;
-use crate::api::routes::Routes;
+use crate::api::routes::{JsonResult, OperatorState, Routes};
 use crate::operations::jobs::{JobFilter, count_cancellable};
 
 #[rustfmt::skip]
@@ -29,11 +24,11 @@ pub(super) fn table(routes: Routes) -> Routes {
 }
 
 async fn retire(
-    State(operator): State<Arc<Operator>>,
+    operator: OperatorState,
     caller: MayOperate,
     Path(name): Path<String>,
     Body(RetireRequest { force, count }): Body<RetireRequest>,
-) -> Result<Json<Retirement>, ApiError> {
+) -> JsonResult<Retirement> {
     if let Some(count) = count {
         let queued = JobFilter { handler: Some(name.clone()), ..JobFilter::default() };
         confirm_jobs(count_cancellable(&operator.pool, &queued).await?.cancelled, count)?;
@@ -43,11 +38,11 @@ async fn retire(
 }
 
 async fn redrive(
-    State(operator): State<Arc<Operator>>,
+    operator: OperatorState,
     caller: MayOperate,
     Path(name): Path<String>,
     Body(asked): Body<RedriveRequest>,
-) -> Result<Json<Handover>, ApiError> {
+) -> JsonResult<Handover> {
     let RedriveRequest { to, dry_run, count } = asked;
     let redrive =
         |dry_run| super::redrive::redrive(&operator.pool, &operator.data_keys, &name, &to, &caller.name, dry_run);
@@ -61,7 +56,7 @@ async fn redrive(
     Ok(Json(Handover { from: name, to, dry_run, moved, made, left, running, more }))
 }
 
-async fn handlers(State(operator): State<Arc<Operator>>) -> Result<Json<Page<Handler>>, ApiError> {
+async fn handlers(operator: OperatorState) -> JsonResult<Page<Handler>> {
     let rows = sql::handlers(&mut *operator.read().await?, operator.lease).await?;
     let settings = operator.settings();
     let to = |row: &DeclaredHandler| settings.configured.destinations.get(&row.name).cloned();
@@ -69,7 +64,7 @@ async fn handlers(State(operator): State<Arc<Operator>>) -> Result<Json<Page<Han
     Ok(Json(Page { items, next: None }))
 }
 
-async fn workers(State(operator): State<Arc<Operator>>) -> Result<Json<Page<Worker>>, ApiError> {
+async fn workers(operator: OperatorState) -> JsonResult<Page<Worker>> {
     let items = sql::workers(&mut *operator.read().await?, operator.lease).await?;
     Ok(Json(Page { items, next: None }))
 }

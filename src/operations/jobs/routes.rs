@@ -1,22 +1,18 @@
 //! `/jobs`: lists and cancels unfinished jobs of all handlers.
 
-use std::sync::Arc;
-
 use axum::Json;
-use axum::extract::State;
 use sqlx::PgConnection;
 
 use super::api::{CancelRequest, CancelResult, DeadJob, QueuedJob, QueuedState};
 use super::sql::{self, Filter};
 use super::{Cancelled, JobFilter};
-use crate::api::Operator;
 use crate::api::auth::{MayOperate, Role};
 use crate::api::body::Body;
 use crate::api::confirmation::{confirm_jobs, reason};
 use crate::api::cursor::{self, Page};
 use crate::api::error::ApiError;
 use crate::api::parameters::{CURSOR, HANDLER, LIMIT, Parameter, Parameters, SOURCE};
-use crate::api::routes::Routes;
+use crate::api::routes::{JsonResult, OperatorState, Routes};
 use crate::operations::deliveries::{delivery_id, must_exist};
 use crate::receive::arrival::lane;
 use crate::store::{JobKey, registry};
@@ -44,10 +40,7 @@ const SEARCH: &[Parameter] = &[
     CURSOR,
 ];
 
-async fn list(
-    State(operator): State<Arc<Operator>>,
-    parameters: Parameters,
-) -> Result<Json<Page<QueuedJob>>, ApiError> {
+async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Page<QueuedJob>> {
     let limit = parameters.limit()?;
     let below = parameters.get("cursor").map(cursor::job).transpose()?.unwrap_or(LAST);
     let mut reading = operator.read().await?;
@@ -63,7 +56,7 @@ async fn list(
     Ok(Json(Page { items, next: next.or(end.map(cursor::of_job)) }))
 }
 
-async fn dead(State(operator): State<Arc<Operator>>, parameters: Parameters) -> Result<Json<Page<DeadJob>>, ApiError> {
+async fn dead(operator: OperatorState, parameters: Parameters) -> JsonResult<Page<DeadJob>> {
     let limit = parameters.limit()?;
     let below = parameters.get("cursor").map(cursor::job).transpose()?.unwrap_or(LAST);
     let mut reading = operator.read().await?;
@@ -89,10 +82,10 @@ async fn filter(conn: &mut PgConnection, parameters: &Parameters) -> Result<Filt
 }
 
 async fn cancel(
-    State(operator): State<Arc<Operator>>,
+    operator: OperatorState,
     caller: MayOperate,
     Body(asked): Body<CancelRequest>,
-) -> Result<Json<CancelResult>, ApiError> {
+) -> JsonResult<CancelResult> {
     let reason = reason(asked.reason.as_deref())?;
     let dry_run = asked.dry_run;
     let filter = job_filter(&asked)?;

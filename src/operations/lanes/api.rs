@@ -2,6 +2,7 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use sqlx::FromRow;
 use uuid::Uuid;
 
 use crate::api::body::RequestBody;
@@ -30,10 +31,14 @@ states! {
 }
 
 /// A lane in an API response.
-#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Serialize, Deserialize, FromRow, JsonSchema)]
 pub(crate) struct Lane {
     /// The lane's id, as 32 hexadecimal digits. The same handler, source and ordering key always give the same id.
+    #[sqlx(skip)]
     pub(crate) id: String,
+    /// The bytes of `id`.
+    #[serde(skip)]
+    pub(crate) lane: Vec<u8>,
     /// The ordering key.
     pub(crate) key: String,
     pub(crate) handler: String,
@@ -52,6 +57,7 @@ pub(crate) struct Lane {
     pub(crate) version: Option<i64>,
     /// The lane's first unfinished job, which is running or will run next. If a dead job halted the lane, this is that
     /// job, because a resume runs it first.
+    #[sqlx(skip)]
     pub(crate) head: Option<LaneHead>,
     /// The number of jobs from this lane that failed permanently (dead jobs).
     pub(crate) gaps: i64,
@@ -62,7 +68,7 @@ pub(crate) struct Lane {
     pub(crate) unapplied: Option<Uuid>,
 }
 
-#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Serialize, Deserialize, FromRow, JsonSchema)]
 pub(crate) struct LaneHead {
     pub(crate) delivery: Uuid,
     pub(crate) event: i32,

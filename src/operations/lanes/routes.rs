@@ -1,14 +1,11 @@
 //! `/lanes`: shows lanes and what blocks them, and lets an operator pause, resume, skip or cancel. A lane holds the
 //! jobs of one subscription with one ordering key, in order.
 
-use std::sync::Arc;
-
 use axum::Json;
-use axum::extract::State;
 use serde_json::{Value, json};
 
-use super::api::{Lane, LaneChange, LaneHead, LaneRequest};
-use super::sql::{self, Filter, LaneRow, STATES};
+use super::api::{Lane, LaneChange, LaneRequest};
+use super::sql::{self, Filter, STATES};
 use super::{LaneAction, LaneError};
 use crate::api::Operator;
 use crate::api::auth::{MayOperate, Role};
@@ -18,7 +15,7 @@ use crate::api::cursor::{self, Page};
 use crate::api::error::ApiError;
 use crate::api::parameters::{CURSOR, HANDLER, LIMIT, Parameter, Parameters, SOURCE};
 use crate::api::path::{ActionPath, Path, Segment};
-use crate::api::routes::Routes;
+use crate::api::routes::{JsonResult, OperatorState, Routes};
 use crate::receive::arrival::storable_key;
 use crate::store::LaneKey;
 
@@ -34,39 +31,6 @@ pub(super) fn table(routes: Routes) -> Routes {
 const EXAMINED: i64 = 5000;
 const NO_LANE: &str = "there is no such lane; idle lanes are deleted after a while";
 
-impl From<LaneRow> for Lane {
-    fn from(row: LaneRow) -> Self {
-        let head = row.delivery.map(|delivery| LaneHead {
-            delivery,
-            event: row.event.unwrap_or_default(),
-            run: row.run.unwrap_or_default(),
-            attempt: row.attempt.unwrap_or_default(),
-            failures: row.failures.unwrap_or_default(),
-            next_try: row.next_try,
-            failing_since: row.failing_since,
-            blocked_seconds: row.blocked_seconds,
-            error: row.error,
-            dead: row.dead,
-        });
-        Self {
-            id: hex::encode(&row.lane),
-            key: row.key,
-            handler: row.handler,
-            source: row.source,
-            order: row.order,
-            state: row.state,
-            pausing: row.pausing,
-            pending: row.pending,
-            due: row.due,
-            version: row.version,
-            head,
-            gaps: row.gaps,
-            outside: row.outside,
-            unapplied: row.unapplied,
-        }
-    }
-}
-
 const SEARCH: &[Parameter] = &[
     Parameter::word(
         "state",
@@ -80,7 +44,7 @@ const SEARCH: &[Parameter] = &[
     CURSOR,
 ];
 
-async fn list(State(operator): State<Arc<Operator>>, parameters: Parameters) -> Result<Json<Page<Lane>>, ApiError> {
+async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Page<Lane>> {
     let limit = parameters.limit()?;
     let owned = |name: &str| parameters.get(name).map(str::to_owned);
     let filter = Filter {
@@ -93,32 +57,29 @@ async fn list(State(operator): State<Arc<Operator>>, parameters: Parameters) -> 
     let after = parameters.get("cursor").map(cursor::lane).transpose()?;
     let after = after.as_ref().map_or(&[][..], |lane| &lane[..]);
     let mut reading = operator.read().await?;
-    let mut rows = sql::list(&mut reading, &operator.data_keys, after, EXAMINED, &filter, limit + 1).await?;
-    let next = if rows.len() as i64 > limit {
-        rows.truncate(limit as usize);
-        rows.last().map(|row| row.lane.clone())
-    } else {
-        sql::nth(&mut reading, after, EXAMINED, &filter).await?
-    };
-    let items = rows.into_iter().map(Lane::from).collect();
-    Ok(Json(Page { items, next: next.map(|lane| cursor::of_lane(&lane)) }))
+    let items = sql::list(&mut reading, &operator.data_keys, after, EXAMINED, &filter, limit + 1).await?;
+    let mut page = Page::cut(items, limit, |last| cursor::of_lane(&last.lane));
+    if page.next.is_none() {
+        page.next = sql::nth(&mut reading, after, EXAMINED, &filter).await?.map(|lane| cursor::of_lane(&lane));
+    }
+    Ok(Json(page))
 }
 
-async fn show(State(operator): State<Arc<Operator>>, Path(Id(lane)): Path<Id>) -> Result<Json<Lane>, ApiError> {
+async fn show(operator: OperatorState, Path(Id(lane)): Path<Id>) -> JsonResult<Lane> {
     Ok(Json(read(&operator, &lane).await?))
 }
 
 async fn read(operator: &Operator, lane: &LaneKey) -> Result<Lane, ApiError> {
     let row = sql::one(&mut *operator.read().await?, &operator.data_keys, lane).await?;
-    row.map(Lane::from).ok_or(ApiError::NotFound(NO_LANE))
+    row.ok_or(ApiError::NotFound(NO_LANE))
 }
 
 async fn act(
-    State(operator): State<Arc<Operator>>,
+    operator: OperatorState,
     caller: MayOperate,
     ActionPath(Id(lane), act): ActionPath<Id, LaneAction>,
     Body(LaneRequest { count }): Body<LaneRequest>,
-) -> Result<Json<LaneChange>, ApiError> {
+) -> JsonResult<LaneChange> {
     if let Some(count) = count {
         confirm_jobs(read(&operator, &lane).await?.pending.into(), count)?;
     }

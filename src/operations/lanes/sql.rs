@@ -4,48 +4,14 @@
 //! These searches have no extra indexes, which would slow down ingest. Each search scans a limited number of lanes, and
 //! the caller resumes from the last scanned key.
 
-use sqlx::{AssertSqlSafe, FromRow, PgConnection};
+use sqlx::postgres::PgRow;
+use sqlx::{AssertSqlSafe, FromRow, PgConnection, Row};
 use uuid::Uuid;
 
-use super::api::{LaneState, Ordering};
+use super::api::{Lane, LaneHead};
 use crate::sealing::DataKeys;
 use crate::store::lane_actions::DEAD_HEAD;
-use crate::store::search::Stamp;
 use crate::store::{LaneKey, data_keys, ordering_keys};
-
-/// A lane and its next job.
-#[derive(Debug, Clone, PartialEq, FromRow)]
-pub(crate) struct LaneRow {
-    pub(crate) lane: Vec<u8>,
-    pub(crate) key: String,
-    pub(crate) handler: String,
-    pub(crate) source: String,
-    pub(crate) order: Ordering,
-    pub(crate) state: LaneState,
-    pub(crate) pausing: bool,
-    pub(crate) pending: i32,
-    pub(crate) due: Stamp,
-    pub(crate) version: Option<i64>,
-    pub(crate) delivery: Option<Uuid>,
-    pub(crate) event: Option<i32>,
-    pub(crate) run: Option<i32>,
-    pub(crate) attempt: Option<i32>,
-    pub(crate) failures: Option<i32>,
-    pub(crate) next_try: Option<Stamp>,
-    pub(crate) failing_since: Option<Stamp>,
-    pub(crate) blocked_seconds: Option<f64>,
-    /// The error message of the last attempt of the lane's next job. The stored text may be encrypted.
-    pub(crate) error: Option<String>,
-    /// Why the job is dead, if it halted the lane by dying. The fields above then describe that job.
-    pub(crate) dead: Option<String>,
-    /// The number of dead jobs from this lane.
-    pub(crate) gaps: i64,
-    /// The number of jobs that were moved out of the lane to be retried separately.
-    pub(crate) outside: i64,
-    /// The delivery id of a dead job whose event is newer than any that the lane has processed. If set, the handler has
-    /// not applied the newest version of the object that the lane's events describe.
-    pub(crate) unapplied: Option<Uuid>,
-}
 
 /// Selects lanes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -75,7 +41,7 @@ fn examined(filter: &Filter) -> String {
     }
 }
 
-/// The SQL select list for a `LaneRow`. `l` is the alias of the table `lanes`.
+/// The SQL select list for a [`Lane`] and its [`LaneHead`]. `l` is the alias of the table `lanes`.
 const SELECT: &str = "
     select l.lane, l.label as key, h.name as handler, s.name as source, u.ordering as \"order\", v.state, l.pausing,
            l.pending, l.due, l.version, coalesce(x.delivery, j.delivery) as delivery, coalesce(x.event, j.event) as event,
@@ -126,7 +92,7 @@ pub(crate) async fn list(
     examine: i64,
     filter: &Filter,
     limit: i64,
-) -> sqlx::Result<Vec<LaneRow>> {
+) -> sqlx::Result<Vec<Lane>> {
     let sql = format!(
         "{SELECT} from ({}) l {FROM} left join lateral ({DEAD_HEAD}) x on true
           where ($3::text is null or h.name = $3)
@@ -140,7 +106,7 @@ pub(crate) async fn list(
         examined(filter)
     );
     ordering_keys::without_jit(&mut *conn).await?;
-    let mut rows: Vec<LaneRow> = sqlx::query_as(AssertSqlSafe(sql))
+    let rows = sqlx::query(AssertSqlSafe(sql))
         .bind(after)
         .bind(examine)
         .bind(&filter.handler)
@@ -150,10 +116,11 @@ pub(crate) async fn list(
         .bind(limit)
         .fetch_all(&mut *conn)
         .await?;
-    for row in &mut rows {
-        open(conn, keys, row).await;
+    let mut lanes = Vec::with_capacity(rows.len());
+    for row in &rows {
+        lanes.push(decode(conn, keys, row).await?);
     }
-    Ok(rows)
+    Ok(lanes)
 }
 
 /// Returns the key at which a scan of `examine` lanes after `after` stops, or `None` if fewer lanes remain.
@@ -168,21 +135,23 @@ pub(crate) async fn nth(
 }
 
 /// Reads the lane with this key.
-pub(crate) async fn one(conn: &mut PgConnection, keys: &DataKeys, lane: &LaneKey) -> sqlx::Result<Option<LaneRow>> {
+pub(crate) async fn one(conn: &mut PgConnection, keys: &DataKeys, lane: &LaneKey) -> sqlx::Result<Option<Lane>> {
     let sql =
         format!("{SELECT} from hookgate.lanes l {FROM} left join lateral ({DEAD_HEAD}) x on true where l.lane = $1");
     ordering_keys::without_jit(&mut *conn).await?;
-    let lane = sqlx::query_as(AssertSqlSafe(sql)).bind(lane.as_slice());
-    let mut row: Option<LaneRow> = lane.fetch_optional(&mut *conn).await?;
-    if let Some(row) = &mut row {
-        open(conn, keys, row).await;
+    match sqlx::query(AssertSqlSafe(sql)).bind(lane.as_slice()).fetch_optional(&mut *conn).await? {
+        Some(row) => decode(conn, keys, &row).await.map(Some),
+        None => Ok(None),
     }
-    Ok(row)
 }
 
-/// Decrypts the error message of the lane's next job, if the message is encrypted.
-async fn open(conn: &mut PgConnection, keys: &DataKeys, row: &mut LaneRow) {
-    if let Some(delivery) = row.delivery {
-        data_keys::open_text(conn, keys, delivery, &mut row.error).await;
+/// Reads a row of [`SELECT`]. Decrypts the error message of the lane's next job, if the message is encrypted.
+async fn decode(conn: &mut PgConnection, keys: &DataKeys, row: &PgRow) -> sqlx::Result<Lane> {
+    let mut lane = Lane::from_row(row)?;
+    lane.id = hex::encode(&lane.lane);
+    if row.try_get::<Option<Uuid>, _>("delivery")?.is_some() {
+        let head = lane.head.insert(LaneHead::from_row(row)?);
+        data_keys::open_text(conn, keys, head.delivery, &mut head.error).await;
     }
+    Ok(lane)
 }

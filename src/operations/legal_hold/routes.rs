@@ -1,16 +1,13 @@
 //! `/legal-holds`: adds, lists and releases legal holds.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Json;
-use axum::extract::State;
 use serde_json::json;
 use uuid::Uuid;
 
 use super::api::{LegalHold, LegalHoldRequest, NewLegalHold};
 use super::sql;
-use crate::api::Operator;
 use crate::api::auth::{MayAdmin, MayOperate, Role};
 use crate::api::body::Body;
 use crate::api::confirmation::reason;
@@ -18,7 +15,7 @@ use crate::api::error::ApiError;
 use crate::api::openapi::Created;
 use crate::api::parameters::{CURSOR, LIMIT};
 use crate::api::path::{Number, Path};
-use crate::api::routes::Routes;
+use crate::api::routes::{JsonResult, OperatorState, Routes};
 use crate::operations::erasure;
 use crate::operations::numbered::{self, Numbered};
 
@@ -34,7 +31,7 @@ pub(super) fn table(routes: Routes) -> Routes {
 const COUNTING: Duration = Duration::from_secs(3);
 
 async fn add(
-    State(operator): State<Arc<Operator>>,
+    operator: OperatorState,
     caller: MayOperate,
     Body(asked): Body<LegalHoldRequest>,
 ) -> Result<Created<NewLegalHold>, ApiError> {
@@ -56,10 +53,6 @@ async fn add(
     Ok(Created(NewLegalHold { hold, deliveries, refusals }))
 }
 
-async fn release(
-    State(operator): State<Arc<Operator>>,
-    caller: MayAdmin,
-    Path(Number(id)): Path<Number>,
-) -> Result<Json<LegalHold>, ApiError> {
+async fn release(operator: OperatorState, caller: MayAdmin, Path(Number(id)): Path<Number>) -> JsonResult<LegalHold> {
     super::release(&operator.pool, id, &caller.name).await?.map(Json).ok_or(LegalHold::NOT_FOUND)
 }

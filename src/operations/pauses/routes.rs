@@ -1,19 +1,15 @@
 //! `/pauses`, `/pause` and `/resume`: list, start and end pauses. A pause stops handlers from running, but webhooks are
 //! still received. `crate::operations` applies the change and writes the audit entry.
 
-use std::sync::Arc;
-
 use axum::Json;
-use axum::extract::State;
 
 use super::api::{PauseChange, PauseRequest};
-use crate::api::Operator;
 use crate::api::auth::{MayOperate, Role};
 use crate::api::body::Body;
 use crate::api::confirmation::reason;
 use crate::api::cursor::Page;
 use crate::api::error::ApiError;
-use crate::api::routes::Routes;
+use crate::api::routes::{JsonResult, OperatorState, Routes};
 use crate::store::pauses::{self, PauseRow, Scope};
 
 #[rustfmt::skip]
@@ -24,16 +20,16 @@ pub(super) fn table(routes: Routes) -> Routes {
         .post(Role::Operate, "/resume", "Ends the pause with the same scope", resume)
 }
 
-async fn list(State(operator): State<Arc<Operator>>) -> Result<Json<Page<PauseRow>>, ApiError> {
+async fn list(operator: OperatorState) -> JsonResult<Page<PauseRow>> {
     let items = pauses::list(&mut *operator.read().await?).await?;
     Ok(Json(Page { items, next: None }))
 }
 
 async fn pause(
-    State(operator): State<Arc<Operator>>,
+    operator: OperatorState,
     caller: MayOperate,
     Body(asked): Body<PauseRequest>,
-) -> Result<Json<PauseChange>, ApiError> {
+) -> JsonResult<PauseChange> {
     let reason = reason(asked.reason.as_deref())?;
     let done = super::pause(&operator.pool, scope(&asked)?, reason, &caller.name).await?;
     // Wake the workers so that they see the pause at once. (`work_queued` does that, although no job was queued.) A
@@ -43,10 +39,10 @@ async fn pause(
 }
 
 async fn resume(
-    State(operator): State<Arc<Operator>>,
+    operator: OperatorState,
     caller: MayOperate,
     Body(asked): Body<PauseRequest>,
-) -> Result<Json<PauseChange>, ApiError> {
+) -> JsonResult<PauseChange> {
     if asked.reason.is_some() {
         return Err(ApiError::Invalid("a resume takes no reason: leave it out".to_owned()));
     }

@@ -4,11 +4,10 @@
 mod reported_text;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Json;
-use axum::extract::{FromRequestParts, State};
+use axum::extract::FromRequestParts;
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use hookgate_idempotency::contract::preferred_wait;
@@ -23,7 +22,7 @@ use crate::api::body::{Body, RequestBody};
 use crate::api::error::ApiError;
 use crate::api::openapi::Reads;
 use crate::api::path::Path;
-use crate::api::routes::Routes;
+use crate::api::routes::{JsonResult, OperatorState, Routes};
 use crate::api::{Operator, masking};
 use crate::config::parse_duration;
 use crate::deliver::{AttemptResult, PullError, Ticket, Worker};
@@ -148,12 +147,12 @@ impl ClaimedJob {
 }
 
 async fn claim(
-    State(operator): State<Arc<Operator>>,
+    operator: OperatorState,
     _: MayWork,
     Path(name): Path<String>,
     Wait(wait, line): Wait,
     Body(ClaimRequest { claim, max }): Body<ClaimRequest>,
-) -> Result<Json<ClaimedJobs>, ApiError> {
+) -> JsonResult<ClaimedJobs> {
     if claim.is_empty() || claim.len() > LONGEST_ID || claim.chars().any(char::is_control) {
         return Err(ApiError::Invalid(format!(
             "claim must be an id that this worker chose for this one claim, of at most {LONGEST_ID} bytes, such as a UUID"
@@ -183,11 +182,11 @@ impl RequestBody for JobDone {
 }
 
 async fn ack(
-    State(operator): State<Arc<Operator>>,
+    operator: OperatorState,
     _: MayWork,
     Path(name): Path<String>,
     Body(JobDone { claim, job, result }): Body<JobDone>,
-) -> Result<Json<JobReported>, ApiError> {
+) -> JsonResult<JobReported> {
     // The job is done even if its result can't be stored. The attempt then says why there is no result.
     let (answer, reason) = match result.map(|result| pull::result(&result)).transpose() {
         Ok(answer) => (answer, None),
@@ -222,11 +221,11 @@ impl RequestBody for JobFailed {
 pub(crate) struct JobReported {}
 
 async fn nack(
-    State(operator): State<Arc<Operator>>,
+    operator: OperatorState,
     _: MayWork,
     Path(name): Path<String>,
     Body(JobFailed { claim, job, delay, reason: why, permanent }): Body<JobFailed>,
-) -> Result<Json<JobReported>, ApiError> {
+) -> JsonResult<JobReported> {
     let retry_after = delay.as_deref().map(|text| length("delay", text)).transpose()?;
     if permanent && retry_after.is_some() {
         return Err(ApiError::Invalid(
@@ -258,11 +257,11 @@ pub(crate) struct LeaseExtended {
 }
 
 async fn extend(
-    State(operator): State<Arc<Operator>>,
+    operator: OperatorState,
     _: MayWork,
     Path(name): Path<String>,
     Body(LeaseRequest { claim, length: text }): Body<LeaseRequest>,
-) -> Result<Json<LeaseExtended>, ApiError> {
+) -> JsonResult<LeaseExtended> {
     let length = text.as_deref().map(|text| length("for", text)).transpose()?;
     let until = worker(&operator)?.extend(&name, &claim, length).await?;
     Ok(Json(LeaseExtended { until: Stamp(until) }))

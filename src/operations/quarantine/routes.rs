@@ -1,10 +1,7 @@
 //! `/refusals`: lists refused requests, explains why they were refused, and releases them from the quarantine.
 //! `receive/release.rs` verifies and records them.
 
-use std::sync::Arc;
-
 use axum::Json;
-use axum::extract::State;
 use hookgate_providers::Request;
 use serde_json::{Value, json};
 use uuid::Uuid;
@@ -23,7 +20,7 @@ use crate::api::error::ApiError;
 use crate::api::masking;
 use crate::api::parameters::{AFTER, BEFORE, CURSOR, LIMIT, Parameter, Parameters, SOURCE, bound};
 use crate::api::path::{Path, Segment};
-use crate::api::routes::Routes;
+use crate::api::routes::{JsonResult, OperatorState, Routes};
 use crate::explain::Treatment;
 use crate::headers;
 use crate::operations::deliveries::{self, Range};
@@ -45,18 +42,12 @@ const MOST: usize = 500;
 
 const SEARCH: &[Parameter] = &[SOURCE, Parameter::text("reason", "The kind of refusal"), AFTER, BEFORE, LIMIT, CURSOR];
 
-async fn recent(
-    State(operator): State<Arc<Operator>>,
-    parameters: Parameters,
-) -> Result<Json<RecentRefusals>, ApiError> {
+async fn recent(operator: OperatorState, parameters: Parameters) -> JsonResult<RecentRefusals> {
     let limit = parameters.limit()? as usize;
     Ok(Json(RecentRefusals { counts: operator.refusals.counts(), items: operator.refusals.recent(limit) }))
 }
 
-async fn list(
-    State(operator): State<Arc<Operator>>,
-    parameters: Parameters,
-) -> Result<Json<Page<RefusalSummary>>, ApiError> {
+async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Page<RefusalSummary>> {
     let limit = parameters.limit()?;
     let range = Range::of(&parameters)?;
     let text = |name| parameters.get(name).map(str::to_owned);
@@ -93,10 +84,7 @@ impl Segment for RefusalId {
     }
 }
 
-async fn show(
-    State(operator): State<Arc<Operator>>,
-    Path(RefusalId(id)): Path<RefusalId>,
-) -> Result<Json<KeptRefusal>, ApiError> {
+async fn show(operator: OperatorState, Path(RefusalId(id)): Path<RefusalId>) -> JsonResult<KeptRefusal> {
     let refusal = store::load(&mut *operator.read().await?, &operator.data_keys, id).await?;
     let refusal = refusal.ok_or(ApiError::NotFound(
         "no refused request is kept under this id: it was released, has expired, or was replaced by newer ones",
@@ -152,10 +140,10 @@ impl ReleasedItem {
 }
 
 async fn release(
-    State(operator): State<Arc<Operator>>,
+    operator: OperatorState,
     caller: MayOperate,
     Body(asked): Body<ReleaseRequest>,
-) -> Result<Json<Released>, ApiError> {
+) -> JsonResult<Released> {
     let ReleaseRequest { filter, count, cursor } = asked.checked()?;
     let bound = |name: &str, text: &Option<String>| text.as_deref().map(|text| bound(name, text)).transpose();
     let mut range = Range {
@@ -199,7 +187,7 @@ async fn release(
         return Ok(Json(Released { released: 0, refused: 0, items: Vec::new(), next: None }));
     }
     let detail = json!({"filter": filter, "requests": ids.len()});
-    let Operator { receiving, pool, data_keys, .. } = &*operator;
+    let Operator { receiving, pool, data_keys, .. } = &**operator;
     let results = release::release(receiving, pool, data_keys, &ids, (&caller.name, &detail)).await?;
     let last = results.last().map(|(id, _)| *id);
     let next = last.filter(|last| more || ids.last() != Some(last)).map(cursor::of_delivery);

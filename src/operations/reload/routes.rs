@@ -2,18 +2,16 @@
 
 use std::sync::Arc;
 
-use axum::extract::State;
 use axum::{Extension, Json};
 use futures_util::future::BoxFuture;
 
 use super::api::{ReloadRequest, Reloaded};
 use crate::Error;
-use crate::api::Operator;
 use crate::api::auth::{MayOperate, Role};
 use crate::api::body::Body;
 use crate::api::error::ApiError;
 use crate::api::openapi::Reads;
-use crate::api::routes::Routes;
+use crate::api::routes::{JsonResult, OperatorState, Routes};
 
 #[rustfmt::skip]
 pub(super) fn table(routes: Routes) -> Routes {
@@ -31,11 +29,11 @@ type Reloading = BoxFuture<'static, Result<Reloaded, Error>>;
 impl Reads for Option<Extension<Reloader>> {}
 
 pub(crate) async fn reload(
-    State(operator): State<Arc<Operator>>,
+    operator: OperatorState,
     caller: MayOperate,
     reloader: Option<Extension<Reloader>>,
     Body(asked): Body<ReloadRequest>,
-) -> Result<Json<Reloaded>, ApiError> {
+) -> JsonResult<Reloaded> {
     let plain = |changes| Reloaded { changes, in_force: true, routed_otherwise: false, warnings: Vec::new() };
     let reloaded = match reloader {
         Some(Extension(Reloader(reload))) => reload(caller.name.to_string(), asked).await,

@@ -1,18 +1,13 @@
 //! `POST /deliveries/{id}/replay`: runs one delivery's handlers again.
 
-use std::sync::Arc;
-
-use axum::extract::State;
-
 use super::ReplayError;
 use super::api::{ReplayRequest, Replayed};
-use crate::api::Operator;
 use crate::api::auth::{MayOperate, Role};
 use crate::api::body::Body;
 use crate::api::error::ApiError;
 use crate::api::openapi::Accepted;
 use crate::api::path::Path;
-use crate::api::routes::Routes;
+use crate::api::routes::{OperatorState, Routes};
 use crate::operations::deliveries::{DeliveryId, NO_DELIVERY};
 
 #[rustfmt::skip]
@@ -22,7 +17,7 @@ pub(super) fn table(routes: Routes) -> Routes {
 }
 
 async fn post_replay(
-    State(operator): State<Arc<Operator>>,
+    operator: OperatorState,
     caller: MayOperate,
     Path(DeliveryId(id)): Path<DeliveryId>,
     Body(request): Body<ReplayRequest>,

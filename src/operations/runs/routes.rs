@@ -1,20 +1,15 @@
 //! `/runs/{task}`: lists the calls that services and agents made for one task. A caller names its task in the header
 //! `Hookgate-Task`.
 
-use std::sync::Arc;
-
 use axum::Json;
-use axum::extract::State;
 use uuid::Uuid;
 
 use super::api::Call;
 use super::sql;
-use crate::api::Operator;
 use crate::api::cursor::{self, Page};
-use crate::api::error::ApiError;
 use crate::api::parameters::{CURSOR, LIMIT, Parameters};
 use crate::api::path::Path;
-use crate::api::routes::Routes;
+use crate::api::routes::{JsonResult, OperatorState, Routes};
 
 #[rustfmt::skip]
 pub(super) fn table(routes: Routes) -> Routes {
@@ -22,11 +17,7 @@ pub(super) fn table(routes: Routes) -> Routes {
         .get("/runs/{task}", "Lists your services' calls for a task, oldest first", &[LIMIT, CURSOR], show)
 }
 
-async fn show(
-    State(operator): State<Arc<Operator>>,
-    Path(task): Path<String>,
-    parameters: Parameters,
-) -> Result<Json<Page<Call>>, ApiError> {
+async fn show(operator: OperatorState, Path(task): Path<String>, parameters: Parameters) -> JsonResult<Page<Call>> {
     let limit = parameters.limit()?;
     let after = parameters.get("cursor").map(cursor::delivery).transpose()?.unwrap_or(Uuid::nil());
     let mut reading = operator.read().await?;

@@ -1,11 +1,9 @@
 //! `/sources`: shows sources and manages pairing, the handshake in which a provider sends its secret. Operators can
 //! list paired secrets, forget them, and allow pairing for a limited time.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Json;
-use axum::extract::State;
 use hookgate_providers::MAX_SECRETS;
 
 use super::api::{
@@ -13,14 +11,13 @@ use super::api::{
     Source, SourceDetail,
 };
 use super::sql;
-use crate::api::Operator;
 use crate::api::auth::{MayOperate, Role};
 use crate::api::body::Body;
 use crate::api::configured::Configured;
 use crate::api::cursor::Page;
 use crate::api::error::ApiError;
 use crate::api::path::Path;
-use crate::api::routes::Routes;
+use crate::api::routes::{JsonResult, OperatorState, Routes};
 use crate::config::{RetentionClass, parse_duration};
 use crate::receive::pairing_window;
 use crate::store::configuration::{self, Limits};
@@ -44,7 +41,7 @@ const LONGEST: Duration = Duration::from_secs(86_400);
 
 const NO_SOURCE: ApiError = ApiError::NotFound("there is no such source");
 
-async fn list(State(operator): State<Arc<Operator>>) -> Result<Json<Page<Source>>, ApiError> {
+async fn list(operator: OperatorState) -> JsonResult<Page<Source>> {
     let mut reading = operator.read().await?;
     let rows = sql::sources(&mut reading).await?;
     let uses = secret_uses::all(&mut reading).await?;
@@ -53,7 +50,7 @@ async fn list(State(operator): State<Arc<Operator>>) -> Result<Json<Page<Source>
     Ok(Json(Page { items, next: None }))
 }
 
-async fn show(State(operator): State<Arc<Operator>>, Path(name): Path<String>) -> Result<Json<SourceDetail>, ApiError> {
+async fn show(operator: OperatorState, Path(name): Path<String>) -> JsonResult<SourceDetail> {
     let mut reading = operator.read().await?;
     let row = sql::sources(&mut reading).await?.into_iter().find(|row| row.name == name).ok_or(NO_SOURCE)?;
     let window = pairing::window(&mut reading, &name).await?;
@@ -98,11 +95,11 @@ fn shown(configured: &Configured, row: DeclaredSource, uses: &[UseRow], limits: 
 /// Opens a pairing window: a limited time during which the provider can send the source one signing secret in a
 /// handshake.
 async fn pair(
-    State(operator): State<Arc<Operator>>,
+    operator: OperatorState,
     caller: MayOperate,
     Path(name): Path<String>,
     Body(asked): Body<PairRequest>,
-) -> Result<Json<PairingOpened>, ApiError> {
+) -> JsonResult<PairingOpened> {
     let length = length(asked)?;
     let row = {
         let rows = sql::sources(&mut *operator.read().await?).await?;
@@ -144,11 +141,11 @@ fn length(asked: PairRequest) -> Result<Duration, ApiError> {
 
 /// Erases a secret that the provider sent during pairing.
 async fn forget(
-    State(operator): State<Arc<Operator>>,
+    operator: OperatorState,
     caller: MayOperate,
     Path(name): Path<String>,
     Body(asked): Body<ForgetRequest>,
-) -> Result<Json<SecretForgotten>, ApiError> {
+) -> JsonResult<SecretForgotten> {
     let ForgetRequest { secret } = asked;
     if !pairing_window::forget(&operator.pool, &name, secret, &caller.name).await? {
         return Err(ApiError::NotFound("the source has no paired secret of this number, or it is forgotten already"));

@@ -1,10 +1,8 @@
 //! Serves the index page (`/`), the health probes (`/healthz`, `/readyz`) and `/metrics`.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Json;
-use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use http::{StatusCode, header};
 use schemars::JsonSchema;
@@ -13,6 +11,7 @@ use serde_json::json;
 
 use crate::api::Operator;
 use crate::api::openapi::{Answers, Description};
+use crate::api::routes::OperatorState;
 use crate::database;
 use crate::deliver::stall;
 use crate::receive::intake::LogStatus;
@@ -37,7 +36,7 @@ pub(crate) async fn alive() -> Json<Alive> {
 #[derive(Debug)]
 pub(crate) struct Metrics(String);
 
-pub(crate) async fn metrics(State(operator): State<Arc<Operator>>) -> Metrics {
+pub(crate) async fn metrics(operator: OperatorState) -> Metrics {
     operator.metrics.run_upkeep();
     Metrics(operator.metrics.render())
 }
@@ -68,7 +67,7 @@ pub(crate) struct Readiness {
     checks: Vec<Check>,
 }
 
-pub(crate) async fn ready(State(operator): State<Arc<Operator>>) -> Readiness {
+pub(crate) async fn ready(operator: OperatorState) -> Readiness {
     let looked = database::with_timeout(TIME_LIMIT, run_checks(&operator)).await;
     outage::noted("readiness", &looked);
     let mut checks = looked.unwrap_or_else(|_| vec![failed("database", "did not answer within 1 s; the log says why")]);

@@ -1,15 +1,12 @@
 //! `/attention`: lists what needs an operator. `/intake` shows what waits in this process's intake log.
 
-use std::sync::Arc;
-
 use axum::Json;
-use axum::extract::State;
 
 use super::api::Attention;
 use super::health;
 use crate::api::Operator;
 use crate::api::error::ApiError;
-use crate::api::routes::Routes;
+use crate::api::routes::{JsonResult, OperatorState, Routes};
 use crate::attention::{self, Finding, Process};
 use crate::receive::intake::LogStatus;
 
@@ -20,7 +17,7 @@ pub(super) fn table(routes: Routes) -> Routes {
         .get("/attention", "Lists what needs an operator, the most severe first", &[], show)
 }
 
-pub(crate) async fn show(State(operator): State<Arc<Operator>>) -> Result<Json<Attention>, ApiError> {
+pub(crate) async fn show(operator: OperatorState) -> JsonResult<Attention> {
     let findings = findings(&operator).await?;
     Ok(Json(Attention { ok: !findings.iter().any(Finding::needs_attention), findings }))
 }
@@ -37,7 +34,7 @@ pub(crate) async fn findings(operator: &Operator) -> sqlx::Result<Vec<Finding>> 
     Ok(found)
 }
 
-pub(crate) async fn intake(State(operator): State<Arc<Operator>>) -> Result<Json<LogStatus>, ApiError> {
+pub(crate) async fn intake(operator: OperatorState) -> JsonResult<LogStatus> {
     let occupancy = operator.intake.as_ref();
     occupancy
         .map(|occupancy| Json(occupancy.status()))

@@ -1,19 +1,16 @@
 //! `/traffic` counts deliveries and attempts over time. `/backlog` counts the jobs that are unfinished or dead now.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Json;
-use axum::extract::State;
 
 use super::api::{Backlog, Traffic};
 use super::sql;
-use crate::api::Operator;
 use crate::api::cursor::{self, Page};
 use crate::api::error::ApiError;
 use crate::api::parameters::{AFTER, BEFORE, CURSOR, Parameter, Parameters};
-use crate::api::routes::Routes;
+use crate::api::routes::{JsonResult, OperatorState, Routes};
 use crate::config::parse_duration;
 use crate::operations::deliveries::Range;
 use crate::operations::deliveries::api::JobState;
@@ -39,7 +36,7 @@ const LONGEST: Duration = Duration::from_secs(86_400);
 const SEARCH: &[Parameter] =
     &[AFTER, BEFORE, Parameter::text("step", "The length of each interval, from 1s to 1d; 1m by default"), CURSOR];
 
-async fn show(State(operator): State<Arc<Operator>>, parameters: Parameters) -> Result<Json<Traffic>, ApiError> {
+async fn show(operator: OperatorState, parameters: Parameters) -> JsonResult<Traffic> {
     let step = step(parameters.get("step"))?;
     let mut range = Range::of(&parameters)?;
     let mut reading = operator.read().await?;
@@ -63,7 +60,7 @@ fn step(text: Option<&str>) -> Result<Duration, ApiError> {
 }
 
 /// Lists each handler's unfinished and dead jobs as counts. Handlers that have none are left out.
-async fn backlog(State(operator): State<Arc<Operator>>) -> Result<Json<Page<Backlog>>, ApiError> {
+async fn backlog(operator: OperatorState) -> JsonResult<Page<Backlog>> {
     let mut reading = operator.read().await?;
     let mut found: BTreeMap<String, Backlog> = BTreeMap::new();
     for row in sql::unfinished(&mut reading).await? {
