@@ -3,6 +3,7 @@
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
 use super::JobKey;
+use super::bind::Bind;
 
 /// SQL condition: the attempt `a` may have taken effect. This is true if the attempt was interrupted, or if its HTTP
 /// status is inconclusive (see `retry_safety::is_unclear`). A failed attempt with a 2xx status counts too: the call
@@ -72,11 +73,5 @@ pub(crate) async fn earlier(conn: &mut PgConnection, key: JobKey) -> sqlx::Resul
                     as first_ago
            from since"
     );
-    sqlx::query_as(AssertSqlSafe(sql))
-        .bind(key.delivery)
-        .bind(key.event)
-        .bind(key.subscription)
-        .bind(key.run)
-        .fetch_one(conn)
-        .await
+    sqlx::query_as(AssertSqlSafe(sql)).bind_job(key).fetch_one(conn).await
 }

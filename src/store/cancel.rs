@@ -7,6 +7,7 @@ use sqlx::{FromRow, PgConnection};
 use uuid::Uuid;
 
 use super::JobKey;
+use super::bind::Bind;
 
 /// Selects unfinished jobs. `None` matches any value.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -65,10 +66,7 @@ pub(crate) async fn pick(
     )
     .bind(first)
     .bind(last)
-    .bind(after.delivery)
-    .bind(after.event)
-    .bind(after.subscription)
-    .bind(after.run)
+    .bind_job(after)
     .bind(wanted.event)
     .bind(&wanted.subscriptions)
     .bind(wanted.run)
@@ -131,10 +129,6 @@ pub(crate) async fn cancel(
     running: bool,
     note: CancelNote<'_>,
 ) -> sqlx::Result<Vec<Picked>> {
-    let deliveries: Vec<Uuid> = jobs.iter().map(|job| job.delivery).collect();
-    let events: Vec<i32> = jobs.iter().map(|job| job.event).collect();
-    let subscriptions: Vec<i32> = jobs.iter().map(|job| job.subscription).collect();
-    let runs: Vec<i32> = jobs.iter().map(|job| job.run).collect();
     sqlx::query_as(
         "with target as materialized (
              -- The locking lateral subquery forces a primary key lookup for each job. A plain join may be planned as a
@@ -192,10 +186,7 @@ pub(crate) async fn cancel(
          )
          select delivery, event, subscription, run, lane from gone",
     )
-    .bind(deliveries)
-    .bind(events)
-    .bind(subscriptions)
-    .bind(runs)
+    .bind_jobs(jobs)
     .bind(locked)
     .bind(running)
     .bind(note.text)

@@ -7,6 +7,7 @@ use sqlx::{FromRow, PgConnection};
 use uuid::Uuid;
 
 use super::JobKey;
+use super::bind::Bind;
 use super::derived_keys::receipt_key;
 use super::outbox::Message;
 use crate::config::OUTBOX;
@@ -88,10 +89,7 @@ pub(crate) async fn insert(
                 payload = case c.topic when '' then excluded.payload else c.payload end,
                 data_key = case c.topic when '' then excluded.data_key else c.data_key end",
     )
-    .bind(job.delivery)
-    .bind(job.event)
-    .bind(job.subscription)
-    .bind(job.run)
+    .bind_job(job)
     .bind(step)
     .bind(message.id)
     .bind(&message.topic)
@@ -162,10 +160,6 @@ pub(crate) async fn left_behind(conn: &mut PgConnection, limit: i64) -> sqlx::Re
 /// Publishes the compensations of dead or rejected jobs, in reverse step order, and returns how many were published. A
 /// step that other jobs still rely on is not undone. Call this function in the transaction that ends the jobs.
 pub(crate) async fn publish(conn: &mut PgConnection, jobs: &[JobKey]) -> sqlx::Result<u64> {
-    let deliveries: Vec<Uuid> = jobs.iter().map(|job| job.delivery).collect();
-    let events: Vec<i32> = jobs.iter().map(|job| job.event).collect();
-    let subscriptions: Vec<i32> = jobs.iter().map(|job| job.subscription).collect();
-    let runs: Vec<i32> = jobs.iter().map(|job| job.run).collect();
     // If two jobs that share a step fail at the same time, the second transaction waits for this lock. Its later
     // statements then see that the first job no longer relies on the step.
     let steps: Vec<Uuid> = sqlx::query_scalar(
@@ -179,10 +173,7 @@ pub(crate) async fn publish(conn: &mut PgConnection, jobs: &[JobKey]) -> sqlx::R
                                               = (k.delivery, k.event, k.subscription, k.run) offset 0) c))
           order by key for no key update",
     )
-    .bind(&deliveries)
-    .bind(&events)
-    .bind(&subscriptions)
-    .bind(&runs)
+    .bind_jobs(jobs)
     .fetch_all(&mut *conn)
     .await?;
     if steps.is_empty() {
@@ -193,10 +184,7 @@ pub(crate) async fn publish(conn: &mut PgConnection, jobs: &[JobKey]) -> sqlx::R
            from unnest($1::uuid[], $2::int[], $3::int[], $4::int[]) as k(delivery, event, subscription, run)
           where c.step = any($5) and (c.delivery, c.event, c.subscription, c.run) = (k.delivery, k.event, k.subscription, k.run)",
     )
-    .bind(&deliveries)
-    .bind(&events)
-    .bind(&subscriptions)
-    .bind(&runs)
+    .bind_jobs(jobs)
     .bind(&steps)
     .execute(&mut *conn)
     .await?;

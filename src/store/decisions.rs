@@ -3,6 +3,7 @@
 use sqlx::{FromRow, PgConnection};
 use uuid::Uuid;
 
+use super::bind::Bind;
 use super::holds::Hold;
 use super::{JobKey, data_keys};
 use crate::sealing::DataKeys;
@@ -108,10 +109,7 @@ pub(crate) async fn finish_cancelled(conn: &mut PgConnection, hold: &Hold) -> sq
                 mark_seq = case when m.raises then m.seq else l.mark_seq end
            from mark m where l.lane = $5",
     )
-    .bind(hold.key.delivery)
-    .bind(hold.key.event)
-    .bind(hold.key.subscription)
-    .bind(hold.key.run)
+    .bind_job(hold.key)
     .bind(hold.lane.as_deref())
     .execute(conn)
     .await?;

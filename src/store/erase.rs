@@ -9,8 +9,9 @@ use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
 use super::LaneKey;
+use super::bind::Bind;
 use super::refusals::AS_DELIVERIES;
-use super::scope::{COLUMNS, RequestKind, Scope, bound, covers, given, is_held};
+use super::scope::{COLUMNS, RequestKind, Scope, covers, given, is_held};
 use super::search::Stamp;
 use super::search::scan::{Range, oldest_first};
 use crate::config::OUTBOX;
@@ -53,7 +54,7 @@ pub(crate) async fn next(
         covers("f")
     );
     let query = sqlx::query_scalar(AssertSqlSafe(sql)).bind(range.after).bind(range.last).bind(examined);
-    bound!(query, scope).bind(limit).fetch_all(conn).await
+    query.bind_scope(scope).bind(limit).fetch_all(conn).await
 }
 
 /// Describes those of these deliveries that are not erased yet.
@@ -74,7 +75,7 @@ pub(crate) async fn members(conn: &mut PgConnection, ids: &[Uuid], scope: &Scope
         is_held(),
         given(2)
     );
-    bound!(sqlx::query_as(AssertSqlSafe(sql)).bind(ids), scope).fetch_all(conn).await
+    sqlx::query_as(AssertSqlSafe(sql)).bind(ids).bind_scope(scope).fetch_all(conn).await
 }
 
 /// Locks these deliveries' dead jobs so that the jobs can't be requeued. The caller must have locked the deliveries.
@@ -205,7 +206,7 @@ fn refused() -> String {
 /// Counts the refused requests that match the scope: those that no legal hold protects, and the others.
 pub(crate) async fn count_refusals(conn: &mut PgConnection, scope: &Scope) -> sqlx::Result<(i64, i64)> {
     let sql = format!("select count(*) filter (where not held), count(*) filter (where held) from ({}) r", refused());
-    bound!(sqlx::query_as(AssertSqlSafe(sql)), scope).fetch_one(conn).await
+    sqlx::query_as(AssertSqlSafe(sql)).bind_scope(scope).fetch_one(conn).await
 }
 
 /// Returns refused requests that match the scope, starting after the id `after`. Skips requests under a legal hold.
@@ -216,7 +217,7 @@ pub(crate) async fn refusals(
     limit: i64,
 ) -> sqlx::Result<Vec<Uuid>> {
     let sql = format!("select id from ({}) r where id > $7 and not held order by id limit $8", refused());
-    bound!(sqlx::query_scalar(AssertSqlSafe(sql)), scope).bind(after).bind(limit).fetch_all(conn).await
+    sqlx::query_scalar(AssertSqlSafe(sql)).bind_scope(scope).bind(after).bind(limit).fetch_all(conn).await
 }
 
 /// Returns the SQL `from` and `where` clauses for the outbox messages that match the scope in $1 to $6, and that no
@@ -244,14 +245,14 @@ fn waiting() -> String {
 /// Counts the messages that [`messages`] would delete.
 pub(crate) async fn count_messages(conn: &mut PgConnection, scope: &Scope, outbox: &str) -> sqlx::Result<i64> {
     let sql = format!("select count(*) {}", waiting());
-    bound!(sqlx::query_scalar(AssertSqlSafe(sql)), scope).bind(outbox).fetch_one(conn).await
+    sqlx::query_scalar(AssertSqlSafe(sql)).bind_scope(scope).bind(outbox).fetch_one(conn).await
 }
 
 /// Deletes the outbox messages that match `scope` and have not been turned into deliveries yet. The parameter `outbox`
 /// is the name of the source that such deliveries belong to.
 pub(crate) async fn messages(conn: &mut PgConnection, scope: &Scope, outbox: &str) -> sqlx::Result<u64> {
     let sql = format!("delete {}", waiting());
-    Ok(bound!(sqlx::query(AssertSqlSafe(sql)), scope).bind(outbox).execute(conn).await?.rows_affected())
+    Ok(sqlx::query(AssertSqlSafe(sql)).bind_scope(scope).bind(outbox).execute(conn).await?.rows_affected())
 }
 
 /// Whether an erasure covers all requests that this source received at the timestamp of the UUIDv7 `first`. Erasures

@@ -6,6 +6,7 @@ use uuid::Uuid;
 
 use super::JobKey;
 use super::attempts::may_have_acted;
+use super::bind::Bind;
 
 /// A queued or dead job that may be moved to another handler.
 #[derive(Debug, Clone, PartialEq, Eq, FromRow)]
@@ -92,15 +93,7 @@ async fn fetch_page(
     after: JobKey,
     limit: i64,
 ) -> sqlx::Result<Vec<Movable>> {
-    sqlx::query_as(AssertSqlSafe(sql))
-        .bind(after.delivery)
-        .bind(after.event)
-        .bind(after.subscription)
-        .bind(after.run)
-        .bind(subscriptions)
-        .bind(limit)
-        .fetch_all(conn)
-        .await
+    sqlx::query_as(AssertSqlSafe(sql)).bind_job(after).bind(subscriptions).bind(limit).fetch_all(conn).await
 }
 
 /// Returns the number of jobs that can be moved to another handler, and the number that can't because they are running.
@@ -125,10 +118,7 @@ pub(crate) async fn lock_jobs(conn: &mut PgConnection, jobs: &[JobKey]) -> sqlx:
                  where (j.delivery, j.event, j.subscription, j.run) = (k.delivery, k.event, k.subscription, k.run)
                    for update) t",
     )
-    .bind(jobs.iter().map(|job| job.delivery).collect::<Vec<_>>())
-    .bind(jobs.iter().map(|job| job.event).collect::<Vec<_>>())
-    .bind(jobs.iter().map(|job| job.subscription).collect::<Vec<_>>())
-    .bind(jobs.iter().map(|job| job.run).collect::<Vec<_>>())
+    .bind_jobs(jobs)
     .execute(conn)
     .await?;
     Ok(())
@@ -190,10 +180,6 @@ pub(crate) async fn hand_over(
     to: &str,
     text: &str,
 ) -> sqlx::Result<Vec<(Uuid, i32, i32, i32)>> {
-    let deliveries: Vec<Uuid> = jobs.iter().map(|job| job.delivery).collect();
-    let events: Vec<i32> = jobs.iter().map(|job| job.event).collect();
-    let subscriptions: Vec<i32> = jobs.iter().map(|job| job.subscription).collect();
-    let runs: Vec<i32> = jobs.iter().map(|job| job.run).collect();
     sqlx::query_as(
         "with target as materialized (
              -- As in `cancel`, the locking lateral subquery forces a primary key lookup for each job.
@@ -210,10 +196,7 @@ pub(crate) async fn hand_over(
           where (d.delivery, d.event, d.subscription, d.run) = (t.delivery, t.event, t.subscription, t.run)
          returning d.delivery, d.event, d.subscription, d.run",
     )
-    .bind(deliveries)
-    .bind(events)
-    .bind(subscriptions)
-    .bind(runs)
+    .bind_jobs(jobs)
     .bind(to)
     .bind(text)
     .fetch_all(conn)
@@ -232,10 +215,7 @@ pub(crate) async fn take_back(conn: &mut PgConnection, key: JobKey) -> sqlx::Res
          update hookgate.jobs set attempt = (select attempt from left_here)
           where delivery = $1 and event = $2 and subscription = $3 and run = $4 and exists (select from left_here)",
     )
-    .bind(key.delivery)
-    .bind(key.event)
-    .bind(key.subscription)
-    .bind(key.run)
+    .bind_job(key)
     .execute(conn)
     .await?;
     Ok(())

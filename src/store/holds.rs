@@ -7,6 +7,7 @@ use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
 use super::JobKey;
+use super::bind::Bind;
 
 /// Records that a job awaits approval. If approval is needed because an earlier attempt may have taken effect, `why`
 /// explains this. Otherwise `why` is `None`. `step` is the durable step whose call `why` describes.
@@ -24,20 +25,14 @@ pub(crate) async fn open(
         "delete from hookgate.holds
           where (delivery, event, subscription, run) = ($1, $2, $3, $4) and decision is null",
     )
-    .bind(key.delivery)
-    .bind(key.event)
-    .bind(key.subscription)
-    .bind(key.run)
+    .bind_job(key)
     .execute(&mut *conn)
     .await?;
     sqlx::query(
         "insert into hookgate.holds (delivery, event, subscription, run, why, expires_at, step)
          values ($1, $2, $3, $4, $5, clock_timestamp() + $6 * interval '1 millisecond', $7)",
     )
-    .bind(key.delivery)
-    .bind(key.event)
-    .bind(key.subscription)
-    .bind(key.run)
+    .bind_job(key)
     .bind(why)
     .bind(expires_in.map(|wait| wait.as_millis() as f64))
     .bind(step)
@@ -52,10 +47,7 @@ pub(crate) async fn is_approved(conn: &mut PgConnection, key: JobKey) -> sqlx::R
         "select decision in ('approved', 'confirmed') from hookgate.holds
           where (delivery, event, subscription, run) = ($1, $2, $3, $4) order by id desc limit 1",
     )
-    .bind(key.delivery)
-    .bind(key.event)
-    .bind(key.subscription)
-    .bind(key.run)
+    .bind_job(key)
     .fetch_optional(conn)
     .await?;
     Ok(last.flatten() == Some(true))
@@ -133,10 +125,7 @@ pub(crate) async fn decide(
         "select 1 from hookgate.jobs
           where (delivery, event, subscription, run) = ($1, $2, $3, $4) and state = 'held' for no key update",
     )
-    .bind(hold.key.delivery)
-    .bind(hold.key.event)
-    .bind(hold.key.subscription)
-    .bind(hold.key.run)
+    .bind_job(hold.key)
     .fetch_optional(&mut *conn)
     .await?;
     if held.is_none() {
@@ -165,10 +154,7 @@ pub(crate) async fn release(conn: &mut PgConnection, key: JobKey) -> sqlx::Resul
          )
          update hookgate.lanes l set due = least(l.due, now()) from job where l.lane = job.lane",
     )
-    .bind(key.delivery)
-    .bind(key.event)
-    .bind(key.subscription)
-    .bind(key.run)
+    .bind_job(key)
     .execute(conn)
     .await?;
     Ok(())

@@ -7,6 +7,7 @@ use chrono::{DateTime, Utc};
 use sqlx::{AssertSqlSafe, FromRow, PgConnection, Row};
 use uuid::Uuid;
 
+use super::bind::Bind;
 use super::deliveries::PayloadRow;
 use super::{ClaimTarget, JobKey, LaneKey, Token};
 
@@ -93,10 +94,7 @@ pub(crate) async fn take(
            full join hookgate.small_requests(array(select delivery from taken),
                                              (select array_agg(distinct retention) from taken), $7) p on p.id = t.delivery",
     )
-    .bind(jobs.iter().map(|job| job.delivery).collect::<Vec<_>>())
-    .bind(jobs.iter().map(|job| job.event).collect::<Vec<_>>())
-    .bind(jobs.iter().map(|job| job.subscription).collect::<Vec<_>>())
-    .bind(jobs.iter().map(|job| job.run).collect::<Vec<_>>())
+    .bind_jobs(jobs)
     .bind(token.worker)
     .bind(token.n)
     .bind(largest_payload)

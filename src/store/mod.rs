@@ -11,6 +11,7 @@ pub(crate) mod answers;
 pub(crate) mod attempts;
 pub(crate) mod audit;
 pub(crate) mod batch_events;
+pub(crate) mod bind;
 pub(crate) mod breakers;
 pub(crate) mod buckets;
 pub(crate) mod calls;
@@ -104,11 +105,7 @@ pub(crate) enum ClaimTarget {
 ///
 /// Use this only for text that is displayed. Keys and fingerprints must be hashed from the original bytes.
 pub(crate) fn storable(text: &str, limit: usize) -> String {
-    let mut end = text.len().min(limit);
-    while !text.is_char_boundary(end) {
-        end -= 1;
-    }
-    text[..end].replace('\0', "\u{2400}")
+    text[..text.floor_char_boundary(limit)].replace('\0', "\u{2400}")
 }
 
 #[cfg(test)]

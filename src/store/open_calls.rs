@@ -6,6 +6,7 @@ use std::time::Duration;
 use sqlx::{FromRow, PgConnection};
 use uuid::Uuid;
 
+use super::bind::Bind;
 use super::jobs::Job;
 use super::{data_keys, storable};
 use crate::config::builtin_source::SOURCE;
@@ -89,10 +90,7 @@ pub(crate) async fn lock(conn: &mut PgConnection, call: &Abandoned) -> sqlx::Res
     let dead = sqlx::query(
         "select from hookgate.dead where (delivery, event, subscription, run, erased) = ($1, $2, $3, $4, $5) for update",
     )
-    .bind(job.delivery)
-    .bind(job.event)
-    .bind(job.subscription)
-    .bind(job.run)
+    .bind_job(job)
     .bind(call.is_erased)
     .fetch_optional(&mut *conn)
     .await?;
@@ -142,10 +140,7 @@ pub(crate) async fn hand_over(conn: &mut PgConnection, call: &Abandoned) -> sqlx
              on conflict (step) do update set told_at = excluded.told_at, check_at = excluded.check_at, tries = 0",
     )
     .bind(call.step)
-    .bind(job.delivery)
-    .bind(job.event)
-    .bind(job.subscription)
-    .bind(job.run)
+    .bind_job(job)
     .bind(call.verifies)
     .execute(conn)
     .await?;
@@ -196,19 +191,13 @@ pub(crate) async fn annotate(
     let mut error: Option<String> = sqlx::query_scalar(
         "select error from hookgate.dead where (delivery, event, subscription, run) = ($1, $2, $3, $4)",
     )
-    .bind(job.delivery)
-    .bind(job.event)
-    .bind(job.subscription)
-    .bind(job.run)
+    .bind_job(job)
     .fetch_one(&mut *conn)
     .await?;
     data_keys::open_text(&mut *conn, keys, job.delivery, &mut error).await;
     let before = error.map(|error| format!("{}; then: ", storable(&error, ERROR_KEPT))).unwrap_or_default();
     sqlx::query("update hookgate.dead set error = $5 where (delivery, event, subscription, run) = ($1, $2, $3, $4)")
-        .bind(job.delivery)
-        .bind(job.event)
-        .bind(job.subscription)
-        .bind(job.run)
+        .bind_job(job)
         .bind(keys.seal_text(job.delivery, &format!("{before}{}", storable(note, LONGEST_NOTE))))
         .execute(conn)
         .await?;

@@ -6,6 +6,7 @@ use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
 use super::JobKey;
+use super::bind::Bind;
 use super::jobs::Job;
 use super::lanes::{SEQUENCE, Sequence};
 
@@ -56,14 +57,7 @@ pub(crate) async fn one(conn: &mut PgConnection, worker: Uuid, key: JobKey) -> s
     let query = format!(
         "with held as materialized (select $2::uuid as delivery, $3::int as event, $4::int as subscription, $5::int as run) select {SEQUENCE}, {LEASED}"
     );
-    sqlx::query_as(AssertSqlSafe(query))
-        .bind(worker)
-        .bind(key.delivery)
-        .bind(key.event)
-        .bind(key.subscription)
-        .bind(key.run)
-        .fetch_optional(conn)
-        .await
+    sqlx::query_as(AssertSqlSafe(query)).bind(worker).bind_job(key).fetch_optional(conn).await
 }
 
 /// The outcome of an attempt that this worker made.
@@ -78,10 +72,7 @@ pub(crate) async fn outcome(
           where (delivery, event, subscription, run, attempt) = ($2, $3, $4, $5, $6) and worker = $1",
     )
     .bind(worker)
-    .bind(key.delivery)
-    .bind(key.event)
-    .bind(key.subscription)
-    .bind(key.run)
+    .bind_job(key)
     .bind(attempt)
     .fetch_optional(conn)
     .await

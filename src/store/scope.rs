@@ -30,27 +30,13 @@ impl Scope {
 pub(super) const COLUMNS: &str = "id, source, received_at, event_type, ordering_key, batch, handler_keys, erased_at";
 
 /// Returns a subquery that turns six parameters, numbered from `first`, into a row with the columns of a [`Scope`]. Use
-/// [`bound!`] to bind the parameters.
+/// [`super::bind::Bind::bind_scope`] to bind the parameters.
 pub(super) fn given(first: usize) -> String {
     let columns =
         ["int as source", "text as event", "text as ordering_key", "uuid[] as ids", "uuid as after", "uuid as last"];
     let columns: Vec<String> = (first..).zip(columns).map(|(n, column)| format!("${n}::{column}")).collect();
     format!("(select {})", columns.join(", "))
 }
-
-/// Binds a [`Scope`] to the parameters of [`given`].
-macro_rules! bound {
-    ($query:expr, $scope:expr) => {
-        $query
-            .bind($scope.source)
-            .bind(&$scope.event)
-            .bind(&$scope.ordering_key)
-            .bind(&$scope.ids)
-            .bind($scope.after)
-            .bind($scope.last)
-    };
-}
-pub(crate) use bound;
 
 /// How much is known about the request `d` that a filter is compared with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

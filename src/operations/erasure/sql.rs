@@ -9,7 +9,8 @@ use super::api::Erasure;
 use super::families::Verdict;
 use crate::api::error::ApiError;
 use crate::operations::numbered::Numbered;
-use crate::store::scope::{Scope, bound};
+use crate::store::bind::Bind;
+use crate::store::scope::Scope;
 
 const COLUMNS: &str =
     "id, state, asked_at, asked_by, reason, request, expected, erased, left_unfinished, left_held, refusals,
@@ -48,7 +49,8 @@ pub(super) async fn insert(
                 (source, event, ordering_key, ids, after, last, asked_by, reason, request, unfinished, expected, cursor, lanes)
          values ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $5, $12) returning {COLUMNS}"
     );
-    bound!(sqlx::query_as(AssertSqlSafe(sql)), scope)
+    sqlx::query_as(AssertSqlSafe(sql))
+        .bind_scope(scope)
         .bind(new.asked_by)
         .bind(new.reason)
         .bind(new.request)

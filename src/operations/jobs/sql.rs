@@ -4,6 +4,7 @@ use sqlx::PgConnection;
 
 use super::api::{DeadJob, QueuedJob};
 use crate::sealing::DataKeys;
+use crate::store::bind::Bind;
 use crate::store::{JobKey, data_keys};
 
 /// Selects jobs. `None` matches any value.
@@ -54,10 +55,7 @@ pub(crate) async fn list(
           order by j.delivery desc, j.event desc, j.subscription desc, j.run desc
           limit $10",
     )
-    .bind(below.delivery)
-    .bind(below.event)
-    .bind(below.subscription)
-    .bind(below.run)
+    .bind_job(below)
     .bind(examined)
     .bind(filter.state)
     .bind(&filter.subscriptions)
@@ -77,10 +75,7 @@ pub(crate) async fn nth_newest(conn: &mut PgConnection, below: JobKey, rows: i64
           order by delivery desc, event desc, subscription desc, run desc
           limit 1 offset $5 - 1",
     )
-    .bind(below.delivery)
-    .bind(below.event)
-    .bind(below.subscription)
-    .bind(below.run)
+    .bind_job(below)
     .bind(rows)
     .fetch_optional(conn)
     .await
@@ -106,10 +101,7 @@ pub(crate) async fn dead(
           order by d.delivery desc, d.event desc, d.subscription desc, d.run desc
           limit $6",
     )
-    .bind(below.delivery)
-    .bind(below.event)
-    .bind(below.subscription)
-    .bind(below.run)
+    .bind_job(below)
     .bind(handler)
     .bind(limit)
     .fetch_all(&mut *conn)

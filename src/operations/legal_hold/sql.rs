@@ -7,7 +7,8 @@ use uuid::Uuid;
 use super::api::LegalHold;
 use crate::api::error::ApiError;
 use crate::operations::numbered::Numbered;
-use crate::store::scope::{Scope, bound};
+use crate::store::bind::Bind;
+use crate::store::scope::Scope;
 
 const COLUMNS: &str = "id, made_at, made_by, reason, filter, released_at, released_by";
 
@@ -50,7 +51,7 @@ pub(super) async fn insert(
                 (source, event, ordering_key, ids, after, last, made_by, reason, filter)
          values ($1, $2, $3, $4, $5, $6, $7, $8, $9) returning {COLUMNS}"
     );
-    bound!(sqlx::query_as(AssertSqlSafe(sql)), scope).bind(made_by).bind(reason).bind(filter).fetch_one(conn).await
+    sqlx::query_as(AssertSqlSafe(sql)).bind_scope(scope).bind(made_by).bind(reason).bind(filter).fetch_one(conn).await
 }
 
 /// Returns the first id in `ids` for which no delivery exists.
