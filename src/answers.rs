@@ -5,7 +5,7 @@
 //! `receive/respond.rs` reads the answer from the database.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
@@ -13,6 +13,8 @@ use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
+
+use crate::lock::locked;
 
 /// The largest body of an answer, in bytes.
 pub(crate) const LARGEST: usize = 256 * 1024;
@@ -87,7 +89,7 @@ pub(crate) struct Answers {
 
 impl std::fmt::Debug for Answers {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Answers").field("keys", &self.lock().len()).finish_non_exhaustive()
+        f.debug_struct("Answers").field("keys", &locked(&self.waiting).len()).finish_non_exhaustive()
     }
 }
 
@@ -104,7 +106,7 @@ impl Answers {
             return Waited::Full;
         };
         let (told, hears) = oneshot::channel();
-        self.lock().entry(key).or_default().push(Waiter { until, told });
+        locked(&self.waiting).entry(key).or_default().push(Waiter { until, told });
         // This guard removes the request from `waiting`, even if the sender disconnects and this future is dropped.
         let _leaves = Leaves { answers: self, key };
         self.one_more.notify_one();
@@ -119,7 +121,7 @@ impl Answers {
 
     /// Sends the answer to the requests that wait for it. Call this only after the job's result is committed.
     pub(crate) fn tell(&self, key: AnswerKey, told: Told) {
-        for waiting in self.lock().remove(&key).into_iter().flatten() {
+        for waiting in locked(&self.waiting).remove(&key).into_iter().flatten() {
             let _ = waiting.told.send(told.clone());
         }
     }
@@ -131,12 +133,8 @@ impl Answers {
 
     /// Lists the answers that requests are waiting for, each with the latest deadline among those requests.
     pub(crate) fn wanted(&self) -> Vec<(AnswerKey, Instant)> {
-        let waiting = self.lock();
+        let waiting = locked(&self.waiting);
         waiting.iter().filter_map(|(key, all)| Some((*key, all.iter().map(|one| one.until).max()?))).collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<AnswerKey, Vec<Waiter>>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -148,7 +146,7 @@ struct Leaves<'a> {
 
 impl Drop for Leaves<'_> {
     fn drop(&mut self) {
-        let mut waiting = self.answers.lock();
+        let mut waiting = locked(&self.answers.waiting);
         if let Some(all) = waiting.get_mut(&self.key) {
             // Remove this request's entry. The request dropped its end of the channel before this guard, so `is_closed`
             // is true for that entry.

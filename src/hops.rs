@@ -5,8 +5,10 @@
 //! Every forward sends the hop count in a header, and a gateway refuses events whose hop count is too high. A published
 //! message carries both counts in the headers of its stored delivery.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
+
+use crate::lock::locked;
 
 pub(crate) const HEADER: &str = "hookgate-hops";
 
@@ -55,8 +57,7 @@ impl Alarm {
     }
 
     fn is_due(&self, now: Instant) -> bool {
-        // Ignore lock poisoning: the stored timestamp is still valid after a panic in another thread.
-        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = locked(&self.0);
         let is_due = last.is_none_or(|last| now.duration_since(last) >= BETWEEN_ALARMS);
         if is_due {
             *last = Some(now);

@@ -55,6 +55,7 @@ mod headers;
 mod hops;
 mod in_force;
 mod job;
+mod lock;
 mod maintenance;
 mod operations;
 mod outbound;

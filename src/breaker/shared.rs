@@ -4,7 +4,7 @@
 //! If the database can't be reached, jobs proceed according to the cached state.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Breaker, HealthReport, Policy, State, later};
 use crate::database::{begin, single, with_timeout};
+use crate::lock::locked;
 use crate::store::Token;
 use crate::store::breakers::{self as store, Named};
 use crate::telemetry::outage;
@@ -95,10 +96,6 @@ impl Breakers {
         }
     }
 
-    fn cache(&self) -> MutexGuard<'_, Cache> {
-        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Replaces the policy that decides when breakers open and close.
     pub(crate) fn follow(&self, policy: Policy) {
         self.policy.store(Arc::new(policy));
@@ -106,7 +103,7 @@ impl Breakers {
 
     /// Adds a breaker to the set that `refresh` reads from the database.
     pub(crate) fn watch(&self, name: &str) {
-        let mut cache = self.cache();
+        let mut cache = locked(&self.cache);
         if !cache.names.contains(name) {
             cache.names.insert(name.to_owned());
             cache.read_at = None;
@@ -116,7 +113,7 @@ impl Breakers {
     /// Reads the rows of the watched breakers, unless they were read within [`STALE`].
     pub(crate) async fn refresh(&self) {
         let names: Vec<String> = {
-            let mut cache = self.cache();
+            let mut cache = locked(&self.cache);
             if cache.names.is_empty() || cache.read_at.is_some_and(|at| at.elapsed() < STALE) {
                 return;
             }
@@ -130,11 +127,11 @@ impl Breakers {
         if began.elapsed() >= STALE {
             // The read took so long that the cache already counts as stale again, so reset `read_at`. Otherwise, while
             // the pool is busy, every search for jobs would wait for another slow read.
-            self.cache().read_at = Some(Instant::now());
+            locked(&self.cache).read_at = Some(Instant::now());
         }
         match rows {
             Ok(rows) => {
-                let mut cache = self.cache();
+                let mut cache = locked(&self.cache);
                 // Keep cache entries that this process updated during the query, because they may be newer than the
                 // rows that the query returned.
                 cache.known.retain(|_, known| known.at >= began);
@@ -148,16 +145,16 @@ impl Breakers {
 
     /// Marks the cache as stale, so that the next [`refresh`](Self::refresh) queries the database.
     pub(crate) fn expire(&self) {
-        self.cache().read_at = None;
+        locked(&self.cache).read_at = None;
     }
 
     fn known(&self, name: &str) -> Option<CachedRow> {
-        self.cache().known.get(name).copied()
+        locked(&self.cache).known.get(name).copied()
     }
 
     /// Returns the end of the latest pause caused by an HTTP 429. That time may be in the past.
     fn pause(&self, name: &str) -> Option<Instant> {
-        self.cache().pauses.get(name).copied()
+        locked(&self.cache).pauses.get(name).copied()
     }
 
     pub(crate) fn availability(&self, name: &str) -> Availability {
@@ -189,7 +186,7 @@ impl Breakers {
     /// the destination has recovered. Returns `None` until the `Retry-After` time of the destination's last 503 has
     /// passed.
     pub(crate) fn retest_interval(&self, name: &str) -> Option<Duration> {
-        if self.cache().unavailable_until.get(name).is_some_and(|until| *until > Instant::now()) {
+        if locked(&self.cache).unavailable_until.get(name).is_some_and(|until| *until > Instant::now()) {
             return None;
         }
         let breaker = self.known(name)?.breaker;
@@ -259,14 +256,14 @@ impl Breakers {
         if let HealthReport::Limited { pause } = report
             && let Some(until) = Instant::now().checked_add(pause)
         {
-            let mut cache = self.cache();
+            let mut cache = locked(&self.cache);
             let known = cache.pauses.entry(name.to_owned()).or_insert(until);
             *known = until.max(*known);
         }
         if let HealthReport::Failed { unavailable_for: Some(delay) } = report
             && let Some(until) = Instant::now().checked_add(delay)
         {
-            self.cache().unavailable_until.insert(name.to_owned(), until);
+            locked(&self.cache).unavailable_until.insert(name.to_owned(), until);
         }
         if !self.may_change_state(name, report, is_probe) {
             return;
@@ -330,7 +327,7 @@ impl Breakers {
 
     /// Caches a breaker's row. The caller must have just read or written the row while holding its lock.
     pub(crate) fn learn(&self, named: &Named) {
-        self.cache().known.insert(named.name.clone(), CachedRow::of(named));
+        locked(&self.cache).known.insert(named.name.clone(), CachedRow::of(named));
     }
 
     /// Reports a cancelled call. The call counts as a failure if the handler timed out, but not if this worker

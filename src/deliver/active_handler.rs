@@ -5,10 +5,10 @@ use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
 use super::claim_request::Schedule;
-use super::locked;
 use super::slots::Slots;
 use super::stall::Stages;
 use crate::handler::{Handler, HandlerKind};
+use crate::lock::locked;
 use crate::store::unserved::TOLERATED;
 
 /// A handler that this worker runs.

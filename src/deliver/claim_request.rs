@@ -10,10 +10,11 @@ use chrono::DateTime;
 use super::active_handler::ActiveHandler;
 use super::low_water::LowWater;
 use super::share::Shares;
-use super::{locked, sooner, suspects};
+use super::{sooner, suspects};
 use crate::breaker::{Availability, Breakers};
 use crate::handler::Handler;
 use crate::job::Policy;
+use crate::lock::locked;
 use crate::registry::RoutingTable;
 use crate::store::pick::{Group, Picked, Scan};
 

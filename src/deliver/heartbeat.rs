@@ -11,9 +11,10 @@ use futures_util::future::select_ok;
 use sqlx::PgPool;
 use tokio::sync::Notify;
 
+use super::Worker;
 use super::unclaim::sweep;
-use super::{Worker, locked};
 use crate::database::{Single, single, with_timeout};
+use crate::lock::locked;
 use crate::store::workers;
 use crate::telemetry::outage;
 

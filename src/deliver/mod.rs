@@ -40,7 +40,7 @@ mod update_batches;
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -94,10 +94,6 @@ const IDLE_AT_MOST: Duration = Duration::from_secs(5);
 /// just because the lease is very short.
 fn query_timeout(lease: Duration) -> Duration {
     (lease / 2).max(Duration::from_secs(2))
-}
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn sooner(a: Option<Duration>, b: Option<Duration>) -> Option<Duration> {

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use super::locked;
+use crate::lock::locked;
 use crate::store::ClaimTarget;
 
 /// A claim number, and one lane or job that was claimed under that number. `None` stands for every lane and job with

@@ -9,9 +9,10 @@ use std::time::{Duration, Instant};
 use sqlx::PgPool;
 use uuid::Uuid;
 
-use super::{Worker, locked};
+use super::Worker;
 use crate::breaker::Availability;
 use crate::database::{single, with_timeout};
+use crate::lock::locked;
 use crate::store::unserved;
 use crate::telemetry;
 

@@ -1,6 +1,6 @@
 //! The handler of a `[[forward]]`: one attempt from top to bottom, for every kind of destination.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use chrono::Utc;
@@ -14,6 +14,7 @@ use super::{BoxError, Destination, Dialer, Failure, KINDS, Message, Refusal, Ret
 use crate::breaker::names;
 use crate::config::{self, ForwardSettings, Pattern};
 use crate::handler::{Context, Handler, HandlerError, HandlerKind, Named, Run, on};
+use crate::lock::locked;
 
 /// Makes the handler for a `[[forward]]` of the configuration. Opens no connection yet.
 pub(crate) fn configured(forward: &ForwardSettings, dialer: &Arc<Dialer>) -> Result<Handler, BoxError> {
@@ -77,7 +78,7 @@ impl Forwarder {
         };
         match sent {
             Ok(accepted) => {
-                self.pace().accepted();
+                locked(&self.pace).accepted();
                 cx.set_status(accepted.status);
                 if let Some(answer) = accepted.answer {
                     cx.relay(answer);
@@ -95,7 +96,7 @@ impl Forwarder {
     /// Postpones the job during the pause that follows a 429. Normally the circuit breaker keeps jobs from starting
     /// then. This check covers forwards without a breaker, and jobs that were about to start when the pause began.
     fn wait_for_pause(&self) -> Result<(), HandlerError> {
-        let Some(left) = self.pace().left(std::time::Instant::now()) else { return Ok(()) };
+        let Some(left) = locked(&self.pace).left(std::time::Instant::now()) else { return Ok(()) };
         let why = "not sent: the destination answered 429 to another event, and this forward pauses".to_owned();
         Err(HandlerError::deferred(left, why))
     }
@@ -152,7 +153,7 @@ impl Forwarder {
     /// Pauses all requests of this forward after a 429 response. The returned error postpones the job without counting
     /// a failure.
     fn pause(&self, why: &str, asked: Option<Duration>) -> HandlerError {
-        let pause = self.pace().limited(asked, self.settings.policy.backoff_cap, std::time::Instant::now());
+        let pause = locked(&self.pace).limited(asked, self.settings.policy.backoff_cap, std::time::Instant::now());
         let wait = config::show_duration(pause.wait);
         if pause.is_news {
             tracing::warn!(
@@ -162,10 +163,6 @@ impl Forwarder {
             );
         }
         HandlerError::deferred(pause.wait, format!("{why} (no failure: this forward pauses for {wait})"))
-    }
-
-    fn pace(&self) -> MutexGuard<'_, Pace> {
-        self.pace.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

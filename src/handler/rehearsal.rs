@@ -1,11 +1,12 @@
 //! An in-memory replacement for hookgate's tables in handler tests. It can simulate a crash between two side effects.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 use tokio::sync::Notify;
 use uuid::Uuid;
 
+use crate::lock::locked;
 use crate::store::durable_steps::{Begun, StepRequest, StepState};
 use crate::store::outbox::Message;
 
@@ -76,7 +77,7 @@ impl Rehearsal {
     /// Marks a crash point. If a crash is simulated here, suspends the run until [`Self::resume`] is called.
     pub(crate) async fn reach(&self, boundary: String) {
         let crashes = {
-            let mut records = self.records();
+            let mut records = locked(&self.records);
             records.reached.push(boundary);
             self.crashes_at == Some(records.reached.len() - 1)
         };
@@ -92,37 +93,37 @@ impl Rehearsal {
     }
 
     pub(super) async fn begin(&self, wanted: StepRequest<'_>) -> StepState {
-        if wanted.input.is_some_and(|input| *self.records().inputs.entry(wanted.key).or_insert(input) != input) {
+        if wanted.input.is_some_and(|input| *locked(&self.records).inputs.entry(wanted.key).or_insert(input) != input) {
             return StepState::OtherInput;
         }
-        if let Some(result) = self.records().steps.get(&wanted.key) {
+        if let Some(result) = locked(&self.records).steps.get(&wanted.key) {
             return StepState::Ended(result.clone());
         }
-        let is_uncertain = self.records().made.contains_key(&wanted.key);
+        let is_uncertain = locked(&self.records).made.contains_key(&wanted.key);
         self.reach(format!("before the call of step `{}`", wanted.name)).await;
-        self.records().calls.insert((wanted.name.to_owned(), wanted.key));
+        locked(&self.records).calls.insert((wanted.name.to_owned(), wanted.key));
         let (starts, age) = if is_uncertain { (2, self.age) } else { (1, 0.0) };
         StepState::Begun(Begun { starts, age, quiet: LONG_AGO })
     }
 
     /// Records that a step's call is being repeated after its idempotency key has expired.
     pub(super) fn start_over(&self, key: Uuid) {
-        let mut records = self.records();
+        let mut records = locked(&self.records);
         records.repeated = records.made.get(&key).cloned();
     }
 
     /// The name of a step whose call took effect twice.
     pub(crate) fn repeated(&self) -> Option<String> {
-        self.records().repeated.clone()
+        locked(&self.records).repeated.clone()
     }
 
     pub(super) async fn finish(&self, wanted: StepRequest<'_>, result: Vec<u8>) -> Vec<u8> {
-        self.records().made.insert(wanted.key, wanted.name.to_owned());
+        locked(&self.records).made.insert(wanted.key, wanted.name.to_owned());
         if wanted.is_keyed {
-            self.records().answers.insert((wanted.name.to_owned(), wanted.key), result.clone());
+            locked(&self.records).answers.insert((wanted.name.to_owned(), wanted.key), result.clone());
         }
         self.reach(format!("after the call of step `{}`, before its result was stored", wanted.name)).await;
-        let counts = self.records().steps.entry(wanted.key).or_insert(result).clone();
+        let counts = locked(&self.records).steps.entry(wanted.key).or_insert(result).clone();
         self.reach(format!("after step `{}`", wanted.name)).await;
         counts
     }
@@ -130,7 +131,7 @@ impl Rehearsal {
     /// Records a business key in the open transaction. Returns false if the key was already recorded.
     pub(super) async fn once(&self, key: Uuid) -> bool {
         let is_new = {
-            let mut records = self.records();
+            let mut records = locked(&self.records);
             !records.committed.once.contains(&key) && records.open.once.insert(key)
         };
         self.reach("after `cx.once()`".to_owned()).await;
@@ -141,7 +142,7 @@ impl Rehearsal {
     pub(super) async fn publish(&self, message: Message) {
         let boundary = format!("after a message on `{}` was published", message.topic);
         {
-            let mut records = self.records();
+            let mut records = locked(&self.records);
             if !records.committed.has(&message) && !records.open.has(&message) {
                 records.open.messages.push(message);
             }
@@ -151,7 +152,7 @@ impl Rehearsal {
 
     /// Commits or rolls back the simulated transaction.
     pub(crate) fn end(&self, commits: bool) {
-        let mut records = self.records();
+        let mut records = locked(&self.records);
         let open = std::mem::take(&mut records.open);
         if commits {
             records.committed.once.extend(open.once);
@@ -160,25 +161,21 @@ impl Rehearsal {
     }
 
     pub(crate) fn reached(&self) -> Vec<String> {
-        self.records().reached.clone()
+        locked(&self.records).reached.clone()
     }
 
     /// The names and idempotency keys of the calls that steps made.
     pub(crate) fn calls(&self) -> BTreeSet<(String, Uuid)> {
-        self.records().calls.clone()
+        locked(&self.records).calls.clone()
     }
 
     /// The results of the calls to systems that honour idempotency keys, by the step's name and key.
     pub(crate) fn answers(&self) -> BTreeMap<(String, Uuid), Vec<u8>> {
-        self.records().answers.clone()
+        locked(&self.records).answers.clone()
     }
 
     /// The committed messages, in the order in which they were published.
     pub(crate) fn messages(&self) -> Vec<Message> {
-        self.records().committed.messages.clone()
-    }
-
-    fn records(&self) -> MutexGuard<'_, Records> {
-        self.records.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.records).committed.messages.clone()
     }
 }

@@ -4,7 +4,7 @@
 //! since a gateway's clock may be wrong. Each transaction that records deliveries returns the database's time. The
 //! estimate is that time plus the time that has passed since, measured with this machine's monotonic clock.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use chrono::{DateTime, TimeDelta, Utc};
@@ -12,6 +12,7 @@ use sqlx::PgPool;
 use uuid::{ContextV7, Timestamp, Uuid};
 
 use crate::database::{self, single};
+use crate::lock::locked;
 use crate::store::partitions;
 use crate::telemetry::outage;
 
@@ -39,19 +40,19 @@ impl DatabaseClock {
 
     /// Stores a time that the database just returned.
     pub(crate) fn sync(&self, now: DateTime<Utc>) {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = locked(&self.state);
         state.seen = now;
         state.at = Instant::now();
     }
 
     /// The estimated database time.
     pub(crate) fn now(&self) -> DateTime<Utc> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner).now()
+        locked(&self.state).now()
     }
 
     /// Returns a new delivery id and the timestamp that the id contains.
     pub(crate) fn stamp(&self) -> (Uuid, DateTime<Utc>) {
-        let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let state = locked(&self.state);
         let now = state.now();
         let seconds = now.timestamp().max(0) as u64;
         let stamp = Timestamp::from_unix(&state.sequence, seconds, now.timestamp_subsec_nanos());

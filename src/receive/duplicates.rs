@@ -13,12 +13,13 @@ mod recurring;
 mod together;
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use tokio::sync::Semaphore;
 
 use super::pending::Pending;
 use super::write::Writer;
+use crate::lock::locked;
 pub(super) use known::is_past;
 use together::Pass;
 
@@ -53,18 +54,12 @@ impl Default for Duplicates {
     }
 }
 
-impl Duplicates {
-    fn queue(&self) -> MutexGuard<'_, LookupQueue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 /// Checks in a background task whether these requests are duplicates, and then responds to their senders.
 pub(super) fn look_up(writer: &Arc<Writer>, arrivals: Vec<Pending>) {
     if arrivals.is_empty() {
         return;
     }
-    writer.duplicates.queue().fresh.extend(arrivals);
+    locked(&writer.duplicates.queue).fresh.extend(arrivals);
     let writer = Arc::clone(writer);
     tokio::spawn(async move {
         let Ok(_place) = writer.duplicates.places.acquire().await else {
@@ -73,9 +68,9 @@ pub(super) fn look_up(writer: &Arc<Writer>, arrivals: Vec<Pending>) {
         // Each iteration runs one transaction per queue, so that no queue starves the others. The queues may already be
         // empty, because other tasks drain them too.
         loop {
-            let fresh = next_together(&mut writer.duplicates.queue().fresh);
-            let reviving = next_together(&mut writer.duplicates.queue().reviving);
-            let alone = next(&mut writer.duplicates.queue().alone);
+            let fresh = next_together(&mut locked(&writer.duplicates.queue).fresh);
+            let reviving = next_together(&mut locked(&writer.duplicates.queue).reviving);
+            let alone = next(&mut locked(&writer.duplicates.queue).alone);
             if fresh.is_empty() && reviving.is_empty() && alone.is_none() {
                 return;
             }

@@ -6,7 +6,7 @@
 //! because the provider starts using the secret after the response.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use hookgate_providers::Secret;
@@ -18,6 +18,7 @@ use super::database_timeouts::with_ingest_timeout;
 use super::endpoints::Endpoints;
 use super::secrets::{Live, LiveSecrets};
 use crate::database::{self, begin, single};
+use crate::lock::locked;
 use crate::sealing::SealingKeys;
 use crate::store::audit::audit;
 use crate::store::pairing::{self, Window, row_name};
@@ -182,7 +183,7 @@ impl Pairing {
 
     /// Logs an unreadable secret once, instead of after every read.
     fn log_unreadable_once(&self, row: &pairing::Row, why: crate::sealing::Unopened) {
-        let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut told = locked(&self.told);
         if told.insert((row.source.clone(), row.number)) {
             tracing::error!(source = row.source, number = row.number, "pairing.secret_unreadable: {why}");
         }

@@ -1,12 +1,13 @@
 //! Rate limiters that use the generic cell rate algorithm (GCRA). They read no clock: callers pass in the current time.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
 use crate::config::Rate;
+use crate::lock::locked;
 use crate::serve::Peer;
 
 /// The number of peers that each of the rate limiter's two maps can hold. With more peers than this, some are
@@ -61,7 +62,7 @@ impl Paced {
     }
 
     pub(super) fn take(&self, now: Instant) -> Result<(), Duration> {
-        self.pace.take(&mut self.due.lock().unwrap_or_else(PoisonError::into_inner), now)
+        self.pace.take(&mut locked(&self.due), now)
     }
 }
 
@@ -86,7 +87,7 @@ impl PacedPeers {
     }
 
     pub(super) fn take(&self, peer: Peer, now: Instant) -> Result<(), Duration> {
-        let mut generations = self.generations.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut generations = locked(&self.generations);
         self.pace.take(generations.due(peer), now)
     }
 }

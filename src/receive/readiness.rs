@@ -1,8 +1,10 @@
 //! Tracks whether recording has failed recently, for the readiness check. The recording itself is in `recorder.rs` and
 //! `write.rs`.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
+
+use crate::lock::locked;
 
 /// How long a failure keeps the gateway unready. Without this limit, the gateway could stay unready forever: only a
 /// recorded request clears the failure, and load balancers send no requests to an unready gateway.
@@ -24,11 +26,11 @@ impl Recording {
     }
 
     pub(crate) fn is_failing(&self) -> bool {
-        let failed = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let failed = *locked(&self.0);
         failed.is_some_and(|at| at.elapsed() < DOUBTFUL)
     }
 
     fn note(&self, failed: Option<Instant>) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = failed;
+        *locked(&self.0) = failed;
     }
 }

@@ -6,12 +6,13 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use chrono::{DateTime, Utc};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::lock::locked;
 use crate::store::search::Stamp;
 use crate::telemetry;
 
@@ -86,8 +87,7 @@ impl Refusals {
             released: false,
         };
 
-        // Ignore lock poisoning: the counts are still valid after a panic in another thread.
-        let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut inner = locked(&self.inner);
         *inner.counts.entry((source, reason)).or_default() += 1;
         if inner.recent.len() == KEPT {
             inner.recent.pop_front();
@@ -97,7 +97,7 @@ impl Refusals {
 
     /// Remembers a refusal of a configured source that the database will not know of.
     pub(super) fn not_kept(&self, source: &str, reason: &'static str, at: DateTime<Utc>) {
-        let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut inner = locked(&self.inner);
         if inner.not_kept.len() == KEPT {
             inner.not_kept.pop_front();
         }
@@ -106,7 +106,7 @@ impl Refusals {
 
     /// The source and reason of each refusal since `since` that the database does not know of, newest first.
     pub(super) fn not_kept_since(&self, since: DateTime<Utc>) -> Vec<(String, &'static str)> {
-        let inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let inner = locked(&self.inner);
         let recent = inner.not_kept.iter().rev().filter(|(.., at)| *at >= since);
         recent.map(|(source, reason, _)| (source.clone(), *reason)).collect()
     }
@@ -114,7 +114,7 @@ impl Refusals {
     /// Marks a refusal as released. Times are compared in microseconds, which is the precision that the quarantine
     /// stores.
     pub(crate) fn released(&self, source: &str, at: DateTime<Utc>) {
-        let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut inner = locked(&self.inner);
         let is_it = |refusal: &&mut Refusal| {
             refusal.source.as_deref() == Some(source) && refusal.at.0.timestamp_micros() == at.timestamp_micros()
         };
@@ -125,13 +125,13 @@ impl Refusals {
 
     /// The newest `limit` refusals, newest first.
     pub(crate) fn recent(&self, limit: usize) -> Vec<Refusal> {
-        let inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let inner = locked(&self.inner);
         inner.recent.iter().rev().take(limit).cloned().collect()
     }
 
     /// Every count since the process started, by source and reason.
     pub(crate) fn counts(&self) -> Vec<Count> {
-        let inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let inner = locked(&self.inner);
         inner
             .counts
             .iter()

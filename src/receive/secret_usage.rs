@@ -4,7 +4,7 @@
 //! minute. After a minute without writes, the next change is written immediately.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
@@ -15,6 +15,7 @@ use tokio::sync::Notify;
 
 use super::database_timeouts::with_ingest_timeout;
 use crate::database::single;
+use crate::lock::locked;
 use crate::store::secret_uses::{self, Use};
 use crate::telemetry::outage;
 
@@ -44,7 +45,7 @@ pub(crate) struct Uses {
 
 impl Uses {
     pub(super) fn note(&self, source: &Arc<str>, usage_id: i32, at: DateTime<Utc>) {
-        let mut noted = self.noted();
+        let mut noted = locked(&self.noted);
         if noted.is_empty() {
             self.news.notify_one();
         }
@@ -54,7 +55,7 @@ impl Uses {
 
     /// Writes the buffered last-use times to the database. If the write fails, the next call retries them.
     pub(crate) async fn store(&self, pool: &PgPool) -> sqlx::Result<()> {
-        let taken = std::mem::take(&mut *self.noted());
+        let taken = std::mem::take(&mut *locked(&self.noted));
         if taken.is_empty() {
             return Ok(());
         }
@@ -74,10 +75,6 @@ impl Uses {
             taken.into_iter().for_each(|((source, usage_id), at)| self.note(&source, usage_id, at));
         }
         stored
-    }
-
-    fn noted(&self) -> MutexGuard<'_, Noted> {
-        self.noted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

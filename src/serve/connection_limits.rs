@@ -3,12 +3,13 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use tokio_util::sync::CancellationToken;
 
 use super::Peer;
 use crate::config::Network;
+use crate::lock::locked;
 
 /// The connection slots of one listener.
 #[derive(Debug)]
@@ -75,7 +76,7 @@ impl ConnectionSlots {
     pub(super) fn take(self: &Arc<Self>, address: IpAddr) -> Result<ConnectionSlot, Crowded> {
         let trusted = self.trusted.iter().any(|network| network.contains(address));
         let peer = (!trusted).then(|| Peer::from(address));
-        let mut inner = self.inner();
+        let mut inner = locked(&self.inner);
         let of_peer = peer.and_then(|peer| inner.of_peer.get(&peer)).copied().unwrap_or_default();
         if of_peer >= self.most_of_one && !inner.evict_idle(|waiting| waiting.peer == peer) {
             return Err(Crowded::OfPeer);
@@ -91,10 +92,6 @@ impl ConnectionSlots {
             slots: Arc::clone(self),
             held: WaitingConnection { peer, eviction: CancellationToken::new() },
         })
-    }
-
-    fn inner(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -128,7 +125,7 @@ impl ConnectionSlot {
     /// Marks this connection as idle until the guard is dropped. The connection that has been idle longest is evicted
     /// first.
     pub(super) fn wait(&self) -> InLine<'_> {
-        let mut inner = self.slots.inner();
+        let mut inner = locked(&self.slots.inner);
         let number = inner.next;
         inner.next += 1;
         // Skip a connection that was already evicted: evicting it again would free no slot.
@@ -146,13 +143,13 @@ impl ConnectionSlot {
 
 impl Drop for InLine<'_> {
     fn drop(&mut self) {
-        self.slot.slots.inner().waiting.remove(&self.number);
+        locked(&self.slot.slots.inner).waiting.remove(&self.number);
     }
 }
 
 impl Drop for ConnectionSlot {
     fn drop(&mut self) {
-        let mut inner = self.slots.inner();
+        let mut inner = locked(&self.slots.inner);
         if !self.held.eviction.is_cancelled() {
             inner.free(self.held.peer);
         }
@@ -187,7 +184,7 @@ mod tests {
         drop(second);
         let _fifth = slots.take(OTHER).unwrap();
         assert!(!is_evicted(&first), "there was a free slot, and an evicted connection does not free a second one");
-        assert_eq!(slots.inner().taken, 3);
+        assert_eq!(locked(&slots.inner).taken, 3);
     }
 
     #[test]
@@ -208,7 +205,7 @@ mod tests {
     fn nothing_is_kept_of_who_has_left() {
         let slots = slots(2, 2);
         drop([ONE, OTHER].map(|address| slots.take(address).unwrap()));
-        let inner = slots.inner();
+        let inner = locked(&slots.inner);
         assert!(inner.taken == 0 && inner.of_peer.is_empty() && inner.waiting.is_empty());
     }
 }

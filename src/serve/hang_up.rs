@@ -5,12 +5,14 @@
 
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context, Poll};
 
 use futures_util::FutureExt;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
+
+use crate::lock::locked;
 
 /// A connection's socket, which the connection's requests can inspect through a [`Line`].
 #[derive(Debug)]
@@ -38,10 +40,6 @@ impl Line {
         let peeked = tokio::task::unconstrained(stream.peek(&mut byte)).now_or_never();
         matches!(peeked, Some(Ok(0) | Err(_)))
     }
-}
-
-fn locked(shared: &Mutex<TcpStream>) -> MutexGuard<'_, TcpStream> {
-    shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl AsyncRead for Socket {

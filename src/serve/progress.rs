@@ -2,7 +2,7 @@
 
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
@@ -12,6 +12,7 @@ use tokio::sync::watch;
 
 use super::frames::Frames;
 use super::framing::Framing;
+use crate::lock::locked;
 
 /// The state of a connection, which decides its timeout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,7 +64,7 @@ impl Progress {
         if matches!(phase, Phase::Busy(_)) {
             return;
         }
-        let mut framing = self.framing.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut framing = locked(&self.framing);
         framing.read(bytes);
         if phase == Phase::Idle && !framing.is_http2() {
             self.phase.send_replace(Phase::Head);
@@ -73,8 +74,8 @@ impl Progress {
     /// Restarts the idle timeout when bytes are sent, because a long response may still be in transit after its handler
     /// has returned. On HTTP/2 only response bodies count. Otherwise our own pings would keep idle connections open.
     pub(super) fn said(&self, bytes: &[u8]) {
-        let is_http2 = self.framing.lock().unwrap_or_else(PoisonError::into_inner).is_http2();
-        if !is_http2 || self.frames.lock().unwrap_or_else(PoisonError::into_inner).follow(bytes) {
+        let is_http2 = locked(&self.framing).is_http2();
+        if !is_http2 || locked(&self.frames).follow(bytes) {
             self.phase.send_if_modified(|phase| *phase == Phase::Idle);
         }
     }
@@ -90,7 +91,7 @@ impl Progress {
         });
         let mut head = Framing::default();
         if request.version() < Version::HTTP_2 {
-            std::mem::swap(&mut head, &mut *self.framing.lock().unwrap_or_else(PoisonError::into_inner));
+            std::mem::swap(&mut head, &mut *locked(&self.framing));
             self.unread.store(!request.body().is_end_stream(), Ordering::Relaxed);
         }
         Begun { progress: Arc::clone(self), head }

@@ -11,7 +11,7 @@
 
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
 
 use futures_util::future::BoxFuture;
@@ -20,6 +20,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::connect::Stream;
 use super::response::LONGEST_KEPT;
+use crate::lock::locked;
 
 /// How many bytes a connection may read in a row, before other tasks get their turn.
 const TURN: usize = 4096;
@@ -42,17 +43,17 @@ impl Heard {
     /// Returns the recorded start of the response. Operators are shown at most `LONGEST_KEPT` bytes. One more byte is
     /// recorded, which reveals whether the response was longer than that.
     pub(super) fn bytes(&self) -> Vec<u8> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        locked(&self.0).clone()
     }
 
     fn add(&self, bytes: &[u8]) {
-        let mut heard = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut heard = locked(&self.0);
         let room = (LONGEST_KEPT + 1).saturating_sub(heard.len());
         heard.extend_from_slice(&bytes[..bytes.len().min(room)]);
     }
 
     fn forget(&self) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        locked(&self.0).clear();
     }
 }
 

@@ -1,7 +1,6 @@
 //! A handler's calls to other systems: the key that it sends them, and what is known about this attempt's calls and
 //! earlier ones.
 
-use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 
 use uuid::Uuid;
@@ -9,6 +8,7 @@ use uuid::Uuid;
 use crate::database::single;
 use crate::handler::{Context, Delivery, Dependency, HandlerError, HandlerKind, step};
 use crate::job::Outcome;
+use crate::lock::locked;
 use crate::store::{attempts, derived_keys as keys, holds};
 
 impl Context {
@@ -41,7 +41,7 @@ impl Context {
                 "step `{name}` comes after `cx.tx()`: call other systems before you write, because a transaction can't undo a call"
             ));
         }
-        if !self.steps.lock().unwrap_or_else(PoisonError::into_inner).insert(name.to_owned()) {
+        if !locked(&self.steps).insert(name.to_owned()) {
             return refused(format!(
                 "two steps of one run are named `{name}`: give each its own name, such as `{name}-1` and `{name}-2`"
             ));
@@ -81,7 +81,7 @@ impl Context {
         if kind != HandlerKind::Rust {
             return self.sent;
         }
-        let has_steps = !self.steps.lock().unwrap_or_else(PoisonError::into_inner).is_empty();
+        let has_steps = !locked(&self.steps).is_empty();
         (has_steps || (self.reaches_out.load(Ordering::Relaxed) && *outcome != Outcome::Permanent)).then_some(true)
     }
 

@@ -8,6 +8,7 @@ use uuid::Uuid;
 
 use super::known::{DedupResult, EventId, Known, is_past};
 use crate::database::{acquire, begin_on};
+use crate::lock::locked;
 use crate::receive::database_timeouts::{give_back, with_ingest_timeout};
 use crate::receive::pending::{NotDurable, Pending, Recorded};
 use crate::receive::write::Writer;
@@ -51,7 +52,7 @@ pub(super) async fn process(writer: &Writer, mut arrivals: Vec<Pending>, pass: P
     if outcome.is_err() && pass == Pass::Revive {
         // If another transaction holds the lock on one lane for too long, the whole batch fails. Retry the arrivals one
         // by one, so that each waits only for its own lanes.
-        return writer.duplicates.queue().alone.extend(arrivals);
+        return locked(&writer.duplicates.queue).alone.extend(arrivals);
     }
     if outcome.is_err() {
         // Retry once after any error. This is safe, because a failed transaction is rolled back.
@@ -62,7 +63,7 @@ pub(super) async fn process(writer: &Writer, mut arrivals: Vec<Pending>, pass: P
     let Ok(handled) = outcome else {
         return arrivals.into_iter().for_each(|pending| pending.answer(Err(NotDurable::Failed)));
     };
-    let mut queue = writer.duplicates.queue();
+    let mut queue = locked(&writer.duplicates.queue);
     for (pending, handled) in arrivals.into_iter().zip(handled) {
         match handled {
             BatchedOutcome::Recorded(recorded) => pending.answer(Ok(recorded)),

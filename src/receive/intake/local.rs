@@ -10,7 +10,7 @@ use std::io;
 use std::ops::Range;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use chrono::DateTime;
@@ -18,6 +18,7 @@ use futures_util::future::BoxFuture;
 use redb::{Database, ReadableDatabase, ReadableTable, ReadableTableMetadata, TableDefinition};
 
 use super::log::{Contents, Entry, Log, LogError, Position, SetAside, StoredEntry};
+use crate::lock::locked;
 
 /// Each entry's source, arrival time in microseconds, and size. These are stored separately from the entry's bytes, so
 /// that counting entries does not read their payloads.
@@ -101,7 +102,7 @@ impl Local {
         let store = Arc::clone(&self.store);
         Box::pin(async move {
             let done = tokio::task::spawn_blocking(move || {
-                let mut store = store.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut store = locked(&store);
                 let outcome = act(&mut store);
                 if outcome.is_err() {
                     store.database = None;

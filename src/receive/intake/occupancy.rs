@@ -2,7 +2,7 @@
 //! a request goes through the log.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use chrono::{DateTime, Utc};
@@ -11,6 +11,7 @@ use serde::Serialize;
 use tokio::sync::watch;
 
 use super::log::{Contents, Entry, Part};
+use crate::lock::locked;
 use crate::store::search::Stamp;
 use crate::telemetry;
 
@@ -86,10 +87,10 @@ impl Occupancy {
 
     /// Whether new requests for this source must be written to the intake log instead of the database.
     pub(super) fn diverts(&self, source: &str) -> bool {
-        // Release the borrow of `away` before calling `self.lock()`. Other methods lock `state` first and then write
+        // Release the borrow of `away` before locking `state`. Other methods lock `state` first and then write
         // `away`, so holding both here could deadlock.
         let away = *self.away.borrow();
-        away || self.lock().sources.contains_key(source)
+        away || locked(&self.state).sources.contains_key(source)
     }
 
     /// Completes when the database is known to be unreachable.
@@ -101,7 +102,7 @@ impl Occupancy {
     /// Reserves space for an entry before it is appended. Returns `false` if the log is full, or if an append failed
     /// recently.
     pub(super) fn reserve(&self, entry: &Entry, why: SpoolReason) -> bool {
-        let mut state = self.lock();
+        let mut state = locked(&self.state);
         let is_resting = state.failed.is_some_and(|failed| failed.elapsed() < REST);
         if is_resting || state.bytes + entry.bytes.len() as u64 > self.limit {
             return false;
@@ -118,13 +119,13 @@ impl Occupancy {
 
     /// Stops counting entries that could not be appended.
     pub(super) fn failed<'e>(&self, entries: impl IntoIterator<Item = &'e Entry>) {
-        self.lock().failed = Some(Instant::now());
+        locked(&self.state).failed = Some(Instant::now());
         self.release(entries);
     }
 
     /// Releases the space reserved for entries that were recorded, permanently refused or never appended.
     pub(super) fn release<'e>(&self, entries: impl IntoIterator<Item = &'e Entry>) {
-        let mut state = self.lock();
+        let mut state = locked(&self.state);
         for entry in entries {
             state.remove(entry);
         }
@@ -141,7 +142,7 @@ impl Occupancy {
 
     /// Marks the database as unreachable, unless the log is empty.
     pub(super) fn database_is_away(&self) {
-        let state = self.lock();
+        let state = locked(&self.state);
         if !state.sources.is_empty() {
             self.set_unreachable(true);
         }
@@ -153,26 +154,26 @@ impl Occupancy {
     }
 
     pub(super) fn set_aside(&self, more: u64) {
-        let mut state = self.lock();
+        let mut state = locked(&self.state);
         state.apart += more;
         metrics::gauge!(telemetry::INTAKE_SET_ASIDE).set(state.apart as f64);
     }
 
     /// Stores the arrival time of the oldest entry in the log.
     pub(super) fn set_oldest(&self, received_at: DateTime<Utc>) {
-        self.lock().oldest = Some(received_at);
+        locked(&self.state).oldest = Some(received_at);
     }
 
     /// Updates the metric for the age of the oldest entry in the log.
     pub(super) fn show_age(&self, now: DateTime<Utc>) {
-        let age = self.lock().oldest.and_then(|oldest| (now - oldest).to_std().ok()).unwrap_or_default();
+        let age = locked(&self.state).oldest.and_then(|oldest| (now - oldest).to_std().ok()).unwrap_or_default();
         metrics::gauge!(telemetry::INTAKE_OLDEST_SECONDS).set(age.as_secs_f64());
     }
 
     /// Returns a snapshot of the intake log's state for operators.
     pub(crate) fn status(&self) -> LogStatus {
         let database_away = *self.away.borrow();
-        let state = self.lock();
+        let state = locked(&self.state);
         LogStatus {
             database_away,
             deliveries: state.sources.values().map(|part| part.deliveries).sum(),
@@ -186,10 +187,6 @@ impl Occupancy {
 
     fn set_unreachable(&self, is_away: bool) {
         self.away.send_if_modified(|known| std::mem::replace(known, is_away) != is_away);
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, Totals> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

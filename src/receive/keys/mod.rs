@@ -16,13 +16,14 @@ mod freshness;
 mod key_cache;
 mod outbound;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use futures_util::FutureExt;
 use hookgate_providers::KeyRequest;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
+use crate::lock::locked;
 use crate::telemetry;
 use key_cache::{CacheLookup, KeyCache, KeyFetch, Newer};
 use outbound::KeyServerRequest;
@@ -66,7 +67,7 @@ impl KeyStore {
     ) -> Result<Option<Arc<[u8]>>, Unavailable> {
         let wanted = KeyServerRequest::of(request);
         let fetch = {
-            let mut cache = self.cache();
+            let mut cache = locked(&self.cache);
             match cache.newer(&wanted.id, known, since, Instant::now()) {
                 Newer::There(bytes) => return Ok(Some(bytes)),
                 Newer::Nothing => return Ok(None),
@@ -86,7 +87,7 @@ impl KeyStore {
 
     async fn obtain(self: &Arc<Self>, wanted: KeyServerRequest) -> Result<Arc<[u8]>, Unavailable> {
         let fetch = {
-            let mut cache = self.cache();
+            let mut cache = locked(&self.cache);
             match cache.lookup(&wanted.id, Instant::now()) {
                 CacheLookup::Fresh(bytes) => return Ok(bytes),
                 CacheLookup::Stale { bytes, refresh } => {
@@ -120,15 +121,10 @@ impl KeyStore {
             if let Err(failure) = &fetched {
                 tracing::warn!(host = wanted.host(), error = failure as &dyn std::error::Error, "key.fetch_failed");
             }
-            store.cache().finish_fetch(&wanted.id, fetched.ok(), Instant::now())
+            locked(&store.cache).finish_fetch(&wanted.id, fetched.ok(), Instant::now())
         });
         let fetch = async move { task.await.unwrap_or(Err(Unavailable)) }.boxed().shared();
         cache.start_fetch(id, fetch.clone(), Instant::now());
         Ok(fetch)
-    }
-
-    fn cache(&self) -> MutexGuard<'_, KeyCache> {
-        // A poisoned lock is safe to use, because each single update leaves the cache consistent.
-        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
