@@ -9,7 +9,7 @@ mod filter;
 mod pattern;
 mod scalar;
 
-use serde::de::value::MapAccessDeserializer;
+use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
 use serde::de::{Deserializer, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Serialize};
 
@@ -172,12 +172,8 @@ impl<'de> Deserialize<'de> for Patterns {
             fn visit_str<E>(self, text: &str) -> Result<Patterns, E> {
                 Ok(Patterns::One(text.to_owned()))
             }
-            fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Patterns, A::Error> {
-                let mut patterns = Vec::new();
-                while let Some(pattern) = list.next_element()? {
-                    patterns.push(pattern);
-                }
-                Ok(Patterns::Several(patterns))
+            fn visit_seq<A: SeqAccess<'de>>(self, list: A) -> Result<Patterns, A::Error> {
+                Vec::deserialize(SeqAccessDeserializer::new(list)).map(Patterns::Several)
             }
         }
         input.deserialize_any(OneOrSeveral)
@@ -200,12 +196,8 @@ impl<'de> Deserialize<'de> for When {
             fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<When, A::Error> {
                 Condition::deserialize(MapAccessDeserializer::new(map)).map(|condition| When(vec![condition]))
             }
-            fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<When, A::Error> {
-                let mut conditions = Vec::new();
-                while let Some(condition) = list.next_element()? {
-                    conditions.push(condition);
-                }
-                Ok(When(conditions))
+            fn visit_seq<A: SeqAccess<'de>>(self, list: A) -> Result<When, A::Error> {
+                Vec::deserialize(SeqAccessDeserializer::new(list)).map(When)
             }
         }
         input.deserialize_any(OneOrAll)

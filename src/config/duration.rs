@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
-use serde::de::{self, Deserializer, Visitor};
+use serde::de::Deserializer;
 use serde::ser::Serializer;
+
+use super::text::TextVisitor;
 
 /// Each unit with its length in milliseconds. The largest unit comes first, because printing uses the first unit that
 /// divides the duration evenly.
@@ -32,17 +34,7 @@ pub(super) fn serialize<S: Serializer>(duration: &Duration, out: S) -> Result<S:
 }
 
 pub(super) fn deserialize<'de, D: Deserializer<'de>>(input: D) -> Result<Duration, D::Error> {
-    struct Text;
-    impl Visitor<'_> for Text {
-        type Value = Duration;
-        fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-            f.write_str("a duration in quotes with its unit, as in \"30s\"")
-        }
-        fn visit_str<E: de::Error>(self, text: &str) -> Result<Duration, E> {
-            parse(text).map_err(E::custom)
-        }
-    }
-    input.deserialize_any(Text)
+    input.deserialize_any(TextVisitor { expected: "a duration in quotes with its unit, as in \"30s\"", parse })
 }
 
 /// Serde functions for a duration that may be left out.

@@ -37,6 +37,7 @@ mod sections;
 mod settings;
 mod size;
 mod source;
+mod text;
 mod unused_database;
 mod url_key;
 mod value;

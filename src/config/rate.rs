@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
-use serde::de::{self, Deserializer, Visitor};
+use serde::de::Deserializer;
 use serde::ser::Serializer;
 use serde::{Deserialize, Serialize};
+
+use super::text::TextVisitor;
 
 const UNITS: [(&str, u64); 3] = [("s", 1), ("m", 60), ("h", 3600)];
 
@@ -41,17 +43,10 @@ impl Serialize for Rate {
 
 impl<'de> Deserialize<'de> for Rate {
     fn deserialize<D: Deserializer<'de>>(input: D) -> Result<Self, D::Error> {
-        struct Text;
-        impl Visitor<'_> for Text {
-            type Value = Rate;
-            fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                f.write_str("a rate in quotes with its unit, as in \"100/s\"")
-            }
-            fn visit_str<E: de::Error>(self, text: &str) -> Result<Rate, E> {
-                Rate::parse(text).map_err(E::custom)
-            }
-        }
-        input.deserialize_any(Text)
+        input.deserialize_any(TextVisitor {
+            expected: "a rate in quotes with its unit, as in \"100/s\"",
+            parse: Self::parse,
+        })
     }
 }
 

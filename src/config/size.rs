@@ -1,7 +1,9 @@
 //! Parses and formats byte sizes such as `"512kB"`, `"25MB"`, `"1GB"`. As in Postgres, a kB is 1024 bytes.
 
-use serde::de::{self, Deserializer, Visitor};
+use serde::de::Deserializer;
 use serde::ser::Serializer;
+
+use super::text::TextVisitor;
 
 const UNITS: [(&str, usize); 4] = [("GB", 1 << 30), ("MB", 1 << 20), ("kB", 1 << 10), ("B", 1)];
 
@@ -27,17 +29,7 @@ pub(super) fn serialize<S: Serializer>(bytes: &usize, out: S) -> Result<S::Ok, S
 }
 
 pub(super) fn deserialize<'de, D: Deserializer<'de>>(input: D) -> Result<usize, D::Error> {
-    struct Text;
-    impl Visitor<'_> for Text {
-        type Value = usize;
-        fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-            f.write_str("a size in quotes with its unit, as in \"25MB\"")
-        }
-        fn visit_str<E: de::Error>(self, text: &str) -> Result<usize, E> {
-            parse(text).map_err(E::custom)
-        }
-    }
-    input.deserialize_any(Text)
+    input.deserialize_any(TextVisitor { expected: "a size in quotes with its unit, as in \"25MB\"", parse })
 }
 
 /// Serialises a size that may be left out.

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use serde::de::value::SeqAccessDeserializer;
 use serde::de::{self, Deserializer, SeqAccess, Visitor};
 use serde::{Deserialize, Serialize, Serializer};
 
@@ -27,12 +28,8 @@ impl<'de> Deserialize<'de> for Permanent {
             fn visit_str<E: de::Error>(self, text: &str) -> Result<Permanent, E> {
                 text.parse().map(|one| Permanent(vec![one])).map_err(E::custom)
             }
-            fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Permanent, A::Error> {
-                let mut statuses = Vec::new();
-                while let Some(one) = list.next_element()? {
-                    statuses.push(one);
-                }
-                Ok(Permanent(statuses))
+            fn visit_seq<A: SeqAccess<'de>>(self, list: A) -> Result<Permanent, A::Error> {
+                Vec::deserialize(SeqAccessDeserializer::new(list)).map(Permanent)
             }
         }
         input.deserialize_any(OneOrSeveral)
