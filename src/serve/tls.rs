@@ -20,7 +20,7 @@ const BETWEEN_LOOKS: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub(crate) struct Certificates {
     files: ServerTls,
-    shown: Arc<CurrentCertificate>,
+    current: Arc<CurrentCertificate>,
     settings: Arc<ServerConfig>,
 }
 
@@ -41,14 +41,14 @@ impl ResolvesServerCert for CurrentCertificate {
 
 impl Certificates {
     pub(crate) fn open(files: &ServerTls) -> Result<Self, Error> {
-        let shown = Arc::new(CurrentCertificate(RwLock::new(Arc::new(files.read().map_err(Error::contradiction)?))));
+        let current = Arc::new(CurrentCertificate(RwLock::new(Arc::new(files.read().map_err(Error::contradiction)?))));
         let mut settings = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_safe_default_protocol_versions()
             .map_err(Error::configuration)?
             .with_no_client_auth()
-            .with_cert_resolver(Arc::clone(&shown) as _);
+            .with_cert_resolver(Arc::clone(&current) as _);
         settings.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-        Ok(Self { files: files.clone(), shown, settings: Arc::new(settings) })
+        Ok(Self { files: files.clone(), current, settings: Arc::new(settings) })
     }
 
     pub(super) fn acceptor(&self) -> TlsAcceptor {
@@ -77,9 +77,9 @@ impl Certificates {
     /// Loads the certificate from the files if it has changed. Returns an error text if the files can't be used.
     fn reload_if_changed(&self) -> Option<String> {
         match self.files.read() {
-            Ok(read) if read.cert == self.shown.now().cert => None,
+            Ok(read) if read.cert == self.current.now().cert => None,
             Ok(read) => {
-                *self.shown.0.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(read);
+                *self.current.0.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(read);
                 tracing::info!("tls.certificate_renewed");
                 None
             }
@@ -109,7 +109,7 @@ mod tests {
         renew();
         let files = ServerTls { cert: PemFile { file: cert.clone() }, key: PemFile { file: key.clone() } };
         let certificates = Certificates::open(&files).unwrap();
-        let first = certificates.shown.now();
+        let first = certificates.current.now();
         let other = generate_simple_self_signed(vec!["other.test".to_owned()]).unwrap();
         let table = [
             (&cert, other.cert.pem(), "is not the key of `server.tls.cert`"),
@@ -121,10 +121,10 @@ mod tests {
             write(broken, with).unwrap();
             let wrong = certificates.reload_if_changed().expect("refused");
             assert!(wrong.contains(named), "{wrong}");
-            assert!(Arc::ptr_eq(&certificates.shown.now(), &first));
+            assert!(Arc::ptr_eq(&certificates.current.now(), &first));
         }
         renew();
         assert_eq!(certificates.reload_if_changed(), None);
-        assert_ne!(certificates.shown.now().cert, first.cert);
+        assert_ne!(certificates.current.now().cert, first.cert);
     }
 }

@@ -64,7 +64,7 @@ pub(crate) struct Named {
 }
 
 #[derive(Debug, FromRow)]
-struct Row {
+struct BreakerRow {
     name: String,
     state: String,
     failures: i32,
@@ -82,8 +82,8 @@ struct Row {
 const COLUMNS: &str = "name, state, failures, counting_since, openings, opened_at, open_until, closed_at, probe_worker, \
                        probe_claim, probe_until, clock_timestamp() as now";
 
-impl From<Row> for Named {
-    fn from(row: Row) -> Self {
+impl From<BreakerRow> for Named {
+    fn from(row: BreakerRow) -> Self {
         let by = row.probe_worker.zip(row.probe_claim).map(|(worker, n)| Token { worker, n });
         let breaker = Breaker {
             state: [State::Open, State::HalfOpen].into_iter().find(|s| s.as_str() == row.state).unwrap_or_default(),
@@ -102,7 +102,7 @@ impl From<Row> for Named {
 /// Reads the named breakers, skipping any that have no row.
 pub(crate) async fn read(conn: &mut PgConnection, names: &[String]) -> sqlx::Result<Vec<Named>> {
     let query = format!("select {COLUMNS} from hookgate.breakers where name = any($1)");
-    let rows: Vec<Row> = sqlx::query_as(sqlx::AssertSqlSafe(query)).bind(names).fetch_all(conn).await?;
+    let rows: Vec<BreakerRow> = sqlx::query_as(sqlx::AssertSqlSafe(query)).bind(names).fetch_all(conn).await?;
     Ok(rows.into_iter().map(Named::from).collect())
 }
 
@@ -121,14 +121,14 @@ pub(crate) async fn lock(conn: &mut PgConnection, name: &str) -> sqlx::Result<Na
              on conflict (name) do update set name = excluded.name
          returning {COLUMNS}"
     );
-    let row: Row = sqlx::query_as(sqlx::AssertSqlSafe(query)).bind(name).fetch_one(conn).await?;
+    let row: BreakerRow = sqlx::query_as(sqlx::AssertSqlSafe(query)).bind(name).fetch_one(conn).await?;
     Ok(row.into())
 }
 
 /// Locks a breaker. Returns `None` if the breaker has no row.
 pub(crate) async fn lock_known(conn: &mut PgConnection, name: &str) -> sqlx::Result<Option<Named>> {
     let query = format!("select {COLUMNS} from hookgate.breakers where name = $1 for no key update");
-    let row: Option<Row> = sqlx::query_as(sqlx::AssertSqlSafe(query)).bind(name).fetch_optional(conn).await?;
+    let row: Option<BreakerRow> = sqlx::query_as(sqlx::AssertSqlSafe(query)).bind(name).fetch_optional(conn).await?;
     Ok(row.map(Named::from))
 }
 
@@ -138,7 +138,7 @@ pub(crate) async fn lock_free(conn: &mut PgConnection, names: &[&str]) -> sqlx::
     let query = format!(
         "select {COLUMNS} from hookgate.breakers where name = any($1) order by name for no key update skip locked"
     );
-    let rows: Vec<Row> = sqlx::query_as(sqlx::AssertSqlSafe(query)).bind(names).fetch_all(conn).await?;
+    let rows: Vec<BreakerRow> = sqlx::query_as(sqlx::AssertSqlSafe(query)).bind(names).fetch_all(conn).await?;
     Ok(rows.into_iter().map(Named::from).collect())
 }
 

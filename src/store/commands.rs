@@ -29,7 +29,7 @@ pub(crate) struct HandlerProgress {
 }
 
 #[derive(FromRow)]
-struct Row {
+struct ProgressRow {
     handler: String,
     state: String,
     reason: Option<String>,
@@ -66,7 +66,7 @@ pub(crate) async fn works(
     delivery: Uuid,
 ) -> sqlx::Result<Vec<HandlerProgress>> {
     let may_have_acted = may_have_acted();
-    let rows: Vec<Row> = sqlx::query_as(AssertSqlSafe(format!(
+    let rows: Vec<ProgressRow> = sqlx::query_as(AssertSqlSafe(format!(
         "with tried as materialized (
              select a.subscription,
                     bool_or(a.outcome = 'ok') as done,
@@ -120,7 +120,7 @@ pub(crate) async fn works(
     .fetch_all(&mut *conn)
     .await?;
     let mut works = Vec::with_capacity(rows.len());
-    for Row { handler, mut state, reason, mut error, last_status, answer } in rows {
+    for ProgressRow { handler, mut state, reason, mut error, last_status, answer } in rows {
         if state == "failed"
             && durable_steps::owners(&mut *conn, &[delivery]).await?.contains(&of_job(delivery, 0, &handler, 0))
         {

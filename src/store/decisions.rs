@@ -18,7 +18,7 @@ pub(crate) enum Decided<T> {
 }
 
 #[derive(FromRow)]
-struct Row {
+struct DecisionRow {
     decision: Option<String>,
     step: Option<Uuid>,
     why: Option<String>,
@@ -34,7 +34,7 @@ pub(crate) async fn about_step(
     job: JobKey,
     step: Uuid,
 ) -> sqlx::Result<Option<Decided<Vec<u8>>>> {
-    let rows: Vec<Row> = sqlx::query_as(
+    let rows: Vec<DecisionRow> = sqlx::query_as(
         "select decision, step, why, result, data_key from hookgate.holds
           where (delivery, event, subscription) = ($1, $2, $3) and (step = $4 or step is null and why is not null)
             and held_at > (select started_at from hookgate.durable_steps where key = $4)

@@ -118,7 +118,7 @@ pub(crate) async fn begin(
 }
 
 #[derive(FromRow)]
-struct Row {
+struct StepRow {
     result: Option<Vec<u8>>,
     data_key: Option<i32>,
     is_undone: bool,
@@ -133,7 +133,7 @@ pub(crate) async fn result(
     keys: &DataKeys,
     wanted: StepRequest<'_>,
 ) -> sqlx::Result<Option<StepState>> {
-    let row: Option<Row> = sqlx::query_as(
+    let row: Option<StepRow> = sqlx::query_as(
         "with kept as (
              update hookgate.durable_steps set delivery = $2
               where key = $1 and delivery < $2 and ended_at is not null
@@ -152,9 +152,9 @@ pub(crate) async fn result(
     .fetch_optional(&mut *conn)
     .await?;
     let (result, data_key, is_undone) = match row {
-        Some(Row { is_spent: true, .. }) => return Ok(Some(StepState::Spent)),
-        Some(Row { has_other_input: true, is_undone: false, .. }) => return Ok(Some(StepState::OtherInput)),
-        Some(Row { result: Some(result), data_key, is_undone, .. }) => (result, data_key, is_undone),
+        Some(StepRow { is_spent: true, .. }) => return Ok(Some(StepState::Spent)),
+        Some(StepRow { has_other_input: true, is_undone: false, .. }) => return Ok(Some(StepState::OtherInput)),
+        Some(StepRow { result: Some(result), data_key, is_undone, .. }) => (result, data_key, is_undone),
         _ => return Ok(None),
     };
     let result = match data_key {

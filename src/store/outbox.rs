@@ -25,7 +25,7 @@ pub(crate) struct Message {
 }
 
 #[derive(FromRow)]
-struct Row {
+struct SealedMessage {
     #[sqlx(flatten)]
     message: Message,
     data_key: Option<i32>,
@@ -86,7 +86,7 @@ pub(crate) async fn oldest(
     limit: i64,
     bytes: i64,
 ) -> sqlx::Result<Vec<Message>> {
-    let rows: Vec<Row> = sqlx::query_as(
+    let rows: Vec<SealedMessage> = sqlx::query_as(
         "select id, type as topic, aggregateid as ordering_key, payload::text as payload, data_key, operation, hops, depth
            from (select *, sum(size) over (order by at, id) - size as before
                    from (select *, pg_column_size(payload)::bigint as size from hookgate.outbox order by at, id limit $1) o) o
@@ -98,7 +98,7 @@ pub(crate) async fn oldest(
     .fetch_all(&mut *conn)
     .await?;
     let mut messages = Vec::with_capacity(rows.len());
-    for Row { mut message, data_key } in rows {
+    for SealedMessage { mut message, data_key } in rows {
         if let Some(number) = data_key {
             message.payload =
                 data_keys::cipher(conn, keys, number).await?.open_message(message.id, &message.payload)?;

@@ -142,7 +142,7 @@ impl fmt::Debug for StoredRefusal {
 }
 
 #[derive(FromRow)]
-struct Row {
+struct SealedRefusal {
     #[sqlx(flatten)]
     refusal: StoredRefusal,
     data_key: Option<i32>,
@@ -150,7 +150,7 @@ struct Row {
 
 /// Loads a refused request and decrypts its payload.
 pub(crate) async fn load(conn: &mut PgConnection, keys: &DataKeys, id: Uuid) -> sqlx::Result<Option<StoredRefusal>> {
-    let row: Option<Row> = sqlx::query_as(
+    let row: Option<SealedRefusal> = sqlx::query_as(
         "select r.id, s.name as source, s.provider, r.received_at, r.reason, r.peer, r.method, r.base, r.target, r.headers,
                 r.body, r.data_key
            from hookgate.refusals r join hookgate.sources s on s.id = r.source
@@ -159,7 +159,7 @@ pub(crate) async fn load(conn: &mut PgConnection, keys: &DataKeys, id: Uuid) -> 
     .bind(id)
     .fetch_optional(&mut *conn)
     .await?;
-    let Some(Row { mut refusal, data_key }) = row else { return Ok(None) };
+    let Some(SealedRefusal { mut refusal, data_key }) = row else { return Ok(None) };
     if let Some(data_key) = data_key {
         let StoredRefusal { headers: head, body, .. } = refusal;
         let sealed = SealedRequest { data_key, head, body };
