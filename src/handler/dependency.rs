@@ -17,6 +17,9 @@ use crate::store::Token;
 /// using up attempts. After the open period, a single call across all gateways probes whether the dependency has
 /// recovered.
 ///
+/// hookgate does not know that a job needs the dependency until the handler calls it. So jobs still start while the
+/// breaker is open, run up to that call, and are postponed. The attempt is recorded as `snoozed`.
+///
 /// ```no_run
 /// # use hookgate::{Context, HandlerError};
 /// # async fn post(_: u32) -> Result<u32, std::io::Error> { Ok(1) }

@@ -264,7 +264,7 @@ impl Named {
     ///
     /// The payload is decoded from the event's JSON. If the JSON does not fit the payload type, the job is dead at
     /// once, because a retry would fail too. Use [`Raw`](super::Raw) to get the bytes, or `serde_json::Value` to accept
-    /// any JSON.
+    /// any JSON. The job's error gives the location in the JSON, but never quotes the payload.
     pub fn run<F, E, Via>(self, function: F) -> Handler
     where
         F: for<'a> HandlerFn<'a, E>,

@@ -46,6 +46,9 @@ impl Context {
     /// same id each time the handler runs on this event. hookgate ignores a message with a known id, so a replay sends
     /// only new messages. If the payload changes between runs, as a timestamp does, use [`Publish::id`]. Like
     /// [`Context::tx`], this method opens the transaction, so call external systems first.
+    ///
+    /// Equal messages of one run are all sent. A chain of messages, each published by the handler of the one before, is
+    /// limited to 16. The job that would publish the 17th fails permanently.
     pub fn publish(&mut self, topic: impl Into<String>, payload: impl Serialize) -> Publish<'_> {
         Publish { cx: self, topic: topic.into(), payload: serde_json::to_string(&payload), key: None, name: None }
     }

@@ -174,8 +174,8 @@ impl<T> Step<'_, T> {
     ///
     /// If jobs share a step through [`Step::for_key`], the step is undone only when all those jobs are dead or
     /// rejected. This includes jobs that set no compensation. An event that is received after that makes the call
-    /// again, under a new idempotency key, once the compensation has succeeded. Jobs of earlier events fail
-    /// permanently.
+    /// again, under a new idempotency key, once the compensation has succeeded. Its job fails if the compensation
+    /// is dead. Jobs of earlier events fail permanently, so that a duplicate does not pay a refunded order again.
     ///
     /// If the compensation handler is not registered, the step fails permanently without making the call.
     pub fn compensate(mut self, handler: impl Into<String>, payload: impl Serialize) -> Self {
