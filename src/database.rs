@@ -139,7 +139,9 @@ pub(crate) async fn migrate(pool: &PgPool) -> Result<(), Error> {
             .map_err(Error::database("the schema `hookgate` can't be made: grant CREATE on the database"))?;
     }
     drop(conn);
-    migrator().run(pool).await.map_err(Error::migration)?;
+    let mut migrator = Migrator::with_migrations(MIGRATIONS.iter().cloned().collect());
+    migrator.dangerous_set_table_name("hookgate.migrations");
+    migrator.run(pool).await.map_err(Error::migration)?;
     partition_creation::ensure(pool).await.map_err(Error::database("the day partitions can't be made"))?;
     ownership::give_to_schema_owner(pool)
         .await
@@ -165,12 +167,6 @@ pub(crate) async fn pending(pool: &PgPool) -> sqlx::Result<usize> {
     let mut conn = single(pool).await?;
     let applied = schema::applied(&mut conn).await?;
     Ok(MIGRATIONS.iter().filter(|migration| !applied.contains(&migration.version)).count())
-}
-
-fn migrator() -> Migrator {
-    let mut migrator = Migrator::with_migrations(MIGRATIONS.iter().cloned().collect());
-    migrator.dangerous_set_table_name("hookgate.migrations");
-    migrator
 }
 
 #[cfg(test)]

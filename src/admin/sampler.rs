@@ -12,7 +12,7 @@ use crate::api::Operator;
 use crate::operations::deliveries::api::JobState;
 use crate::operations::status;
 use crate::operations::traffic;
-use crate::store::snapshots::{self, Oldest};
+use crate::store::session::{self, Oldest};
 use crate::store::{breakers, lanes, pauses, unserved, workers};
 use crate::telemetry::{self, outage};
 
@@ -63,7 +63,7 @@ impl Sampler {
     async fn sample(&mut self, operator: &Operator) -> sqlx::Result<()> {
         let mut reading = operator.read().await?;
         let mut found = read_gauges(&mut reading, operator.lease).await?;
-        let oldest = snapshots::oldest(&mut reading).await?;
+        let oldest = session::oldest_snapshot(&mut reading).await?;
         let age = oldest.as_ref().map_or(0.0, |oldest| oldest.seconds);
         found.push((Series { metric: telemetry::OLDEST_SNAPSHOT_SECONDS, labels: Vec::new() }, age));
         if let Some(Oldest { holder, seconds }) = self.snapshot_to_warn_about(oldest) {

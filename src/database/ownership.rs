@@ -6,11 +6,11 @@
 use sqlx::{PgConnection, PgPool};
 
 use super::{MIGRATIONS, begin, single};
-use crate::store::privileges::{self, Lacking};
+use crate::store::schema::{self, Lacking};
 
 /// Returns a sentence that says what the session's role lacks and how to grant it, or `None` if it lacks nothing.
 pub(crate) async fn missing_privilege(conn: &mut PgConnection) -> sqlx::Result<Option<String>> {
-    Ok(privileges::lacking(conn).await?.and_then(sentence))
+    Ok(schema::lacking(conn).await?.and_then(sentence))
 }
 
 fn sentence(lacking: Lacking) -> Option<String> {
@@ -51,10 +51,10 @@ fn is_ours(name: &str) -> bool {
 /// Gives what an administrator's `migrate` or restore has created to the schema's owner, which is the gateway's role.
 /// Transaction: one for each table, so that no lock is held while another is awaited.
 pub(super) async fn give_to_schema_owner(pool: &PgPool) -> sqlx::Result<()> {
-    let statements = privileges::handovers(&mut *single(pool).await?).await?;
+    let statements = schema::handovers(&mut *single(pool).await?).await?;
     for statement in statements {
         let mut tx = begin(pool).await?;
-        privileges::hand_over(&mut tx, statement).await?;
+        schema::hand_over(&mut tx, statement).await?;
         tx.commit().await?;
     }
     Ok(())

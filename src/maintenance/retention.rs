@@ -19,7 +19,7 @@ use crate::operations::legal_hold::{self, HoldCounts};
 use crate::sqlstate::ErrorClass;
 use crate::store::expired::{self, Attachment, Day};
 use crate::store::partitions::{self, first_id_at};
-use crate::store::{calls, guards, receipts};
+use crate::store::{calls, receipts};
 
 /// The partitioned tables, in deletion order. `deliveries` comes first: once a day's deliveries are gone, no replay can
 /// queue a new job for that day.
@@ -178,7 +178,7 @@ async fn first_kept(pool: &PgPool, horizon: Duration) -> sqlx::Result<Option<Uui
 enum Rows {
     /// Rows of the table `calls`, which records the command requests that belong to a task.
     Calls,
-    /// Rows of one of [`guards::TABLES`]: step results, processed business keys, compensations or approvals.
+    /// Rows of one of [`expired::GUARDS`]: step results, processed business keys, compensations or approvals.
     Guards(&'static str),
 }
 
@@ -190,7 +190,7 @@ pub(super) async fn purge_calls(pool: &PgPool, horizon: Duration) -> sqlx::Resul
 /// Deletes step results, processed business keys, compensations and approvals once their deliveries can no longer be
 /// replayed.
 pub(super) async fn purge_guards(pool: &PgPool, horizon: Duration) -> sqlx::Result<()> {
-    for table in guards::TABLES {
+    for table in expired::GUARDS {
         purge(pool, horizon, Rows::Guards(table)).await?;
     }
     Ok(())
@@ -207,7 +207,7 @@ async fn purge(pool: &PgPool, horizon: Duration, rows: Rows) -> sqlx::Result<()>
         let mut conn = single(pool).await?;
         let gone = match rows {
             Rows::Calls => calls::purge(&mut conn, end, BATCH).await?,
-            Rows::Guards(table) => guards::purge(&mut conn, table, end, BATCH).await?,
+            Rows::Guards(table) => expired::purge(&mut conn, table, end, BATCH).await?,
         };
         conn.done().await?;
         if gone < BATCH as u64 {

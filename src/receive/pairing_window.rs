@@ -12,7 +12,6 @@ use crate::config::show_duration;
 use crate::database::begin;
 use crate::store::audit::audit;
 use crate::store::pairing;
-use crate::store::search::pairing as search;
 
 /// Opens a window in which a source accepts one secret, replacing any current window. Returns the new window's closing
 /// time, or `None` if there is no such source.
@@ -23,7 +22,7 @@ pub(crate) async fn open(
     actor: &str,
 ) -> sqlx::Result<Option<DateTime<Utc>>> {
     let mut tx = begin(pool).await?;
-    let was_open = search::window(&mut tx, source).await?.is_some_and(|window| window.open);
+    let was_open = pairing::window(&mut tx, source).await?.is_some_and(|window| window.open);
     let Some(closes_at) = pairing::open(&mut tx, source, length, actor).await? else { return Ok(None) };
     let before = if was_open { "open" } else { "closed" };
     let detail = json!({ "for": show_duration(length), "before": before, "after": "open" });

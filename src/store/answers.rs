@@ -8,6 +8,7 @@ use http::StatusCode;
 use sqlx::{FromRow, PgConnection};
 use uuid::Uuid;
 
+use super::bind::Bind;
 use super::{JobKey, data_keys};
 use crate::answers::{Answer, AnswerKey};
 use crate::headers;
@@ -21,9 +22,8 @@ pub(crate) async fn insert(
     answer: &Answer,
 ) -> sqlx::Result<bool> {
     let key = AnswerKey { delivery, event, subscription };
-    let StoredAnswer { data_key, headers, body } = keys
-        .seal_answer(key, headers::encode_map(&answer.headers), answer.body.to_vec())
-        .map_err(|why| sqlx::Error::Encode(why.into()))?;
+    let StoredAnswer { data_key, headers, body } =
+        keys.seal_answer(key, headers::encode_map(&answer.headers), answer.body.to_vec())?;
     let done = sqlx::query(
         "insert into hookgate.answers (retention, delivery, event, subscription, status, headers, body, data_key)
          select d.retention, $1, $2, $3, $4, $5, $6, $7 from hookgate.deliveries d where d.id = $1
@@ -67,10 +67,6 @@ pub(crate) async fn decided(
     keys: &DataKeys,
     wanted: &[(AnswerKey, Duration)],
 ) -> sqlx::Result<Vec<(AnswerKey, Option<Answer>)>> {
-    let deliveries: Vec<Uuid> = wanted.iter().map(|(key, _)| key.delivery).collect();
-    let events: Vec<i32> = wanted.iter().map(|(key, _)| key.event).collect();
-    let subscriptions: Vec<i32> = wanted.iter().map(|(key, _)| key.subscription).collect();
-    let left: Vec<f64> = wanted.iter().map(|(_, left)| left.as_millis() as f64).collect();
     let decided: Vec<Decided> = sqlx::query_as(
         "select w.delivery, w.event, w.subscription, a.status, a.headers, a.body, a.data_key
            from unnest($1::uuid[], $2::int[], $3::int[], $4::float8[]) as w(delivery, event, subscription, left_ms)
@@ -82,10 +78,10 @@ pub(crate) async fn decided(
                  where (j.delivery, j.event, j.subscription) = (w.delivery, w.event, w.subscription)
                    and greatest(j.due, j.snoozed_until) <= clock_timestamp() + w.left_ms * interval '1 millisecond')",
     )
-    .bind(&deliveries)
-    .bind(&events)
-    .bind(&subscriptions)
-    .bind(&left)
+    .bind_column(wanted, |(key, _)| key.delivery)
+    .bind_column(wanted, |(key, _)| key.event)
+    .bind_column(wanted, |(key, _)| key.subscription)
+    .bind_column(wanted, |(_, left)| left.as_millis() as f64)
     .fetch_all(&mut *conn)
     .await?;
     let mut answers = Vec::with_capacity(decided.len());

@@ -7,8 +7,8 @@
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
-use sqlx::{FromRow, PgConnection};
-use uuid::Uuid;
+use sqlx::postgres::PgRow;
+use sqlx::{AssertSqlSafe, FromRow, PgConnection, Row};
 
 use super::Token;
 
@@ -63,47 +63,34 @@ pub(crate) struct Named {
     pub(crate) now: DateTime<Utc>,
 }
 
-#[derive(Debug, FromRow)]
-struct BreakerRow {
-    name: String,
-    state: String,
-    failures: i32,
-    counting_since: Option<DateTime<Utc>>,
-    openings: i32,
-    opened_at: Option<DateTime<Utc>>,
-    open_until: Option<DateTime<Utc>>,
-    closed_at: Option<DateTime<Utc>>,
-    probe_worker: Option<Uuid>,
-    probe_claim: Option<i64>,
-    probe_until: Option<DateTime<Utc>>,
-    now: DateTime<Utc>,
-}
-
 const COLUMNS: &str = "name, state, failures, counting_since, openings, opened_at, open_until, closed_at, probe_worker, \
                        probe_claim, probe_until, clock_timestamp() as now";
 
-impl From<BreakerRow> for Named {
-    fn from(row: BreakerRow) -> Self {
-        let by = row.probe_worker.zip(row.probe_claim).map(|(worker, n)| Token { worker, n });
-        let breaker = Breaker {
-            state: [State::Open, State::HalfOpen].into_iter().find(|s| s.as_str() == row.state).unwrap_or_default(),
-            failures: row.failures.unsigned_abs(),
-            counting_since: row.counting_since,
-            openings: row.openings.unsigned_abs(),
-            opened_at: row.opened_at,
-            open_until: row.open_until,
-            closed_at: row.closed_at,
-            probe: by.zip(row.probe_until).map(|(by, until)| Probe { by, until }),
+impl FromRow<'_, PgRow> for Named {
+    fn from_row(row: &PgRow) -> sqlx::Result<Self> {
+        let state: &str = row.try_get("state")?;
+        let probe = match (row.try_get("probe_worker")?, row.try_get("probe_claim")?, row.try_get("probe_until")?) {
+            (Some(worker), Some(n), Some(until)) => Some(Probe { by: Token { worker, n }, until }),
+            _ => None,
         };
-        Self { name: row.name, breaker, now: row.now }
+        let breaker = Breaker {
+            state: [State::Open, State::HalfOpen].into_iter().find(|s| s.as_str() == state).unwrap_or_default(),
+            failures: row.try_get("failures").map(i32::unsigned_abs)?,
+            counting_since: row.try_get("counting_since")?,
+            openings: row.try_get("openings").map(i32::unsigned_abs)?,
+            opened_at: row.try_get("opened_at")?,
+            open_until: row.try_get("open_until")?,
+            closed_at: row.try_get("closed_at")?,
+            probe,
+        };
+        Ok(Self { name: row.try_get("name")?, breaker, now: row.try_get("now")? })
     }
 }
 
 /// Reads the named breakers, skipping any that have no row.
 pub(crate) async fn read(conn: &mut PgConnection, names: &[String]) -> sqlx::Result<Vec<Named>> {
     let query = format!("select {COLUMNS} from hookgate.breakers where name = any($1)");
-    let rows: Vec<BreakerRow> = sqlx::query_as(sqlx::AssertSqlSafe(query)).bind(names).fetch_all(conn).await?;
-    Ok(rows.into_iter().map(Named::from).collect())
+    sqlx::query_as(AssertSqlSafe(query)).bind(names).fetch_all(conn).await
 }
 
 /// Returns the names of the breakers that have the prefix `start`.
@@ -121,15 +108,13 @@ pub(crate) async fn lock(conn: &mut PgConnection, name: &str) -> sqlx::Result<Na
              on conflict (name) do update set name = excluded.name
          returning {COLUMNS}"
     );
-    let row: BreakerRow = sqlx::query_as(sqlx::AssertSqlSafe(query)).bind(name).fetch_one(conn).await?;
-    Ok(row.into())
+    sqlx::query_as(AssertSqlSafe(query)).bind(name).fetch_one(conn).await
 }
 
 /// Locks a breaker. Returns `None` if the breaker has no row.
 pub(crate) async fn lock_known(conn: &mut PgConnection, name: &str) -> sqlx::Result<Option<Named>> {
     let query = format!("select {COLUMNS} from hookgate.breakers where name = $1 for no key update");
-    let row: Option<BreakerRow> = sqlx::query_as(sqlx::AssertSqlSafe(query)).bind(name).fetch_optional(conn).await?;
-    Ok(row.map(Named::from))
+    sqlx::query_as(AssertSqlSafe(query)).bind(name).fetch_optional(conn).await
 }
 
 /// Locks the given circuit breakers. Skips any that another session has locked, because that session may be starting
@@ -138,8 +123,7 @@ pub(crate) async fn lock_free(conn: &mut PgConnection, names: &[&str]) -> sqlx::
     let query = format!(
         "select {COLUMNS} from hookgate.breakers where name = any($1) order by name for no key update skip locked"
     );
-    let rows: Vec<BreakerRow> = sqlx::query_as(sqlx::AssertSqlSafe(query)).bind(names).fetch_all(conn).await?;
-    Ok(rows.into_iter().map(Named::from).collect())
+    sqlx::query_as(AssertSqlSafe(query)).bind(names).fetch_all(conn).await
 }
 
 /// Updates a breaker's row. The caller must have locked the row.

@@ -4,6 +4,8 @@
 use chrono::{DateTime, Utc};
 use sqlx::{FromRow, PgConnection};
 
+use super::bind::Bind;
+
 /// The stored state of a token bucket, with the current database time.
 #[derive(Debug, Clone, PartialEq, FromRow)]
 pub(crate) struct Row {
@@ -43,17 +45,14 @@ pub(crate) async fn lock(conn: &mut PgConnection, handlers: &[&str], full: &[f64
 
 /// Stores the remaining number of tokens for each bucket. The caller must have locked the buckets.
 pub(crate) async fn leave(conn: &mut PgConnection, left: &[(&str, f64, DateTime<Utc>)]) -> sqlx::Result<()> {
-    let handlers: Vec<&str> = left.iter().map(|(handler, ..)| *handler).collect();
-    let tokens: Vec<f64> = left.iter().map(|(_, tokens, _)| *tokens).collect();
-    let at: Vec<DateTime<Utc>> = left.iter().map(|(.., at)| *at).collect();
     sqlx::query(
         "update hookgate.buckets b set tokens = n.tokens, filled_at = greatest(b.filled_at, n.at)
            from unnest($1::text[], $2::float8[], $3::timestamptz[]) as n(handler, tokens, at)
           where b.handler = n.handler",
     )
-    .bind(handlers)
-    .bind(tokens)
-    .bind(at)
+    .bind_column(left, |(handler, ..)| handler)
+    .bind_column(left, |(_, tokens, _)| tokens)
+    .bind_column(left, |(.., at)| at)
     .execute(conn)
     .await?;
     Ok(())

@@ -5,6 +5,8 @@ use chrono::{DateTime, Utc};
 use sqlx::PgConnection;
 use uuid::Uuid;
 
+use super::bind::Bind;
+
 /// A request that a service or agent sent as part of a task.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Called {
@@ -23,23 +25,22 @@ pub(crate) struct Called {
 
 /// Stores calls, skipping any that are already stored.
 pub(crate) async fn insert(conn: &mut PgConnection, calls: &[Called]) -> sqlx::Result<()> {
-    let texts = |of: fn(&Called) -> Option<&str>| -> Vec<Option<&str>> { calls.iter().map(of).collect() };
     sqlx::query(
         "insert into hookgate.calls (id, called_at, task, step, source, tenant, operation, key, outcome, delivery)
          select * from unnest($1::uuid[], $2::timestamptz[], $3::text[], $4::text[], $5::int[], $6::text[], $7::text[],
                               $8::text[], $9::text[], $10::uuid[])
              on conflict do nothing",
     )
-    .bind(calls.iter().map(|call| call.id).collect::<Vec<_>>())
-    .bind(calls.iter().map(|call| call.at).collect::<Vec<_>>())
-    .bind(texts(|call| Some(&call.task)))
-    .bind(texts(|call| call.step.as_deref()))
-    .bind(calls.iter().map(|call| call.source).collect::<Vec<_>>())
-    .bind(texts(|call| Some(&call.tenant)))
-    .bind(texts(|call| Some(&call.operation)))
-    .bind(texts(|call| call.key.as_deref()))
-    .bind(texts(|call| Some(call.outcome)))
-    .bind(calls.iter().map(|call| call.delivery).collect::<Vec<_>>())
+    .bind_column(calls, |call| call.id)
+    .bind_column(calls, |call| call.at)
+    .bind_column(calls, |call| &call.task)
+    .bind_column(calls, |call| call.step.as_deref())
+    .bind_column(calls, |call| call.source)
+    .bind_column(calls, |call| &call.tenant)
+    .bind_column(calls, |call| &call.operation)
+    .bind_column(calls, |call| call.key.as_deref())
+    .bind_column(calls, |call| call.outcome)
+    .bind_column(calls, |call| call.delivery)
     .execute(conn)
     .await?;
     Ok(())

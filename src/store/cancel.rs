@@ -29,17 +29,9 @@ impl JobSelection {
 /// A job to be cancelled.
 #[derive(Debug, Clone, PartialEq, Eq, FromRow)]
 pub(crate) struct Picked {
-    pub(crate) delivery: Uuid,
-    pub(crate) event: i32,
-    pub(crate) subscription: i32,
-    pub(crate) run: i32,
+    #[sqlx(flatten)]
+    pub(crate) key: JobKey,
     pub(crate) lane: Option<Vec<u8>>,
-}
-
-impl Picked {
-    pub(crate) fn key(&self) -> JobKey {
-        JobKey { delivery: self.delivery, event: self.event, subscription: self.subscription, run: self.run }
-    }
 }
 
 /// A key that sorts before all real job keys. Pagination starts from it.

@@ -68,8 +68,7 @@ pub(crate) async fn insert(
     step: Uuid,
     message: &Message,
 ) -> sqlx::Result<bool> {
-    let (data_key, payload) =
-        keys.seal_message(message.id, &message.payload).map_err(|why| sqlx::Error::Encode(why.into()))?;
+    let (data_key, payload) = keys.seal_message(message.id, &message.payload)?;
     let done = sqlx::query(
         "with step as (
              -- Lock the step, because another job that shares it may be failing now, and may try to undo it. If that

@@ -5,6 +5,8 @@ use std::collections::HashSet;
 use sqlx::PgConnection;
 use uuid::Uuid;
 
+use super::bind::{Bind, sorted_unique};
+
 /// The action taken when a duplicate of an event arrived.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum DuplicateAction {
@@ -59,14 +61,6 @@ pub(crate) struct Copy {
     pub(crate) act: DuplicateAction,
 }
 
-/// Sorts the ids and removes duplicates, which occur because all events of one request share a delivery.
-fn sorted_unique(deliveries: &[Uuid]) -> Vec<Uuid> {
-    let mut each = deliveries.to_vec();
-    each.sort_unstable();
-    each.dedup();
-    each
-}
-
 /// Records duplicates that require no change to any job. If a duplicated event has a dead or waiting job, skips all
 /// duplicates that came in the same request. Returns the `arrival` indexes of the skipped requests.
 ///
@@ -75,7 +69,6 @@ pub(crate) async fn note(conn: &mut PgConnection, came: &[Copy], gateway: Uuid) 
     if came.is_empty() {
         return Ok(HashSet::new());
     }
-    let arrivals: Vec<i32> = came.iter().map(|copy| copy.arrival).collect();
     let (deliveries, events): (Vec<Uuid>, Vec<i32>) = came.iter().map(|copy| copy.event).unzip();
     let unsettled: Vec<i32> = sqlx::query_scalar(
         "with came as materialized (
@@ -103,7 +96,7 @@ pub(crate) async fn note(conn: &mut PgConnection, came: &[Copy], gateway: Uuid) 
          )
          select arrival from unsettled",
     )
-    .bind(&arrivals)
+    .bind_column(came, |copy| copy.arrival)
     .bind(&deliveries)
     .bind(&events)
     .bind(gateway)
@@ -117,7 +110,6 @@ pub(crate) async fn note(conn: &mut PgConnection, came: &[Copy], gateway: Uuid) 
 /// purged.
 pub(crate) async fn insert_all(conn: &mut PgConnection, came: &[Copy], gateway: Uuid) -> sqlx::Result<()> {
     let (deliveries, events): (Vec<Uuid>, Vec<i32>) = came.iter().map(|copy| copy.event).unzip();
-    let acts: Vec<&str> = came.iter().map(|copy| copy.act.as_str()).collect();
     sqlx::query(
         "insert into hookgate.copies (retention, delivery, event, act, gateway)
          select d.retention, c.delivery, c.event, c.act, $4
@@ -127,7 +119,7 @@ pub(crate) async fn insert_all(conn: &mut PgConnection, came: &[Copy], gateway: 
     )
     .bind(&deliveries)
     .bind(&events)
-    .bind(&acts)
+    .bind_column(came, |copy| copy.act.as_str())
     .bind(gateway)
     .bind(sorted_unique(&deliveries))
     .execute(conn)

@@ -6,7 +6,13 @@ use std::time::Duration;
 use sqlx::PgConnection;
 use uuid::Uuid;
 
-use crate::sealing::{Cipher, DataKey, DataKeys, Sealed, Unopened, sealed_text};
+use crate::sealing::{Cipher, DataKey, DataKeys, Sealed, TooLarge, Unopened, sealed_text};
+
+impl From<TooLarge> for sqlx::Error {
+    fn from(why: TooLarge) -> Self {
+        Self::Encode(why.into())
+    }
+}
 
 /// Returns the data keys, oldest first. If `within` is set, returns only keys younger than that.
 pub(crate) async fn made(conn: &mut PgConnection, within: Option<Duration>) -> sqlx::Result<Vec<DataKey>> {

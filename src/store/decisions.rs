@@ -73,8 +73,7 @@ pub(crate) async fn keep_result(
     hold: &Hold,
     result: &[u8],
 ) -> sqlx::Result<()> {
-    let (data_key, result) =
-        keys.seal_result(hold.key.delivery, result).map_err(|why| sqlx::Error::Encode(why.into()))?;
+    let (data_key, result) = keys.seal_result(hold.key.delivery, result)?;
     sqlx::query("update hookgate.holds set result = $2, data_key = $3 where id = $1")
         .bind(hold.id)
         .bind(result)

@@ -1,6 +1,5 @@
 //! Derives deterministic idempotency keys, so that the same work always gets the same key.
 
-use sha2::digest::Output;
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
@@ -11,12 +10,7 @@ pub(crate) const READABLE: usize = 512;
 /// Derives a key from the parts that identify the work. `kind` is a namespace that prevents collisions between
 /// different uses. Never change an existing `kind`, because all its keys would change.
 pub(crate) fn derived(kind: &str, parts: &[&[u8]]) -> Uuid {
-    let mut hash = Sha256::new().chain_update(kind).chain_update(b"\0");
-    for part in parts {
-        hash.update((part.len() as u64).to_be_bytes());
-        hash.update(part);
-    }
-    of_digest(&hash.finalize())
+    as_uuid(hash_parts(Sha256::new().chain_update(kind).chain_update(b"\0"), parts))
 }
 
 /// The downstream key of a job whose event has an origin (see `receipts/origins.rs`).
@@ -34,7 +28,7 @@ pub(crate) fn of_job(delivery: Uuid, event: i32, handler: &str, intent: u32) -> 
         .chain_update(intent.to_be_bytes())
         .chain_update(handler.as_bytes())
         .finalize();
-    of_digest(&digest)
+    as_uuid(first_16(&digest.into()))
 }
 
 /// Hashes an event's deduplication key into the fixed-size key under which its receipt is stored.
@@ -42,10 +36,13 @@ pub(crate) fn receipt_key(dedup_key: &str) -> [u8; 16] {
     short_hash(&[b"id", dedup_key.as_bytes()])
 }
 
-/// Returns the first 16 bytes of a SHA-256 over the parts. Each part is prefixed with its length, so that `["ab", "c"]`
-/// and `["a", "bc"]` get different hashes.
+/// Returns the first 16 bytes of a SHA-256 over the parts.
 pub(crate) fn short_hash(parts: &[&[u8]]) -> [u8; 16] {
-    let mut hash = Sha256::new();
+    hash_parts(Sha256::new(), parts)
+}
+
+/// Each part is prefixed with its length, so that `["ab", "c"]` and `["a", "bc"]` get different hashes.
+fn hash_parts(mut hash: Sha256, parts: &[&[u8]]) -> [u8; 16] {
     for part in parts {
         hash.update((part.len() as u64).to_be_bytes());
         hash.update(part);
@@ -59,11 +56,9 @@ pub(crate) fn first_16(hash: &[u8; 32]) -> [u8; 16] {
     short
 }
 
-/// Shortens the digest to a version 8 UUID, because some APIs limit idempotency keys to 45 characters (Square:
+/// Keys are version 8 UUIDs, because some APIs limit idempotency keys to 45 characters (Square:
 /// <https://developer.squareup.com/docs/build-basics/common-api-patterns/idempotency>).
-fn of_digest(digest: &Output<Sha256>) -> Uuid {
-    let mut bytes = [0; 16];
-    bytes.copy_from_slice(&digest[..16]);
+fn as_uuid(bytes: [u8; 16]) -> Uuid {
     uuid::Builder::from_custom_bytes(bytes).into_uuid()
 }
 

@@ -166,7 +166,7 @@ pub(crate) async fn result(
 
 /// Stores the result of a call. Returns false if there is a result already, or no row.
 pub(crate) async fn finish(conn: &mut PgConnection, keys: &DataKeys, key: Uuid, result: &[u8]) -> sqlx::Result<bool> {
-    let (data_key, result) = keys.seal_result(key, result).map_err(|why| sqlx::Error::Encode(why.into()))?;
+    let (data_key, result) = keys.seal_result(key, result)?;
     sqlx::query_scalar(
         "with step as (
              update hookgate.durable_steps set result = $2, data_key = $3, ended_at = clock_timestamp()

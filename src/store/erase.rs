@@ -171,7 +171,6 @@ pub(crate) async fn erase(conn: &mut PgConnection, ids: &[Uuid], lanes: &[LaneKe
 pub(crate) async fn unname(conn: &mut PgConnection, lanes: &[LaneKey]) -> sqlx::Result<()> {
     // A lane's label shows its ordering key. Keep the label while the lane has pending jobs for other events. The label
     // is cleared when those events are erased.
-    let lanes: Vec<&[u8]> = lanes.iter().map(LaneKey::as_slice).collect();
     sqlx::query(
         "update hookgate.lanes set label = ''
           where lane in (select lane from hookgate.lanes where lane = any($1) and pending = 0 order by lane for no key update)",
@@ -192,7 +191,7 @@ pub(crate) async fn idle_lanes(conn: &mut PgConnection, lanes: &[LaneKey]) -> sq
             and not exists (select from hookgate.jobs j where j.home = l.lane)
             and not exists (select from hookgate.legal_holds h where h.released_at is null and h.ordering_key = l.label)",
     )
-    .bind(lanes.iter().map(LaneKey::as_slice).collect::<Vec<_>>())
+    .bind(lanes)
     .fetch_all(conn)
     .await
 }

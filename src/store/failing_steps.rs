@@ -2,6 +2,8 @@
 
 use sqlx::{FromRow, PgConnection};
 
+use super::bind::Bind;
+
 /// A maintenance step whose last run failed.
 #[derive(Debug, Clone, FromRow)]
 pub(crate) struct FailingStep {
@@ -21,9 +23,9 @@ pub(crate) async fn store(conn: &mut PgConnection, passed: &[&str], failed: &[Fa
             set error = excluded.error, is_timeout = excluded.is_timeout, seen_at = excluded.seen_at",
     )
     .bind(passed)
-    .bind(failed.iter().map(|it| it.step.as_str()).collect::<Vec<_>>())
-    .bind(failed.iter().map(|it| it.error.as_str()).collect::<Vec<_>>())
-    .bind(failed.iter().map(|it| it.is_timeout).collect::<Vec<_>>())
+    .bind_column(failed, |it| it.step.as_str())
+    .bind_column(failed, |it| it.error.as_str())
+    .bind_column(failed, |it| it.is_timeout)
     .execute(conn)
     .await?;
     Ok(())

@@ -54,46 +54,21 @@ pub(crate) async fn pick(
 ) -> sqlx::Result<Vec<Movable>> {
     // Run two queries and merge the results here. A union would need a sort in Postgres, but `plan_by_index` disables
     // sorts.
-    let mut movable = fetch_page(
-        &mut *conn,
-        format!(
-            "select delivery, event, subscription, run, lane, elements, false as is_dead, {STAYS} from hookgate.jobs j
+    let mut movable: Vec<Movable> = Vec::new();
+    let tables = [("jobs", false, "state <> 'running'"), ("dead", true, "redriven_to is null and not erased")];
+    for (table, is_dead, may_move) in tables {
+        let sql = format!(
+            "select delivery, event, subscription, run, lane, elements, {is_dead} as is_dead, {STAYS} from hookgate.{table} j
               where (delivery, event, subscription, run) > ($1, $2, $3, $4) and subscription = any($5)
-                and state <> 'running'
+                and {may_move}
               order by delivery, event, subscription, run limit $6"
-        ),
-        subscriptions,
-        after,
-        limit,
-    )
-    .await?;
-    let dead = fetch_page(
-        conn,
-        format!(
-            "select delivery, event, subscription, run, lane, elements, true as is_dead, {STAYS} from hookgate.dead j
-              where (delivery, event, subscription, run) > ($1, $2, $3, $4) and subscription = any($5)
-                and redriven_to is null and not erased
-              order by delivery, event, subscription, run limit $6"
-        ),
-        subscriptions,
-        after,
-        limit,
-    )
-    .await?;
-    movable.extend(dead);
+        );
+        let page = sqlx::query_as(AssertSqlSafe(sql)).bind_job(after).bind(subscriptions).bind(limit);
+        movable.extend(page.fetch_all(&mut *conn).await?);
+    }
     movable.sort_by_key(|job| (job.delivery, job.event, job.subscription, job.run));
     movable.truncate(limit as usize);
     Ok(movable)
-}
-
-async fn fetch_page(
-    conn: &mut PgConnection,
-    sql: String,
-    subscriptions: &[i32],
-    after: JobKey,
-    limit: i64,
-) -> sqlx::Result<Vec<Movable>> {
-    sqlx::query_as(AssertSqlSafe(sql)).bind_job(after).bind(subscriptions).bind(limit).fetch_all(conn).await
 }
 
 /// Returns the number of jobs that can be moved to another handler, and the number that can't because they are running.
@@ -179,7 +154,7 @@ pub(crate) async fn hand_over(
     jobs: &[JobKey],
     to: &str,
     text: &str,
-) -> sqlx::Result<Vec<(Uuid, i32, i32, i32)>> {
+) -> sqlx::Result<Vec<JobKey>> {
     sqlx::query_as(
         "with target as materialized (
              -- As in `cancel`, the locking lateral subquery forces a primary key lookup for each job.

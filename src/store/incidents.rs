@@ -5,6 +5,8 @@ use chrono::{DateTime, Utc};
 use serde_json::Value;
 use sqlx::{FromRow, PgConnection};
 
+use super::bind::Bind;
+
 /// An operational problem that the gateway detected.
 #[derive(Debug, Clone, PartialEq, FromRow)]
 pub(crate) struct Problem {
@@ -52,10 +54,10 @@ pub(crate) async fn note(conn: &mut PgConnection, found: &[Problem]) -> sqlx::Re
          select * from unnest($1::text[], $2::text[], $3::jsonb[], $4::text[]) order by 1, 2
              on conflict (kind, about) do update set seen_at = excluded.seen_at",
     )
-    .bind(found.iter().map(|found| found.kind.as_str()).collect::<Vec<_>>())
-    .bind(found.iter().map(|found| found.about.as_str()).collect::<Vec<_>>())
-    .bind(found.iter().map(|found| &found.detail).collect::<Vec<_>>())
-    .bind(found.iter().map(|found| found.text.as_deref()).collect::<Vec<_>>())
+    .bind_column(found, |found| found.kind.as_str())
+    .bind_column(found, |found| found.about.as_str())
+    .bind_column(found, |found| &found.detail)
+    .bind_column(found, |found| found.text.as_deref())
     .execute(conn)
     .await?;
     Ok(())

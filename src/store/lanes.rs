@@ -9,6 +9,7 @@ use std::time::Duration;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
+use super::bind::{Bind, sorted_unique};
 use super::record::NewJob;
 use super::{LaneKey, Token};
 
@@ -211,16 +212,7 @@ pub(crate) async fn lock(conn: &mut PgConnection, events: &[(Uuid, i32)], jobs: 
         return Ok(());
     }
     let (deliveries, numbers): (Vec<Uuid>, Vec<i32>) = events.iter().copied().unzip();
-    let mut each_delivery = deliveries.clone();
-    each_delivery.sort_unstable();
-    each_delivery.dedup();
-    let ordered = jobs.iter().filter_map(|job| job.lane.as_ref().map(|(lane, label)| (lane, label, job.subscription)));
-    let (mut keys, mut labels, mut subscriptions) = (Vec::new(), Vec::new(), Vec::new());
-    for (lane, label, subscription) in ordered {
-        keys.push(lane.as_slice());
-        labels.push(label.as_str());
-        subscriptions.push(subscription);
-    }
+    let ordered: Vec<_> = jobs.iter().filter_map(|job| Some((job.lane.as_ref()?, job.subscription))).collect();
     sqlx::query(
         "with event as materialized (
              -- `in (..) is true` looks up events in a hash table. A join may be planned as a nested loop, which takes
@@ -256,10 +248,10 @@ pub(crate) async fn lock(conn: &mut PgConnection, events: &[(Uuid, i32)], jobs: 
     )
     .bind(&deliveries)
     .bind(&numbers)
-    .bind(&keys)
-    .bind(&subscriptions)
-    .bind(&labels)
-    .bind(&each_delivery)
+    .bind_column(&ordered, |((lane, _), _)| lane)
+    .bind_column(&ordered, |(_, subscription)| subscription)
+    .bind_column(&ordered, |((_, label), _)| label)
+    .bind(sorted_unique(&deliveries))
     .execute(conn)
     .await?;
     Ok(())

@@ -39,8 +39,7 @@ pub(crate) async fn add(
     delivery: Uuid,
     message: &Message,
 ) -> sqlx::Result<()> {
-    let (data_key, payload) =
-        keys.seal_message(message.id, &message.payload).map_err(|why| sqlx::Error::Encode(why.into()))?;
+    let (data_key, payload) = keys.seal_message(message.id, &message.payload)?;
     sqlx::query(
         "with origin as (
              insert into hookgate.published (delivery, message) values ($9, $1) on conflict do nothing

@@ -7,8 +7,8 @@ use chrono::{DateTime, Days, NaiveDate, Utc};
 use sqlx::{AssertSqlSafe, PgConnection};
 use uuid::Uuid;
 
-/// The partitioned tables, each with its column for the delivery id.
-const PARENTS: [(&str, &str); 3] = [("deliveries", "id"), ("copies", "delivery"), ("attempts", "delivery")];
+/// The partitioned tables.
+const PARENTS: [&str; 3] = ["deliveries", "copies", "attempts"];
 
 /// The names of the retention classes. Each class has its own Postgres LIST partition.
 pub(crate) const CLASSES: [&str; 3] = ["short", "standard", "long"];
@@ -63,7 +63,7 @@ pub(crate) fn of(parent: &str, class: &str, delivery: Uuid) -> Option<String> {
 /// Returns the names of all partitions that must exist for a day. If any of them was dropped, `missing` reports the
 /// day.
 fn names(day: NaiveDate) -> impl Iterator<Item = String> {
-    PARENTS.iter().flat_map(move |(parent, _)| CLASSES.iter().map(move |class| name(parent, class, day)))
+    PARENTS.iter().flat_map(move |parent| CLASSES.iter().map(move |class| name(parent, class, day)))
 }
 
 /// Creates a day's partitions. Several gateways may call this at once, each in its own transaction. An advisory lock
@@ -76,7 +76,7 @@ pub(crate) async fn create(conn: &mut PgConnection, day: NaiveDate) -> sqlx::Res
         return Ok(());
     };
     let (from, to) = (first_id(day), first_id(next));
-    for (parent, _) in PARENTS {
+    for parent in PARENTS {
         for class in CLASSES {
             let partition = name(parent, class, day);
             let exists: bool = sqlx::query_scalar("select to_regclass('hookgate.' || $1) is not null")

@@ -5,6 +5,7 @@ use chrono::{DateTime, Utc};
 use sqlx::{FromRow, PgConnection};
 use uuid::Uuid;
 
+use super::bind::Bind;
 use super::{ClaimTarget, JobKey, LaneKey};
 use crate::config::GIVE_UP_AFTER;
 
@@ -122,15 +123,15 @@ pub(crate) async fn pick(conn: &mut PgConnection, groups: &[&Group]) -> sqlx::Re
                                   for no key update skip locked) j) q
                  limit w.slots) p",
     )
-    .bind(groups.iter().map(|group| group.slots).collect::<Vec<_>>())
+    .bind_column(groups, |group| group.slots)
     .bind(first)
     .bind(last)
-    .bind(scans.iter().map(|scan| scan.queue.subscription).collect::<Vec<_>>())
-    .bind(scans.iter().map(|scan| scan.queue.class).collect::<Vec<_>>())
-    .bind(scans.iter().map(|scan| scan.queue.in_lanes).collect::<Vec<_>>())
-    .bind(scans.iter().map(|scan| scan.at_most).collect::<Vec<_>>())
-    .bind(groups.iter().map(|group| group.rescues_below).collect::<Vec<_>>())
-    .bind(scans.iter().map(|scan| scan.from).collect::<Vec<_>>())
+    .bind_column(&scans, |scan| scan.queue.subscription)
+    .bind_column(&scans, |scan| scan.queue.class)
+    .bind_column(&scans, |scan| scan.queue.in_lanes)
+    .bind_column(&scans, |scan| scan.at_most)
+    .bind_column(groups, |group| group.rescues_below)
+    .bind_column(&scans, |scan| scan.from)
     .fetch_all(conn)
     .await
 }

@@ -11,6 +11,7 @@ use std::ops::Range;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
+use super::bind::Bind;
 use super::record::NewReceipt;
 use origins::KEEP_EXPIRED;
 
@@ -75,10 +76,10 @@ pub(super) async fn carry_over(conn: &mut PgConnection, events: &[NewReceipt]) -
           order by w.source, w.key
              on conflict do nothing",
     )
-    .bind(events.iter().map(|event| event.source).collect::<Vec<_>>())
-    .bind(events.iter().map(|event| event.key).collect::<Vec<_>>())
-    .bind(events.iter().map(|event| event.former_key).collect::<Vec<_>>())
-    .bind(events.iter().map(|event| event.fingerprint).collect::<Vec<_>>())
+    .bind_column(events, |event| event.source)
+    .bind_column(events, |event| event.key)
+    .bind_column(events, |event| event.former_key)
+    .bind_column(events, |event| event.fingerprint)
     .execute(conn)
     .await?;
     Ok(())

@@ -7,6 +7,7 @@ use chrono::{DateTime, Utc};
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
+use super::bind::Bind;
 use super::data_keys;
 use super::scope::RequestKind;
 use crate::config::Retention;
@@ -41,7 +42,6 @@ pub(crate) async fn insert(
     (most, since): (i64, Uuid),
     new: &[NewRefusal],
 ) -> sqlx::Result<u64> {
-    let column = |text: fn(&NewRefusal) -> &str| new.iter().map(text).collect::<Vec<_>>();
     let done = sqlx::query(
         "insert into hookgate.refusals
                 (id, source, received_at, reason, peer, method, base, target, headers, body, data_key, bytes)
@@ -57,16 +57,16 @@ pub(crate) async fn insert(
     .bind(source)
     .bind(most)
     .bind(since)
-    .bind(new.iter().map(|one| one.id).collect::<Vec<_>>())
-    .bind(new.iter().map(|one| one.received_at).collect::<Vec<_>>())
-    .bind(column(|one| one.reason))
-    .bind(column(|one| &one.peer))
-    .bind(column(|one| &one.method))
-    .bind(new.iter().map(|one| one.base.as_deref()).collect::<Vec<_>>())
-    .bind(column(|one| &one.target))
-    .bind(new.iter().map(|one| one.headers.as_slice()).collect::<Vec<_>>())
-    .bind(new.iter().map(|one| &*one.body).collect::<Vec<_>>())
-    .bind(new.iter().map(|one| one.data_key).collect::<Vec<_>>())
+    .bind_column(new, |one| one.id)
+    .bind_column(new, |one| one.received_at)
+    .bind_column(new, |one| one.reason)
+    .bind_column(new, |one| &one.peer)
+    .bind_column(new, |one| &one.method)
+    .bind_column(new, |one| one.base.as_deref())
+    .bind_column(new, |one| &one.target)
+    .bind_column(new, |one| one.headers.as_slice())
+    .bind_column(new, |one| &*one.body)
+    .bind_column(new, |one| one.data_key)
     .execute(conn)
     .await?;
     Ok(done.rows_affected())
@@ -161,11 +161,9 @@ pub(crate) async fn load(conn: &mut PgConnection, keys: &DataKeys, id: Uuid) -> 
     .await?;
     let Some(SealedRefusal { mut refusal, data_key }) = row else { return Ok(None) };
     if let Some(data_key) = data_key {
-        let StoredRefusal { headers: head, body, .. } = refusal;
-        let sealed = SealedRequest { data_key, head, body };
+        let sealed = SealedRequest { data_key, head: refusal.headers, body: refusal.body };
         let cipher = data_keys::cipher(conn, keys, data_key).await?;
-        let (target, headers, body) = cipher.open_request(id, &sealed)?;
-        refusal = StoredRefusal { target, headers, body, ..refusal };
+        (refusal.target, refusal.headers, refusal.body) = cipher.open_request(id, &sealed)?;
     }
     Ok(Some(refusal))
 }
@@ -177,13 +175,12 @@ pub(crate) async fn delete(conn: &mut PgConnection, ids: &[Uuid]) -> sqlx::Resul
 
 /// Updates the stored reason of quarantined requests that were checked again and are still refused.
 pub(crate) async fn refuse_again(conn: &mut PgConnection, refused: &[(Uuid, &str)]) -> sqlx::Result<()> {
-    let (ids, reasons): (Vec<Uuid>, Vec<&str>) = refused.iter().copied().unzip();
     sqlx::query(
         "update hookgate.refusals r set reason = n.reason
            from unnest($1::uuid[], $2::text[]) as n (id, reason) where r.id = n.id and r.reason <> n.reason",
     )
-    .bind(ids)
-    .bind(reasons)
+    .bind_column(refused, |(id, _)| id)
+    .bind_column(refused, |(_, reason)| reason)
     .execute(conn)
     .await?;
     Ok(())

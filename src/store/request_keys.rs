@@ -55,7 +55,7 @@ pub(crate) async fn finish(
     id: Uuid,
     (status, headers, body): (u16, &[u8], &[u8]),
 ) -> sqlx::Result<()> {
-    let sealed = keys.seal_request(id, "", headers, body).map_err(|why| sqlx::Error::Encode(why.into()))?;
+    let sealed = keys.seal_request(id, "", headers, body)?;
     let (headers, body) = sealed.as_ref().map_or((headers, body), |sealed| (&sealed.head, &sealed.body));
     sqlx::query("update hookgate.request_keys set status = $2, headers = $3, body = $4, data_key = $5 where id = $1")
         .bind(id)

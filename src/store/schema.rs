@@ -1,6 +1,8 @@
-//! Creates the schema `hookgate`, and lists the migrations that have been applied to it.
+//! Creates the schema `hookgate`, and lists the migrations that have been applied to it. Also reads from the catalog
+//! what the session's role may do in that schema. Those queries need no privilege.
+//! <https://www.postgresql.org/docs/current/functions-info.html#FUNCTIONS-INFO-ACCESS-TABLE>
 
-use sqlx::PgConnection;
+use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
 /// Whether the schema exists.
 pub(crate) async fn exists(conn: &mut PgConnection) -> sqlx::Result<bool> {
@@ -21,4 +23,70 @@ pub(crate) async fn applied(conn: &mut PgConnection) -> sqlx::Result<Vec<i64>> {
         return Ok(Vec::new());
     }
     sqlx::query_scalar("select version from hookgate.migrations where success").fetch_all(conn).await
+}
+
+/// What the session's role lacks. Names are quoted for use in SQL.
+#[derive(Debug, Clone, FromRow)]
+pub(crate) struct Lacking {
+    pub(crate) role: String,
+    /// Whether the role lacks USAGE or CREATE on the schema.
+    pub(crate) schema: bool,
+    /// Whether the role owns the schema, or inherits from its owner.
+    pub(crate) owns_schema: bool,
+    /// The owner of a partitioned table or a partition that the role does not own. Only an owner may attach, detach or
+    /// drop a partition: <https://www.postgresql.org/docs/current/sql-altertable.html>
+    pub(crate) other_owner: Option<String>,
+    /// The tables that the role can't read or change.
+    pub(crate) tables: Vec<String>,
+    /// The functions that the role can't call.
+    pub(crate) functions: Vec<String>,
+}
+
+/// Returns `None` if the schema does not exist.
+pub(crate) async fn lacking(conn: &mut PgConnection) -> sqlx::Result<Option<Lacking>> {
+    sqlx::query_as(
+        "select quote_ident(current_user) as role,
+                not (has_schema_privilege(n.oid, 'usage') and has_schema_privilege(n.oid, 'create')) as schema,
+                pg_has_role(n.nspowner, 'usage') as owns_schema,
+                (select min(relowner::regrole::text) from pg_class
+                  where relnamespace = n.oid and not pg_has_role(relowner, 'usage')
+                    and relname ~ '^(deliveries|copies|attempts)_(short|standard|long)(_[0-9]{8})?$') as other_owner,
+                array(select quote_ident(relname)
+                   from pg_class c, unnest(array['select', 'insert', 'update', 'delete']) as needed
+                  where relnamespace = n.oid and relkind in ('r', 'p') and not has_table_privilege(c.oid, needed)
+                    and (relname <> 'migrations' or needed = 'select')) as tables,
+                array(select quote_ident(proname) from pg_proc p
+                  where pronamespace = n.oid and not has_function_privilege(p.oid, 'execute')) as functions
+           from pg_namespace n where nspname = 'hookgate'",
+    )
+    .fetch_optional(conn)
+    .await
+}
+
+/// Returns the statements that give the session role's tables and functions to the schema's owner. There are none if
+/// the role is that owner, or would lose its own access. A table's indexes and sequences follow their table.
+pub(crate) async fn handovers(conn: &mut PgConnection) -> sqlx::Result<Vec<String>> {
+    sqlx::query_scalar(
+        "select format('alter %s owner to %s', o.object, n.nspowner::regrole)
+           from pg_namespace n, lateral (
+                    select format('table hookgate.%I', relname), relowner from pg_class
+                     where relnamespace = n.oid and relkind in ('r', 'p')
+                     union all
+                    select format('routine %s', oid::regprocedure), proowner from pg_proc where pronamespace = n.oid
+                ) as o(object, owner)
+          where n.nspname = 'hookgate' and pg_get_userbyid(o.owner) = current_user and o.owner <> n.nspowner
+            and pg_has_role(n.nspowner, 'usage') and not pg_has_role(n.nspowner, o.owner, 'usage')
+            -- `pg_database_owner` and the other predefined roles are nobody's login.
+            and pg_get_userbyid(n.nspowner) !~ '^pg_'",
+    )
+    .fetch_all(conn)
+    .await
+}
+
+/// Runs one of the [`handovers`], in the caller's transaction. It locks one table exclusively until the commit.
+pub(crate) async fn hand_over(conn: &mut PgConnection, statement: String) -> sqlx::Result<()> {
+    sqlx::query("set local lock_timeout = '2s'").execute(&mut *conn).await?;
+    // No risk of SQL injection: Postgres has quoted the names.
+    sqlx::query(AssertSqlSafe(statement)).execute(conn).await?;
+    Ok(())
 }

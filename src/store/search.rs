@@ -4,7 +4,6 @@
 //! targets. The caller uses a read-only transaction with a statement timeout.
 
 pub(crate) mod attention;
-pub(crate) mod pairing;
 pub(crate) mod scan;
 
 use std::borrow::Cow;
@@ -40,15 +39,7 @@ impl JsonSchema for Stamp {
 
 /// Translates an event pattern for LIKE: `*` matches any characters, every other character matches itself.
 pub(crate) fn like(pattern: &str) -> String {
-    let mut like = String::with_capacity(pattern.len());
-    for c in pattern.chars() {
-        match c {
-            '*' => like.push('%'),
-            '%' | '_' | '\\' => like.extend(['\\', c]),
-            _ => like.push(c),
-        }
-    }
-    like
+    pattern.replace('\\', r"\\").replace('%', r"\%").replace('_', r"\_").replace('*', "%")
 }
 
 /// SQL that computes the state of the delivery `d`; the state is never stored. A parked delivery (stored, but given to

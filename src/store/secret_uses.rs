@@ -4,6 +4,7 @@ use chrono::{DateTime, Utc};
 use serde::Serialize;
 use sqlx::{FromRow, PgConnection};
 
+use super::bind::Bind;
 use super::search::Stamp;
 
 /// A record that one of a source's secrets verified a request.
@@ -17,8 +18,6 @@ pub(crate) struct Use {
 
 /// Updates each secret's last-use time, unless a later time is already stored. Locks the rows in key order.
 pub(crate) async fn note(conn: &mut PgConnection, uses: &[Use]) -> sqlx::Result<()> {
-    let sources: Vec<&str> = uses.iter().map(|one| one.source.as_str()).collect();
-    let (usage_ids, times): (Vec<i32>, Vec<DateTime<Utc>>) = uses.iter().map(|one| (one.usage_id, one.at)).unzip();
     sqlx::query(
         "insert into hookgate.secret_uses as u (source, mark, used_at)
          select s.id, w.mark, w.used_at
@@ -27,9 +26,9 @@ pub(crate) async fn note(conn: &mut PgConnection, uses: &[Use]) -> sqlx::Result<
           order by s.id, w.mark
              on conflict (source, mark) do update set used_at = excluded.used_at where u.used_at < excluded.used_at",
     )
-    .bind(sources)
-    .bind(usage_ids)
-    .bind(times)
+    .bind_column(uses, |one| &one.source)
+    .bind_column(uses, |one| one.usage_id)
+    .bind_column(uses, |one| one.at)
     .execute(conn)
     .await?;
     Ok(())

@@ -1,10 +1,11 @@
 //! Cuts short the retry delay of waiting jobs, when their event is redelivered or replayed.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::HashSet;
 
 use sqlx::PgConnection;
 use uuid::Uuid;
 
+use super::bind::sorted_unique;
 use super::dead::Requester;
 
 /// Makes these events' waiting jobs due now, along with the jobs' lanes. `subscriptions` is an optional filter. Returns
@@ -55,7 +56,7 @@ pub(crate) async fn run_now(
     )
     .bind(&deliveries)
     .bind(&events)
-    .bind(Vec::from_iter(BTreeSet::from_iter(deliveries.iter().copied())))
+    .bind(sorted_unique(&deliveries))
     .bind(subscriptions)
     .bind(asking != Requester::Sender)
     .fetch_all(conn)

@@ -271,11 +271,8 @@ impl RedriveBatch<'_> {
         let keys: Vec<JobKey> = queued.iter().map(|job| job.key()).collect();
         let locked: Vec<&[u8]> = queued.iter().filter_map(|job| job.lane.as_deref()).collect();
         let note = CancelNote { text: &text, redriven_to: Some(self.to) };
-        let mut ended: HashSet<JobKey> = HashSet::new();
-        for (delivery, event, subscription, run) in store::hand_over(&mut *tx, &dead, self.to, &text).await? {
-            ended.insert(JobKey { delivery, event, subscription, run });
-        }
-        ended.extend(cancel::cancel(tx, &keys, &locked, false, note).await?.iter().map(|job| job.key()));
+        let mut ended = HashSet::from_iter(store::hand_over(&mut *tx, &dead, self.to, &text).await?);
+        ended.extend(cancel::cancel(tx, &keys, &locked, false, note).await?.iter().map(|job| job.key));
         Ok(ended)
     }
 }

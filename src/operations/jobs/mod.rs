@@ -127,7 +127,7 @@ pub(crate) async fn end(pool: &PgPool, selection: &JobSelection, order: Cancella
         let Some(last) = picked.last() else {
             return Ok(done);
         };
-        after = last.key();
+        after = last.key;
         let mut tx = begin(pool).await?;
         if let Some(handler) = retired {
             registry::lock_shared(&mut tx).await?;
@@ -135,7 +135,7 @@ pub(crate) async fn end(pool: &PgPool, selection: &JobSelection, order: Cancella
                 return Ok(done);
             }
         }
-        let keys: Vec<_> = picked.iter().map(|job| job.key()).collect();
+        let keys: Vec<_> = picked.iter().map(|job| job.key).collect();
         let lanes: Vec<&[u8]> = picked.iter().filter_map(|job| job.lane.as_deref()).collect();
         store::lock(&mut tx, &lanes).await?;
         let note = CancelNote { text, redriven_to: None };

@@ -8,8 +8,8 @@ use sqlx::FromRow;
 use crate::api::body::RequestBody;
 use crate::api::configured::Address;
 use crate::sealing::KeyAge;
+use crate::store::pairing::{SecretRow, WindowRow};
 use crate::store::search::Stamp;
-use crate::store::search::pairing::{SecretRow, WindowRow};
 
 /// An ingest endpoint.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, FromRow, JsonSchema)]

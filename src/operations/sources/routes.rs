@@ -21,8 +21,8 @@ use crate::api::routes::{JsonResult, OperatorState, Routes};
 use crate::config::{RetentionClass, parse_duration};
 use crate::receive::pairing_window;
 use crate::store::configuration::{self, Limits};
+use crate::store::pairing;
 use crate::store::search::Stamp;
-use crate::store::search::pairing;
 use crate::store::secret_uses::{self, UseRow};
 
 #[rustfmt::skip]

@@ -4,6 +4,8 @@
 use chrono::{DateTime, Utc};
 use sqlx::PgConnection;
 
+use crate::store::bind::Bind;
+
 /// A key under which an older gateway may have stored an event's receipt.
 #[derive(Debug)]
 pub(crate) struct ObjectReceipt<'a> {
@@ -39,11 +41,11 @@ pub(crate) async fn carry_over(
           order by w.source, w.key
              on conflict do nothing",
     )
-    .bind(events.iter().map(|event| event.source).collect::<Vec<_>>())
-    .bind(events.iter().map(|event| event.key).collect::<Vec<_>>())
-    .bind(events.iter().map(|event| event.former_key).collect::<Vec<_>>())
-    .bind(events.iter().map(|event| event.fingerprint).collect::<Vec<_>>())
-    .bind(events.iter().map(|event| event.header).collect::<Vec<_>>())
+    .bind_column(events, |event| event.source)
+    .bind_column(events, |event| event.key)
+    .bind_column(events, |event| event.former_key)
+    .bind_column(events, |event| event.fingerprint)
+    .bind_column(events, |event| event.header)
     .bind(oldest)
     .execute(conn)
     .await?;

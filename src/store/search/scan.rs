@@ -18,15 +18,12 @@ pub(crate) struct Range {
 /// Selects up to $3 rows of a [`Range`] ($1, $2), oldest first. Uses one subquery per retention class, as in
 /// [`crate::operations::deliveries::sql`].
 pub(crate) fn oldest_first(columns: &str) -> String {
-    let arms: Vec<String> = CLASSES
-        .iter()
-        .map(|class| {
-            format!(
-                "(select {columns} from hookgate.deliveries
-                   where retention = '{class}' and id > $1 and id <= $2 order by id limit $3)"
-            )
-        })
-        .collect();
+    let arms = CLASSES.map(|class| {
+        format!(
+            "(select {columns} from hookgate.deliveries
+               where retention = '{class}' and id > $1 and id <= $2 order by id limit $3)"
+        )
+    });
     format!("{} order by id limit $3", arms.join(" union all "))
 }
 
