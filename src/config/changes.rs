@@ -61,11 +61,8 @@ impl Settings {
                 _ => {}
             }
         }
-        let mut errors = Errors::default();
-        for option in needing_restart {
-            errors.push(format!("`{option}` changed, which needs a restart: undo that to reload the rest"));
-        }
-        errors.none_or(changes)
+        let refused = |option| format!("`{option}` changed, which needs a restart: undo that to reload the rest");
+        Errors(needing_restart.into_iter().map(refused).collect()).none_or(changes)
     }
 }
 

@@ -6,7 +6,6 @@ mod coverage;
 mod destinations;
 mod handlers;
 mod providers;
-mod sealing_key;
 mod times;
 mod unmatched_patterns;
 mod wiring;
@@ -17,7 +16,7 @@ pub(crate) use handlers::shared_event;
 pub(crate) use unmatched_patterns::of_handler as events_of_handler;
 
 use super::error::Errors;
-use super::{Config, ConfigError, HandlerPolicy, Name, Pattern, Settings};
+use super::{Config, ConfigError, Fault, HandlerPolicy, Name, Pattern, Settings};
 
 /// An error, warning or note about a combination of settings.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -68,13 +67,11 @@ impl Settings {
     pub fn contradictions(&self) -> Vec<Problem> {
         let mut found = Findings(Vec::new());
         let sections = self.sections().map(|(section, group)| (section.name.to_owned(), group));
-        for (table, group) in
-            sections.chain(self.entries().map(|(kind, name, group)| (format!("{kind}.{name}"), group)))
-        {
-            group
-                .faults()
-                .into_iter()
-                .for_each(|fault| found.error(format!("`{table}.{}` {}", fault.option, fault.why)));
+        let entries = self.entries().map(|(kind, name, group)| (format!("{kind}.{name}"), group));
+        for (table, group) in sections.chain(entries) {
+            for Fault { option, why } in group.faults() {
+                found.error(format!("`{table}.{option}` {why}"));
+            }
         }
         times::check(self, &mut found);
         capacity::check(self, &mut found);
@@ -85,22 +82,21 @@ impl Settings {
         providers::check(self, &mut found);
         api_sources::check(self, &mut found);
         coverage::check(self, &mut found);
-        sealing_key::check(self, &mut found);
+        if self.secrets.seal_payloads && self.secrets.sealing_key.is_none() {
+            found.error(
+                "`secrets.seal_payloads` is on and `secrets.sealing_key` is not set, so payloads can't be encrypted: \
+                 make a key with `openssl rand -base64 32` and refer to it there",
+            );
+        }
         found.0.sort_by_key(|problem| std::cmp::Reverse(problem.severity));
         found.0
     }
 
     /// Fails if any contradiction is an error. Otherwise returns the warnings and notes, to be shown once.
     pub fn refuse_contradictions(&self) -> Result<Vec<Problem>, ConfigError> {
-        let mut errors = Errors::default();
-        let mut bearable = Vec::new();
-        for problem in self.contradictions() {
-            match problem.severity {
-                Severity::Error => errors.push(problem.sentence),
-                Severity::Warning | Severity::Note => bearable.push(problem),
-            }
-        }
-        errors.none_or(bearable)
+        let (errors, bearable): (Vec<_>, Vec<_>) =
+            self.contradictions().into_iter().partition(|problem| problem.severity == Severity::Error);
+        Errors(errors.into_iter().map(|problem| problem.sentence).collect()).none_or(bearable)
     }
 }
 
@@ -132,15 +128,15 @@ impl Settings {
 struct Findings(Vec<Problem>);
 
 impl Findings {
-    fn error(&mut self, sentence: String) {
-        self.0.push(Problem { severity: Severity::Error, sentence });
+    fn error(&mut self, sentence: impl Into<String>) {
+        self.0.push(Problem { severity: Severity::Error, sentence: sentence.into() });
     }
 
-    fn warning(&mut self, sentence: String) {
-        self.0.push(Problem { severity: Severity::Warning, sentence });
+    fn warning(&mut self, sentence: impl Into<String>) {
+        self.0.push(Problem { severity: Severity::Warning, sentence: sentence.into() });
     }
 
-    fn note(&mut self, sentence: String) {
-        self.0.push(Problem { severity: Severity::Note, sentence });
+    fn note(&mut self, sentence: impl Into<String>) {
+        self.0.push(Problem { severity: Severity::Note, sentence: sentence.into() });
     }
 }

@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use serde::de::Deserializer;
-use serde::ser::Serializer;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::text::TextVisitor;
 
@@ -39,13 +38,10 @@ pub(super) fn deserialize<'de, D: Deserializer<'de>>(input: D) -> Result<Duratio
 
 /// Serde functions for a duration that may be left out.
 pub(super) mod optional {
-    use super::{Deserializer, Duration, Serializer, show};
+    use super::{Deserializer, Duration, Serialize, Serializer, show};
 
     pub(in crate::config) fn serialize<S: Serializer>(duration: &Option<Duration>, out: S) -> Result<S::Ok, S::Error> {
-        match duration {
-            Some(duration) => out.serialize_some(&show(*duration)),
-            None => out.serialize_none(),
-        }
+        duration.map(show).serialize(out)
     }
 
     pub(in crate::config) fn deserialize<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Duration>, D::Error> {
@@ -55,9 +51,7 @@ pub(super) mod optional {
 
 /// Serde functions for a list of durations.
 pub(super) mod list {
-    use serde::Deserialize;
-
-    use super::{Deserializer, Duration, Serializer, show};
+    use super::{Deserialize, Deserializer, Duration, Serializer, show};
 
     #[derive(Deserialize)]
     struct Item(#[serde(deserialize_with = "super::deserialize")] Duration);

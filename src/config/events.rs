@@ -39,12 +39,8 @@ fn whole_event(provider: &Provider, pattern: &str) -> Option<String> {
 /// The providers of the sources that match a handler's `from`. If no configured source matches, as on a worker without
 /// `[source]` sections, `from` is treated as a provider name.
 pub(crate) fn providers_of<'c>(config: &'c Settings, from: &Pattern) -> Vec<&'c Provider> {
-    let taken: Vec<&Provider> = config
-        .sources
-        .values()
-        .filter(|source| from.matches(source.name.as_str()))
-        .map(|source| &source.provider)
-        .collect();
+    let sources = config.sources.values().filter(|source| from.matches(source.name.as_str()));
+    let taken: Vec<&Provider> = sources.map(|source| &source.provider).collect();
     if taken.is_empty() { hookgate_providers::find(from.as_str()).into_iter().collect() } else { taken }
 }
 
@@ -98,16 +94,9 @@ pub(crate) fn doubt(source: &Source, pattern: &str) -> Option<Doubt> {
     // Shopify's list is incomplete, but so long that a pattern two letters away from a listed name is probably a typo.
     // So treat that list as complete here.
     let meant = misspelt(&names, pattern, is_complete || provider.name == "shopify", &matches);
-    if meant.is_none()
-        && let Some(advice) = catalog::advice(provider, pattern)
-    {
-        return Some(Doubt::Impossible(advice));
-    }
-    match (meant, is_complete) {
-        (Some(meant), _) => Some(Doubt::Misspelt(meant)),
-        (None, true) => Some(Doubt::Unknown),
-        (None, false) => None,
-    }
+    (meant.map(Doubt::Misspelt))
+        .or_else(|| catalog::advice(provider, pattern).map(Doubt::Impossible))
+        .or(is_complete.then_some(Doubt::Unknown))
 }
 
 /// Suggests the known event name or prefix that `pattern` probably means. If `names` lists all of the provider's

@@ -5,7 +5,6 @@
 //! environment variable.
 
 use std::borrow::Cow;
-use std::fmt;
 use std::ops::Range;
 
 use toml::Spanned;
@@ -15,24 +14,7 @@ use super::error::ConfigError;
 use super::phrase;
 use super::reader::Entry;
 
-/// Where a setting was written.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Location {
-    /// In a file, on a line counted from 1.
-    Line { file: String, line: usize },
-    /// In an environment variable.
-    Variable(String),
-}
-
-impl fmt::Display for Location {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Line { file, line } => write!(f, "{file}:{line}"),
-            Self::Variable(name) => write!(f, "environment variable {name}"),
-        }
-    }
-}
-
+#[derive(Default)]
 pub(super) struct Layers<'t> {
     pieces: Vec<Piece<'t>>,
     table: DeTable<'t>,
@@ -50,10 +32,6 @@ enum LayerOrigin {
 }
 
 impl<'t> Layers<'t> {
-    pub(super) fn new() -> Self {
-        Self { pieces: Vec::new(), table: DeTable::new() }
-    }
-
     /// Merges the settings of a file over the existing ones. Tables merge; every other value replaces the old one.
     pub(super) fn add_file(&mut self, file: &str, text: &'t str) -> Result<(), ConfigError> {
         let start = self.add_piece(LayerOrigin::File(file.to_owned()), text);
@@ -85,8 +63,7 @@ impl<'t> Layers<'t> {
             Ok(value) => shift(value, start),
             Err(_) => Spanned::new(span.clone(), DeValue::String(Cow::Borrowed(text))),
         };
-        place(&mut self.table, path, value, &span)
-            .map_err(|sentence| ConfigError::at(Location::Variable(variable.to_owned()), sentence))
+        place(&mut self.table, path, value, &span).map_err(|sentence| self.error(Some(start), sentence))
     }
 
     /// Copies default settings from the section `ancestor` into each table under `heirs`, unless that table has its own
@@ -128,18 +105,21 @@ impl<'t> Layers<'t> {
 
     /// Rewrites a parser's message, and says in which layer the offset `at` lies.
     pub(super) fn explain(&self, message: &str, at: Option<usize>) -> ConfigError {
-        let sentence = phrase::from_toml(message);
-        match at.and_then(|at| self.pieces.iter().rev().find(|p| p.start <= at).map(|p| (p, at - p.start))) {
-            None => ConfigError::from_message(sentence),
-            Some((Piece { origin: LayerOrigin::Variable(name), .. }, _)) => {
-                ConfigError::at(Location::Variable(name.clone()), sentence)
+        self.error(at, phrase::from_toml(message))
+    }
+
+    fn error(&self, at: Option<usize>, sentence: String) -> ConfigError {
+        let Some((at, piece)) = at.and_then(|at| Some((at, self.pieces.iter().rfind(|piece| piece.start <= at)?)))
+        else {
+            return ConfigError::from_message(sentence);
+        };
+        ConfigError::from_message(match &piece.origin {
+            LayerOrigin::Variable(name) => format!("environment variable {name}: {sentence}"),
+            LayerOrigin::File(file) => {
+                let line = 1 + piece.text.bytes().take(at - piece.start).filter(|byte| *byte == b'\n').count();
+                format!("{file}:{line}: {sentence}")
             }
-            Some((Piece { origin: LayerOrigin::File(file), text, .. }, offset)) => {
-                let before = &text.as_bytes()[..offset.min(text.len())];
-                let line = 1 + before.iter().filter(|byte| **byte == b'\n').count();
-                ConfigError::at(Location::Line { file: file.clone(), line }, sentence)
-            }
-        }
+        })
     }
 }
 
@@ -152,14 +132,13 @@ fn lists_waits(table: &DeTable<'_>) -> bool {
 
 /// Sets `key` to the new value `above`. If the old and new values are both tables, they are merged recursively instead.
 fn merge<'t>(below: &mut DeTable<'t>, key: Spanned<Cow<'t, str>>, above: Spanned<DeValue<'t>>) {
-    match (below.get_mut(&key).map(Spanned::get_mut), above) {
-        (Some(DeValue::Table(below)), above) if matches!(above.get_ref(), DeValue::Table(_)) => {
-            if let DeValue::Table(above) = above.into_inner() {
-                above.into_iter().for_each(|(key, value)| merge(below, key, value));
-            }
+    let span = above.span();
+    match (below.get_mut(&key).map(Spanned::get_mut), above.into_inner()) {
+        (Some(DeValue::Table(below)), DeValue::Table(above)) => {
+            above.into_iter().for_each(|(key, value)| merge(below, key, value));
         }
         (_, above) => {
-            below.insert(key, above);
+            below.insert(key, Spanned::new(span, above));
         }
     }
 }
@@ -172,34 +151,28 @@ fn place<'t>(
     value: Spanned<DeValue<'t>>,
     span: &Range<usize>,
 ) -> Result<(), String> {
-    let Some((segment, rest)) = path.split_first() else {
-        return Err("the variable's name is incomplete: append the name of a setting".to_owned());
-    };
-    let same = |name: &str| name == segment || name.replace('-', "_") == *segment;
-    let key = table.keys().find(|key| same(key.get_ref())).map(|key| key.get_ref().clone());
+    let (segment, rest) =
+        path.split_first().ok_or("the variable's name is incomplete: append the name of a setting")?;
+    let key = table.keys().map(Spanned::get_ref).find(|key| same_name(key, segment)).cloned();
     let key = Spanned::new(span.clone(), key.unwrap_or_else(|| Cow::Owned(segment.clone())));
     if rest.is_empty() {
         merge(table, key, value);
         return Ok(());
     }
-    if !table.contains_key(&key) {
-        table.insert(key.clone(), Spanned::new(span.clone(), DeValue::Table(DeTable::new())));
-    }
-    match table.get_mut(&key).map(Spanned::get_mut) {
-        Some(DeValue::Table(inner)) => place(inner, rest, value, span),
-        Some(DeValue::Array(array)) => {
-            let named = array.iter_mut().find_map(|element| match element.get_mut() {
-                DeValue::Table(inner) => match inner.get("name").map(Spanned::get_ref) {
-                    Some(DeValue::String(name)) if same_name(name, &rest[0]) => Some(inner),
-                    _ => None,
-                },
-                _ => None,
-            });
-            match named {
-                Some(inner) if rest.len() > 1 => place(inner, &rest[1..], value, span),
-                Some(_) => Err("the variable's name is incomplete: append the name of a setting".to_owned()),
-                None => Err(format!("there is no `{segment}` named `{}` in the file to override", rest[0])),
+    match table.entry(key).or_insert_with(|| Spanned::new(span.clone(), DeValue::Table(DeTable::new()))).get_mut() {
+        DeValue::Table(inner) => place(inner, rest, value, span),
+        DeValue::Array(array) => {
+            let is_named = |table: &DeTable<'_>| {
+                table.get("name").and_then(|name| name.get_ref().as_str()).is_some_and(|name| same_name(name, &rest[0]))
+            };
+            for element in array.iter_mut() {
+                if let DeValue::Table(inner) = element.get_mut()
+                    && is_named(inner)
+                {
+                    return place(inner, &rest[1..], value, span);
+                }
             }
+            Err(format!("there is no `{segment}` named `{}` in the file to override", rest[0]))
         }
         _ => Err(format!("`{segment}` is a single value and has nothing inside it")),
     }
@@ -213,24 +186,13 @@ fn shift(value: Spanned<DeValue<'_>>, by: usize) -> Spanned<DeValue<'_>> {
     let span = value.span();
     let inner = match value.into_inner() {
         DeValue::Table(table) => DeValue::Table(shift_table(table, by)),
-        DeValue::Array(mut array) => {
-            for element in array.iter_mut() {
-                let taken = std::mem::replace(element, Spanned::new(0..0, DeValue::Boolean(false)));
-                *element = shift(taken, by);
-            }
-            DeValue::Array(array)
-        }
+        DeValue::Array(array) => DeValue::Array(array.into_iter().map(|element| shift(element, by)).collect()),
         scalar => scalar,
     };
     Spanned::new(span.start + by..span.end + by, inner)
 }
 
 fn shift_table(table: DeTable<'_>, by: usize) -> DeTable<'_> {
-    let mut shifted = DeTable::new();
-    for (key, value) in table {
-        let span = key.span();
-        let key = Spanned::new(span.start + by..span.end + by, key.into_inner());
-        shifted.insert(key, shift(value, by));
-    }
-    shifted
+    let shift_key = |key: Spanned<_>| Spanned::new(key.span().start + by..key.span().end + by, key.into_inner());
+    table.into_iter().map(|(key, value)| (shift_key(key), shift(value, by))).collect()
 }

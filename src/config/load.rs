@@ -5,11 +5,12 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use super::declare::Read;
 use super::error::{ConfigError, Errors};
 use super::layers::Layers;
 use super::reader::{Reader, Stop, Table};
 use super::secret::Keyring;
-use super::{Config, Mode, Settings, env_file};
+use super::{Config, Mode, Server, Settings, env_file};
 
 /// The text of `hookgate.default.toml`, which has every option with its default and a comment.
 pub const DEFAULT_TOML: &str = include_str!("../../hookgate.default.toml");
@@ -47,10 +48,8 @@ impl LoadOptions {
     /// the file.
     pub(crate) fn with_env_file(mut self, file: &Path) -> Result<Self, ConfigError> {
         let shown = file.display();
-        let text = std::fs::read_to_string(file).map_err(|error| {
-            let sentence = format!("the file {shown}, named by --env-file, cannot be read: {error}");
-            ConfigError::because(error, sentence)
-        })?;
+        let text = std::fs::read_to_string(file)
+            .map_err(|error| ConfigError::unreadable(&format!("the file {shown}, named by --env-file,"), error))?;
         self.env.extend(env_file::values(&text).map_err(|why| ConfigError::from_message(format!("{shown}, {why}")))?);
         Ok(self)
     }
@@ -70,7 +69,7 @@ impl Settings {
 
     /// Reads only the operator listener's address, so that CLI commands work without the gateway's secrets.
     pub(crate) fn operator_address(options: &LoadOptions) -> Result<SocketAddr, ConfigError> {
-        Ok(from_file(options, Self::read_server)?.operator)
+        Ok(from_file(options, |root, reader| Server::read(&root.table("server")?, reader))?.operator)
     }
 }
 
@@ -107,8 +106,8 @@ impl TryFrom<Config> for Settings {
     type Error = ConfigError;
 
     fn try_from(config: Config) -> Result<Self, ConfigError> {
-        let none = BTreeMap::new();
-        read_layers(&Layers::new(), keyring(&none, Mode::Serve, &none), |_, reader| Self::extend(config, reader))
+        let keyring = Keyring { env: &BTreeMap::new(), mode: Mode::Serve, in_env_file: BTreeMap::new() };
+        read_layers(&Layers::default(), keyring, |_, reader| Self::extend(config, reader))
     }
 }
 
@@ -118,19 +117,11 @@ fn from_file<T>(options: &LoadOptions, read: ReadRoot<T>) -> Result<T, ConfigErr
     let file = find_file(options)?;
     let file = file.as_ref().map(|(name, text)| (name.as_str(), text.as_str()));
     let in_env_file = env_file::beside(file.map(|(name, _)| name));
-    read_layers(&merged(file, &options.env)?, keyring(&options.env, options.mode, &in_env_file), read)
+    read_layers(&merged(file, &options.env)?, Keyring { env: &options.env, mode: options.mode, in_env_file }, read)
 }
 
 fn from_text<T>(text: &str, env: &BTreeMap<String, String>, mode: Mode, read: ReadRoot<T>) -> Result<T, ConfigError> {
-    read_layers(&merged(Some((DEFAULT_FILE, text)), env)?, keyring(env, mode, &BTreeMap::new()), read)
-}
-
-fn keyring<'a>(
-    env: &'a BTreeMap<String, String>,
-    mode: Mode,
-    in_env_file: &'a BTreeMap<String, String>,
-) -> Keyring<'a> {
-    Keyring { env, read: &|path| std::fs::read(path), mode, in_env_file }
+    read_layers(&merged(Some((DEFAULT_FILE, text)), env)?, Keyring { env, mode, in_env_file: BTreeMap::new() }, read)
 }
 
 fn read_layers<T>(
@@ -153,20 +144,16 @@ fn find_file(options: &LoadOptions) -> Result<Option<(String, String)>, ConfigEr
     match (std::fs::read_to_string(path), named.as_ref()) {
         (Ok(text), _) => Ok(Some((path.display().to_string(), text))),
         (Err(error), None) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        (Err(error), None) => {
-            let sentence = format!("{DEFAULT_FILE} exists but cannot be read: {error}");
-            Err(ConfigError::because(error, sentence))
-        }
+        (Err(error), None) => Err(ConfigError::unreadable(&format!("{DEFAULT_FILE} exists but"), error)),
         (Err(error), Some((path, by))) => {
-            let sentence = format!("the configuration file {}, named by {by}, cannot be read: {error}", path.display());
-            Err(ConfigError::because(error, sentence))
+            Err(ConfigError::unreadable(&format!("the configuration file {}, named by {by},", path.display()), error))
         }
     }
 }
 
 /// Merges defaults, file and environment, in this order.
 fn merged<'t>(file: Option<(&str, &'t str)>, env: &'t BTreeMap<String, String>) -> Result<Layers<'t>, ConfigError> {
-    let mut layers = Layers::new();
+    let mut layers = Layers::default();
     for section in Settings::declared_sections() {
         for option in (section.options)() {
             if let Some(default) = option.default {

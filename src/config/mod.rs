@@ -39,7 +39,6 @@ mod size;
 mod source;
 mod text;
 mod unused_database;
-mod url_key;
 mod value;
 
 use std::collections::BTreeMap;

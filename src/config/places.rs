@@ -2,14 +2,13 @@
 //! JSON pointer. Each setting lists one or more locations, which are kept as plain strings.
 
 use hookgate_providers::{Locate, OneOrMore};
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Deserializer};
 
-use super::provider::listed;
 use super::reader::{Entry, Reader, Stop};
 use super::value::{Value, values};
 
 /// The maximum number of locations that may be listed for one value.
-pub(crate) const MOST: usize = 8;
+const MOST: usize = 8;
 
 /// An optional setting of one location or a list of them.
 pub(super) struct Places(Option<Vec<String>>);
@@ -34,16 +33,21 @@ impl Value for Places {
 
 values!(hidden OneOrMore => "locations");
 
-pub(super) fn serialize<S: Serializer>(places: &Option<Vec<String>>, out: S) -> Result<S::Ok, S::Error> {
-    places.serialize(out)
+pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Vec<String>>, D::Error> {
+    Ok(Option::<OneOrMore>::deserialize(from)?.map(listed))
 }
 
-pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Vec<String>>, D::Error> {
-    Ok(listed(Option::<OneOrMore>::deserialize(from)?.as_ref()))
+/// Converts a setting that holds one or more value locations to a list.
+pub(super) fn listed(setting: OneOrMore) -> Vec<String> {
+    match setting {
+        OneOrMore::One(place) => vec![place],
+        OneOrMore::More(places) => places,
+    }
 }
 
 /// Validates a list of value locations. The caller must prefix the error message with the setting's name.
-pub(crate) fn check(places: &[String]) -> Result<(), String> {
+pub(super) fn readable(places: &Option<Vec<String>>) -> Result<(), String> {
+    let Some(places) = places else { return Ok(()) };
     if places.is_empty() {
         return Err("is an empty list: name a location or leave it out".to_owned());
     }

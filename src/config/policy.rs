@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::declare::{options, settings};
-use super::places::{self, Places};
+use super::places::{self, Places, readable};
 use super::reader::{Entry, Reader, Stop, Table};
 use super::rules::{Quantity, at_least_one, refuse_if};
 use super::value::{Value, values};
@@ -103,11 +103,11 @@ options! {
         /// Where this handler reads the ordering key, at most 8 locations. If there is no value at them, the source's
         /// locations are used. For the orders `"lane"` and `"latest"`.
         #[option(example = ["json:/data/object/customer"], check = readable, reload)]
-        #[serde(default, with = "places", skip_serializing_if = "Option::is_none")]
+        #[serde(default, deserialize_with = "places::deserialize", skip_serializing_if = "Option::is_none")]
         pub ordering_key: Option<Vec<String>> as Places,
         /// Where this handler reads the version of the event's object, as for `ordering_key`.
         #[option(example = ["json:/data/object/updated"], check = readable, reload)]
-        #[serde(default, with = "places", skip_serializing_if = "Option::is_none")]
+        #[serde(default, deserialize_with = "places::deserialize", skip_serializing_if = "Option::is_none")]
         pub version: Option<Vec<String>> as Places,
     }
     finish bounded
@@ -126,10 +126,6 @@ fn short_window(window: &Duration) -> Result<(), String> {
         *window > Duration::from_secs(5),
         format!("({}) is longer than 5s, and every key would wait that long: shorten it", duration::show(*window)),
     )
-}
-
-fn readable(locations: &Option<Vec<String>>) -> Result<(), String> {
-    locations.as_deref().map_or(Ok(()), places::check)
 }
 
 /// Options of one handler that contradict each other.

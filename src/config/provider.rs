@@ -4,9 +4,7 @@ mod mistaken;
 
 use std::time::Duration;
 
-use hookgate_providers::{
-    ALL, CustomHmac, MAX_SECRETS, OneOrMore, Overrides, Provider, Secret as Key, SignedForm, custom, find,
-};
+use hookgate_providers::{ALL, CustomHmac, Overrides, Provider, Secret as Key, SignedForm, custom, find};
 
 use super::phrase::{self, nearest};
 use super::secret::Secret;
@@ -65,9 +63,7 @@ fn unknown(source: &str, name: &str) -> String {
     let mut known: Vec<&str> = ALL.iter().map(|provider| provider.name).collect();
     known.push(CUSTOM);
     match nearest(name, &known) {
-        Some(near) => {
-            format!("`{source}.provider` is \"{name}\", which is unknown; did you mean \"{near}\"?")
-        }
+        Some(near) => format!("`{source}.provider` is \"{name}\", which is unknown; did you mean \"{near}\"?"),
         None => format!(
             "`{source}.provider` is \"{name}\", which is unknown: `hookgate providers list` shows all {} built-in \
              providers; use \"hmac\" for others",
@@ -96,20 +92,4 @@ pub(super) fn key(setting: &str, provider: &Provider, secret: &Secret) -> Result
     let key = Key::new(secret.expose()).map_err(refused)?;
     provider.check_secret(&key).map_err(refused)?;
     Ok(key)
-}
-
-/// Fails if a source has more secrets than verification would try.
-pub(super) fn few_enough(setting: &str, secrets: usize) -> Result<(), String> {
-    if secrets <= MAX_SECRETS {
-        return Ok(());
-    }
-    Err(format!("`{setting}` has {secrets} secrets and at most {MAX_SECRETS} are tried: remove the oldest"))
-}
-
-/// Converts a setting that holds one or more value locations to a list.
-pub(super) fn listed(setting: Option<&OneOrMore>) -> Option<Vec<String>> {
-    setting.map(|places| match places {
-        OneOrMore::One(place) => vec![place.clone()],
-        OneOrMore::More(places) => places.clone(),
-    })
 }

@@ -2,9 +2,9 @@
 
 use serde::Serialize;
 
-use super::declare::{Read, options, settings};
+use super::declare::{options, settings};
 use super::policy::HandlerSettings;
-use super::reader::{Entry, Reader, Stop, Table};
+use super::reader::{Entry, Reader, Stop};
 use super::rules::refuse_if;
 use super::value::Value;
 use super::{HandlerPolicy, Name, Pattern};
@@ -46,12 +46,6 @@ options! {
 
 fn some_event(events: &[Pattern]) -> Result<(), String> {
     refuse_if(events.is_empty(), "is empty, so there are no jobs: write [\"*\"] for everything")
-}
-
-impl PullSettings {
-    pub(super) fn read(table: &Table<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
-        Self::extend(Read::read(table, reader)?, table, reader)
-    }
 }
 
 /// The optional conditions of `when`. Reading validates them, unless the list is empty.

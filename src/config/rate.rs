@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-use serde::de::Deserializer;
-use serde::ser::Serializer;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::text::TextVisitor;
 

@@ -5,8 +5,7 @@ mod pasted;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use secrecy::{ExposeSecret, SecretString};
 use serde::de::value::MapAccessDeserializer;
@@ -127,38 +126,26 @@ impl<'de> Visitor<'de> for SecretVisitor {
             name: Option<Name>,
             env: Option<String>,
             file: Option<PathBuf>,
-            literal: Option<SecretText>,
+            literal: Option<String>,
         }
         let keys = Keys::deserialize(MapAccessDeserializer::new(map))?;
         let place = match (keys.env, keys.file, keys.literal) {
             (Some(variable), None, None) => SecretLocation::Env(variable),
             (None, Some(path), None) => SecretLocation::File(path),
-            (None, None, Some(text)) => SecretLocation::Literal(text.0),
-            _ => {
-                return Err(de::Error::custom("a secret needs exactly one location: either `env` or `file`"));
-            }
+            (None, None, Some(text)) => SecretLocation::Literal(text.into()),
+            _ => return Err(de::Error::custom("a secret needs exactly one location: either `env` or `file`")),
         };
         Ok(WrittenSecret { name: keys.name, place })
     }
 }
 
-/// A string that is wrapped as a secret as soon as it is read.
-struct SecretText(SecretString);
-
-impl<'de> Deserialize<'de> for SecretText {
-    fn deserialize<D: Deserializer<'de>>(input: D) -> Result<Self, D::Error> {
-        String::deserialize(input).map(|text| Self(text.into()))
-    }
-}
-
-/// Fetches secrets. The environment and the file reader are fields, so that tests can replace them.
+/// Fetches secrets from the environment and from files.
 pub(super) struct Keyring<'a> {
     pub(super) env: &'a BTreeMap<String, String>,
-    pub(super) read: &'a dyn Fn(&Path) -> io::Result<Vec<u8>>,
     pub(super) mode: Mode,
     /// For each variable that a `.env` file defines, the path of that file. This is only for error messages: the
     /// variables' values are not loaded.
-    pub(super) in_env_file: &'a BTreeMap<String, String>,
+    pub(super) in_env_file: BTreeMap<String, String>,
 }
 
 impl Keyring<'_> {
@@ -192,7 +179,7 @@ impl Keyring<'_> {
             }
             SecretLocation::File(path) => {
                 let shown = path.display();
-                let bytes = (self.read)(&path).map_err(|error| {
+                let bytes = std::fs::read(&path).map_err(|error| {
                     format!("`{setting}` refers to the file {shown}, which cannot be read: {error}")
                 })?;
                 let text = String::from_utf8(bytes).map_err(|_| {

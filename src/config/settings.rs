@@ -12,9 +12,8 @@ use super::forward::ForwardSettings;
 use super::policy::HandlerDefaults;
 use super::pull::PullSettings;
 use super::reader::{Entry, Reader, Stop, Table, unless_refused};
-use super::sections::{self, server::Server};
 use super::source::SourceSettings;
-use super::{Config, Name, Source};
+use super::{Config, Name, Source, sections};
 
 /// Declares [`Settings`] with a field for each section, and the code that goes through the sections.
 macro_rules! sections {
@@ -72,7 +71,9 @@ macro_rules! sections {
                 let sources = sources(root, reader)?;
                 Ok(Self {
                     forwards: handlers::<ForwardSettings>(root, "forward", |table| ForwardSettings::read(table, &sources, reader))?,
-                    pulls: handlers(root, "pull", |table| PullSettings::read(table, reader))?,
+                    pulls: handlers(root, "pull", |table| {
+                        PullSettings::extend(Read::read(table, reader)?, table, reader)
+                    })?,
                     sources,
                     $($frozen: {
                         let table = root.table(stringify!($frozen))?;
@@ -156,11 +157,6 @@ impl Settings {
             Declared { reload: true, is_list: true, ..Declared::section::<PullSettings>("pull") },
         ]);
         all
-    }
-
-    /// Reads `[server]` alone.
-    pub(super) fn read_server(root: &Table<'_>, reader: &mut Reader<'_>) -> Result<Server, Stop> {
-        Read::read(&root.table("server")?, reader)
     }
 
     /// Every source and handler, with its kind and name.

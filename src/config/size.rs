@@ -1,7 +1,6 @@
 //! Parses and formats byte sizes such as `"512kB"`, `"25MB"`, `"1GB"`. As in Postgres, a kB is 1024 bytes.
 
-use serde::de::Deserializer;
-use serde::ser::Serializer;
+use serde::{Deserializer, Serialize, Serializer};
 
 use super::text::TextVisitor;
 
@@ -32,16 +31,8 @@ pub(super) fn deserialize<'de, D: Deserializer<'de>>(input: D) -> Result<usize, 
     input.deserialize_any(TextVisitor { expected: "a size in quotes with its unit, as in \"25MB\"", parse })
 }
 
-/// Serialises a size that may be left out.
-pub(super) mod optional {
-    use super::{Serializer, show};
-
-    pub(in crate::config) fn serialize<S: Serializer>(bytes: &Option<usize>, out: S) -> Result<S::Ok, S::Error> {
-        match bytes {
-            Some(bytes) => out.serialize_some(&show(*bytes)),
-            None => out.serialize_none(),
-        }
-    }
+pub(super) fn serialize_optional<S: Serializer>(bytes: &Option<usize>, out: S) -> Result<S::Ok, S::Error> {
+    bytes.map(show).serialize(out)
 }
 
 #[cfg(test)]

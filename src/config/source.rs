@@ -4,16 +4,16 @@ mod hmac;
 
 use std::time::Duration;
 
-use hookgate_providers::{IdNames, Overrides, Provider, Secret as Key, SignedForm, Warning};
+use hookgate_providers::{IdNames, MAX_SECRETS, Overrides, Provider, Secret as Key, SignedForm, Warning};
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::declare::{declare, settings};
-use super::places::Places;
+use super::places::{Places, listed};
 use super::reader::{Reader, Stop, Table};
 use super::rules::{Quantity, base_url, refuse_if};
 use super::secret::{Secret, WrittenSecret};
 use super::value::{Size, values};
-use super::{Name, Network, Rate, Reply, RetentionClass, duration, provider, size, url_key};
+use super::{Name, Network, Rate, Reply, RetentionClass, duration, provider, size};
 use hmac::{HMAC_EXAMPLE, hmac_options};
 
 settings! {
@@ -71,7 +71,7 @@ declare! {
         pub tolerance: Option<Duration>,
         /// The maximum size of a request body, if it differs from `server.max_body`.
         #[option(example = "1MB", inherited)]
-        #[serde(with = "size::optional")]
+        #[serde(serialize_with = "size::serialize_optional")]
         pub max_body: Option<usize> as Option<Size>,
         /// Networks that may post to the source. All others get 404, as if it did not exist. An empty list allows all
         /// networks. Behind a proxy, list the proxy in `server.trusted_proxies`, or every request seems to come from
@@ -155,6 +155,19 @@ fn lets_some_through(rate: &Option<Rate>) -> Result<(), String> {
     refuse_if(rate.is_zero(), "is 0, so nothing would ever get through: make it at least 1, or set `enabled = false`")
 }
 
+/// Checks that a `url_key` is URL-safe and long enough to resist guessing. The error message never includes the key.
+fn usable_in_url(setting: &str, key: Secret) -> Result<Secret, String> {
+    let plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_' | b'~');
+    if (16..=128).contains(&key.expose().len()) && key.expose().bytes().all(plain) {
+        return Ok(key);
+    }
+    Err(format!(
+        "`{setting}` ({}) must be 16 to 128 of A-Z, a-z, 0-9, `-`, `.`, `_` and `~`, since it is part of a URL: \
+         `openssl rand -hex 16` makes one",
+        key.reference()
+    ))
+}
+
 fn by_name<S: Serializer>(provider: &Provider, out: S) -> Result<S::Ok, S::Error> {
     out.serialize_str(provider.name)
 }
@@ -173,10 +186,14 @@ impl Source {
         let provider: String = table.get("provider", reader)?;
         let setting = table.key("secrets");
         let count = table.get::<Vec<WrittenSecret>>("secrets", reader)?.len();
-        reader.errors.take(provider::few_enough(&setting, count));
+        if count > MAX_SECRETS {
+            reader.errors.push(format!(
+                "`{setting}` has {count} secrets and at most {MAX_SECRETS} are tried: remove the oldest"
+            ));
+        }
         let secrets: Vec<Secret> = table.get("secrets", reader)?;
         let url_key: Option<Secret> = table.get("url_key", reader)?;
-        let url_key = url_key.and_then(|key| reader.errors.take(url_key::check(&table.key("url_key"), key)));
+        let url_key = url_key.and_then(|key| reader.errors.take(usable_in_url(&table.key("url_key"), key)));
         let reply = table.get("reply", reader)?;
         let choice = provider::Choice {
             source: name.as_str(),
@@ -234,10 +251,10 @@ impl Source {
             replay_guard,
             quarantine: table.get("quarantine", reader)?,
             retention: table.get("retention", reader)?,
-            delivery_id: provider::listed(overrides.delivery_id.as_ref()),
-            event_type: provider::listed(overrides.event_type.as_ref()),
-            ordering_key: provider::listed(overrides.ordering_key.as_ref()),
-            version: provider::listed(overrides.version.as_ref()),
+            delivery_id: overrides.delivery_id.map(listed),
+            event_type: overrides.event_type.map(listed),
+            ordering_key: overrides.ordering_key.map(listed),
+            version: overrides.version.map(listed),
             hmac,
         })
     }

@@ -21,15 +21,13 @@ fn pooler(config: &Settings, found: &mut Findings) {
     if database.pooler && database.listen {
         found.error(
             "`database.listen` is on and `database.pooler` too, but LISTEN needs a session of its own: set \
-             `database.listen` to false, and workers will find jobs by polling (`worker.poll`)"
-                .to_owned(),
+             `database.listen` to false, and workers will find jobs by polling (`worker.poll`)",
         );
     }
     if database.pooler && database.url.is_none() {
         found.error(
             "`database.pooler` is on and there is no `database.url`: name the pooler there, or set `database.pooler` to \
-             false for hookgate's own Postgres"
-                .to_owned(),
+             false for hookgate's own Postgres",
         );
     }
 }
@@ -76,8 +74,7 @@ fn overload(config: &Settings, found: &mut Findings) {
     if config.intake.overload && config.intake.log == IntakeLog::Off {
         found.error(
             "`intake.overload` is on and `intake.log` is \"off\", so there is no log to buffer excess requests: set \
-             `intake.log` to \"local\""
-                .to_owned(),
+             `intake.log` to \"local\"",
         );
     }
 }

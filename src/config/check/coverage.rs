@@ -26,25 +26,22 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
 /// Reports sources whose signature covers the body but not the event's id or type. Adds one note listing the sources
 /// with unsigned ids, and another for those with unsigned types.
 fn open_headers(config: &Settings, found: &mut Findings) {
-    let open = |warning: Warning| -> Vec<String> {
+    let mut note = |warning: Warning, consequence: &str| {
         let sources = config.sources.values().filter(|source| source.enabled && source.provider.covers.body);
         let open = sources.filter(|source| source.provider.warnings().contains(&warning));
-        open.map(|source| format!("`source.{}`", source.name)).collect()
+        let open: Vec<String> = open.map(|source| format!("`source.{}`", source.name)).collect();
+        if !open.is_empty() {
+            found.note(format!("{}: {consequence}", open.join(", ")));
+        }
     };
-    let ids = open(Warning::IdNotSigned);
-    if !ids.is_empty() {
-        found.note(format!(
-            "{}: the delivery id is not signed, so anyone who captures a request can resend it under another id. \
-             Such a delivery is linked to the first; `replay_guard = \"park\"` keeps it from the handlers",
-            ids.join(", ")
-        ));
-    }
-    let types = open(Warning::EventTypeNotSigned);
-    if !types.is_empty() {
-        found.note(format!(
-            "{}: the event type is not signed, so anyone who captures a request can resend it with another type: \
-             check the body in your handlers, too",
-            types.join(", ")
-        ));
-    }
+    note(
+        Warning::IdNotSigned,
+        "the delivery id is not signed, so anyone who captures a request can resend it under another id. Such a \
+         delivery is linked to the first; `replay_guard = \"park\"` keeps it from the handlers",
+    );
+    note(
+        Warning::EventTypeNotSigned,
+        "the event type is not signed, so anyone who captures a request can resend it with another type: check the \
+         body in your handlers, too",
+    );
 }

@@ -12,19 +12,17 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
     if config.outbound.allow.iter().any(Network::is_everybody) {
         found.warning(
             "`outbound.allow` holds every address, so anyone who controls a destination's DNS name can point the \
-             forward at any of your machines: list only the networks that your destinations are in"
-                .to_owned(),
+             forward at any of your machines: list only the networks that your destinations are in",
         );
     }
-    if let Some(Err(unexpected)) = config.traces.otlp.as_ref().and_then(address).map(|ip| permit(ip, config)) {
+    if let Some(unexpected) = config.traces.otlp.as_ref().and_then(|url| forbidden(url, config)) {
         found.error(format!("`traces.otlp` {unexpected}"));
     }
     for forward in &config.forwards {
         let name = &forward.name;
         let proxy = forward.connection.proxy.iter().map(|proxy| ("proxy", proxy));
         for (setting, url) in [("to", &forward.to)].into_iter().chain(proxy) {
-            // Only IP addresses are checked here. A host name is checked each time it is resolved for a connection.
-            if let Some(Err(unexpected)) = address(url).map(|ip| permit(ip, config)) {
+            if let Some(unexpected) = forbidden(url, config) {
                 found.error(format!("`forward.{name}.{setting}` {unexpected}"));
             }
         }
@@ -43,9 +41,10 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
     }
 }
 
-/// Checks whether the outbound rules allow connecting to an IP address from the configuration.
-fn permit(address: IpAddr, config: &Settings) -> Result<(), Unexpected> {
-    judge(Controller::Operator, address, &config.outbound.allow)
+/// Says why the outbound rules forbid connecting to `url`. Only IP addresses are checked here. A host name is checked
+/// each time it is resolved for a connection.
+fn forbidden(url: &Url, config: &Settings) -> Option<Unexpected> {
+    judge(Controller::Operator, address(url)?, &config.outbound.allow).err()
 }
 
 /// Whether `host` ends in a suffix such as `.lan`, which private networks commonly use although no standard reserves

@@ -48,16 +48,15 @@ fn listeners(config: &Settings, found: &mut Findings) {
         ));
     }
     if config.operator.tokens.is_empty() {
-        if server.operator.ip().is_loopback() {
+        if operator.ip().is_loopback() {
             found.note(format!(
-                "`operator.token` is empty, so everyone on this machine who reaches `server.operator` ({}) is admin",
-                server.operator
+                "`operator.token` is empty, so everyone on this machine who reaches `server.operator` ({operator}) \
+                 is admin"
             ));
         } else {
             found.error(format!(
-                "`server.operator` ({}) can be reached from other machines and `operator.token` is empty, so anyone \
-                 could replay and read payloads: add an [[operator.token]] or listen on 127.0.0.1",
-                server.operator
+                "`server.operator` ({operator}) can be reached from other machines and `operator.token` is empty, so \
+                 anyone could replay and read payloads: add an [[operator.token]] or listen on 127.0.0.1"
             ));
         }
     }
@@ -67,8 +66,7 @@ fn listeners(config: &Settings, found: &mut Findings) {
     if server.trusted_proxies.iter().any(Network::is_everybody) {
         found.warning(
             "`server.trusted_proxies` holds every address, so any sender can forge its address and the request URL: \
-             name the networks of your proxies"
-                .to_owned(),
+             name the networks of your proxies",
         );
     }
 }

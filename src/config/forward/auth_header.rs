@@ -2,7 +2,7 @@
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use http::{HeaderValue, header};
+use http::{HeaderName, HeaderValue, header};
 use serde::Deserialize;
 
 use super::StaticHeader;
@@ -58,12 +58,7 @@ impl Auth {
 impl Basic {
     /// Builds the Basic authentication header (RFC 7617). A colon separates the user name from the password, so the
     /// user name can't contain a colon.
-    pub(super) fn resolve(
-        self,
-        key: &str,
-        name: header::HeaderName,
-        keyring: &Keyring<'_>,
-    ) -> Result<StaticHeader, String> {
+    pub(super) fn resolve(self, key: &str, name: HeaderName, keyring: &Keyring<'_>) -> Result<StaticHeader, String> {
         if self.user.contains(':') {
             return Err(format!(
                 "`{key}.user` has a colon in it, which Basic authentication uses as a separator: choose another user \

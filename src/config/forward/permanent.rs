@@ -93,20 +93,11 @@ impl FromStr for Statuses {
     }
 }
 
-impl fmt::Display for Statuses {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::One(status) => write!(f, "{status}"),
-            Self::Class(class) => write!(f, "{class}xx"),
-        }
-    }
-}
-
 impl Serialize for Statuses {
     fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
         match self {
             Self::One(status) => out.serialize_u16(*status),
-            Self::Class(_) => out.collect_str(self),
+            Self::Class(class) => out.collect_str(&format_args!("{class}xx")),
         }
     }
 }

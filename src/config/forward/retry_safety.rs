@@ -59,13 +59,6 @@ fn allows_approval(limit: &Option<Duration>) -> Result<(), String> {
 
 values!(Method => "word");
 
-impl Repeats {
-    /// How long the destination deduplicates requests by their key. `None` if it does not.
-    pub(crate) fn remembers(&self, by_default: Duration) -> Option<Duration> {
-        self.idempotent.then(|| self.key_ttl.unwrap_or(by_default))
-    }
-}
-
 /// The method with which a forward sends events.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
@@ -87,11 +80,6 @@ impl Method {
     }
 }
 
-impl Repeats {
-    /// The default of `lookup_wait`, and of a step's `verify_wait`.
-    pub(crate) const LOOKUP_WAIT: Duration = Duration::from_secs(60);
-}
-
 /// `{key}`, percent-encoded as in a URL's path.
 const ESCAPED: &str = "%7Bkey%7D";
 const KEY: &str = "{key}";
@@ -106,6 +94,14 @@ pub(super) fn as_written<S: Serializer>(url: &Option<Url>, out: S) -> Result<S::
 }
 
 impl Repeats {
+    /// The default of `lookup_wait`, and of a step's `verify_wait`.
+    pub(crate) const LOOKUP_WAIT: Duration = Duration::from_secs(60);
+
+    /// How long the destination deduplicates requests by their key. `None` if it does not.
+    pub(crate) fn remembers(&self, by_default: Duration) -> Option<Duration> {
+        self.idempotent.then(|| self.key_ttl.unwrap_or(by_default))
+    }
+
     fn with_lookup_wait(self, _: &Table<'_>) -> Self {
         Self { lookup_wait: self.lookup_wait.or(self.lookup.as_ref().map(|_| Self::LOOKUP_WAIT)), ..self }
     }

@@ -95,11 +95,7 @@ impl WrittenSigning {
             )),
             (Sign::StandardWebhooks, Some(secret)) => standard_webhooks(prefix, secret, keyring),
             (Sign::Provider, secret) => {
-                let taken: Vec<&Source> = sources
-                    .values()
-                    .map(|source| &source.frozen)
-                    .filter(|source| from.matches(source.name.as_str()))
-                    .collect();
+                let taken: Vec<_> = sources.values().filter(|source| from.matches(source.name.as_str())).collect();
                 // Don't report "no source matches" if `errors` already has an error. `from` may name a source that
                 // is missing from `sources` only because its settings are invalid.
                 if taken.is_empty() && errors.any() {
@@ -125,7 +121,7 @@ fn standard_webhooks(prefix: &str, secret: WrittenSecret, keyring: &Keyring<'_>)
 }
 
 /// Returns the provider that the sources in `taken` share. Fails if `taken` is empty or the providers differ.
-fn one_provider<'s>(prefix: &str, from: &Pattern, taken: &[&'s Source]) -> Result<&'s Provider, String> {
+fn one_provider<'s>(prefix: &str, from: &Pattern, taken: &[&'s SourceSettings]) -> Result<&'s Provider, String> {
     let Some(first) = taken.first() else {
         return Err(format!(
             "`{prefix}.sign` is \"provider\" and `{prefix}.from` (\"{from}\") matches no [source.NAME], so there is no \
@@ -134,8 +130,7 @@ fn one_provider<'s>(prefix: &str, from: &Pattern, taken: &[&'s Source]) -> Resul
     };
     // Two sources with provider "hmac" use the same signature scheme only if their `hmac` tables are equal.
     let kind = |source: &Source| (source.provider.name, source.provider.signed, source.hmac.clone());
-    let same = |source: &&&Source| kind(source) == kind(first);
-    match taken.iter().find(|source| !same(source)) {
+    match taken.iter().find(|source| kind(source) != kind(first)) {
         None => Ok(&first.provider),
         Some(other) => Err(format!(
             "`{prefix}.sign` is \"provider\" and `{prefix}.from` (\"{from}\") takes sources of several providers, such as \

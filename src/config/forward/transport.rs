@@ -134,14 +134,11 @@ impl WrittenTls {
             client_key: pem("client_key", self.client_key)?,
             ca: pem("ca", self.ca)?,
         };
-        match (&tls.client_cert, &tls.client_key) {
-            (Some(_), None) => {
-                return Err(format!("`{key}.client_cert` has no `{key}.client_key`: write both or none"));
-            }
-            (None, Some(_)) => {
-                return Err(format!("`{key}.client_key` has no `{key}.client_cert`: write both or none"));
-            }
-            _ => {}
+        if tls.client_cert.is_some() && tls.client_key.is_none() {
+            return Err(format!("`{key}.client_cert` has no `{key}.client_key`: write both or none"));
+        }
+        if tls.client_key.is_some() && tls.client_cert.is_none() {
+            return Err(format!("`{key}.client_key` has no `{key}.client_cert`: write both or none"));
         }
         for (name, pem) in [("client_cert", &tls.client_cert), ("ca", &tls.ca)] {
             if pem.as_ref().is_some_and(|pem| !has_certificates(pem.expose().as_bytes())) {

@@ -115,8 +115,7 @@ impl WrittenForward {
                 "`{prefix}.tls` needs an https:// address in `{prefix}.to`: without TLS it does nothing"
             ));
         }
-        let added: Vec<StaticHeader> = self.auth.iter().cloned().collect();
-        if signing.iter().any(|signing| !signing.written_by_it(&added).is_empty()) {
+        if signing.iter().any(|signing| !signing.written_by_it(self.auth.as_slice()).is_empty()) {
             errors.push(format!(
                 "`{prefix}.auth` is a header that `{prefix}.sign` = \"provider\" writes itself: remove one of the two"
             ));

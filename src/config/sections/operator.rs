@@ -97,29 +97,18 @@ pub enum TokenRole {
 /// Accepts only a token hash, or a token of at least 16 bytes. A shorter token could be guessed, because the operator
 /// listener does not rate-limit authentication attempts.
 fn usable(setting: &str, secret: Secret) -> Result<Secret, String> {
-    if secret.expose().starts_with(TokenHash::PREFIX) {
-        return match TokenHash::parse(secret.expose()) {
-            Some(_) => Ok(secret),
-            None => Err(format!(
-                "`{setting}` ({}) is not a valid hash: sha256: must be followed by 64 hexadecimal digits; \
-                 `hookgate token` makes a token and its hash",
-                secret.reference()
-            )),
-        };
-    }
-    if secret.expose().trim() != secret.expose() {
-        return Err(format!(
-            "`{setting}` ({}) has white space around it, which no request can carry: remove it",
-            secret.reference()
-        ));
-    }
-    if secret.expose().len() >= 16 {
+    let text = secret.expose();
+    let why = if text.starts_with(TokenHash::PREFIX) && TokenHash::parse(text).is_none() {
+        "is not a valid hash: sha256: must be followed by 64 hexadecimal digits; `hookgate token` makes a token and \
+         its hash"
+    } else if text.trim() != text {
+        "has white space around it, which no request can carry: remove it"
+    } else if text.len() < 16 {
+        "is shorter than 16 bytes and could be guessed: make one with `hookgate token`"
+    } else {
         return Ok(secret);
-    }
-    Err(format!(
-        "`{setting}` ({}) is shorter than 16 bytes and could be guessed: make one with `hookgate token`",
-        secret.reference()
-    ))
+    };
+    Err(format!("`{setting}` ({}) {why}", secret.reference()))
 }
 
 /// The SHA-256 hash of an operator token. In the configuration, it is written as `sha256:` followed by 64 hexadecimal

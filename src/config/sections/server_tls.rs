@@ -52,29 +52,24 @@ pub struct PemFile {
 impl ServerTls {
     /// Loads the certificate and its private key. An error names the invalid file, but never quotes its content.
     pub(crate) fn read(&self) -> Result<CertifiedKey, String> {
-        let (cert, key) = (&self.cert.file, &self.key.file);
-        let chain: Vec<_> = CertificateDer::pem_slice_iter(&pem("cert", cert)?).filter_map(Result::ok).collect();
+        let chain: Vec<_> =
+            CertificateDer::pem_slice_iter(&pem("cert", &self.cert.file)?).filter_map(Result::ok).collect();
+        let cert = self.cert.file.display();
+        let key = self.key.file.display();
         if chain.is_empty() {
             return Err(format!(
-                "`server.tls.cert` ({}) holds no certificate in PEM format: it must begin with -----BEGIN \
-                 CERTIFICATE-----",
-                cert.display()
+                "`server.tls.cert` ({cert}) holds no certificate in PEM format: it must begin with -----BEGIN \
+                 CERTIFICATE-----"
             ));
         }
-        let private = PrivateKeyDer::from_pem_slice(&pem("key", key)?).map_err(|_| {
+        let private = PrivateKeyDer::from_pem_slice(&pem("key", &self.key.file)?).map_err(|_| {
             format!(
-                "`server.tls.key` ({}) holds no private key in PEM format without a passphrase: it must begin with \
-                 -----BEGIN PRIVATE KEY-----",
-                key.display()
+                "`server.tls.key` ({key}) holds no private key in PEM format without a passphrase: it must begin with \
+                 -----BEGIN PRIVATE KEY-----"
             )
         })?;
-        CertifiedKey::from_der(chain, private, &ring::default_provider()).map_err(|error| {
-            format!(
-                "`server.tls.key` ({}) is not the key of `server.tls.cert` ({}): {error}",
-                key.display(),
-                cert.display()
-            )
-        })
+        CertifiedKey::from_der(chain, private, &ring::default_provider())
+            .map_err(|error| format!("`server.tls.key` ({key}) is not the key of `server.tls.cert` ({cert}): {error}"))
     }
 }
 

@@ -87,10 +87,7 @@ fn is_plain(name: &str) -> bool {
 impl fmt::Display for DatabaseUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // Query parameters may hold a password too (`?password=`), so all of them are left out.
-        let mut shown = match Url::parse(self.expose()) {
-            Ok(url) => url,
-            Err(_) => return write!(f, "{} (unreadable)", self.reference()),
-        };
+        let Ok(mut shown) = Url::parse(self.expose()) else { return write!(f, "{} (unreadable)", self.reference()) };
         if shown.password().is_some() {
             let _ = shown.set_password(Some("hidden"));
         }
