@@ -49,15 +49,14 @@ pub(super) fn grouped(command: clap::Command) -> clap::Command {
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory;
-
-    use super::*;
-    use crate::cli::Cli;
+    use crate::cli::definition;
 
     #[test]
     fn every_command_is_in_exactly_one_group() {
-        let mut grouped: Vec<&str> = GROUPS.iter().flat_map(|(_, names)| names.iter().copied()).collect();
-        let command = Cli::command();
+        let help = definition().render_long_help().to_string();
+        let groups = help.split("Options:").next().unwrap().lines().filter(|line| line.starts_with("  "));
+        let mut grouped: Vec<&str> = groups.filter_map(|line| line.split_whitespace().next()).collect();
+        let command = definition();
         let mut there: Vec<&str> = command.get_subcommands().map(clap::Command::get_name).collect();
         grouped.sort_unstable();
         there.sort_unstable();
@@ -66,7 +65,7 @@ mod tests {
 
     #[test]
     fn the_help_shows_groups_examples_and_exit_codes() {
-        let help = grouped(Cli::command()).render_long_help().to_string();
+        let help = definition().render_long_help().to_string();
         for part in ["Usage: hookgate", "Get started:", "Run a gateway", "--config", "Examples:", "Exit codes:"] {
             assert!(help.contains(part), "{part} is missing in:\n{help}");
         }
@@ -77,6 +76,6 @@ mod tests {
 
     #[test]
     fn the_definition_of_the_command_line_holds_together() {
-        grouped(Cli::command()).debug_assert();
+        definition().debug_assert();
     }
 }

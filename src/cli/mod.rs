@@ -152,9 +152,14 @@ fn operator_commands() -> impl Iterator<Item = &'static operations::Command> {
     FEATURES.iter().flat_map(|feature| feature.commands)
 }
 
-fn parse(args: impl IntoIterator<Item = OsString>) -> Result<(Cli, ArgMatches), clap::Error> {
+/// The whole command line.
+fn definition() -> clap::Command {
     let command = Cli::command().subcommands(operator_commands().map(|command| (command.define)()));
-    let matches = help::grouped(Command::augment_subcommands(command)).try_get_matches_from(args)?;
+    help::grouped(Command::augment_subcommands(command))
+}
+
+fn parse(args: impl IntoIterator<Item = OsString>) -> Result<(Cli, ArgMatches), clap::Error> {
+    let matches = definition().try_get_matches_from(args)?;
     Ok((Cli::from_arg_matches(&matches)?, matches))
 }
 
