@@ -66,7 +66,7 @@ pub(crate) async fn follow(worker: Arc<Worker>, pool: PgPool) {
 
 /// Asks the step's `verify`, if that is possible.
 async fn check(worker: &Worker, handler: Option<&Handler>, call: &Abandoned) -> Result<Finding, HandlerError> {
-    let impossible = |why: &str| Err(HandlerError::because(why).permanent());
+    let impossible = |why: &str| Err(HandlerError::permanently(why));
     if !call.verifies {
         // The job may have been cancelled while it runs, and then it can still store the result.
         return match Duration::try_from_secs_f64(-call.quiet) {

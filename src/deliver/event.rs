@@ -20,7 +20,7 @@ pub(super) fn for_handler(payload: Payload, job: &Job, handler: &Handler) -> Res
     if handler.kind != HandlerKind::Forward && count > 1 {
         let why =
             format!("queued for a forward of this name: it stands for {count} events, and this handler takes one");
-        return Err(HandlerError::because(why).permanent());
+        return Err(HandlerError::permanently(why));
     }
     Ok(delivery)
 }

@@ -117,7 +117,7 @@ async fn load(worker: &Worker, job: &Job) -> sqlx::Result<Loaded> {
     };
     match read_in_turn(worker, loading).await {
         Ok(stored) => {
-            Ok((stored.ok_or_else(|| HandlerError::because("the payload is past its retention").permanent()), reserved))
+            Ok((stored.ok_or_else(|| HandlerError::permanently("the payload is past its retention")), reserved))
         }
         // The payload will never become readable. Count a failed attempt, so that the job's retry limit applies.
         Err(error) if is_of_the_payload(&error) => {

@@ -114,7 +114,7 @@ impl Forwarder {
             configured: &self.headers,
         };
         let headers = headers::outgoing(delivery, facts).map_err(|error| {
-            HandlerError::because(format!("it cannot be signed as its provider would: {error}")).permanent()
+            HandlerError::permanently(format!("it cannot be signed as its provider would: {error}"))
         })?;
         // The caller of a command fetches the answer as the command's result.
         let wants_answer = self.settings.respond || delivery.provider.takes_commands();
@@ -125,7 +125,7 @@ impl Forwarder {
     /// Notes for the attempt's record what is known of a failure. Returns the error that decides the job's next state.
     pub(super) fn record(&self, failure: Failure, cx: &mut Context) -> HandlerError {
         match failure {
-            Failure::Unsendable(why) => HandlerError::because(why).permanent(),
+            Failure::Unsendable(why) => HandlerError::permanently(why),
             Failure::Unreachable(why) => {
                 cx.set_sent(false);
                 HandlerError::because(why)
@@ -144,7 +144,7 @@ impl Forwarder {
                     Retry::Later(None) => HandlerError::because(why),
                     Retry::Later(Some(wait)) => HandlerError::because(why).retry_after(wait),
                     Retry::AfterPause(asked) => self.pause(&why, asked),
-                    Retry::Never => HandlerError::because(why).permanent(),
+                    Retry::Never => HandlerError::permanently(why),
                 }
             }
         }

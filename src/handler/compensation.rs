@@ -60,9 +60,9 @@ pub(super) fn message_id(step: Uuid) -> Uuid {
 
 /// How to undo a step if its job is marked dead or rejected.
 pub(super) struct Undo {
-    job: JobKey,
-    handler: String,
-    topic: String,
+    pub(super) job: JobKey,
+    pub(super) handler: String,
+    pub(super) topic: String,
     /// The compensation's payload, serialized as JSON.
     payload: String,
     operation: String,
@@ -88,18 +88,6 @@ impl Undo {
     /// the job needs it.
     pub(super) fn left_to_others(cx: &Context) -> Self {
         Self { topic: String::new(), ..Self::new(cx, String::new(), "null".to_owned()) }
-    }
-
-    pub(super) fn job(&self) -> JobKey {
-        self.job
-    }
-
-    pub(super) fn handler(&self) -> &str {
-        &self.handler
-    }
-
-    pub(super) fn topic(&self) -> &str {
-        &self.topic
     }
 
     /// Builds the compensation message. Its id depends only on the step, and the outbox ignores a repeated id, so each

@@ -70,7 +70,7 @@ impl Dependency {
         if self.name.is_empty() || self.name.len() > names::LONGEST {
             let (longest, len) = (names::LONGEST, self.name.len());
             let why = format!("a dependency's name has 1 to {longest} bytes, and this one has {len}");
-            return Err(HandlerError::because(why).permanent());
+            return Err(HandlerError::permanently(why));
         }
         let begun = |is_probe| DependencyCall {
             is_probe,

@@ -53,6 +53,11 @@ impl HandlerError {
         Self { outcome: Outcome::Failed { retry_after: Some(wait) }, ..self }
     }
 
+    /// Creates a permanent error from a message.
+    pub(crate) fn permanently(text: impl Into<String>) -> Self {
+        Self::because(text).permanent()
+    }
+
     /// Creates an error that postpones the job by `wait`, because a resource that the handler needs is unavailable.
     pub(crate) fn deferred(wait: Duration, text: String) -> Self {
         Self { outcome: Outcome::Deferred { wait }, cause: Cause::Text(text) }

@@ -88,7 +88,7 @@ impl Journal {
     /// Whether a handler is registered for this compensation.
     pub(super) async fn can_undo(&self, undo: &Undo) -> sqlx::Result<bool> {
         let Self::Stored { pool, .. } = self else { return Ok(true) };
-        compensations::is_taken(&mut *single(pool).await?, undo.handler(), undo.topic()).await
+        compensations::is_taken(&mut *single(pool).await?, &undo.handler, &undo.topic).await
     }
 
     /// Restarts the `key_ttl` period of an unfinished step. Call this if the step's earlier calls are known to have had
@@ -138,6 +138,6 @@ async fn register_compensation(
         return Ok(StepState::Ended(result));
     }
     let message = undo.message(wanted, &result).map_err(|error| sqlx::Error::Encode(error.into()))?;
-    let is_there = compensations::insert(conn, keys, undo.job(), wanted.key, &message).await?;
+    let is_there = compensations::insert(conn, keys, undo.job, wanted.key, &message).await?;
     Ok(if is_there { StepState::Ended(result) } else { StepState::Undone(result) })
 }

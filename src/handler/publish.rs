@@ -77,11 +77,11 @@ impl Publish<'_> {
                 "`{}` is not a topic: use 1 to {LONGEST_TOPIC} bytes without spaces, such as `order.paid`",
                 topic.escape_debug()
             );
-            return Err(HandlerError::because(why).permanent());
+            return Err(HandlerError::permanently(why));
         }
         let payload = payload.map_err(|error| {
             let kind = error.classify();
-            HandlerError::because(format!("the message on `{topic}` can't be written as JSON ({kind:?})")).permanent()
+            HandlerError::permanently(format!("the message on `{topic}` can't be written as JSON ({kind:?})"))
         })?;
         let received = || cx.delivery().headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes()));
         // Handling a message can publish another message, and so on. To detect endless loops, a header counts the
@@ -95,7 +95,7 @@ impl Publish<'_> {
                  break the loop",
                 before + 1
             );
-            return Err(HandlerError::because(why).permanent());
+            return Err(HandlerError::permanently(why));
         }
         let hops = i32::try_from(hops::so_far(received())).unwrap_or(i32::MAX);
         let said = MessageContent { topic: &topic, key: key.as_deref(), payload: &payload, name: name.as_deref() };

@@ -35,7 +35,7 @@ impl Context {
     /// Registers a step. Fails if its name is invalid or already used in this run, or if `cx.tx()` was called before.
     pub(in crate::handler) fn enter(&self, name: &str) -> Result<(), HandlerError> {
         step::check_name(name)?;
-        let refused = |why: String| Err(HandlerError::because(why).permanent());
+        let refused = |why: String| Err(HandlerError::permanently(why));
         if self.writes {
             return refused(format!(
                 "step `{name}` comes after `cx.tx()`: call other systems before you write, because a transaction can't undo a call"

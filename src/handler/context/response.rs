@@ -23,13 +23,11 @@ impl Context {
     /// If the status is 400 or above, most providers send the event again. They then get the same response.
     pub fn respond(&mut self, status: u16, content_type: &str, body: impl Into<Bytes>) -> Result<(), HandlerError> {
         if !self.parts.responds {
-            return Err(HandlerError::because(
+            return Err(HandlerError::permanently(
                 "cx.respond in a handler that does not respond: add .respond() to the handler's definition",
-            )
-            .permanent());
+            ));
         }
-        self.answer =
-            Some(answer(status, content_type, body.into()).map_err(|why| HandlerError::because(why).permanent())?);
+        self.answer = Some(answer(status, content_type, body.into()).map_err(|why| HandlerError::permanently(why))?);
         Ok(())
     }
 
@@ -57,7 +55,7 @@ impl Context {
 pub(in crate::handler) fn result(value: &impl Serialize) -> Result<Answer, HandlerError> {
     let body = serde_json::to_vec(value).map_err(|error| HandlerError::from(error).permanent())?;
     let answer = answer(200, "application/json", body.into());
-    answer.map_err(|why| HandlerError::because(why.replace("respond", "result")).permanent())
+    answer.map_err(|why| HandlerError::permanently(why.replace("respond", "result")))
 }
 
 fn answer(status: u16, content_type: &str, body: Bytes) -> Result<Answer, String> {

@@ -41,7 +41,7 @@ impl Context {
     async fn open(&self) -> Result<sqlx::Transaction<'static, Postgres>, HandlerError> {
         let parts = &self.parts;
         let Some(pool) = &parts.pool else {
-            return Err(HandlerError::because("this handler runs without a database").permanent());
+            return Err(HandlerError::permanently("this handler runs without a database"));
         };
         let mark = handler_tx::mark(parts.token, self.left());
         self.patiently(begin_with(pool, &mark)).await

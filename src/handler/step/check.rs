@@ -65,7 +65,7 @@ pub(crate) async fn check_call(
             Some(finding) = found.recv() => finding,
             ended = handler.runner.run(&mut cx) => {
                 ended?;
-                Err(HandlerError::because("the handler no longer reaches the step").permanent())
+                Err(HandlerError::permanently("the handler no longer reaches the step"))
             }
         }
     });
@@ -101,7 +101,7 @@ impl Check {
         }
         let answer = match verify {
             Some(verify) => verify(wanted.key.to_string()).await,
-            None => Err(HandlerError::because("the step no longer has `.verify(…)`").permanent()),
+            None => Err(HandlerError::permanently("the step no longer has `.verify(…)`")),
         };
         // The receiver is gone only if this run is being dropped.
         let _ = self.findings.send(answer.and_then(|found| self.finding(found, wanted, undo, wait)));

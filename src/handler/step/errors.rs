@@ -37,11 +37,10 @@ pub(super) fn too_early(name: &str, pause: Duration) -> HandlerError {
 }
 
 pub(super) fn undone(name: &str) -> HandlerError {
-    HandlerError::because(format!(
+    HandlerError::permanently(format!(
         "step `{name}` was undone by its compensation after its job was marked dead or rejected, so this job can't \
          continue from it. If the work is still wanted, start it again with a new event"
     ))
-    .permanent()
 }
 
 pub(super) fn being_undone(name: &str, pause: Duration) -> HandlerError {
@@ -50,12 +49,11 @@ pub(super) fn being_undone(name: &str, pause: Duration) -> HandlerError {
 
 /// `message` is the delivery of the compensation whose job is dead.
 pub(super) fn not_undone(name: &str, message: Uuid) -> HandlerError {
-    HandlerError::because(format!(
+    HandlerError::permanently(format!(
         "step `{name}` made no call: the compensation of its earlier call is dead, rejected or cancelled, so that call \
          may still be in effect. Run the compensation with `hookgate replay {message}`, then replay this job. To make \
          the call without that, give the work another business key in `.for_key(…)`"
     ))
-    .permanent()
 }
 
 pub(super) fn other_input(name: &str, key: Uuid, is_shared: bool) -> HandlerError {
@@ -64,24 +62,23 @@ pub(super) fn other_input(name: &str, key: Uuid, is_shared: bool) -> HandlerErro
     } else {
         "Make the handler pass the same input in every attempt, then replay this job"
     };
-    HandlerError::because(format!(
+    HandlerError::permanently(format!(
         "step `{name}` made no call: it has already begun with another `.input(…)`, under the idempotency key {key}. \
          {advice}"
     ))
-    .permanent()
 }
 
 pub(super) fn unwritable_input(name: &str, error: &serde_json::Error) -> HandlerError {
     let kind = error.classify();
-    HandlerError::because(format!("the input of step `{name}` can't be written as JSON ({kind:?}): pass another type"))
-        .permanent()
+    HandlerError::permanently(format!(
+        "the input of step `{name}` can't be written as JSON ({kind:?}): pass another type"
+    ))
 }
 
 /// The error for a result that can't be serialized. serde_json's message is left out, because it may quote the result.
 pub(super) fn unwritable(name: &str, error: &serde_json::Error) -> HandlerError {
     let kind = error.classify();
-    HandlerError::because(format!(
+    HandlerError::permanently(format!(
         "the result of step `{name}` can't be written as JSON ({kind:?}): return another type"
     ))
-    .permanent()
 }

@@ -200,7 +200,7 @@ where
 pub(super) fn check_name(name: &str) -> Result<(), HandlerError> {
     if name.is_empty() || name.len() > LONGEST_NAME || name.contains('\0') {
         let why = format!("a step's name has 1 to {LONGEST_NAME} bytes and no U+0000, and this one has {}", name.len());
-        return Err(HandlerError::because(why).permanent());
+        return Err(HandlerError::permanently(why));
     }
     Ok(())
 }

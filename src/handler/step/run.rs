@@ -165,19 +165,17 @@ async fn undoable(
 ) -> Result<Undo, HandlerError> {
     let payload = payload.map_err(|error| {
         let kind = error.classify();
-        HandlerError::because(format!(
+        HandlerError::permanently(format!(
             "the payload of the compensation of step `{name}` can't be written as JSON ({kind:?})"
         ))
-        .permanent()
     })?;
     let undo = Undo::new(cx, handler, payload);
     if !cx.patiently(cx.journal().can_undo(&undo)).await? {
-        return Err(HandlerError::because(format!(
+        return Err(HandlerError::permanently(format!(
             "step `{name}` names `{handler}` for its compensation, and no handler of this name takes compensations: add \
              `.handler(compensation(\"{handler}\").run(…))`",
-            handler = undo.handler()
-        ))
-        .permanent());
+            handler = undo.handler
+        )));
     }
     cx.set_undoable();
     Ok(undo)
@@ -196,13 +194,12 @@ fn ended<T: DeserializeOwned>(wanted: StepRequest<'_>, state: StepState) -> Resu
 pub(super) fn read<T: DeserializeOwned>(name: &str, result: &[u8]) -> Result<T, HandlerError> {
     if result.is_empty() {
         let why = format!("the result of step `{name}` was erased with its delivery, and the call is not made again");
-        return Err(HandlerError::because(why).permanent());
+        return Err(HandlerError::permanently(why));
     }
     from_json(result, "").map_err(|why| {
-        HandlerError::because(format!(
+        HandlerError::permanently(format!(
             "the stored result of step `{name}` does not fit its type: {why}. Make the type compatible with results \
              that were stored earlier"
         ))
-        .permanent()
     })
 }
