@@ -37,17 +37,14 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chrono::Utc;
-use hookgate_providers::Provider;
 use http::header::CONTENT_TYPE;
-use http::{HeaderMap, HeaderName, HeaderValue};
+use http::{HeaderName, HeaderValue};
 use sqlx::postgres::{PgConnection, PgPool};
 use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::database::begin_with;
 use crate::gateway::Builder;
-use crate::handler::envelope::Envelope;
 use crate::handler::{Context, ContextParts, Delivery, Handler, Journal, Rehearsal, SharedState};
 use crate::outbound::Names;
 use crate::receive::keys::TestServer;
@@ -68,26 +65,7 @@ pub struct Event {
 /// Creates a test event with the given source, event type and JSON payload.
 pub fn event(source: &str, event_type: &str, payload: serde_json::Value) -> Event {
     Event {
-        delivery: Delivery {
-            id: Uuid::now_v7(),
-            event: 0,
-            source: source.to_owned(),
-            provider: &Provider::DEFAULT,
-            event_type: Some(event_type.to_owned()),
-            received_at: Utc::now(),
-            headers: HeaderMap::new(),
-            content_type: Some("application/json".to_owned()),
-            body: payload.to_string().into(),
-            event_id: None,
-            version: None,
-            element: None,
-            indexes: Vec::new(),
-            ordering_key: None,
-            sequence: None,
-            replay: false,
-            origin: Some(Uuid::new_v4()),
-            envelope: Envelope::default(),
-        },
+        delivery: Delivery::made_up(source, event_type, payload.to_string().into()),
         state: SharedState::default(),
         attempt: 1,
     }

@@ -123,7 +123,7 @@ impl Breakers {
         };
         let began = Instant::now();
         let read = async { store::read(&mut *single(&self.pool).await?, &names).await };
-        let rows = within_time_limit(read).await;
+        let rows = with_timeout(TIME_LIMIT, read).await;
         if began.elapsed() >= STALE {
             // The read took so long that the cache already counts as stale again, so reset `read_at`. Otherwise, while
             // the pool is busy, every search for jobs would wait for another slow read.
@@ -218,7 +218,7 @@ impl Breakers {
         match self.availability(name) {
             Availability::Closed => Ok(false),
             Availability::Open(left) => Err(left),
-            Availability::Due => match within_time_limit(self.claim_probe(name, by, lasting)).await {
+            Availability::Due => match with_timeout(TIME_LIMIT, self.claim_probe(name, by, lasting)).await {
                 Ok(Some(is_probe)) => Ok(is_probe),
                 Ok(None) => Err(STALE),
                 Err(error) => {
@@ -268,7 +268,7 @@ impl Breakers {
         if !self.may_change_state(name, report, is_probe) {
             return;
         }
-        let written = within_time_limit(async {
+        let written = with_timeout(TIME_LIMIT, async {
             // Write one report at a time. Otherwise a burst of failures could take all connections of the pool, which
             // this worker's heartbeat also needs.
             let _turn = self.turn.acquire().await.map_err(|_| sqlx::Error::PoolClosed)?;
@@ -347,8 +347,4 @@ impl std::fmt::Debug for Breakers {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Breakers").field("policy", &self.policy.load()).finish_non_exhaustive()
     }
-}
-
-async fn within_time_limit<T>(exchange: impl Future<Output = sqlx::Result<T>>) -> sqlx::Result<T> {
-    with_timeout(TIME_LIMIT, exchange).await
 }

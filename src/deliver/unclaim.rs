@@ -64,10 +64,7 @@ async fn try_unclaim(pool: &PgPool, target: ClaimTarget, token: Token, reason: U
 /// alone.
 pub(super) async fn sweep(worker: &Worker, pool: &PgPool) -> sqlx::Result<()> {
     const WHY: &str = "its worker lost sight of it";
-    let claimed = {
-        let mut conn = single(pool).await?;
-        workers::held_by(&mut conn, worker.id).await?
-    };
+    let claimed = workers::held_by(&mut *single(pool).await?, worker.id).await?;
     // Check `own_claims` only after reading the database. A claim is added to `own_claims` before it commits. So any
     // new claim that the query saw is already there, and does not look orphaned.
     for (target, n) in claimed.into_iter().filter(|(target, n)| !worker.own_claims.contains(*n, *target)) {

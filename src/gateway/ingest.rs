@@ -87,10 +87,8 @@ async fn ingest(
     let ProcessState { config, pools, wake, answers, data_keys, reloadable, tracer } = process;
     let unreachable = || Error::database("the database can't be reached");
     let table = registry::load(&pools.ingest).await.map_err(unreachable())?;
-    let now = {
-        let mut conn = database::single(&pools.ingest).await.map_err(unreachable())?;
-        partitions::now(&mut conn).await.map_err(unreachable())?
-    };
+    let now = async { partitions::now(&mut *database::single(&pools.ingest).await?).await };
+    let now = now.await.map_err(unreachable())?;
     let clock = Arc::new(DatabaseClock::new(now));
     let writer = Arc::new(Writer::new(
         pools.ingest.clone(),

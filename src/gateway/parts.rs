@@ -12,7 +12,7 @@ use super::running::Running;
 use super::{Database, Listeners, Program, ingest, worker};
 use crate::answers::Answers;
 use crate::config::{ProcessRole, Settings};
-use crate::database::{self, Pools, begin, single};
+use crate::database::{self, Pools, begin, query, single};
 use crate::embedded::Embedded;
 use crate::handler::{Handler, SharedState};
 use crate::in_force::own_process::OwnProcess;
@@ -125,11 +125,7 @@ async fn open_payloads(keys: &DataKeys, config: &Settings, pools: &Pools) -> Res
 /// Registers the sources if this process has the ingest role, and the handlers if it has the worker role.
 async fn declare(config: &Settings, handlers: &[Handler], file: &FileSettings, pools: &Pools) -> Result<(), Error> {
     if config.server.roles.contains(&ProcessRole::Worker) && !config.forwards.is_empty() {
-        let forgotten = async {
-            let mut conn = single(&pools.operator).await?;
-            forget_former_breakers(&mut conn, config, handlers).await?;
-            conn.done().await
-        };
+        let forgotten = query(&pools.operator, async |conn| forget_former_breakers(conn, config, handlers).await);
         forgotten.await.map_err(Error::database("the breakers of former destinations can't be deleted"))?;
     }
     // Transaction: the sources, handlers and limits commit together.

@@ -13,7 +13,7 @@ use super::Database;
 use super::reload::Reload;
 use crate::Error;
 use crate::admin::ReloadRequest;
-use crate::database::{single, with_timeout};
+use crate::database::{query, with_timeout};
 use crate::deliver::Worker;
 use crate::store::workers;
 use crate::telemetry::traces::Tracer;
@@ -90,13 +90,13 @@ impl Running {
 
     /// Spawns the worker's main loop. If the loop exits before shutdown, the process fails its readiness check.
     pub(super) fn work(&mut self, worker: Arc<Worker>, grace: Duration) {
-        let looking = Arc::clone(&worker);
+        let polling = Arc::clone(&worker);
         let running = self.watched(async move {
-            let ended = tokio::spawn(Arc::clone(&looking).run(grace)).await;
-            if !looking.stop.is_cancelled() {
+            let ended = tokio::spawn(Arc::clone(&polling).run(grace)).await;
+            if !polling.stop.is_cancelled() {
                 let why = ended.err().map_or_else(|| "it ended".to_owned(), |error| error.to_string());
                 tracing::error!(why, "worker.crashed: this process claims no more jobs; restart it");
-                let _ = looking.crashed.set(why);
+                let _ = polling.crashed.set(why);
             }
         });
         self.worker = Some((worker, running));
@@ -202,7 +202,8 @@ impl Running {
         // Delete the worker's row only now that heartbeats have stopped. A later heartbeat would register the worker
         // again.
         if let Some(worker) = worker
-            && let Err(error) = with_timeout(LEAVING, leave(&worker)).await
+            && let Err(error) =
+                with_timeout(LEAVING, query(&worker.pool, async |conn| workers::leave(conn, worker.id).await)).await
         {
             tracing::warn!(%error, "worker.leave_failed: its row goes when its lease is over");
         }
@@ -213,12 +214,6 @@ impl Running {
         }
         self.database.close(self.grace).await;
     }
-}
-
-async fn leave(worker: &Worker) -> sqlx::Result<()> {
-    let mut conn = single(&worker.pool).await?;
-    workers::leave(&mut conn, worker.id).await?;
-    conn.done().await
 }
 
 async fn ended(role: &'static str, task: Option<JoinHandle<()>>) {

@@ -40,6 +40,30 @@ pub struct Delivery {
 }
 
 impl Delivery {
+    /// A new event with a JSON body, for tests.
+    pub(crate) fn made_up(source: &str, event_type: &str, body: Bytes) -> Self {
+        Self {
+            id: Uuid::now_v7(),
+            event: 0,
+            source: source.to_owned(),
+            provider: &Provider::DEFAULT,
+            event_type: Some(event_type.to_owned()),
+            received_at: Utc::now(),
+            headers: HeaderMap::new(),
+            content_type: Some("application/json".to_owned()),
+            body,
+            event_id: None,
+            version: None,
+            element: None,
+            indexes: Vec::new(),
+            ordering_key: None,
+            sequence: None,
+            replay: false,
+            origin: Some(Uuid::new_v4()),
+            envelope: Envelope::default(),
+        }
+    }
+
     /// Gives an event that came by GET its query as a form body.
     pub(crate) fn with_query_as_body(mut self) -> Self {
         if let Some(form) = self.envelope.form(self.provider, &self.body) {
@@ -186,22 +210,9 @@ impl fmt::Debug for Delivery {
 pub(crate) fn sample() -> Delivery {
     Delivery {
         id: Uuid::from_u128(0x0190_0000_0000_7000_8000_0000_0000_0001),
-        event: 0,
-        source: "stripe".to_owned(),
-        provider: &Provider::DEFAULT,
-        event_type: Some("invoice.paid".to_owned()),
         received_at: DateTime::UNIX_EPOCH,
-        headers: HeaderMap::new(),
-        content_type: Some("application/json".to_owned()),
-        body: Bytes::from_static(b"{}"),
-        event_id: None,
-        version: None,
-        element: None,
-        indexes: Vec::new(),
         ordering_key: Some("in_1".to_owned()),
-        sequence: None,
-        replay: false,
         origin: None,
-        envelope: Envelope::default(),
+        ..Delivery::made_up("stripe", "invoice.paid", Bytes::from_static(b"{}"))
     }
 }

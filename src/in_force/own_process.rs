@@ -14,7 +14,7 @@ use super::comparison::compare;
 use super::report::{self, About, Notice};
 use super::{FileSettings, announcement};
 use crate::config::{ProcessRole, Retention};
-use crate::database::{polled, single, with_timeout};
+use crate::database::{polled, query, single, with_timeout};
 use crate::store::configuration::Limits;
 use crate::store::processes::{self, ProcessRow};
 use crate::store::registry;
@@ -22,7 +22,7 @@ use crate::store::search::Stamp;
 use crate::telemetry::outage;
 
 /// How often to look whether the configuration in force has changed.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL: Duration = Duration::from_secs(1);
 /// How often to tell the database that this process runs.
 const BEAT: Duration = Duration::from_secs(5);
 const TIME_LIMIT: Duration = Duration::from_secs(30);
@@ -141,7 +141,7 @@ impl OwnProcess {
     pub(crate) async fn follow(self: Arc<Self>) {
         let mut beaten = Instant::now();
         loop {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL).await;
             let mut state = self.lock().await;
             outage::noted("configuration", &with_timeout(TIME_LIMIT, self.poll(&mut state, &mut beaten)).await);
         }
@@ -149,11 +149,7 @@ impl OwnProcess {
 
     async fn poll(&self, state: &mut FileState, beaten: &mut Instant) -> sqlx::Result<()> {
         if beaten.elapsed() >= BEAT {
-            let beat = async {
-                let mut conn = single(&self.pool).await?;
-                let is_known = processes::beat(&mut conn, self.id).await?;
-                conn.done().await.map(|()| is_known)
-            };
+            let beat = query(&self.pool, async |conn| processes::beat(conn, self.id).await);
             if !polled(beat).await? {
                 state.compared = None;
             }
@@ -171,9 +167,7 @@ impl OwnProcess {
 
     /// Tells the database that this process has ended.
     pub(crate) async fn leave(&self) -> sqlx::Result<()> {
-        let mut conn = single(&self.pool).await?;
-        processes::leave(&mut conn, self.id).await?;
-        conn.done().await
+        query(&self.pool, async |conn| processes::leave(conn, self.id).await).await
     }
 }
 

@@ -1,8 +1,9 @@
 //! Loads the listener's TLS certificate, and reloads it when its files change, without interrupting connections.
 
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
 use rustls::ServerConfig;
 use rustls::crypto::ring;
 use rustls::server::{ClientHello, ResolvesServerCert};
@@ -14,7 +15,7 @@ use crate::config::ServerTls;
 
 /// How often the certificate files are checked for changes. Reading them is cheap, and a short delay after a renewal is
 /// harmless.
-const BETWEEN_LOOKS: Duration = Duration::from_secs(2);
+const POLL: Duration = Duration::from_secs(2);
 
 /// The certificate and TLS settings of a listener.
 #[derive(Debug)]
@@ -25,23 +26,17 @@ pub(crate) struct Certificates {
 }
 
 #[derive(Debug)]
-struct CurrentCertificate(RwLock<Arc<CertifiedKey>>);
-
-impl CurrentCertificate {
-    fn now(&self) -> Arc<CertifiedKey> {
-        Arc::clone(&self.0.read().unwrap_or_else(PoisonError::into_inner))
-    }
-}
+struct CurrentCertificate(ArcSwap<CertifiedKey>);
 
 impl ResolvesServerCert for CurrentCertificate {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        Some(self.now())
+        Some(self.0.load_full())
     }
 }
 
 impl Certificates {
     pub(crate) fn open(files: &ServerTls) -> Result<Self, Error> {
-        let current = Arc::new(CurrentCertificate(RwLock::new(Arc::new(files.read().map_err(Error::contradiction)?))));
+        let current = Arc::new(CurrentCertificate(ArcSwap::from_pointee(files.read().map_err(Error::contradiction)?)));
         let mut settings = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_safe_default_protocol_versions()
             .map_err(Error::configuration)?
@@ -60,7 +55,7 @@ impl Certificates {
     pub(crate) async fn keep(self: Arc<Self>) {
         let mut said = None;
         loop {
-            tokio::time::sleep(BETWEEN_LOOKS).await;
+            tokio::time::sleep(POLL).await;
             let certificates = Arc::clone(&self);
             let wrong = tokio::task::spawn_blocking(move || certificates.reload_if_changed()).await.unwrap_or_default();
             if wrong != said
@@ -77,9 +72,9 @@ impl Certificates {
     /// Loads the certificate from the files if it has changed. Returns an error text if the files can't be used.
     fn reload_if_changed(&self) -> Option<String> {
         match self.files.read() {
-            Ok(read) if read.cert == self.current.now().cert => None,
+            Ok(read) if read.cert == self.current.0.load_full().cert => None,
             Ok(read) => {
-                *self.current.0.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(read);
+                self.current.0.store(Arc::new(read));
                 tracing::info!("tls.certificate_renewed");
                 None
             }
@@ -109,7 +104,7 @@ mod tests {
         renew();
         let files = ServerTls { cert: PemFile { file: cert.clone() }, key: PemFile { file: key.clone() } };
         let certificates = Certificates::open(&files).unwrap();
-        let first = certificates.current.now();
+        let first = certificates.current.0.load_full();
         let other = generate_simple_self_signed(vec!["other.test".to_owned()]).unwrap();
         let table = [
             (&cert, other.cert.pem(), "is not the key of `server.tls.cert`"),
@@ -121,10 +116,10 @@ mod tests {
             write(broken, with).unwrap();
             let wrong = certificates.reload_if_changed().expect("refused");
             assert!(wrong.contains(named), "{wrong}");
-            assert!(Arc::ptr_eq(&certificates.current.now(), &first));
+            assert!(Arc::ptr_eq(&certificates.current.0.load_full(), &first));
         }
         renew();
         assert_eq!(certificates.reload_if_changed(), None);
-        assert_ne!(certificates.current.now().cert, first.cert);
+        assert_ne!(certificates.current.0.load_full().cert, first.cert);
     }
 }

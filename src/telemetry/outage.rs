@@ -8,11 +8,12 @@
 mod timeouts;
 
 use std::collections::BTreeMap;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use crate::database::without_rows;
+use crate::lock::locked;
 use crate::sqlstate::ErrorClass;
 pub(crate) use timeouts::examine;
 
@@ -45,7 +46,7 @@ pub(crate) fn failed(step: &'static str, error: &sqlx::Error) {
     let said = without_rows(error);
     tracing::debug!(step, error = said, "step.failed");
     let cause = OutageCause::of(step, error);
-    let is_known_away = locked().0.contains_key(&OutageCause::Database);
+    let is_known_away = locked(&OUTAGES).0.contains_key(&OutageCause::Database);
     if cause != OutageCause::Database || is_known_away || !timeouts::defer(step, error) {
         tell(cause, step, &said);
     }
@@ -54,7 +55,7 @@ pub(crate) fn failed(step: &'static str, error: &sqlx::Error) {
 /// Counts a failure towards its outage, and logs a line if one is due.
 fn tell(cause: OutageCause, step: &'static str, said: &str) {
     let news = {
-        let mut outages = locked();
+        let mut outages = locked(&OUTAGES);
         TROUBLED.store(true, Ordering::Relaxed);
         outages.failed(cause, Instant::now())
     };
@@ -80,7 +81,7 @@ pub(crate) fn went_well(step: &'static str) {
         return;
     }
     let over = {
-        let mut outages = locked();
+        let mut outages = locked(&OUTAGES);
         let over = outages.went_well(step, Instant::now());
         TROUBLED.store(!outages.0.is_empty(), Ordering::Relaxed);
         over
@@ -88,10 +89,6 @@ pub(crate) fn went_well(step: &'static str) {
     for (cause, outage) in over {
         tracing::info!(step, seconds = outage.seconds(), failures = outage.failures, "{}", cause.is_over());
     }
-}
-
-fn locked() -> MutexGuard<'static, Outages> {
-    OUTAGES.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The cause of a failed database operation.

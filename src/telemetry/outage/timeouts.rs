@@ -2,7 +2,7 @@
 //! occupy the pool. Only a connection outside of the pools can tell the two apart.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use sqlx::{Connection, PgConnection, PgPool};
@@ -10,6 +10,7 @@ use tokio::sync::Notify;
 
 use super::{OutageCause, tell};
 use crate::database::{with_timeout, without_rows};
+use crate::lock::locked;
 use crate::sqlstate::{ErrorClass, is_at_connection_limit};
 
 /// How long the database may take to accept a connection.
@@ -27,17 +28,13 @@ struct Examinations {
     errors: BTreeMap<&'static str, String>,
 }
 
-fn waiting() -> MutexGuard<'static, Examinations> {
-    WAITING.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// Leaves a timeout to [`examine`]. Returns `false` if the error is no timeout, or if nothing would examine it.
 pub(super) fn defer(step: &'static str, error: &sqlx::Error) -> bool {
     let is_timeout = match error {
         sqlx::Error::Io(error) => error.kind() == std::io::ErrorKind::TimedOut,
         other => matches!(other, sqlx::Error::PoolTimedOut),
     };
-    let mut waiting = waiting();
+    let mut waiting = locked(&WAITING);
     let is_deferred = is_timeout && waiting.examiners > 0;
     if is_deferred {
         waiting.errors.insert(step, without_rows(error));
@@ -50,18 +47,18 @@ struct Examiner;
 
 impl Drop for Examiner {
     fn drop(&mut self) {
-        waiting().examiners -= 1;
+        locked(&WAITING).examiners -= 1;
     }
 }
 
 /// Logs timeouts as an outage or as slowness, until the future is dropped. Takes only the address from `pool`.
 pub(crate) async fn examine(pool: PgPool) {
-    waiting().examiners += 1;
+    locked(&WAITING).examiners += 1;
     let _running = Examiner;
     loop {
         ADDED.notified().await;
         let reached = with_timeout(TIME_LIMIT, reach(&pool)).await;
-        let errors = std::mem::take(&mut waiting().errors);
+        let errors = std::mem::take(&mut locked(&WAITING).errors);
         for (step, said) in errors {
             match &reached {
                 Err(error) if !is_up(error) => tell(OutageCause::Database, step, &without_rows(error)),
