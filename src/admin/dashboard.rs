@@ -52,7 +52,7 @@ impl File {
             "svg" => "image/svg+xml",
             _ => return None,
         };
-        Some(Self { media, plain, tag: format!("W/\"{}\"", tag(plain)) })
+        Some(Self { media, plain, tag: format!("W/\"{}\"", hex::encode(&Sha256::digest(plain)[..8])) })
     }
 
     fn answer(&self, headers: &HeaderMap) -> Response {
@@ -72,10 +72,6 @@ impl File {
         }
         (common, [(header::CONTENT_TYPE, self.media)], self.plain).into_response()
     }
-}
-
-fn tag(plain: &[u8]) -> String {
-    hex::encode(&Sha256::digest(plain)[..8])
 }
 
 /// Returns the dashboard's HTML page if the client accepts HTML. Other clients get the list of API paths instead.

@@ -51,7 +51,8 @@ pub struct OperatorToken {
     pub secret: SecretString,
 }
 
-/// The authenticated caller. A route handler declares this argument to get the caller's name and role.
+/// The authenticated caller. A route handler declares this argument to get the caller's name and role. The role
+/// that a route needs is declared in its table, and checked before the handler runs.
 #[derive(Debug, Clone)]
 pub(crate) struct Caller {
     pub(crate) name: Arc<str>,
@@ -72,55 +73,6 @@ impl<S: Sync> FromRequestParts<S> for Caller {
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
         parts.extensions.get().cloned().ok_or(ApiError::Unauthorized)
-    }
-}
-
-/// An extractor that succeeds only if the caller has at least the role `operate`. A route handler that needs this role
-/// takes the extractor as an argument. The route table can require a higher role.
-#[derive(Debug)]
-pub(crate) struct MayOperate {
-    /// The caller's name, for the audit trail.
-    pub(crate) name: Arc<str>,
-}
-
-impl<S: Sync> FromRequestParts<S> for MayOperate {
-    type Rejection = ApiError;
-
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
-        let caller = Caller::from_request_parts(parts, state).await?;
-        match caller.role {
-            Role::Read | Role::Work => Err(ApiError::RoleTooLow("operate")),
-            Role::Operate | Role::Admin => Ok(Self { name: caller.name }),
-        }
-    }
-}
-
-/// An extractor that succeeds only if the caller may run the jobs of pull handlers.
-#[derive(Debug)]
-pub(crate) struct MayWork;
-
-impl<S: Sync> FromRequestParts<S> for MayWork {
-    type Rejection = ApiError;
-
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
-        let caller = Caller::from_request_parts(parts, state).await?;
-        if caller.role >= Role::Work { Ok(Self) } else { Err(ApiError::RoleTooLow("work")) }
-    }
-}
-
-/// An extractor that succeeds only if the caller is an admin. It guards actions that can't be undone.
-#[derive(Debug)]
-pub(crate) struct MayAdmin {
-    /// The caller's name, for the audit trail.
-    pub(crate) name: Arc<str>,
-}
-
-impl<S: Sync> FromRequestParts<S> for MayAdmin {
-    type Rejection = ApiError;
-
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
-        let caller = Caller::from_request_parts(parts, state).await?;
-        if caller.role >= Role::Admin { Ok(Self { name: caller.name }) } else { Err(ApiError::RoleTooLow("admin")) }
     }
 }
 

@@ -47,7 +47,7 @@ impl<S: Send + Sync, T: RequestBody> FromRequest<S> for Body<T> {
         let body =
             Bytes::from_request(request, state).await.map_err(|refused| match refused.into_response().status() {
                 StatusCode::PAYLOAD_TOO_LARGE => ApiError::TooLarge,
-                _ => ApiError::Invalid("the request body is incomplete".to_owned()),
+                _ => ApiError::invalid("the request body is incomplete"),
             })?;
         T::read(&body).map(Self)
     }

@@ -63,15 +63,9 @@ impl Configured {
         let sources = config.sources.iter().map(|(name, source)| {
             let names = source.secrets.iter().map(|secret| secret.name().map(ToString::to_string));
             let secrets = names.zip(source.keys.iter().map(usage_id_of)).collect();
-            (
-                name.to_string(),
-                ConfiguredSource {
-                    secrets,
-                    provider: source.provider,
-                    address: Address::of(source, &config.server),
-                    kept: config.retention.of(source.retention),
-                },
-            )
+            let address = Address::of(source, &config.server);
+            let kept = config.retention.of(source.retention);
+            (name.to_string(), ConfiguredSource { secrets, provider: source.provider, address, kept })
         });
         let destinations = config.forwards.iter().map(|forward| (forward.name.to_string(), plain(&forward.shown_to())));
         let breakers = config.forwards.iter().filter_map(forward::breaker).collect();
@@ -82,8 +76,7 @@ impl Configured {
     /// Returns the provider's rules. If `source` is configured in this process, the rules include that source's
     /// overrides.
     pub(crate) fn provider(&self, source: &str, provider: &str) -> Option<Provider> {
-        let here = self.sources.get(source).map(|source| source.provider);
-        here.or_else(|| hookgate_providers::find(provider).copied())
+        self.provider_of(source).or_else(|| hookgate_providers::find(provider).copied())
     }
 }
 

@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::error::ApiError;
-use super::parameters::Parameters;
 use crate::store::{JobKey, LaneKey};
 
 /// A page of a list. If `next` is set there may be more rows, even if this page is short or empty.
@@ -46,20 +45,15 @@ pub(crate) fn lane(cursor: &str) -> Result<LaneKey, ApiError> {
 }
 
 pub(crate) fn of_job(key: JobKey) -> String {
-    let mut bytes = [0; 28];
-    bytes[..16].copy_from_slice(key.delivery.as_bytes());
-    for (place, n) in bytes[16..].chunks_exact_mut(4).zip([key.event, key.subscription, key.run]) {
-        place.copy_from_slice(&n.to_be_bytes());
-    }
-    URL_SAFE_NO_PAD.encode(bytes)
+    let numbers = [key.event, key.subscription, key.run].map(i32::to_be_bytes).concat();
+    URL_SAFE_NO_PAD.encode([key.delivery.as_bytes().as_slice(), &numbers].concat())
 }
 
 pub(crate) fn job(cursor: &str) -> Result<JobKey, ApiError> {
     let bytes: [u8; 28] = bytes(cursor)?;
     let number = |at: usize| i32::from_be_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]]);
-    let mut delivery = [0; 16];
-    delivery.copy_from_slice(&bytes[..16]);
-    Ok(JobKey { delivery: Uuid::from_bytes(delivery), event: number(16), subscription: number(20), run: number(24) })
+    let delivery = Uuid::from_bytes(std::array::from_fn(|at| bytes[at]));
+    Ok(JobKey { delivery, event: number(16), subscription: number(20), run: number(24) })
 }
 
 pub(crate) fn of_number(id: i64) -> String {
@@ -72,22 +66,12 @@ pub(crate) fn number(cursor: &str) -> Result<i64, ApiError> {
 
 fn bytes<const N: usize>(cursor: &str) -> Result<[u8; N], ApiError> {
     let decoded = URL_SAFE_NO_PAD.decode(cursor).ok().and_then(|bytes| bytes.try_into().ok());
-    decoded.ok_or_else(|| {
-        ApiError::Invalid("cursor is not valid for this list; use the 'next' of the previous page".to_owned())
-    })
+    decoded.ok_or_else(invalid)
 }
 
-/// Like [`Page::cut`], for rows with numeric ids.
-pub(crate) fn page<T>(items: Vec<T>, limit: i64, id: impl Fn(&T) -> i64) -> Page<T> {
-    Page::cut(items, limit, |last| id(last).to_string())
-}
-
-/// Reads `limit` and `cursor` for a list whose rows have numeric ids.
-pub(crate) fn limits(parameters: &Parameters) -> Result<(i64, i64), ApiError> {
-    let below = parameters.get("cursor").map(str::parse).transpose().map_err(|_| {
-        ApiError::Invalid("cursor is not valid for this list; use the 'next' of the previous page".to_owned())
-    })?;
-    Ok((parameters.limit()?, below.unwrap_or(i64::MAX)))
+/// The error for a cursor that can't be decoded.
+pub(crate) fn invalid() -> ApiError {
+    ApiError::invalid("cursor is not valid for this list; use the 'next' of the previous page")
 }
 
 #[cfg(test)]

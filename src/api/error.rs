@@ -147,6 +147,10 @@ impl Problem {
 }
 
 impl ApiError {
+    pub(crate) fn invalid(detail: &str) -> Self {
+        Self::Invalid(detail.to_owned())
+    }
+
     fn problem(&self) -> Problem {
         match self {
             Self::Unauthorized => Problem {
@@ -232,7 +236,7 @@ impl ApiError {
                 detail: sentence(&format!("the payload can't be read: {why}")),
                 action: "Give this gateway the key that the detail names, and restart it.",
             },
-            Self::Database(error) if is_timeout(error) => Problem {
+            Self::Database(error) if ErrorClass::of(error) == Some(ErrorClass::Canceled) => Problem {
                 kind: ProblemType::SearchTooLong,
                 title: "The search took too long",
                 status: StatusCode::SERVICE_UNAVAILABLE,
@@ -268,10 +272,6 @@ impl From<sqlx::Error> for ApiError {
     }
 }
 
-fn is_timeout(error: &sqlx::Error) -> bool {
-    ErrorClass::of(error) == Some(ErrorClass::Canceled)
-}
-
 /// Whether the error indicates a bug in hookgate: Postgres refused the SQL or returned an unexpected result. A retry
 /// would fail in the same way.
 fn is_our_mistake(error: &sqlx::Error) -> bool {
@@ -297,12 +297,11 @@ impl IntoResponse for ApiError {
         if let Self::Database(error) = &self {
             tracing::error!(error = without_rows(error), problem = kind.name(), "api.query_failed");
         }
+        let reason = |sentence: &str| ConfigurationProblem { severity: "error", sentence: sentence.to_owned() };
         let problems = match &self {
-            Self::NotReloaded(sentences) => Some(sentences.lines()),
+            Self::NotReloaded(sentences) => Some(sentences.lines().map(reason).collect()),
             _ => None,
         };
-        let reason = |sentence: &str| ConfigurationProblem { severity: "error", sentence: sentence.to_owned() };
-        let problems = problems.map(|sentences| sentences.map(reason).collect());
         let shown = ProblemShown { r#type: kind, title, status: status.as_u16(), detail, action, problems };
         let mut response = (status, Json(shown)).into_response();
         let headers = response.headers_mut();

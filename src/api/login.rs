@@ -79,12 +79,12 @@ pub(crate) async fn login(
 ) -> Result<([(HeaderName, HeaderValue); 1], Json<Session>), ApiError> {
     let settings = operator.settings();
     if settings.tokens.is_empty() {
-        return Err(ApiError::Invalid("this gateway has no [[operator.token]], so nobody needs to log in".to_owned()));
+        return Err(ApiError::invalid("this gateway has no [[operator.token]], so nobody needs to log in"));
     }
     // Require JSON, which a cross-site form can't send. Otherwise another site could log the browser in with an
     // attacker's token.
     if !auth::is_json(&headers) {
-        return Err(ApiError::Invalid("a login must be sent as application/json".to_owned()));
+        return Err(ApiError::invalid("a login must be sent as application/json"));
     }
     let token = auth::holder(&settings.tokens, asked.token.trim().as_bytes()).ok_or(ApiError::Unauthorized)?;
     let end = Utc::now().timestamp() + LENGTH.as_secs() as i64;

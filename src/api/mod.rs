@@ -41,6 +41,14 @@ use crate::sealing::DataKeys;
 use reading::Searches;
 use settings::Settings;
 
+pub(crate) use crate::store::search::Stamp;
+pub(crate) use auth::{Caller, Role};
+pub(crate) use axum::Json;
+pub(crate) use body::{Body, RequestBody};
+pub(crate) use cursor::Page;
+pub(crate) use error::ApiError;
+pub(crate) use routes::{JsonResult, OperatorState, Routes};
+
 /// The maximum size of a request body, in bytes.
 pub(crate) const LARGEST_BODY: usize = 64 * 1024;
 

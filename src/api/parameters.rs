@@ -92,19 +92,14 @@ impl Parameters {
     /// Parses the query string. A parameter that is repeated or not in `known` is an error.
     pub(crate) fn of(uri: &Uri, known: &'static [Parameter]) -> Result<Self, ApiError> {
         let Query(given) = Query::<Vec<(String, String)>>::try_from_uri(uri)
-            .map_err(|_| ApiError::Invalid("the query string is not of the form name=value&…".to_owned()))?;
+            .map_err(|_| ApiError::invalid("the query string is not of the form name=value&…"))?;
         for (n, (name, _)) in given.iter().enumerate() {
             if !known.iter().any(|known| known.name == name) {
                 let names: Vec<&str> = known.iter().map(|known| known.name).collect();
-                return Err(ApiError::Invalid(format!(
-                    "the query parameter '{}' is unknown here; {}",
-                    name.escape_debug(),
-                    if names.is_empty() {
-                        "there are none".to_owned()
-                    } else {
-                        format!("known are: {}", names.join(", "))
-                    },
-                )));
+                let hint =
+                    if names.is_empty() { "there are none" } else { &format!("known are: {}", names.join(", ")) };
+                let name = name.escape_debug();
+                return Err(ApiError::Invalid(format!("the query parameter '{name}' is unknown here; {hint}")));
             }
             if given[..n].iter().any(|(earlier, _)| earlier == name) {
                 return Err(ApiError::Invalid(format!("the query parameter '{name}' is given twice")));
@@ -132,11 +127,8 @@ impl Parameters {
 
     /// The value of a parameter that has a fixed list of allowed values. Any other value is an error.
     pub(crate) fn word(&self, name: &str) -> Result<Option<&'static str>, ApiError> {
-        let Some(given) = self.get(name) else {
-            return Ok(None);
-        };
-        let known = self.known.iter().find(|known| known.name == name);
-        let Some(Parameter { form: Form::Words(words), .. }) = known else {
+        let form = self.known.iter().find(|known| known.name == name).map(|known| known.form);
+        let (Some(given), Some(Form::Words(words))) = (self.get(name), form) else {
             return Ok(None);
         };
         match words.iter().find(|word| **word == given) {

@@ -32,7 +32,7 @@ pub(crate) struct Path<T>(pub(crate) T);
 
 async fn texts<S: Send + Sync>(parts: &mut Parts, state: &S) -> Result<Vec<String>, ApiError> {
     let raw = RawPathParams::from_request_parts(parts, state).await;
-    let raw = raw.map_err(|_| ApiError::Invalid("the path has bytes that are not valid UTF-8".to_owned()))?;
+    let raw = raw.map_err(|_| ApiError::invalid("the path has bytes that are not valid UTF-8"))?;
     Ok(raw.iter().map(|(_, text)| text.to_owned()).collect())
 }
 
@@ -82,7 +82,7 @@ impl Segment for Number {
     }
 
     fn read(text: &str) -> Result<Self, ApiError> {
-        let wrong = |_| ApiError::Invalid("the path needs a number, such as 7".to_owned());
+        let wrong = |_| ApiError::invalid("the path needs a number, such as 7");
         text.parse().map(Self).map_err(wrong)
     }
 }

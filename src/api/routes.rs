@@ -37,7 +37,15 @@ pub(crate) struct Route {
     pub(crate) role: Option<Role>,
     pub(crate) parameters: &'static [Parameter],
     /// Builds the route's OpenAPI description from its handler's types.
-    pub(crate) describe: fn(&mut Description<'_>),
+    pub(crate) describe: Describe,
+}
+
+type Describe = fn(&mut Description<'_>);
+
+impl Route {
+    fn in_api(method: &'static str, path: &str, says: &'static str, role: Role, describe: Describe) -> Self {
+        Self { method, path: format!("{API}{path}"), says, role: Some(role), parameters: &[], describe }
+    }
 }
 
 /// The routes added so far.
@@ -56,14 +64,7 @@ impl Routes {
         parameters: &'static [Parameter],
         handler: H,
     ) -> Self {
-        let route = Route {
-            method: "GET",
-            path: format!("{API}{path}"),
-            says,
-            role: Some(Role::Read),
-            parameters,
-            describe: H::describe,
-        };
+        let route = Route { parameters, ..Route::in_api("GET", path, says, Role::Read, H::describe) };
         self.guarded(path, route, routing::get(handler))
     }
 
@@ -75,14 +76,7 @@ impl Routes {
         says: &'static str,
         handler: H,
     ) -> Self {
-        let route = Route {
-            method: "POST",
-            path: format!("{API}{path}"),
-            says,
-            role: Some(role),
-            parameters: &[],
-            describe: H::describe,
-        };
+        let route = Route::in_api("POST", path, says, role, H::describe);
         let mut handler = routing::post(handler);
         if idempotent_requests::covers(&route) {
             handler = handler.route_layer(from_fn(idempotent_requests::once));

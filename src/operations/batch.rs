@@ -7,7 +7,6 @@
 
 use std::time::Duration;
 
-use axum::Json;
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use schemars::JsonSchema;
@@ -19,17 +18,13 @@ use sqlx::{AssertSqlSafe, FromRow, PgConnection, PgPool};
 use uuid::Uuid;
 
 use super::numbered::{self, Numbered};
-use crate::api::cursor::Page;
-use crate::api::error::ApiError;
 use crate::api::openapi::{Accepted, Answers, Description};
+use crate::api::{ApiError, Json, Page};
 use crate::database::{begin, polled, single, with_timeout};
 use crate::states::states;
 use crate::store::audit::audit;
 use crate::telemetry::outage;
-use crate::terminal::Invocation;
-use crate::terminal::client::{Api, ApiResponse, Client};
-use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::table::Table;
+use crate::terminal::{Api, ApiResponse, Client, Exit, Failure, Invocation, Table};
 
 /// The pause between two rounds if there is nothing to do.
 const IDLE: Duration = Duration::from_secs(1);

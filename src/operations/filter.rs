@@ -11,9 +11,8 @@ use sqlx::PgConnection;
 use uuid::Uuid;
 
 use super::deliveries::api::DeliveryState;
-use crate::api::Operator;
-use crate::api::error::ApiError;
 use crate::api::parameters::bound;
+use crate::api::{ApiError, Operator};
 use crate::config::parse_duration;
 use crate::receive::arrival::{NO_KEY, storable_key};
 use crate::receive::stored_keys;
@@ -88,7 +87,7 @@ impl DeliveryFilter {
     /// Converts the filter of an erasure or a legal hold to a `Scope`, which includes only deliveries with an id below
     /// `end`.
     pub(super) async fn scope(&self, conn: &mut PgConnection, end: Uuid) -> Result<Scope, ApiError> {
-        let invalid = |text: &str| Err(ApiError::Invalid(text.to_owned()));
+        let invalid = |text: &str| Err(ApiError::invalid(text));
         if *self == Self::default() {
             return invalid("filter: select deliveries by source, event, after, before, ordering_key or ids");
         }
@@ -147,9 +146,8 @@ pub(super) async fn read_keys(operator: &Operator, range: Range) -> Result<(), A
     if stored_keys::read_range(&operator.pool, &operator.data_keys, (range, None), Instant::now() + COUNTING).await? {
         return Ok(());
     }
-    Err(ApiError::Invalid(
-        "the handlers' ordering keys of older deliveries could not all be read in 20 s: ask again to continue"
-            .to_owned(),
+    Err(ApiError::invalid(
+        "the handlers' ordering keys of older deliveries could not all be read in 20 s: ask again to continue",
     ))
 }
 

@@ -33,11 +33,9 @@ use clap::ArgMatches;
 use futures_util::future::LocalBoxFuture;
 use sqlx::PgConnection;
 
-use crate::api::error::ApiError;
-use crate::api::routes::Routes;
+use crate::api::{ApiError, Routes};
 use crate::store::registry;
-use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::{Invocation, Run};
+use crate::terminal::{Exit, Failure, Invocation, Run};
 
 /// Every feature, in the order of `hookgate --help` and of the API's index page.
 pub(crate) const FEATURES: &[Feature] = &[
@@ -98,67 +96,17 @@ const BATCH: i64 = 500;
 /// repeats the call.
 const BATCHES: usize = 40;
 
-/// Why an operator's command failed.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum ActionError {
-    #[error("there is no handler {0:?}")]
-    UnknownHandler(String),
-    #[error("there is no source {0:?}")]
-    UnknownSource(String),
-    #[error("handler {handler:?} is not subscribed to source {source_name:?}")]
-    NotSubscribed { handler: String, source_name: String },
-    #[error("handler {0:?} can't be both the old and the new handler of the jobs")]
-    Itself(String),
-    #[error("{steps} steps may still have to be undone by handler {handler:?}")]
-    Undoes { handler: String, steps: i64 },
-    #[error("handler {to:?} is not subscribed to {}", .sources.join(", "))]
-    NotTaken { to: String, sources: Vec<String> },
-    #[error("the database did not answer")]
-    Database(#[from] sqlx::Error),
-}
-
-impl From<ActionError> for ApiError {
-    fn from(error: ActionError) -> Self {
-        match error {
-            ActionError::UnknownHandler(_) => {
-                Self::NotFound("there is no handler of this name; GET /api/v1/handlers lists them")
-            }
-            ActionError::UnknownSource(_) => {
-                Self::NotFound("there is no source of this name; GET /api/v1/sources lists them")
-            }
-            ActionError::NotSubscribed { .. } => {
-                Self::NotFound("this handler is not subscribed to this source; GET /api/v1/handlers lists its sources")
-            }
-            ActionError::Itself(name) => Self::Invalid(format!(
-                "the jobs already belong to handler '{}': name another handler in \"to\", or replay the deliveries",
-                name.escape_debug()
-            )),
-            ActionError::Undoes { handler, steps } => Self::Conflict(format!(
-                "handler '{}' may still have to undo {steps} steps of jobs, and their effects would remain: wait until these jobs are \
-                 done, or send \"force\": true (`--yes`)",
-                handler.escape_debug()
-            )),
-            ActionError::NotTaken { to, sources } => Self::Invalid(format!(
-                "handler '{}' is not subscribed to {}, where jobs wait to be handed over: let its `from` cover them first, \
-                 or name a handler that does",
-                to.escape_debug(),
-                sources.join(", ")
-            )),
-            ActionError::Database(error) => error.into(),
-        }
-    }
-}
-
 /// Returns an error if the handler or the source is unknown, or if the handler was never subscribed to the source.
-async fn must_exist(conn: &mut PgConnection, handler: Option<&str>, source: Option<&str>) -> Result<(), ActionError> {
+async fn must_exist(conn: &mut PgConnection, handler: Option<&str>, source: Option<&str>) -> Result<(), ApiError> {
     let (is_handler, is_source) =
         registry::known(&mut *conn, handler.unwrap_or_default(), source.unwrap_or_default()).await?;
-    match (handler, source) {
-        (Some(handler), _) if !is_handler => Err(ActionError::UnknownHandler(handler.to_owned())),
-        (_, Some(source)) if !is_source => Err(ActionError::UnknownSource(source.to_owned())),
-        (Some(handler), Some(source)) if registry::places(conn, Some(handler), Some(source)).await?.is_empty() => {
-            Err(ActionError::NotSubscribed { handler: handler.to_owned(), source_name: source.to_owned() })
+    let missing = match (handler, source) {
+        (Some(_), _) if !is_handler => "there is no handler of this name; GET /api/v1/handlers lists them",
+        (_, Some(_)) if !is_source => "there is no source of this name; GET /api/v1/sources lists them",
+        (Some(_), Some(_)) if registry::places(conn, handler, source).await?.is_empty() => {
+            "this handler is not subscribed to this source; GET /api/v1/handlers lists its sources"
         }
-        _ => Ok(()),
-    }
+        _ => return Ok(()),
+    };
+    Err(ApiError::NotFound(missing))
 }

@@ -85,16 +85,11 @@ impl Client {
                 super::local_url(address)
             }
         };
-        let token = match &api.token_env {
-            None => invocation.variable(TOKEN).map(str::to_owned),
-            Some(name) => Some(
-                invocation
-                    .variable(name)
-                    .map(str::to_owned)
-                    .ok_or_else(|| Failure::usage(format!("--token-env names {name}, which is not set")))?,
-            ),
-        };
         let variable = api.token_env.as_deref().unwrap_or(TOKEN);
+        let token = invocation.variable(variable).map(str::to_owned);
+        if token.is_none() && api.token_env.is_some() {
+            return Err(Failure::usage(format!("--token-env names {variable}, which is not set")));
+        }
         if let Some(fault) = token.as_deref().and_then(|token| fault(token, Some(variable))) {
             return Err(Failure::usage(format!("{variable} {fault}")));
         }
@@ -214,43 +209,37 @@ pub(crate) fn http() -> Result<reqwest::Client, Failure> {
 fn refused(status: StatusCode, problem: Value) -> Failure {
     let said = |key: &str| problem.get(key).and_then(Value::as_str).map(str::to_owned);
     let sentence = said("detail").or_else(|| said("title")).unwrap_or_else(|| format!("the gateway answered {status}"));
-    match status {
-        StatusCode::UNAUTHORIZED => Failure::new(Exit::NotAllowed, sentence)
-            .advise(format!("put an operator token into {TOKEN}, or name its variable with --token-env")),
-        StatusCode::FORBIDDEN => Failure::new(Exit::NotAllowed, sentence)
-            .advise("use a token with a higher role: read can only view; operate and admin can also make changes"),
-        status => {
-            let exit = match status {
-                StatusCode::NOT_FOUND => Exit::NotFound,
-                StatusCode::SERVICE_UNAVAILABLE => Exit::Unreachable,
-                _ => Exit::No,
-            };
-            let failure = Failure::new(exit, sentence);
-            match said("action") {
-                Some(action) => failure.advise(action),
-                None => failure,
-            }
+    let (exit, advice) = match status {
+        StatusCode::UNAUTHORIZED => {
+            let advice = format!("put an operator token into {TOKEN}, or name its variable with --token-env");
+            (Exit::NotAllowed, Some(advice))
         }
-    }
+        StatusCode::FORBIDDEN => {
+            let advice = "use a token with a higher role: read can only view; operate and admin can also make changes";
+            (Exit::NotAllowed, Some(advice.to_owned()))
+        }
+        StatusCode::NOT_FOUND => (Exit::NotFound, said("action")),
+        StatusCode::SERVICE_UNAVAILABLE => (Exit::Unreachable, said("action")),
+        _ => (Exit::No, said("action")),
+    };
+    Failure { exit, sentence, advice }
 }
 
 async fn json<T: DeserializeOwned>(response: Response) -> Result<T, Failure> {
     let value: Value = response.json().await.map_err(broken)?;
     serde_json::from_value(value).map_err(|error| {
-        Failure::new(
-            Exit::Unreachable,
-            format!("the gateway's answer cannot be read: {}", sanitize(&error.to_string())),
-        )
-        .advise("check that --api is the operator listener of a hookgate, of the same release as this program")
+        unreadable(&sanitize(&error.to_string()))
+            .advise("check that --api is the operator listener of a hookgate, of the same release as this program")
     })
 }
 
 fn broken(error: reqwest::Error) -> Failure {
-    Failure::new(
-        Exit::Unreachable,
-        format!("the gateway's answer cannot be read: {}", with_causes(&error.without_url())),
-    )
-    .advise("check that --api is the operator listener of a hookgate, not its ingest listener")
+    unreadable(&with_causes(&error.without_url()))
+        .advise("check that --api is the operator listener of a hookgate, not its ingest listener")
+}
+
+fn unreadable(cause: &str) -> Failure {
+    Failure::new(Exit::Unreachable, format!("the gateway's answer cannot be read: {cause}"))
 }
 
 /// Fails if the source does not exist. Commands call this when they find nothing, because the user may have misspelt

@@ -8,12 +8,12 @@ use crate::config::ConfigError;
 /// The exit codes of the commands. Scripts rely on these numbers, so they never change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Exit {
-    Done,
-    No,
-    Usage,
-    Unreachable,
-    NotAllowed,
-    NotFound,
+    Done = 0,
+    No = 1,
+    Usage = 2,
+    Unreachable = 3,
+    NotAllowed = 4,
+    NotFound = 5,
 }
 
 impl Exit {
@@ -21,14 +21,7 @@ impl Exit {
         [Self::Done, Self::No, Self::Usage, Self::Unreachable, Self::NotAllowed, Self::NotFound];
 
     pub(crate) fn code(self) -> u8 {
-        match self {
-            Self::Done => 0,
-            Self::No => 1,
-            Self::Usage => 2,
-            Self::Unreachable => 3,
-            Self::NotAllowed => 4,
-            Self::NotFound => 5,
-        }
+        self as u8
     }
 
     pub(crate) fn meaning(self) -> &'static str {
@@ -60,8 +53,8 @@ impl From<Exit> for ExitCode {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Failure {
     pub(crate) exit: Exit,
-    sentence: String,
-    advice: Option<String>,
+    pub(super) sentence: String,
+    pub(super) advice: Option<String>,
 }
 
 impl Failure {

@@ -23,17 +23,13 @@ pub(crate) fn at_least_one(text: &str) -> Result<usize, String> {
     text.parse().ok().filter(|n| *n > 0).ok_or_else(|| "give a number of at least 1, or use --all".to_owned())
 }
 
-pub(crate) fn word(value: &Value) -> String {
-    match value {
-        Value::Null => String::new(),
-        Value::String(text) => sanitize(text),
-        other => other.to_string(),
-    }
-}
-
 /// Formats a value as text that is safe for a terminal. `None` is the empty text.
 pub(crate) fn text(value: &impl Serialize) -> String {
-    word(&serde_json::to_value(value).unwrap_or_default())
+    match serde_json::to_value(value).unwrap_or_default() {
+        Value::Null => String::new(),
+        Value::String(text) => sanitize(&text),
+        other => other.to_string(),
+    }
 }
 
 /// Formats a time in UTC with milliseconds. `None` is the empty text.

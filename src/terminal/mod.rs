@@ -6,8 +6,8 @@
 pub(crate) mod client;
 pub(crate) mod exit;
 pub(crate) mod format;
-pub(crate) mod id;
-pub(crate) mod job_count;
+mod id;
+mod job_count;
 #[cfg(test)]
 pub(crate) mod samples;
 pub(crate) mod screen;
@@ -19,8 +19,13 @@ use std::path::PathBuf;
 use reqwest::Url;
 
 use crate::config::{LoadOptions, Mode, Settings};
-use exit::{Exit, Failure};
-use screen::Screen;
+
+pub(crate) use client::{Api, ApiResponse, Client};
+pub(crate) use exit::{Exit, Failure};
+pub(crate) use id::Id;
+pub(crate) use job_count::JobCount;
+pub(crate) use screen::Screen;
+pub(crate) use table::{Columns, Table};
 
 /// A subcommand. Its name, its help and its arguments come from `#[derive(clap::Parser)]`.
 pub(crate) trait Run: clap::Parser {

@@ -22,6 +22,10 @@ impl Table {
         self.rows.push(cells.into_iter().map(shown).collect());
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.rows.is_empty()
+    }
+
     /// Renders the aligned lines. If a line exceeds `width`, only its last column is truncated, because users copy ids
     /// and states from the other columns.
     pub(crate) fn lines(&self, width: Option<usize>) -> Vec<String> {
@@ -30,6 +34,30 @@ impl Table {
         let widths: Vec<usize> =
             (0..head.len()).map(|column| all().map(|row| columns(&row[column])).max().unwrap_or(0)).collect();
         all().map(|row| line(row, &widths, width)).collect()
+    }
+}
+
+/// Builds a [`Table`] that has a row for each item, one column at a time.
+pub(crate) struct Columns<'a, T> {
+    items: &'a [T],
+    table: Table,
+}
+
+impl<'a, T> Columns<'a, T> {
+    pub(crate) fn of(items: &'a [T]) -> Self {
+        Self { items, table: Table { head: Vec::new(), rows: vec![Vec::new(); items.len()] } }
+    }
+
+    pub(crate) fn column(mut self, name: &'static str, cell: impl Fn(&T) -> String) -> Self {
+        self.table.head.push(name);
+        for (row, item) in self.table.rows.iter_mut().zip(self.items) {
+            row.push(shown(cell(item)));
+        }
+        self
+    }
+
+    pub(crate) fn table(self) -> Table {
+        self.table
     }
 }
 

@@ -8,7 +8,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::Description;
-use crate::api::auth::{Caller, MayAdmin, MayOperate, MayWork};
+use crate::api::auth::Caller;
 use crate::api::error::ApiError;
 use crate::api::parameters::Parameters;
 
@@ -31,9 +31,6 @@ pub(crate) trait Typed<T> {
 impl<S> Reads for State<S> {}
 impl Reads for HeaderMap {}
 impl Reads for Caller {}
-impl Reads for MayAdmin {}
-impl Reads for MayOperate {}
-impl Reads for MayWork {}
 /// Adds nothing: the route table already describes the query parameters.
 impl Reads for Parameters {}
 

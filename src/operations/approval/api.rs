@@ -7,9 +7,8 @@ use serde_json::value::RawValue;
 use sqlx::FromRow;
 use uuid::Uuid;
 
-use crate::api::body::RequestBody;
+use crate::api::{RequestBody, Stamp};
 use crate::states::states;
-use crate::store::search::Stamp;
 
 states! {
     /// What was decided about a held job. `waiting` means that there is no decision yet.

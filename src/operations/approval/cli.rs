@@ -5,11 +5,8 @@ use serde_json::value::RawValue;
 
 use super::api::{DecisionMade, DecisionRequest, HeldJob, HeldState};
 use crate::config::Name;
-use crate::terminal::client::{Api, ApiResponse, Client};
-use crate::terminal::exit::{Exit, Failure};
 use crate::terminal::format::text;
-use crate::terminal::table::Table;
-use crate::terminal::{Invocation, Run};
+use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Invocation, Run, Table};
 
 /// See the jobs that wait for approval, and approve, confirm or reject them
 #[derive(Debug, clap::Parser)]
@@ -77,9 +74,8 @@ impl Run for Command {
             Command::Reject(decision) => ("reject", "is rejected", decision, None),
         };
         let client = Client::connect(invocation, api)?;
-        let done = client
-            .post::<DecisionMade>(&format!("held/{id}/{verb}"), &DecisionRequest { reason: reason.clone(), result })
-            .await?;
+        let request = DecisionRequest { reason: reason.clone(), result };
+        let done = client.post::<DecisionMade>(&format!("held/{id}/{verb}"), &request).await?;
         invocation.screen.line(format!("Job {id} {told}."));
         invocation.screen.value(&done);
         Ok(Exit::Done)
@@ -101,20 +97,16 @@ async fn list(invocation: &Invocation, args: &List) -> Result<Exit, Failure> {
 }
 
 fn table(items: &[ApiResponse<HeldJob>]) -> Table {
-    let mut table = Table::new(["ID", "HELD AT", "HANDLER", "EVENT", "DELIVERY", "STATE", "BY", "WHY"]);
-    for job in items {
-        table.row([
-            text(&job.id),
-            text(&job.held_at),
-            text(&job.handler),
-            text(&job.event_type),
-            text(&job.delivery),
-            text(&job.state),
-            text(&job.decided_by),
-            text(&job.reason.as_ref().or(job.why.as_ref())),
-        ]);
-    }
-    table
+    Columns::of(items)
+        .column("ID", |job| text(&job.id))
+        .column("HELD AT", |job| text(&job.held_at))
+        .column("HANDLER", |job| text(&job.handler))
+        .column("EVENT", |job| text(&job.event_type))
+        .column("DELIVERY", |job| text(&job.delivery))
+        .column("STATE", |job| text(&job.state))
+        .column("BY", |job| text(&job.decided_by))
+        .column("WHY", |job| text(&job.reason.as_ref().or(job.why.as_ref())))
+        .table()
 }
 
 #[cfg(test)]

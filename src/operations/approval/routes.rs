@@ -1,19 +1,14 @@
 //! `/held`: jobs that wait for a person to approve or reject them.
 
-use axum::Json;
 use serde_json::{Value, json};
 
 use super::api::{DecisionMade, DecisionRequest, HeldJob, HeldState};
 use super::sql;
 use super::{CONFIRMED, Decision, HeldError};
-use crate::api::auth::{MayOperate, Role};
-use crate::api::body::Body;
 use crate::api::confirmation::reason;
-use crate::api::cursor::{self, Page};
-use crate::api::error::ApiError;
 use crate::api::parameters::{CURSOR, HANDLER, LIMIT, Parameter, Parameters};
 use crate::api::path::{ActionPath, Number, Segment};
-use crate::api::routes::{JsonResult, OperatorState, Routes};
+use crate::api::{ApiError, Body, Caller, Json, JsonResult, OperatorState, Page, Role, Routes, cursor};
 use crate::handler::pull;
 
 #[rustfmt::skip]
@@ -65,17 +60,17 @@ impl Segment for Verb {
 
 async fn decide(
     operator: OperatorState,
-    caller: MayOperate,
+    caller: Caller,
     ActionPath(Number(id), verb): ActionPath<Number, Verb>,
     Body(asked): Body<DecisionRequest>,
 ) -> JsonResult<DecisionMade> {
     let Some(reason) = reason(Some(&asked.reason))? else {
-        return Err(ApiError::Invalid("the reason is empty: explain the decision for other operators".to_owned()));
+        return Err(ApiError::invalid("the reason is empty: explain the decision for other operators"));
     };
     let (pool, actor) = (&operator.pool, &caller.name);
     let state = match (verb, asked.result) {
         (Verb::Decide(_), Some(_)) => {
-            return Err(ApiError::Invalid("only confirm takes a result: use it if the call did happen".to_owned()));
+            return Err(ApiError::invalid("only confirm takes a result: use it if the call did happen"));
         }
         (Verb::Decide(decision), None) => {
             super::decide(pool, id, decision, actor, Some(reason)).await.map_err(explain)?;
@@ -83,7 +78,7 @@ async fn decide(
         }
         (Verb::Confirm, result) => {
             let result = result.map(|result| pull::result(&result)).transpose();
-            let result = result.map_err(|_| ApiError::Invalid("the result may have at most 256 kB".to_owned()))?;
+            let result = result.map_err(|_| ApiError::invalid("the result may have at most 256 kB"))?;
             let keys = &operator.data_keys;
             super::confirm(pool, keys, id, result.as_ref(), actor, reason).await.map_err(explain)?;
             CONFIRMED

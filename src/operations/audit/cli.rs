@@ -6,11 +6,8 @@ use serde_json::{Value, json};
 
 use super::api::AuditEntry;
 use crate::config::parse_duration;
-use crate::terminal::client::{Api, ApiResponse, Client};
-use crate::terminal::exit::{Exit, Failure};
 use crate::terminal::format::{ago, at_least_one, query, text, time};
-use crate::terminal::table::Table;
-use crate::terminal::{Invocation, Run};
+use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Invocation, Run, Table};
 
 /// See what operators changed
 #[derive(Debug, clap::Parser)]
@@ -52,11 +49,7 @@ impl Run for Args {
             ("before", self.before.clone()),
         ]);
         let (items, next) = client.list("audit", &filters, self.limit).await?;
-        if items.is_empty() {
-            invocation.screen.line("No audit entries match.");
-        } else {
-            invocation.screen.table(&table(&items));
-        }
+        invocation.screen.table_or(&table(&items), "No audit entries match.");
         if next.is_some() {
             invocation.screen.line(format!("\nThere may be more than these {}: --limit N shows them.", items.len()));
         }
@@ -66,21 +59,16 @@ impl Run for Args {
 }
 
 fn table(items: &[ApiResponse<AuditEntry>]) -> Table {
-    let mut table = Table::new(["WHEN", "WHO", "WHAT", "ON", "BEFORE", "AFTER", "MORE"]);
-    for item in items {
-        // `detail` is stored as free-form JSON, whose members differ from action to action.
-        let detail = &item.detail;
-        table.row([
-            time(item.at),
-            text(&item.actor),
-            text(&item.action),
-            text(&item.object),
-            text(&detail.get("before")),
-            text(&detail.get("after")),
-            more(detail),
-        ]);
-    }
-    table
+    // `detail` is stored as free-form JSON, whose members differ from action to action.
+    Columns::of(items)
+        .column("WHEN", |item| time(item.at))
+        .column("WHO", |item| text(&item.actor))
+        .column("WHAT", |item| text(&item.action))
+        .column("ON", |item| text(&item.object))
+        .column("BEFORE", |item| text(&item.detail.get("before")))
+        .column("AFTER", |item| text(&item.detail.get("after")))
+        .column("MORE", |item| more(&item.detail))
+        .table()
 }
 
 /// Formats an audit entry's `detail` for the table's column MORE. Leaves out `before` and `after`, which have their own

@@ -1,18 +1,13 @@
 //! `/audit`: lists the changes that operators made.
 
-use axum::Json;
-
 use super::api::AuditEntry;
 use super::sql::{self, Filter};
-use crate::api::cursor::{self, Page};
 use crate::api::parameters::{CURSOR, LIMIT, Parameter, Parameters};
-use crate::api::routes::{JsonResult, OperatorState, Routes};
+use crate::api::{Json, JsonResult, OperatorState, Page, Routes, cursor};
 use crate::store::search::like;
 
-#[rustfmt::skip]
 pub(super) fn table(routes: Routes) -> Routes {
-    routes
-        .get("/audit", "Lists what operators changed, newest first", SEARCH, list)
+    routes.get("/audit", "Lists what operators changed, newest first", SEARCH, list)
 }
 
 /// The most audit entries that a filtered search scans for one page.

@@ -6,9 +6,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sqlx::FromRow;
 
-use crate::api::body::RequestBody;
+use crate::api::{RequestBody, Stamp};
 use crate::states::states;
-use crate::store::search::Stamp;
 
 states! {
     /// The state of a circuit breaker.

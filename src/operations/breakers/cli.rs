@@ -6,22 +6,15 @@ use serde_json::json;
 
 use super::api::{Breaker, BreakerChange, BreakerRequest, BreakerState};
 use crate::config::{parse_duration, show_duration};
-use crate::terminal::client::{Api, ApiResponse, Client};
-use crate::terminal::exit::{Exit, Failure};
 use crate::terminal::format::text;
-use crate::terminal::screen::Screen;
-use crate::terminal::table::Table;
-use crate::terminal::{Invocation, Run};
+use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Invocation, Run, Screen, Table};
 
 /// See which destinations failed, and open or close their circuit breakers
 #[derive(Debug, clap::Parser)]
 #[command(name = "breakers")]
 pub(crate) enum Command {
     /// List the breakers of all destinations and dependencies that ever failed
-    List {
-        #[command(flatten)]
-        api: Api,
-    },
+    List(Api),
     /// Close a breaker: its destination is called again at once
     Close {
         /// The name of a forward or a dependency. An origin, such as https://app.example.com:443, selects all
@@ -47,7 +40,7 @@ impl Run for Command {
     async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
         let screen = invocation.screen;
         match self {
-            Command::List { api } => {
+            Command::List(api) => {
                 let items = Client::connect(invocation, api)?.all("breakers").await?;
                 screen.table(&table(&items));
                 screen.value(&json!({ "items": items }));
@@ -86,18 +79,14 @@ fn print_change(screen: Screen, done: &ApiResponse<BreakerChange>) {
 }
 
 fn table(items: &[ApiResponse<Breaker>]) -> Table {
-    let mut table = Table::new(["BREAKER", "STATE", "FAILURES", "OPENED", "UNTIL"]);
-    for breaker in items {
-        let is_open = breaker.state != BreakerState::Closed;
-        table.row([
-            text(&breaker.name),
-            text(&breaker.state),
-            text(&breaker.failures),
-            text(&breaker.opened_at.filter(|_| is_open)),
-            text(&breaker.open_until.filter(|_| is_open)),
-        ]);
-    }
-    table
+    let is_open = |breaker: &Breaker| breaker.state != BreakerState::Closed;
+    Columns::of(items)
+        .column("BREAKER", |breaker| text(&breaker.name))
+        .column("STATE", |breaker| text(&breaker.state))
+        .column("FAILURES", |breaker| text(&breaker.failures))
+        .column("OPENED", |breaker| text(&breaker.opened_at.filter(|_| is_open(breaker))))
+        .column("UNTIL", |breaker| text(&breaker.open_until.filter(|_| is_open(breaker))))
+        .table()
 }
 
 #[cfg(test)]

@@ -10,7 +10,6 @@ mod sql;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use chrono::{DateTime, Utc};
 use serde_json::json;
 use sqlx::{PgConnection, PgPool};
 
@@ -21,19 +20,21 @@ use crate::config::show_duration;
 use crate::database::begin;
 use crate::store::audit::audit;
 use crate::store::breakers;
+use crate::store::search::Stamp;
+use api::{BreakerChange, BreakerState};
 
 pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Command>()] };
 
 /// The breakers that an operator wants to open or close, and the operator's name.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct BreakerSelection<'a> {
+pub(crate) struct Selection<'a> {
     pub(crate) meant: &'a BreakerTarget,
     /// The breakers of all forwards in this gateway's configuration.
     pub(crate) forwards: &'a BTreeSet<String>,
     pub(crate) actor: &'a str,
 }
 
-impl BreakerSelection<'_> {
+impl Selection<'_> {
     /// The names of the breakers that the command applies to, in lock order. A forward's name selects that forward's
     /// breaker. A host selects the breakers of all forwards to that host, whether they are configured in this gateway
     /// or only stored in the database. A host also selects the breaker of a dependency that is named after the host.
@@ -56,16 +57,9 @@ impl BreakerSelection<'_> {
     }
 }
 
-/// Breakers that were opened.
-#[derive(Debug)]
-pub(crate) struct Opened {
-    pub(crate) names: BTreeSet<String>,
-    pub(crate) until: Option<DateTime<Utc>>,
-}
-
 /// Opens the breakers for the duration `length`, creating any missing rows. Transaction: the rows and the audit record
 /// commit together.
-pub(crate) async fn open(pool: &PgPool, selection: BreakerSelection<'_>, length: Duration) -> sqlx::Result<Opened> {
+pub(crate) async fn open(pool: &PgPool, selection: Selection<'_>, length: Duration) -> sqlx::Result<BreakerChange> {
     let mut tx = begin(pool).await?;
     let names = selection.names(&mut tx).await?;
     let (mut until, mut was) = (None, State::Closed);
@@ -81,12 +75,13 @@ pub(crate) async fn open(pool: &PgPool, selection: BreakerSelection<'_>, length:
     });
     audit(&mut tx, selection.actor, "breaker.open", selection.meant.name(), &detail).await?;
     tx.commit().await?;
-    Ok(Opened { names, until })
+    let name = selection.meant.name().to_owned();
+    Ok(BreakerChange { name, state: BreakerState::Open, open_until: until.map(Stamp), breakers: names })
 }
 
 /// Closes the selected circuit breakers that exist in the database, and returns their names. Transaction: the changes
 /// and the audit record commit together.
-pub(crate) async fn close(pool: &PgPool, selection: BreakerSelection<'_>) -> sqlx::Result<BTreeSet<String>> {
+pub(crate) async fn close(pool: &PgPool, selection: Selection<'_>) -> sqlx::Result<BTreeSet<String>> {
     let mut tx = begin(pool).await?;
     let (mut closed, mut was) = (BTreeSet::new(), State::Closed);
     for name in selection.names(&mut tx).await? {

@@ -2,20 +2,13 @@
 
 use std::time::Duration;
 
-use axum::Json;
-
-use super::BreakerSelection;
+use super::Selection;
 use super::api::{Breaker, BreakerChange, BreakerRequest, BreakerState};
 use super::sql;
-use crate::api::auth::{MayOperate, Role};
-use crate::api::body::Body;
-use crate::api::cursor::Page;
-use crate::api::error::ApiError;
-use crate::api::routes::{JsonResult, OperatorState, Routes};
 use crate::api::settings::Settings;
+use crate::api::{ApiError, Body, Caller, Json, JsonResult, OperatorState, Page, Role, Routes};
 use crate::breaker::names::{self, BreakerTarget};
 use crate::config::parse_duration;
-use crate::store::search::Stamp;
 
 #[rustfmt::skip]
 pub(super) fn table(routes: Routes) -> Routes {
@@ -40,42 +33,34 @@ impl BreakerRequest {
     fn meant(self) -> Result<(BreakerTarget, Option<String>), ApiError> {
         let meant = BreakerTarget::by(self.name);
         if meant.name().is_empty() || meant.name().len() > names::LONGEST || meant.name().contains('\0') {
-            return Err(ApiError::Invalid("a breaker's `name` must be 1 to 255 bytes, without NUL".to_owned()));
+            return Err(ApiError::invalid("a breaker's `name` must be 1 to 255 bytes, without NUL"));
         }
         Ok((meant, self.r#for))
     }
 }
 
 impl Settings {
-    fn selection<'a>(&'a self, meant: &'a BreakerTarget, caller: &'a MayOperate) -> BreakerSelection<'a> {
-        BreakerSelection { meant, forwards: &self.configured.breakers, actor: &caller.name }
+    fn selection<'a>(&'a self, meant: &'a BreakerTarget, caller: &'a Caller) -> Selection<'a> {
+        Selection { meant, forwards: &self.configured.breakers, actor: &caller.name }
     }
 }
 
 /// Opens a circuit breaker, which stops calls to its destination for the requested duration.
-async fn open(
-    operator: OperatorState,
-    caller: MayOperate,
-    Body(asked): Body<BreakerRequest>,
-) -> JsonResult<BreakerChange> {
+async fn open(operator: OperatorState, caller: Caller, Body(asked): Body<BreakerRequest>) -> JsonResult<BreakerChange> {
     let (meant, asked_for) = asked.meant()?;
     let length = length(asked_for.as_deref())?;
-    let opened = super::open(&operator.pool, operator.settings().selection(&meant, &caller), length).await?;
-    let (name, open_until) = (meant.name().to_owned(), opened.until.map(Stamp));
-    Ok(Json(BreakerChange { name, state: BreakerState::Open, open_until, breakers: opened.names }))
+    Ok(Json(super::open(&operator.pool, operator.settings().selection(&meant, &caller), length).await?))
 }
 
 /// Closes a breaker: its destination is called again.
 async fn close(
     operator: OperatorState,
-    caller: MayOperate,
+    caller: Caller,
     Body(asked): Body<BreakerRequest>,
 ) -> JsonResult<BreakerChange> {
     let (meant, asked_for) = asked.meant()?;
     if asked_for.is_some() {
-        return Err(ApiError::Invalid(
-            "a closed breaker stays closed until something fails: leave `for` out".to_owned(),
-        ));
+        return Err(ApiError::invalid("a closed breaker stays closed until something fails: leave `for` out"));
     }
     let breakers = super::close(&operator.pool, operator.settings().selection(&meant, &caller)).await?;
     if breakers.is_empty() {

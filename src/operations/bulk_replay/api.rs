@@ -5,12 +5,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sqlx::FromRow;
 
-use crate::api::body::RequestBody;
+use crate::api::{RequestBody, Stamp};
 use crate::operations::batch::BulkState;
 use crate::operations::filter::DeliveryFilter;
 use crate::operations::replay::PartState;
 use crate::operations::replay::api::Only;
-use crate::store::search::Stamp;
 
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]

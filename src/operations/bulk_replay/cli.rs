@@ -14,11 +14,8 @@ use crate::operations::deliveries::api::DeliveryState;
 use crate::operations::filter::{DeliveryFilter, FilterArgs};
 use crate::operations::replay::api::{Only, ReplayRequest};
 use crate::plural::counted;
-use crate::terminal::client::{Api, Client};
-use crate::terminal::exit::{Exit, Failure};
 use crate::terminal::format::text;
-use crate::terminal::table::Table;
-use crate::terminal::{Invocation, Run};
+use crate::terminal::{Api, Client, Columns, Exit, Failure, Invocation, Run, Table};
 
 /// The width of the progress bar.
 const BAR: usize = 30;
@@ -28,10 +25,7 @@ const BAR: usize = 30;
 #[command(name = "replays")]
 pub(super) enum Command {
     /// List the newest replays of many deliveries, with their progress
-    List {
-        #[command(flatten)]
-        api: Api,
-    },
+    List(Api),
     /// Pause a replay; jobs that it queued already still run
     Pause(ReplayArgs),
     /// Continue a paused replay
@@ -51,7 +45,7 @@ pub(super) struct ReplayArgs {
 impl Run for Command {
     async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
         let (one, control) = match self {
-            Command::List { api } => return batch::list_command(invocation, api, table).await,
+            Command::List(api) => return batch::list_command(invocation, api, table).await,
             Command::Pause(one) => (one, Control::Pause),
             Command::Resume(one) => (one, Control::Resume),
             Command::Cancel(one) => (one, Control::Cancel),
@@ -61,20 +55,16 @@ impl Run for Command {
 }
 
 fn table(replays: &[BulkReplay]) -> Table {
-    let mut table = Table::new(["REPLAY", "STATE", "DELIVERIES", "OF", "RATE", "ASKED AT", "BY", "REASON"]);
-    for replay in replays {
-        table.row([
-            text(&replay.id),
-            text(&replay.state),
-            text(&replay.replayed),
-            text(&replay.expected),
-            text(&replay.rate),
-            text(&replay.asked_at),
-            text(&replay.asked_by),
-            text(&replay.reason),
-        ]);
-    }
-    table
+    Columns::of(replays)
+        .column("REPLAY", |replay| text(&replay.id))
+        .column("STATE", |replay| text(&replay.state))
+        .column("DELIVERIES", |replay| text(&replay.replayed))
+        .column("OF", |replay| text(&replay.expected))
+        .column("RATE", |replay| text(&replay.rate))
+        .column("ASKED AT", |replay| text(&replay.asked_at))
+        .column("BY", |replay| text(&replay.asked_by))
+        .column("REASON", |replay| text(&replay.reason))
+        .table()
 }
 
 #[derive(Debug, clap::Args)]

@@ -23,7 +23,7 @@ use super::filter::{DeliveryFilter, source_id};
 use super::replay::api::{Only, ReplayRequest};
 use super::replay::{ReplayError, replay_in_transaction, states_to_run};
 use super::{Command, Feature};
-use crate::api::error::ApiError;
+use crate::api::ApiError;
 use crate::database::{begin, single};
 use crate::sealing::DataKeys;
 use crate::store::audit::audit;

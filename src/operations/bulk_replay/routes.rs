@@ -1,6 +1,5 @@
 //! `/replays`: starts, lists and controls replays of many deliveries.
 
-use axum::Json;
 use axum::extract::FromRequestParts;
 use hookgate_idempotency::contract;
 use http::request::Parts;
@@ -10,14 +9,11 @@ use super::ReplaySelection;
 use super::api::{BulkReplay, BulkReplayRequest, ReplayPlan};
 use super::plan::plan;
 use super::sql::{self, NewBulkReplay};
-use crate::api::auth::{MayOperate, Role};
-use crate::api::body::Body;
 use crate::api::confirmation::{UNCONFIRMED, is_confirmed, reason};
-use crate::api::error::ApiError;
 use crate::api::openapi::{Description, Reads};
 use crate::api::parameters::{CURSOR, LIMIT};
 use crate::api::path::{ActionPath, Number, Segment};
-use crate::api::routes::{JsonResult, OperatorState, Routes};
+use crate::api::{ApiError, Body, Caller, Json, JsonResult, OperatorState, Role, Routes};
 use crate::operations::batch::{self, Control, Started};
 use crate::operations::deliveries::api::DeliveryState;
 use crate::operations::filter::{DeliveryFilter, end_of_arrived, read_keys, stored_key};
@@ -40,7 +36,7 @@ const HIGHEST_RATE: i32 = 1_000;
 
 async fn start(
     operator: OperatorState,
-    caller: MayOperate,
+    caller: Caller,
     key: IdempotencyKey,
     Body(asked): Body<BulkReplayRequest>,
 ) -> Result<Started<ReplayPlan, BulkReplay>, ApiError> {
@@ -67,8 +63,8 @@ async fn start(
         reading = operator.read().await?;
     }
     let Some(plan) = plan(&mut reading, &selection, range, rate).await? else {
-        return Err(ApiError::Invalid(
-            "filter: it matches too many deliveries to count in 20 s; narrow it with after and before".to_owned(),
+        return Err(ApiError::invalid(
+            "filter: it matches too many deliveries to count in 20 s; narrow it with after and before",
         ));
     };
     drop(reading);
@@ -83,10 +79,8 @@ async fn start(
         // A concurrent request has just started the same replay.
         None => {
             let there = sql::same(&mut *operator.read().await?, key, &request).await?;
-            existing_replay(
-                there.ok_or(ApiError::Conflict("the same replay has just ended: ask again".to_owned()))?,
-                &request,
-            )
+            let ended = ApiError::Conflict("the same replay has just ended: ask again".to_owned());
+            existing_replay(there.ok_or(ended)?, &request)
         }
     }
 }
@@ -105,7 +99,7 @@ fn existing_replay(there: BulkReplay, request: &Value) -> Result<Started<ReplayP
 
 impl BulkReplayRequest {
     fn checked(self) -> Result<Self, ApiError> {
-        let invalid = |text: &str| Err(ApiError::Invalid(text.to_owned()));
+        let invalid = |text: &str| Err(ApiError::invalid(text));
         if self.filter == DeliveryFilter::default() {
             return invalid(
                 "filter: select deliveries by source, event, handler, state, after, before, ordering_key or ids",
@@ -174,7 +168,7 @@ impl Segment for Control {
 
 async fn control(
     operator: OperatorState,
-    caller: MayOperate,
+    caller: Caller,
     ActionPath(Number(id), control): ActionPath<Number, Control>,
 ) -> JsonResult<BulkReplay> {
     batch::control(&operator.pool, id, control, &caller.name, |before, after| json!({"before": before, "after": after}))

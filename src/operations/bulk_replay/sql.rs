@@ -6,13 +6,12 @@ use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
 use super::api::BulkReplay;
-use crate::api::error::ApiError;
+use crate::api::{ApiError, Stamp};
 use crate::operations::numbered::Numbered;
 use crate::operations::replay::PartState;
 use crate::operations::replay::api::Replayed;
 use crate::store::ordering_keys::has_key;
 use crate::store::replays::ORPHANED_CALL;
-use crate::store::search::Stamp;
 use crate::store::search::scan::{Range, oldest_first, takes};
 
 const COLUMNS: &str =

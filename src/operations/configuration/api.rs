@@ -3,10 +3,9 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::api::body::RequestBody;
+use crate::api::{RequestBody, Stamp};
 use crate::in_force::announcement::Announcement;
 use crate::store::processes::ProcessRow;
-use crate::store::search::Stamp;
 
 /// The configuration in force.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]

@@ -5,12 +5,8 @@ use std::time::Duration;
 use super::api::{Configuration, ConfirmRequest};
 use crate::config::{show_duration, show_size};
 use crate::in_force::announcement::Announcement;
-use crate::terminal::client::{Api, Client};
-use crate::terminal::exit::{Exit, Failure};
 use crate::terminal::format::text;
-use crate::terminal::screen::Screen;
-use crate::terminal::table::Table;
-use crate::terminal::{Invocation, Run};
+use crate::terminal::{Api, Client, Exit, Failure, Invocation, Run, Screen, Table};
 
 /// See which configuration is in force, and confirm a shorter retention
 #[derive(Debug, clap::Parser)]

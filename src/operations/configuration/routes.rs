@@ -1,12 +1,7 @@
 //! `/configuration`: shows which configuration is in force, and confirms a shorter retention.
 
-use axum::Json;
-
 use super::api::{Configuration, ConfirmRequest, KeptLimits};
-use crate::api::auth::{MayAdmin, Role};
-use crate::api::body::Body;
-use crate::api::error::ApiError;
-use crate::api::routes::{JsonResult, OperatorState, Routes};
+use crate::api::{ApiError, Body, Caller, Json, JsonResult, OperatorState, Role, Routes};
 use crate::in_force::announcement::{self, Announcement};
 use crate::in_force::report::{self, Notice};
 use crate::store::configuration as store;
@@ -43,7 +38,7 @@ async fn show(operator: OperatorState) -> JsonResult<Configuration> {
 
 async fn confirm(
     operator: OperatorState,
-    caller: MayAdmin,
+    caller: Caller,
     Body(asked): Body<ConfirmRequest>,
 ) -> JsonResult<Announcement> {
     let confirmed = announcement::confirm(&operator.pool, &asked.code, &caller.name).await?;

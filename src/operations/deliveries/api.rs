@@ -5,9 +5,9 @@ use serde::{Deserialize, Serialize};
 use sqlx::FromRow;
 use uuid::Uuid;
 
+use crate::api::Stamp;
 use crate::api::masking::HeaderLine;
 use crate::states::states;
-use crate::store::search::Stamp;
 
 states! {
     enum DeliveryState {

@@ -10,12 +10,9 @@ use super::api::{Attempt, Delivery, DeliveryState, DeliverySummary, Job, LaneSto
 use super::export::{self, Export};
 use crate::config::parse_duration;
 use crate::operations::sources::api::secret_name;
-use crate::terminal::client::{Api, ApiResponse, Client, refuse_unknown_source};
-use crate::terminal::exit::{Exit, Failure};
+use crate::terminal::client::refuse_unknown_source;
 use crate::terminal::format::{ago, at_least_one, query, text, time};
-use crate::terminal::id::Id;
-use crate::terminal::table::Table;
-use crate::terminal::{Invocation, Run};
+use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Id, Invocation, Run, Table};
 
 /// The time limit for a search that reads bodies, unless `--all` is given.
 const TIME_LIMIT: Duration = Duration::from_secs(10);
@@ -122,9 +119,8 @@ impl Run for Command {
                     Some(file) => std::fs::write(file, bytes),
                     None => invocation.screen.bytes(&bytes),
                 };
-                written
-                    .map(|()| Exit::Done)
-                    .map_err(|error| Failure::no(format!("the body cannot be written: {error}")))
+                written.map_err(|error| Failure::no(format!("the body cannot be written: {error}")))?;
+                Ok(Exit::Done)
             }
         }
     }
@@ -143,20 +139,15 @@ async fn list(invocation: &Invocation, args: &List) -> Result<Exit, Failure> {
     if args.oldest_first {
         items.reverse();
     }
-    if items.is_empty() {
-        invocation.screen.line("There is no such delivery.");
-    } else {
-        invocation.screen.table(&table(&items));
-    }
+    invocation.screen.table_or(&table(&items), "There is no such delivery.");
     if next.is_some() && items.len() < most {
         invocation.screen.line(format!(
             "\nThe search ended after {} s. Narrow it with --source, --event, --since or --before, or let --all search everything.",
             TIME_LIMIT.as_secs()
         ));
     } else if next.is_some() {
-        invocation
-            .screen
-            .line(format!("\nThere may be more than these {}: --limit N or --all shows them.", items.len()));
+        let shown = items.len();
+        invocation.screen.line(format!("\nThere may be more than these {shown}: --limit N or --all shows them."));
     }
     invocation.screen.value(&json!({"items": items, "more": next.is_some()}));
     Ok(Exit::Done)
@@ -186,20 +177,16 @@ impl Filters {
 }
 
 fn table(items: &[ApiResponse<DeliverySummary>]) -> Table {
-    let mut table = Table::new(["DELIVERY", "RECEIVED", "SOURCE", "EVENT", "STATE", "COPIES", "BYTES", "PROVIDER ID"]);
-    for item in items {
-        table.row([
-            text(&item.id),
-            time(item.received_at),
-            text(&item.source),
-            text(&item.event_type),
-            state(item),
-            text(&item.copies),
-            text(&item.body_size),
-            text(&item.provider_id),
-        ]);
-    }
-    table
+    Columns::of(items)
+        .column("DELIVERY", |item| text(&item.id))
+        .column("RECEIVED", |item| time(item.received_at))
+        .column("SOURCE", |item| text(&item.source))
+        .column("EVENT", |item| text(&item.event_type))
+        .column("STATE", |item| state(item))
+        .column("COPIES", |item| text(&item.copies))
+        .column("BYTES", |item| text(&item.body_size))
+        .column("PROVIDER ID", |item| text(&item.provider_id))
+        .table()
 }
 
 async fn show(invocation: &Invocation, client: &Client, id: &Id) -> Result<Exit, Failure> {
@@ -259,35 +246,27 @@ impl Job {
 }
 
 fn jobs(jobs: &[Job]) -> Table {
-    let mut table = Table::new(["HANDLER", "RUN", "STATE", "ATTEMPTS", "DUE", "LANE", "ERROR"]);
-    for job in jobs {
-        table.row([
-            text(&job.handler),
-            text(&job.run),
-            job.stopped.as_ref().map_or_else(|| text(&job.state), text),
-            text(&job.attempt),
-            time(job.due.filter(|_| job.stopped.is_none())),
-            text(&job.lane),
-            text(&job.error),
-        ]);
-    }
-    table
+    Columns::of(jobs)
+        .column("HANDLER", |job| text(&job.handler))
+        .column("RUN", |job| text(&job.run))
+        .column("STATE", |job| job.stopped.as_ref().map_or_else(|| text(&job.state), text))
+        .column("ATTEMPTS", |job| text(&job.attempt))
+        .column("DUE", |job| time(job.due.filter(|_| job.stopped.is_none())))
+        .column("LANE", |job| text(&job.lane))
+        .column("ERROR", |job| text(&job.error))
+        .table()
 }
 
 fn attempts(attempts: &[Attempt]) -> Table {
-    let mut table = Table::new(["HANDLER", "RUN", "ATTEMPT", "OUTCOME", "STARTED", "STATUS", "ERROR"]);
-    for attempt in attempts {
-        table.row([
-            text(&attempt.handler),
-            text(&attempt.run),
-            text(&attempt.attempt),
-            text(&attempt.outcome),
-            time(attempt.started_at),
-            text(&attempt.status),
-            text(&attempt.error),
-        ]);
-    }
-    table
+    Columns::of(attempts)
+        .column("HANDLER", |attempt| text(&attempt.handler))
+        .column("RUN", |attempt| text(&attempt.run))
+        .column("ATTEMPT", |attempt| text(&attempt.attempt))
+        .column("OUTCOME", |attempt| text(&attempt.outcome))
+        .column("STARTED", |attempt| time(attempt.started_at))
+        .column("STATUS", |attempt| text(&attempt.status))
+        .column("ERROR", |attempt| text(&attempt.error))
+        .table()
 }
 
 fn timeline(moments: &[Moment]) -> Table {

@@ -10,10 +10,8 @@ use uuid::Uuid;
 use super::api::DeliverySummary;
 use super::sql::{self, Filter};
 use super::{EXAMINED, Range};
-use crate::api::Operator;
-use crate::api::cursor::{self, Page};
-use crate::api::error::ApiError;
 use crate::api::parameters::Parameters;
+use crate::api::{ApiError, Operator, Page, cursor};
 use crate::config::OUTBOX;
 use crate::headers;
 use crate::store::deliveries::{self, Stored};
@@ -37,7 +35,7 @@ impl BodyCondition {
     /// Parses the query parameters `pointer` and `equals`. The query must also have a start time (`after`). Without
     /// one, the search would read every stored body.
     pub(super) fn of(parameters: &Parameters) -> Result<Option<Self>, ApiError> {
-        let invalid = |text: &str| Err(ApiError::Invalid(text.to_owned()));
+        let invalid = |text: &str| Err(ApiError::invalid(text));
         let equals = parameters.get("equals").map(str::to_owned);
         match parameters.get("pointer") {
             None if equals.is_some() => {

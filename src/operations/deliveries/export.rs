@@ -10,11 +10,9 @@ use uuid::Uuid;
 
 use super::api::{Body, Delivery, DeliverySummary};
 use super::cli::Filters;
-use crate::api::cursor::Page;
+use crate::api::Page;
 use crate::plural::counted;
-use crate::terminal::client::{Api, Client};
-use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::{Invocation, print_stderr};
+use crate::terminal::{Api, Client, Exit, Failure, Invocation, print_stderr};
 
 /// How many deliveries are read at once.
 const TOGETHER: usize = 4;

@@ -18,11 +18,9 @@ use sqlx::PgConnection;
 use uuid::Uuid;
 
 use super::{Command, Feature, approval};
-use crate::api::cursor::{self, Page};
-use crate::api::error::ApiError;
 use crate::api::parameters::Parameters;
 use crate::api::path::Segment;
-use crate::api::{Operator, masking};
+use crate::api::{ApiError, Operator, Page, cursor, masking};
 use crate::handler::envelope::Envelope;
 use crate::headers;
 use crate::store::{deliveries, replays};
@@ -134,9 +132,8 @@ impl Segment for DeliveryId {
 
 pub(crate) fn delivery_id(text: &str) -> Result<Uuid, ApiError> {
     Uuid::parse_str(text).map_err(|_| {
-        ApiError::Invalid(
-            "the path needs hookgate's delivery id, a UUID; GET /api/v1/deliveries?id=… looks up a provider's id"
-                .to_owned(),
+        ApiError::invalid(
+            "the path needs hookgate's delivery id, a UUID; GET /api/v1/deliveries?id=… looks up a provider's id",
         )
     })
 }

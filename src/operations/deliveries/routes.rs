@@ -1,6 +1,5 @@
 //! `/deliveries`: searches deliveries, shows one in full, returns its body.
 
-use axum::Json;
 use uuid::Uuid;
 
 use super::api::{Attempt, Delivery, DeliveryState, DeliverySummary, Job};
@@ -8,12 +7,9 @@ use super::body::Download;
 use super::contents::{self, BodyCondition};
 use super::sql::{self, Filter};
 use super::{DeliveryId, EXAMINED, NO_DELIVERY, ROWS, Range, jobs_sql, must_exist, page};
-use crate::api::Operator;
-use crate::api::cursor::{self, Page};
-use crate::api::error::ApiError;
 use crate::api::parameters::{AFTER, BEFORE, CURSOR, LIMIT, Parameter, Parameters, SOURCE};
 use crate::api::path::Path;
-use crate::api::routes::{JsonResult, OperatorState, Routes};
+use crate::api::{ApiError, Json, JsonResult, Operator, OperatorState, Page, Routes, cursor};
 use crate::operations::filter::{self, stored_key};
 use crate::store::deliveries;
 use crate::store::search::{like, scan};
@@ -71,20 +67,20 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
     let id = parameters.get("id");
     let text = parameters.get("search");
     if text.is_some() && (id.is_some() || parameters.get("pointer").is_some()) {
-        return Err(ApiError::Invalid("search already covers ids and contents: leave out id and pointer".to_owned()));
+        return Err(ApiError::invalid("search already covers ids and contents: leave out id and pointer"));
     }
     let condition = BodyCondition::of(&parameters)?;
     filter.key = stored_key(parameters.get("key"))?;
     if filter.key.is_some() {
         if id.or(text).or(parameters.get("operation")).is_some() || condition.is_some() {
-            return Err(ApiError::Invalid("key can't be combined with id, operation, search or pointer".to_owned()));
+            return Err(ApiError::invalid("key can't be combined with id, operation, search or pointer"));
         }
         read_keys(&operator, range).await?;
     }
     if let Some(operation) = parameters.get("operation").map(str::to_owned) {
         if id.or(text).is_some() || condition.is_some() {
-            return Err(ApiError::Invalid(
-                "operation can't be combined with other searches: leave out id, search and pointer".to_owned(),
+            return Err(ApiError::invalid(
+                "operation can't be combined with other searches: leave out id, search and pointer",
             ));
         }
         filter.operation = Some(operation.clone());

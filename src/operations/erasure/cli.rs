@@ -5,11 +5,8 @@ use crate::api::confirmation::UNCONFIRMED;
 use crate::operations::batch::{self, BulkOperation, BulkState, Control};
 use crate::operations::filter::ScopeArgs;
 use crate::plural::counted;
-use crate::terminal::client::{Api, Client};
-use crate::terminal::exit::{Exit, Failure};
 use crate::terminal::format::{text, time};
-use crate::terminal::table::Table;
-use crate::terminal::{Invocation, Run};
+use crate::terminal::{Api, Client, Columns, Exit, Failure, Invocation, Run, Table};
 
 /// Permanently erase the content of deliveries
 #[derive(Debug, clap::Parser)]
@@ -43,10 +40,7 @@ pub(super) struct Args {
 #[derive(Debug, clap::Subcommand)]
 enum Command {
     /// List the newest erasures, with their progress
-    List {
-        #[command(flatten)]
-        api: Api,
-    },
+    List(Api),
     /// Stop an erasure; erased content is not restored
     Cancel {
         /// The erasure's number
@@ -60,7 +54,7 @@ impl Run for Args {
     async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
         match &self.command {
             None => self.erase(invocation).await,
-            Some(Command::List { api }) => batch::list_command(invocation, api, table).await,
+            Some(Command::List(api)) => batch::list_command(invocation, api, table).await,
             Some(Command::Cancel { number, api }) => {
                 batch::control_command(invocation, api, *number, Control::Cancel, table).await
             }
@@ -182,21 +176,17 @@ fn summary(plan: &ErasurePlan, unfinished: bool) -> String {
 }
 
 fn table(erasures: &[Erasure]) -> Table {
-    let mut table = Table::new(["ERASURE", "STATE", "ERASED", "OF", "UNFINISHED", "HELD", "ASKED AT", "BY", "REASON"]);
-    for erasure in erasures {
-        table.row([
-            text(&erasure.id),
-            text(&erasure.state),
-            text(&erasure.erased),
-            text(&erasure.expected),
-            text(&erasure.left_unfinished),
-            text(&erasure.left_held),
-            time(erasure.asked_at),
-            text(&erasure.asked_by),
-            text(&erasure.reason),
-        ]);
-    }
-    table
+    Columns::of(erasures)
+        .column("ERASURE", |erasure| text(&erasure.id))
+        .column("STATE", |erasure| text(&erasure.state))
+        .column("ERASED", |erasure| text(&erasure.erased))
+        .column("OF", |erasure| text(&erasure.expected))
+        .column("UNFINISHED", |erasure| text(&erasure.left_unfinished))
+        .column("HELD", |erasure| text(&erasure.left_held))
+        .column("ASKED AT", |erasure| time(erasure.asked_at))
+        .column("BY", |erasure| text(&erasure.asked_by))
+        .column("REASON", |erasure| text(&erasure.reason))
+        .table()
 }
 
 #[cfg(test)]

@@ -20,7 +20,8 @@ use uuid::Uuid;
 
 use super::batch::{self, BulkOperation, BulkState, EXAMINED};
 use super::jobs::{JobFilter, cancel};
-use super::{ActionError, Command, Feature, legal_hold};
+use super::{Command, Feature, legal_hold};
+use crate::api::ApiError;
 use crate::config::OUTBOX;
 use crate::database::{begin, single};
 use crate::receive::arrival::lane;
@@ -144,10 +145,10 @@ async fn search(
 async fn cancel_jobs(pool: &PgPool, ids: &[Uuid], actor: &str) -> sqlx::Result<()> {
     for &id in ids {
         let jobs = JobFilter { delivery: Some(id), ..JobFilter::default() };
-        let cancelled = cancel(pool, &jobs, Some("the delivery is erased"), actor, false).await;
+        let cancelled = cancel(pool, &jobs, Some("the delivery is erased"), actor).await;
         // Only a database error is possible. The other errors of `cancel` report an unknown handler or source, and this
         // call names neither.
-        if let Err(ActionError::Database(error)) = cancelled {
+        if let Err(ApiError::Database(error)) = cancelled {
             return Err(error);
         }
     }

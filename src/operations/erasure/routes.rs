@@ -1,17 +1,13 @@
 //! `/erasures`: starts, lists and cancels erasures of the content of deliveries.
 
-use axum::Json;
 use serde_json::json;
 
 use super::api::{Erasure, ErasurePlan, ErasureRequest};
 use super::sql::{self, NewErasure};
-use crate::api::auth::{MayAdmin, Role};
-use crate::api::body::Body;
 use crate::api::confirmation::{UNCONFIRMED, is_confirmed, reason};
-use crate::api::error::ApiError;
 use crate::api::parameters::{CURSOR, LIMIT};
 use crate::api::path::{Number, Path};
-use crate::api::routes::{JsonResult, OperatorState, Routes};
+use crate::api::{ApiError, Body, Caller, Json, JsonResult, OperatorState, Role, Routes};
 use crate::operations::batch::{self, Control, Started};
 use crate::operations::filter::{COUNTING, end_of_arrived};
 use crate::operations::numbered;
@@ -27,7 +23,7 @@ pub(super) fn table(routes: Routes) -> Routes {
 
 async fn start(
     operator: OperatorState,
-    caller: MayAdmin,
+    caller: Caller,
     Body(asked): Body<ErasureRequest>,
 ) -> Result<Started<ErasurePlan, Erasure>, ApiError> {
     let reason = reason(asked.reason.as_deref())?;
@@ -43,10 +39,9 @@ async fn start(
     }
     drop(reading);
     let Some(plan) = super::plan(&operator, &scope, unfinished, COUNTING).await? else {
-        return Err(ApiError::Invalid(
+        return Err(ApiError::invalid(
             "filter: it matches too many deliveries to count in 20 s; narrow it with after and before, or ask again \
-             if a handler's `ordering_key` is new"
-                .to_owned(),
+             if a handler's `ordering_key` is new",
         ));
     };
     if asked.plan {
@@ -62,6 +57,6 @@ async fn start(
     Ok(Started::New(super::start(&operator.pool, &scope, &new).await?))
 }
 
-async fn cancel(operator: OperatorState, caller: MayAdmin, Path(Number(id)): Path<Number>) -> JsonResult<Erasure> {
+async fn cancel(operator: OperatorState, caller: Caller, Path(Number(id)): Path<Number>) -> JsonResult<Erasure> {
     batch::control(&operator.pool, id, Control::Cancel, &caller.name, |_, _| json!({})).await.map(Json)
 }

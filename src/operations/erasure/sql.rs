@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use super::api::Erasure;
 use super::families::Verdict;
-use crate::api::error::ApiError;
+use crate::api::ApiError;
 use crate::operations::numbered::Numbered;
 use crate::store::bind::Bind;
 use crate::store::scope::Scope;

@@ -11,11 +11,9 @@ use uuid::Uuid;
 use crate::config::parse_duration;
 use crate::operations::deliveries::api::{Delivery, DeliverySummary, JobState, LaneStop};
 use crate::store::search::Stamp;
-use crate::terminal::client::{Api, Client, refuse_unknown_source};
-use crate::terminal::exit::{Exit, Failure};
+use crate::terminal::client::refuse_unknown_source;
 use crate::terminal::format::{ago, query, text, time};
-use crate::terminal::table::Table;
-use crate::terminal::{Invocation, Run};
+use crate::terminal::{Api, Client, Columns, Exit, Failure, Invocation, Run, Table};
 
 /// How many deliveries are fetched concurrently.
 const TOGETHER: usize = 8;
@@ -138,20 +136,16 @@ fn failing_jobs(Delivery { summary, jobs, .. }: &Delivery) -> impl Iterator<Item
 }
 
 fn table(items: &[FailingJob<'_>]) -> Table {
-    let mut table = Table::new(["DELIVERY", "SOURCE", "EVENT", "HANDLER", "STATE", "ATTEMPTS", "NEXT TRY", "ERROR"]);
-    for item in items {
-        table.row([
-            text(&item.delivery),
-            text(&item.source),
-            text(&item.event_type),
-            text(&item.handler),
-            text(&item.state),
-            text(&item.attempts),
-            time(item.next_try),
-            text(&item.error),
-        ]);
-    }
-    table
+    Columns::of(items)
+        .column("DELIVERY", |item| text(&item.delivery))
+        .column("SOURCE", |item| text(&item.source))
+        .column("EVENT", |item| text(&item.event_type))
+        .column("HANDLER", |item| text(&item.handler))
+        .column("STATE", |item| text(&item.state))
+        .column("ATTEMPTS", |item| text(&item.attempts))
+        .column("NEXT TRY", |item| time(item.next_try))
+        .column("ERROR", |item| text(&item.error))
+        .table()
 }
 
 #[cfg(test)]

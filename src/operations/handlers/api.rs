@@ -7,10 +7,9 @@ use sqlx::FromRow;
 use sqlx::types::Json;
 use uuid::Uuid;
 
-use crate::api::body::RequestBody;
+use crate::api::{RequestBody, Stamp};
 use crate::operations::lanes::api::Ordering;
 use crate::states::states;
-use crate::store::search::Stamp;
 
 states! {
     /// What runs the jobs of a handler.
@@ -133,7 +132,7 @@ impl RequestBody for RedriveRequest {
     const EXAMPLE: &'static str = r#"{"to": "billing-2", "dry_run": true}"#;
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct Handover {
     pub(crate) from: String,
     pub(crate) to: String,

@@ -5,22 +5,15 @@ use serde_json::json;
 use super::api::{DeclaredHandler, Handler, Handover, RedriveRequest, RetireRequest, Retirement};
 use crate::config::Name;
 use crate::plural::counted;
-use crate::terminal::client::{Api, ApiResponse, Client};
-use crate::terminal::exit::{Exit, Failure};
 use crate::terminal::format::text;
-use crate::terminal::job_count::JobCount;
-use crate::terminal::table::Table;
-use crate::terminal::{Invocation, Run};
+use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Invocation, JobCount, Run, Table};
 
 /// See the handlers, retire one, or hand its jobs over to another
 #[derive(Debug, clap::Parser)]
 #[command(name = "handlers")]
 pub(crate) enum Command {
     /// List the handlers with their sources, pauses and workers
-    List {
-        #[command(flatten)]
-        api: Api,
-    },
+    List(Api),
     /// Retire a handler: it gets no more events, and its queued jobs are cancelled
     #[command(
         after_help = "Remove the handler from the program and its configuration first. If a gateway with the same or \
@@ -58,7 +51,7 @@ impl Run for Command {
     async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
         let screen = invocation.screen;
         match self {
-            Command::List { api } => {
+            Command::List(api) => {
                 let items = Client::connect(invocation, api)?.all("handlers").await?;
                 screen.table(&table(&items));
                 screen.value(&json!({ "items": items }));
@@ -126,18 +119,14 @@ fn moved(done: &Handover) -> String {
 }
 
 fn table(items: &[ApiResponse<Handler>]) -> Table {
-    let mut table = Table::new(["HANDLER", "KIND", "ORDER", "WORKERS", "STATE", "SOURCES"]);
-    for handler in items.iter().map(|handler| &handler.row) {
-        table.row([
-            text(&handler.name),
-            text(&handler.kind),
-            text(&handler.order),
-            text(&handler.live_workers),
-            state(handler),
-            handler.sources.join(" "),
-        ]);
-    }
-    table
+    Columns::of(items)
+        .column("HANDLER", |handler| text(&handler.row.name))
+        .column("KIND", |handler| text(&handler.row.kind))
+        .column("ORDER", |handler| text(&handler.row.order))
+        .column("WORKERS", |handler| text(&handler.row.live_workers))
+        .column("STATE", |handler| state(&handler.row))
+        .column("SOURCES", |handler| handler.row.sources.join(" "))
+        .table()
 }
 
 /// The handler's state. If several states apply, returns the most severe.

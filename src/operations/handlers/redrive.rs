@@ -9,9 +9,11 @@ use serde_json::json;
 use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
 
+use super::api::Handover;
+use crate::api::ApiError;
 use crate::database::{begin, single};
 use crate::operations::replay::{facts, job, wants};
-use crate::operations::{ActionError, BATCHES, must_exist};
+use crate::operations::{BATCHES, must_exist};
 use crate::receive::stored_keys;
 use crate::sealing::DataKeys;
 use crate::store::audit::audit;
@@ -28,26 +30,11 @@ use crate::telemetry;
 /// inserts a new job.
 const BATCH: i64 = 100;
 
-/// The result of a redrive.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Redriven {
-    /// The number of jobs moved from the old handler. On a dry run, the number of jobs that would be examined.
-    pub(crate) moved: i64,
-    /// The number of jobs created. This may be less than `moved` if the new handler had already received some of the
-    /// events, or if it combines several events into one job.
-    pub(crate) made: i64,
-    /// The number of jobs that could not be moved. A job stays if the new handler does not accept its event type, its
-    /// payload is gone, or it lacks a required approval. A job also stays if the old handler may already have made
-    /// external calls for it. The new handler would repeat those calls with different idempotency keys.
-    pub(crate) left: i64,
-    /// The number of jobs that were not moved because they are running.
-    pub(crate) running: i64,
-    /// Whether this call reached its limit, so that more jobs may remain to be moved.
-    pub(crate) more: bool,
-}
-
 /// Moves the queued and dead jobs of one handler to another handler. Transaction: one per batch; the ended jobs, the
 /// new jobs and the audit record commit together.
+///
+/// Fewer jobs are made than moved if the new handler had already received some of the events, or if it combines several
+/// events into one job.
 pub(crate) async fn redrive(
     pool: &PgPool,
     keys: &DataKeys,
@@ -55,12 +42,11 @@ pub(crate) async fn redrive(
     to: &str,
     actor: &str,
     dry_run: bool,
-) -> Result<Redriven, ActionError> {
+) -> Result<Handover, ApiError> {
     let (old, new) = load_subscriptions(pool, from, to, dry_run).await?;
     let subscriptions: Vec<i32> = old.iter().map(|place| place.subscription).collect();
-    let mut done = Redriven::default();
     let (movable, running) = store::count(&mut *single(pool).await?, &subscriptions).await?;
-    done.running = running;
+    let mut done = Handover { from: from.to_owned(), to: to.to_owned(), dry_run, running, ..Handover::default() };
     if dry_run {
         done.moved = movable;
         return Ok(done);
@@ -114,9 +100,12 @@ async fn load_subscriptions(
     from: &str,
     to: &str,
     dry_run: bool,
-) -> Result<(Vec<SubscriptionIds>, HashMap<i32, SubscriptionRow>), ActionError> {
+) -> Result<(Vec<SubscriptionIds>, HashMap<i32, SubscriptionRow>), ApiError> {
     if from == to {
-        return Err(ActionError::Itself(to.to_owned()));
+        return Err(ApiError::Invalid(format!(
+            "the jobs already belong to handler '{}': name another handler in \"to\", or replay the deliveries",
+            to.escape_debug()
+        )));
     }
     let mut conn = single(pool).await?;
     must_exist(&mut conn, Some(from), None).await?;
@@ -149,7 +138,15 @@ async fn load_subscriptions(
     let is_taken = |source: &i32| new.contains_key(source) || dry_run && gone.contains(source);
     let missing: Vec<String> =
         old.iter().filter(|place| !is_taken(&place.source)).map(|place| place.source_name.clone()).collect();
-    if missing.is_empty() { Ok((old, new)) } else { Err(ActionError::NotTaken { to: to.to_owned(), sources: missing }) }
+    if missing.is_empty() {
+        return Ok((old, new));
+    }
+    Err(ApiError::Invalid(format!(
+        "handler '{}' is not subscribed to {}, where jobs wait to be handed over: let its `from` cover them first, \
+         or name a handler that does",
+        to.escape_debug(),
+        missing.join(", ")
+    )))
 }
 
 struct RedriveBatch<'a> {
@@ -293,19 +290,16 @@ fn merged<'a>(moves: impl Iterator<Item = &'a Move<'a>>, covered: &HashSet<(Uuid
         if !seen.insert((job.delivery, job.event, job.subscription)) {
             continue;
         }
-        match &job.elements {
-            // Jobs arrive here sorted by event index, so a merged job starts with its lowest event index.
-            Some(elements) => {
-                let elements = elements.clone();
-                let whole = jobs.values_mut().find(|made| {
-                    made.elements.is_some() && (made.delivery, made.subscription) == (job.delivery, job.subscription)
-                });
-                match whole {
-                    Some(whole) => whole.elements.get_or_insert_default().extend(elements),
-                    None => drop(jobs.insert((job.delivery, job.event), job)),
-                }
-            }
-            None => drop(jobs.insert((job.delivery, job.event), job)),
+        let is_whole = |made: &&mut NewJob| {
+            made.elements.is_some() && (made.delivery, made.subscription) == (job.delivery, job.subscription)
+        };
+        // Jobs arrive here sorted by event index, so a merged job starts with its lowest event index.
+        if let Some(elements) = &job.elements
+            && let Some(whole) = jobs.values_mut().find(is_whole)
+        {
+            whole.elements.get_or_insert_default().extend(elements);
+        } else {
+            jobs.insert((job.delivery, job.event), job);
         }
     }
     jobs.into_values().collect()

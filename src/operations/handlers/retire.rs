@@ -3,20 +3,15 @@
 use serde_json::json;
 use sqlx::PgPool;
 
+use super::api::Retirement;
+use crate::api::ApiError;
 use crate::database::{begin, single};
-use crate::operations::jobs::{Cancellation, Cancelled, end};
-use crate::operations::{ActionError, must_exist};
+use crate::operations::jobs::api::CancelResult;
+use crate::operations::jobs::{Cancellation, end};
+use crate::operations::must_exist;
 use crate::store::audit::audit;
 use crate::store::cancel::{JobSelection, count};
 use crate::store::{compensations, registry, unserved};
-
-/// The result of retiring a handler.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Retired {
-    /// `false` if the handler was already retired.
-    pub(crate) changed: bool,
-    pub(crate) jobs: Cancelled,
-}
 
 /// Retires a handler, then cancels its queued jobs. Transaction: the retirement, the registry's new generation number
 /// and the audit record commit together. Each batch of jobs is then cancelled in its own transaction.
@@ -27,13 +22,17 @@ pub(crate) struct Retired {
 ///
 /// A retired handler can't undo durable steps. If the handler may still be needed for that, retiring it requires
 /// `force`.
-pub(crate) async fn retire(pool: &PgPool, handler: &str, actor: &str, force: bool) -> Result<Retired, ActionError> {
+pub(crate) async fn retire(pool: &PgPool, handler: &str, actor: &str, force: bool) -> Result<Retirement, ApiError> {
     let mut tx = begin(pool).await?;
     must_exist(&mut tx, Some(handler), None).await?;
     registry::lock(&mut tx).await?;
     let steps = if force { 0 } else { compensations::awaited(&mut tx, handler).await? };
     if steps > 0 {
-        return Err(ActionError::Undoes { handler: handler.to_owned(), steps });
+        return Err(ApiError::Conflict(format!(
+            "handler '{}' may still have to undo {steps} steps of jobs, and their effects would remain: wait until \
+             these jobs are done, or send \"force\": true (`--yes`)",
+            handler.escape_debug()
+        )));
     }
     let changed = registry::retire(&mut tx, handler).await?;
     if changed {
@@ -42,7 +41,8 @@ pub(crate) async fn retire(pool: &PgPool, handler: &str, actor: &str, force: boo
         audit(&mut tx, actor, "handler.retire", handler, &detail).await?;
     }
     tx.commit().await?;
-    Ok(Retired { changed, jobs: end_all(pool, handler, actor).await? })
+    let CancelResult { cancelled, running, more, .. } = end_all(pool, handler, actor).await?;
+    Ok(Retirement { handler: handler.to_owned(), changed, cancelled, running, more })
 }
 
 /// Cancels jobs that are still queued for retired handlers, such as the retry of a job that was running at retirement.
@@ -54,7 +54,7 @@ pub(crate) async fn sweep(pool: &PgPool) -> sqlx::Result<()> {
     Ok(())
 }
 
-async fn end_all(pool: &PgPool, handler: &str, actor: &str) -> sqlx::Result<Cancelled> {
+async fn end_all(pool: &PgPool, handler: &str, actor: &str) -> sqlx::Result<CancelResult> {
     let places = registry::places(&mut *single(pool).await?, Some(handler), None).await?;
     let subscriptions = Some(places.iter().map(|place| place.subscription).collect());
     let wanted = JobSelection { subscriptions, ..JobSelection::default() };

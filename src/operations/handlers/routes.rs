@@ -1,17 +1,10 @@
 //! `/handlers` and `/workers`. The lists are not paginated, because the configuration limits their size.
 
-use axum::Json;
-
 use super::api::{DeclaredHandler, Handler, Handover, RedriveRequest, RetireRequest, Retirement, Worker};
-use super::redrive::Redriven;
-use super::retire::Retired;
 use super::sql;
-use crate::api::auth::{MayOperate, Role};
-use crate::api::body::Body;
 use crate::api::confirmation::confirm_jobs;
-use crate::api::cursor::Page;
 use crate::api::path::Path;
-use crate::api::routes::{JsonResult, OperatorState, Routes};
+use crate::api::{Body, Caller, Json, JsonResult, OperatorState, Page, Role, Routes};
 use crate::operations::jobs::{JobFilter, count_cancellable};
 
 #[rustfmt::skip]
@@ -25,7 +18,7 @@ pub(super) fn table(routes: Routes) -> Routes {
 
 async fn retire(
     operator: OperatorState,
-    caller: MayOperate,
+    caller: Caller,
     Path(name): Path<String>,
     Body(RetireRequest { force, count }): Body<RetireRequest>,
 ) -> JsonResult<Retirement> {
@@ -33,27 +26,25 @@ async fn retire(
         let queued = JobFilter { handler: Some(name.clone()), ..JobFilter::default() };
         confirm_jobs(count_cancellable(&operator.pool, &queued).await?.cancelled, count)?;
     }
-    let Retired { changed, jobs } = super::retire::retire(&operator.pool, &name, &caller.name, force).await?;
-    Ok(Json(Retirement { handler: name, changed, cancelled: jobs.cancelled, running: jobs.running, more: jobs.more }))
+    super::retire::retire(&operator.pool, &name, &caller.name, force).await.map(Json)
 }
 
 async fn redrive(
     operator: OperatorState,
-    caller: MayOperate,
+    caller: Caller,
     Path(name): Path<String>,
-    Body(asked): Body<RedriveRequest>,
+    Body(RedriveRequest { to, dry_run, count }): Body<RedriveRequest>,
 ) -> JsonResult<Handover> {
-    let RedriveRequest { to, dry_run, count } = asked;
     let redrive =
         |dry_run| super::redrive::redrive(&operator.pool, &operator.data_keys, &name, &to, &caller.name, dry_run);
     if let Some(count) = count {
         confirm_jobs(redrive(true).await?.moved, count)?;
     }
-    let Redriven { moved, made, left, running, more } = redrive(dry_run).await?;
-    if made > 0 {
+    let done = redrive(dry_run).await?;
+    if done.made > 0 {
         (operator.work_queued)();
     }
-    Ok(Json(Handover { from: name, to, dry_run, moved, made, left, running, more }))
+    Ok(Json(done))
 }
 
 async fn handlers(operator: OperatorState) -> JsonResult<Page<Handler>> {

@@ -5,10 +5,9 @@ use serde::{Deserialize, Serialize};
 use sqlx::FromRow;
 use uuid::Uuid;
 
-use crate::api::body::RequestBody;
+use crate::api::{RequestBody, Stamp};
 use crate::states::states;
 use crate::store::JobKey;
-use crate::store::search::Stamp;
 
 states! {
     /// The state of an unfinished job.
@@ -96,7 +95,7 @@ impl RequestBody for CancelRequest {
     const EXAMPLE: &'static str = r#"{"handler": "billing", "dry_run": true}"#;
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Cancelled")]
 pub(crate) struct CancelResult {
     pub(crate) dry_run: bool,

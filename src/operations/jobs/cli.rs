@@ -5,13 +5,8 @@ use serde_json::json;
 use super::api::{CancelRequest, CancelResult, QueuedJob, QueuedState};
 use crate::config::Name;
 use crate::plural::counted;
-use crate::terminal::client::{Api, ApiResponse, Client};
-use crate::terminal::exit::{Exit, Failure};
 use crate::terminal::format::{query, text};
-use crate::terminal::id::Id;
-use crate::terminal::job_count::JobCount;
-use crate::terminal::table::Table;
-use crate::terminal::{Invocation, Run};
+use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Id, Invocation, JobCount, Run, Table};
 
 /// See unfinished jobs, and cancel them
 #[derive(Debug, clap::Parser)]
@@ -105,26 +100,20 @@ impl Run for Command {
 
 async fn list(invocation: &Invocation, args: &List) -> Result<Exit, Failure> {
     let client = Client::connect(invocation, &args.api)?;
-    let (items, next) = client.list("jobs", &args.filters(), args.limit as usize).await?;
+    let filters = query([
+        ("state", args.state.clone()),
+        ("handler", args.handler.as_ref().map(Name::to_string)),
+        ("source", args.source.as_ref().map(Name::to_string)),
+        ("lane", args.lane.clone()),
+        ("due", args.due.clone()),
+    ]);
+    let (items, next) = client.list("jobs", &filters, args.limit as usize).await?;
     invocation.screen.table(&table(&items));
     if next.is_some() {
         invocation.screen.line(format!("\nThere may be more than these {}: --limit N shows them.", items.len()));
     }
     invocation.screen.value(&json!({"items": items, "more": next.is_some()}));
     Ok(Exit::Done)
-}
-
-impl List {
-    fn filters(&self) -> Vec<(&'static str, String)> {
-        let name = |name: &Option<Name>| name.as_ref().map(|name| name.as_str().to_owned());
-        query([
-            ("state", self.state.clone()),
-            ("handler", name(&self.handler)),
-            ("source", name(&self.source)),
-            ("lane", self.lane.clone()),
-            ("due", self.due.clone()),
-        ])
-    }
 }
 
 async fn cancel(invocation: &Invocation, args: &Cancel) -> Result<Exit, Failure> {
@@ -169,25 +158,22 @@ async fn cancel(invocation: &Invocation, args: &Cancel) -> Result<Exit, Failure>
 }
 
 fn table(items: &[ApiResponse<QueuedJob>]) -> Table {
-    let mut table = Table::new(["DELIVERY", "EVENT", "RUN", "SOURCE", "HANDLER", "STATE", "DUE", "FAILURES", "LANE"]);
-    for job in items {
-        let state = match job.paused && job.state != QueuedState::Running {
-            true => format!("{} (paused)", text(&job.state)),
-            false => text(&job.state),
-        };
-        table.row([
-            text(&job.delivery),
-            text(&job.event),
-            text(&job.run),
-            text(&job.source),
-            text(&job.handler),
-            state,
-            text(&job.due),
-            text(&job.failures),
-            text(&job.lane),
-        ]);
-    }
-    table
+    Columns::of(items)
+        .column("DELIVERY", |job| text(&job.delivery))
+        .column("EVENT", |job| text(&job.event))
+        .column("RUN", |job| text(&job.run))
+        .column("SOURCE", |job| text(&job.source))
+        .column("HANDLER", |job| text(&job.handler))
+        .column("STATE", |job| state(job))
+        .column("DUE", |job| text(&job.due))
+        .column("FAILURES", |job| text(&job.failures))
+        .column("LANE", |job| text(&job.lane))
+        .table()
+}
+
+fn state(job: &QueuedJob) -> String {
+    let is_paused = job.paused && job.state != QueuedState::Running;
+    if is_paused { format!("{} (paused)", text(&job.state)) } else { text(&job.state) }
 }
 
 #[cfg(test)]

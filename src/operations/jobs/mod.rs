@@ -5,22 +5,25 @@ mod cli;
 mod routes;
 mod sql;
 
+use serde::Serialize;
 use serde_json::{Value, json};
 use sqlx::PgPool;
 use uuid::Uuid;
 
-use super::{ActionError, BATCH, BATCHES, Command, Feature, must_exist};
+use super::{BATCH, BATCHES, Command, Feature, must_exist};
+use crate::api::ApiError;
 use crate::database::{begin, single};
 use crate::store::audit::audit;
 use crate::store::cancel::{self as store, CancelNote, FIRST, JobSelection, Picked};
 use crate::store::{JobKey, registry, session};
 use crate::telemetry;
+use api::CancelResult;
 
 pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Command>()] };
 
 /// Selects the jobs to cancel: those of a delivery, or all queued jobs of a handler, a source, or a handler on a
 /// source.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct JobFilter {
     pub(crate) delivery: Option<Uuid>,
     pub(crate) event: Option<i32>,
@@ -29,13 +32,6 @@ pub(crate) struct JobFilter {
     pub(crate) source: Option<String>,
     /// Whether to cancel running jobs too. Any result that they later report is discarded.
     pub(crate) running: bool,
-}
-
-impl JobFilter {
-    fn describe(&self) -> Value {
-        let Self { delivery, event, run, handler, source, running } = self;
-        json!({ "delivery": delivery, "event": event, "run": run, "handler": handler, "source": source, "running": running })
-    }
 }
 
 /// The actor and the reason of a cancellation.
@@ -51,38 +47,22 @@ pub(crate) struct Cancellation<'a> {
     pub(crate) retired: Option<&'a str>,
 }
 
-/// The result of a cancellation.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Cancelled {
-    /// The number of cancelled jobs. On a dry run, the number that would be cancelled.
-    pub(crate) cancelled: i64,
-    /// The number of selected jobs that are running and were left alone.
-    pub(crate) running: i64,
-    /// Whether this call reached its limit, so that more jobs may remain to be cancelled.
-    pub(crate) more: bool,
-}
-
-/// Cancels the chosen jobs, or counts them on a dry run. Transaction: each batch commits together with its audit
-/// record.
+/// Cancels the chosen jobs. Transaction: each batch commits together with its audit record.
 ///
-/// By default, running jobs are counted but not cancelled. If `chosen.running` is set, their claims are revoked and
+/// By default, running jobs are counted but not cancelled. If `filter.running` is set, their claims are revoked and
 /// their writes through `cx.tx()` are rolled back. Other side effects are not undone.
 pub(crate) async fn cancel(
     pool: &PgPool,
     filter: &JobFilter,
     reason: Option<&str>,
     actor: &str,
-    dry_run: bool,
-) -> Result<Cancelled, ActionError> {
-    if dry_run {
-        return count_cancellable(pool, filter).await;
-    }
+) -> Result<CancelResult, ApiError> {
     let selection = select(pool, filter).await?;
     let text = match reason {
         Some(reason) => format!("cancelled by {actor}: {reason}"),
         None => format!("cancelled by {actor}"),
     };
-    let order = Cancellation { text: &text, actor, asked: &filter.describe(), retired: None };
+    let order = Cancellation { text: &text, actor, asked: &json!(filter), retired: None };
     let mut done = end(pool, &selection, order).await?;
     if !filter.running {
         done.running = store::count(&mut *single(pool).await?, &selection).await?.1;
@@ -91,13 +71,13 @@ pub(crate) async fn cancel(
 }
 
 /// Counts the jobs that [`cancel`] would cancel, and the running ones that it would leave alone.
-pub(crate) async fn count_cancellable(pool: &PgPool, filter: &JobFilter) -> Result<Cancelled, ActionError> {
+pub(crate) async fn count_cancellable(pool: &PgPool, filter: &JobFilter) -> Result<CancelResult, ApiError> {
     let selection = select(pool, filter).await?;
     let (cancelled, running) = store::count(&mut *single(pool).await?, &selection).await?;
-    Ok(Cancelled { cancelled, running: if filter.running { 0 } else { running }, more: false })
+    Ok(CancelResult { dry_run: true, cancelled, running: if filter.running { 0 } else { running }, more: false })
 }
 
-async fn select(pool: &PgPool, filter: &JobFilter) -> Result<JobSelection, ActionError> {
+async fn select(pool: &PgPool, filter: &JobFilter) -> Result<JobSelection, ApiError> {
     let (handler, source) = (filter.handler.as_deref(), filter.source.as_deref());
     let mut conn = single(pool).await?;
     must_exist(&mut conn, handler, source).await?;
@@ -118,9 +98,13 @@ async fn pick(pool: &PgPool, selection: &JobSelection, after: JobKey) -> sqlx::R
 }
 
 /// Cancels the selected jobs in batches. Transaction: each batch commits together with its audit record.
-pub(crate) async fn end(pool: &PgPool, selection: &JobSelection, order: Cancellation<'_>) -> sqlx::Result<Cancelled> {
+pub(crate) async fn end(
+    pool: &PgPool,
+    selection: &JobSelection,
+    order: Cancellation<'_>,
+) -> sqlx::Result<CancelResult> {
     let Cancellation { text, actor, asked, retired } = order;
-    let mut done = Cancelled::default();
+    let mut done = CancelResult::default();
     let mut after = FIRST;
     for _ in 0..BATCHES {
         let picked = pick(pool, selection, after).await?;

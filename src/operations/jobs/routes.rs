@@ -1,18 +1,13 @@
 //! `/jobs`: lists and cancels unfinished jobs of all handlers.
 
-use axum::Json;
 use sqlx::PgConnection;
 
+use super::JobFilter;
 use super::api::{CancelRequest, CancelResult, DeadJob, QueuedJob, QueuedState};
 use super::sql::{self, Filter};
-use super::{Cancelled, JobFilter};
-use crate::api::auth::{MayOperate, Role};
-use crate::api::body::Body;
 use crate::api::confirmation::{confirm_jobs, reason};
-use crate::api::cursor::{self, Page};
-use crate::api::error::ApiError;
 use crate::api::parameters::{CURSOR, HANDLER, LIMIT, Parameter, Parameters, SOURCE};
-use crate::api::routes::{JsonResult, OperatorState, Routes};
+use crate::api::{ApiError, Body, Caller, Json, JsonResult, OperatorState, Page, Role, Routes, cursor};
 use crate::operations::deliveries::{delivery_id, must_exist};
 use crate::receive::arrival::lane;
 use crate::store::{JobKey, registry};
@@ -81,13 +76,8 @@ async fn filter(conn: &mut PgConnection, parameters: &Parameters) -> Result<Filt
     Ok(filter)
 }
 
-async fn cancel(
-    operator: OperatorState,
-    caller: MayOperate,
-    Body(asked): Body<CancelRequest>,
-) -> JsonResult<CancelResult> {
+async fn cancel(operator: OperatorState, caller: Caller, Body(asked): Body<CancelRequest>) -> JsonResult<CancelResult> {
     let reason = reason(asked.reason.as_deref())?;
-    let dry_run = asked.dry_run;
     let filter = job_filter(&asked)?;
     if let Some(delivery) = filter.delivery {
         must_exist(&mut *operator.read().await?, delivery).await?;
@@ -95,20 +85,23 @@ async fn cancel(
     if let Some(count) = asked.count {
         confirm_jobs(super::count_cancellable(&operator.pool, &filter).await?.cancelled, count)?;
     }
-    let Cancelled { cancelled, running, more } =
-        super::cancel(&operator.pool, &filter, reason, &caller.name, dry_run).await?;
+    let done = if asked.dry_run {
+        super::count_cancellable(&operator.pool, &filter).await?
+    } else {
+        super::cancel(&operator.pool, &filter, reason, &caller.name).await?
+    };
     // Wake the workers. If a cancelled job was the first in its lane, the lane's next job may be able to run now.
     (operator.work_queued)();
-    Ok(Json(CancelResult { dry_run, cancelled, running, more }))
+    Ok(Json(done))
 }
 
 fn job_filter(asked: &CancelRequest) -> Result<JobFilter, ApiError> {
     let delivery = asked.delivery.as_deref().map(delivery_id).transpose()?;
     if delivery.is_none() && (asked.event.is_some() || asked.run.is_some()) {
-        return Err(ApiError::Invalid("\"event\" and \"run\" can only be used with \"delivery\"".to_owned()));
+        return Err(ApiError::invalid("\"event\" and \"run\" can only be used with \"delivery\""));
     }
     if delivery.is_none() && asked.handler.is_none() && asked.source.is_none() {
-        return Err(ApiError::Invalid("select jobs by \"delivery\", \"handler\" or \"source\"".to_owned()));
+        return Err(ApiError::invalid("select jobs by \"delivery\", \"handler\" or \"source\""));
     }
     Ok(JobFilter {
         delivery,

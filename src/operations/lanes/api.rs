@@ -5,9 +5,8 @@ use serde::{Deserialize, Serialize};
 use sqlx::FromRow;
 use uuid::Uuid;
 
-use crate::api::body::RequestBody;
+use crate::api::{RequestBody, Stamp};
 use crate::states::states;
-use crate::store::search::Stamp;
 
 states! {
     /// A lane's state. `blocked` is computed: the lane is ready, but its first job failed and waits for a retry.

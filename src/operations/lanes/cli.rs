@@ -6,12 +6,8 @@ use serde_json::json;
 use super::LaneAction;
 use super::api::{Lane, LaneChange, LaneRequest};
 use crate::plural::counted;
-use crate::terminal::client::{Api, ApiResponse, Client};
-use crate::terminal::exit::{Exit, Failure};
 use crate::terminal::format::{query, text};
-use crate::terminal::job_count::JobCount;
-use crate::terminal::table::Table;
-use crate::terminal::{Invocation, Run};
+use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Invocation, JobCount, Run, Table};
 
 /// See which lanes are blocked, and let them continue
 #[derive(Debug, clap::Parser)]
@@ -133,23 +129,17 @@ fn result_line(action: LaneAction, LaneChange { left, lane }: &LaneChange) -> St
 }
 
 fn table(items: &[ApiResponse<Lane>]) -> Table {
-    let mut table =
-        Table::new(["LANE", "HANDLER", "SOURCE", "STATE", "PENDING", "FAILURES", "NEXT TRY", "GAPS", "KEY"]);
-    for lane in items {
-        let head = lane.head.as_ref();
-        table.row([
-            text(&lane.id),
-            text(&lane.handler),
-            text(&lane.source),
-            state(lane),
-            text(&lane.pending),
-            text(&head.map(|head| head.failures)),
-            text(&head.map(|head| head.next_try)),
-            text(&lane.gaps),
-            text(&lane.key),
-        ]);
-    }
-    table
+    Columns::of(items)
+        .column("LANE", |lane| text(&lane.id))
+        .column("HANDLER", |lane| text(&lane.handler))
+        .column("SOURCE", |lane| text(&lane.source))
+        .column("STATE", |lane| state(lane))
+        .column("PENDING", |lane| text(&lane.pending))
+        .column("FAILURES", |lane| text(&lane.head.as_ref().map(|head| head.failures)))
+        .column("NEXT TRY", |lane| text(&lane.head.as_ref().map(|head| head.next_try)))
+        .column("GAPS", |lane| text(&lane.gaps))
+        .column("KEY", |lane| text(&lane.key))
+        .table()
 }
 
 fn state(lane: &Lane) -> String {

@@ -1,21 +1,15 @@
 //! `/lanes`: shows lanes and what blocks them, and lets an operator pause, resume, skip or cancel. A lane holds the
 //! jobs of one subscription with one ordering key, in order.
 
-use axum::Json;
 use serde_json::{Value, json};
 
 use super::api::{Lane, LaneChange, LaneRequest};
 use super::sql::{self, Filter, STATES};
 use super::{LaneAction, LaneError};
-use crate::api::Operator;
-use crate::api::auth::{MayOperate, Role};
-use crate::api::body::Body;
 use crate::api::confirmation::confirm_jobs;
-use crate::api::cursor::{self, Page};
-use crate::api::error::ApiError;
 use crate::api::parameters::{CURSOR, HANDLER, LIMIT, Parameter, Parameters, SOURCE};
 use crate::api::path::{ActionPath, Path, Segment};
-use crate::api::routes::{JsonResult, OperatorState, Routes};
+use crate::api::{ApiError, Body, Caller, Json, JsonResult, Operator, OperatorState, Page, Role, Routes, cursor};
 use crate::receive::arrival::storable_key;
 use crate::store::LaneKey;
 
@@ -76,7 +70,7 @@ async fn read(operator: &Operator, lane: &LaneKey) -> Result<Lane, ApiError> {
 
 async fn act(
     operator: OperatorState,
-    caller: MayOperate,
+    caller: Caller,
     ActionPath(Id(lane), act): ActionPath<Id, LaneAction>,
     Body(LaneRequest { count }): Body<LaneRequest>,
 ) -> JsonResult<LaneChange> {
@@ -110,7 +104,7 @@ impl Segment for Id {
     fn read(text: &str) -> Result<Self, ApiError> {
         let digits = text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
         let lane = u128::from_str_radix(text, 16).ok().filter(|_| digits);
-        let wrong = || ApiError::Invalid("a lane's id is 32 hexadecimal digits; see GET /api/v1/lanes".to_owned());
+        let wrong = || ApiError::invalid("a lane's id is 32 hexadecimal digits; see GET /api/v1/lanes");
         lane.map(|lane| Self(lane.to_be_bytes())).ok_or_else(wrong)
     }
 }

@@ -5,9 +5,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sqlx::FromRow;
 
-use crate::api::body::RequestBody;
+use crate::api::{RequestBody, Stamp};
 use crate::operations::filter::DeliveryFilter;
-use crate::store::search::Stamp;
 
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]

@@ -5,11 +5,8 @@ use serde_json::json;
 use super::api::{LegalHold, LegalHoldRequest, NewLegalHold};
 use crate::operations::filter::ScopeArgs;
 use crate::plural::counted;
-use crate::terminal::client::{Api, Client};
-use crate::terminal::exit::{Exit, Failure};
 use crate::terminal::format::{text, time};
-use crate::terminal::table::Table;
-use crate::terminal::{Invocation, Run};
+use crate::terminal::{Api, Client, Exit, Failure, Invocation, Run, Table};
 
 /// Protect deliveries from expiry and erasure
 #[derive(Debug, clap::Parser)]
@@ -18,10 +15,7 @@ pub(super) enum Command {
     /// Keep matching deliveries, including future ones, until the hold is released
     Add(Add),
     /// List the legal holds, newest first
-    List {
-        #[command(flatten)]
-        api: Api,
-    },
+    List(Api),
     /// End a legal hold: retention and erasures apply to its deliveries again
     Release {
         /// The hold's number
@@ -56,7 +50,7 @@ impl Run for Command {
                 }
                 screen.value(&added);
             }
-            Command::List { api } => {
+            Command::List(api) => {
                 let client = Client::connect(invocation, api)?;
                 let (items, next) = client.list::<LegalHold>("legal-holds", &[], usize::MAX).await?;
                 screen.table(&table(items.iter().map(|hold| &**hold)));

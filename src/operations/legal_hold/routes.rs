@@ -2,20 +2,16 @@
 
 use std::time::Duration;
 
-use axum::Json;
 use serde_json::json;
 use uuid::Uuid;
 
 use super::api::{LegalHold, LegalHoldRequest, NewLegalHold};
 use super::sql;
-use crate::api::auth::{MayAdmin, MayOperate, Role};
-use crate::api::body::Body;
 use crate::api::confirmation::reason;
-use crate::api::error::ApiError;
 use crate::api::openapi::Created;
 use crate::api::parameters::{CURSOR, LIMIT};
 use crate::api::path::{Number, Path};
-use crate::api::routes::{JsonResult, OperatorState, Routes};
+use crate::api::{ApiError, Body, Caller, Json, JsonResult, OperatorState, Role, Routes};
 use crate::operations::erasure;
 use crate::operations::numbered::{self, Numbered};
 
@@ -32,11 +28,11 @@ const COUNTING: Duration = Duration::from_secs(3);
 
 async fn add(
     operator: OperatorState,
-    caller: MayOperate,
+    caller: Caller,
     Body(asked): Body<LegalHoldRequest>,
 ) -> Result<Created<NewLegalHold>, ApiError> {
     let Some(reason) = reason(asked.reason.as_deref())? else {
-        return Err(ApiError::Invalid("reason: say why these deliveries must be kept, such as \"case 12\"".to_owned()));
+        return Err(ApiError::invalid("reason: say why these deliveries must be kept, such as \"case 12\""));
     };
     let mut reading = operator.read().await?;
     let scope = asked.filter.scope(&mut reading, Uuid::max()).await?;
@@ -53,6 +49,6 @@ async fn add(
     Ok(Created(NewLegalHold { hold, deliveries, refusals }))
 }
 
-async fn release(operator: OperatorState, caller: MayAdmin, Path(Number(id)): Path<Number>) -> JsonResult<LegalHold> {
+async fn release(operator: OperatorState, caller: Caller, Path(Number(id)): Path<Number>) -> JsonResult<LegalHold> {
     super::release(&operator.pool, id, &caller.name).await?.map(Json).ok_or(LegalHold::NOT_FOUND)
 }

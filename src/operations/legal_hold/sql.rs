@@ -5,7 +5,7 @@ use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
 use super::api::LegalHold;
-use crate::api::error::ApiError;
+use crate::api::ApiError;
 use crate::operations::numbered::Numbered;
 use crate::store::bind::Bind;
 use crate::store::scope::Scope;

@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::api::body::RequestBody;
+use crate::api::RequestBody;
 use crate::store::pauses::PauseRow;
 
 /// The scope to pause or resume. An empty body is refused, so that nobody pauses everything by accident.

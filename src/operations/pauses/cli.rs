@@ -3,11 +3,8 @@
 use super::api::{PauseChange, PauseRequest};
 use crate::config::Name;
 use crate::store::pauses::{PauseKind, PauseRow};
-use crate::terminal::client::{Api, ApiResponse, Client};
-use crate::terminal::exit::{Exit, Failure};
 use crate::terminal::format::text;
-use crate::terminal::table::Table;
-use crate::terminal::{Invocation, Run};
+use crate::terminal::{Api, ApiResponse, Client, Exit, Failure, Invocation, Run, Table};
 
 /// Pause handlers; webhooks are still received
 #[derive(Debug, clap::Parser)]
@@ -74,10 +71,7 @@ impl Run for Pause {
     async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
         let request = self.what.request(self.reason.clone());
         let done = Client::connect(invocation, &self.api)?.post::<PauseChange>("pause", &request).await?;
-        let what = match done.changed {
-            true => "is paused",
-            false => "was paused already",
-        };
+        let what = if done.changed { "is paused" } else { "was paused already" };
         print_result(invocation, &format!("{} {what}.", self.what.subject()), &done);
         Ok(Exit::Done)
     }
@@ -87,10 +81,7 @@ impl Run for Resume {
     async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
         let done =
             Client::connect(invocation, &self.api)?.post::<PauseChange>("resume", &self.what.request(None)).await?;
-        let what = match done.changed {
-            true => "is resumed",
-            false => "was not paused",
-        };
+        let what = if done.changed { "is resumed" } else { "was not paused" };
         print_result(invocation, &format!("{} {what}.", self.what.subject()), &done);
         Ok(Exit::Done)
     }
@@ -99,12 +90,11 @@ impl Run for Resume {
 fn print_result(invocation: &Invocation, sentence: &str, done: &ApiResponse<PauseChange>) {
     let screen = invocation.screen;
     screen.line(sentence);
-    match done.pauses.is_empty() {
-        true => screen.line("Nothing is paused now."),
-        false => {
-            screen.line("Paused now:\n");
-            screen.table(&table(&done.pauses));
-        }
+    if done.pauses.is_empty() {
+        screen.line("Nothing is paused now.");
+    } else {
+        screen.line("Paused now:\n");
+        screen.table(&table(&done.pauses));
     }
     screen.value(done);
 }

@@ -12,7 +12,8 @@ mod routes;
 use serde_json::json;
 use sqlx::PgPool;
 
-use super::{ActionError, Command, Feature, must_exist};
+use super::{Command, Feature, must_exist};
+use crate::api::ApiError;
 use crate::database::begin;
 use crate::store::audit::audit;
 use crate::store::pauses::{self, Scope};
@@ -27,13 +28,13 @@ pub(crate) async fn pause(
     scope: Scope<'_>,
     reason: Option<&str>,
     actor: &str,
-) -> Result<PauseChange, ActionError> {
+) -> Result<PauseChange, ApiError> {
     set_paused(pool, scope, Some(reason), actor).await
 }
 
 /// Removes the pause with exactly this scope. Other pauses still apply, even if their scopes overlap it. Transaction:
 /// the same as in [`pause`].
-pub(crate) async fn resume(pool: &PgPool, scope: Scope<'_>, actor: &str) -> Result<PauseChange, ActionError> {
+pub(crate) async fn resume(pool: &PgPool, scope: Scope<'_>, actor: &str) -> Result<PauseChange, ApiError> {
     set_paused(pool, scope, None, actor).await
 }
 
@@ -42,7 +43,7 @@ async fn set_paused(
     scope: Scope<'_>,
     pausing: Option<Option<&str>>,
     actor: &str,
-) -> Result<PauseChange, ActionError> {
+) -> Result<PauseChange, ApiError> {
     let mut tx = begin(pool).await?;
     must_exist(&mut tx, scope.handler(), scope.source()).await?;
     pauses::raise(&mut tx).await?;

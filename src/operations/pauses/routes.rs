@@ -1,15 +1,9 @@
 //! `/pauses`, `/pause` and `/resume`: list, start and end pauses. A pause stops handlers from running, but webhooks are
 //! still received. `crate::operations` applies the change and writes the audit entry.
 
-use axum::Json;
-
 use super::api::{PauseChange, PauseRequest};
-use crate::api::auth::{MayOperate, Role};
-use crate::api::body::Body;
 use crate::api::confirmation::reason;
-use crate::api::cursor::Page;
-use crate::api::error::ApiError;
-use crate::api::routes::{JsonResult, OperatorState, Routes};
+use crate::api::{ApiError, Body, Caller, Json, JsonResult, OperatorState, Page, Role, Routes};
 use crate::store::pauses::{self, PauseRow, Scope};
 
 #[rustfmt::skip]
@@ -25,11 +19,7 @@ async fn list(operator: OperatorState) -> JsonResult<Page<PauseRow>> {
     Ok(Json(Page { items, next: None }))
 }
 
-async fn pause(
-    operator: OperatorState,
-    caller: MayOperate,
-    Body(asked): Body<PauseRequest>,
-) -> JsonResult<PauseChange> {
+async fn pause(operator: OperatorState, caller: Caller, Body(asked): Body<PauseRequest>) -> JsonResult<PauseChange> {
     let reason = reason(asked.reason.as_deref())?;
     let done = super::pause(&operator.pool, scope(&asked)?, reason, &caller.name).await?;
     // Wake the workers so that they see the pause at once. (`work_queued` does that, although no job was queued.) A
@@ -38,13 +28,9 @@ async fn pause(
     Ok(Json(done))
 }
 
-async fn resume(
-    operator: OperatorState,
-    caller: MayOperate,
-    Body(asked): Body<PauseRequest>,
-) -> JsonResult<PauseChange> {
+async fn resume(operator: OperatorState, caller: Caller, Body(asked): Body<PauseRequest>) -> JsonResult<PauseChange> {
     if asked.reason.is_some() {
-        return Err(ApiError::Invalid("a resume takes no reason: leave it out".to_owned()));
+        return Err(ApiError::invalid("a resume takes no reason: leave it out"));
     }
     let done = super::resume(&operator.pool, scope(&asked)?, &caller.name).await?;
     (operator.work_queued)();
@@ -57,10 +43,10 @@ fn scope(asked: &PauseRequest) -> Result<Scope<'_>, ApiError> {
         (false, Some(source), None) => Ok(Scope::Source(source)),
         (false, None, Some(handler)) => Ok(Scope::Handler(handler)),
         (false, Some(source), Some(handler)) => Ok(Scope::Subscription { source, handler }),
-        (true, ..) => Err(ApiError::Invalid("\"all\" can't be combined with \"source\" or \"handler\"".to_owned())),
-        (false, None, None) => Err(ApiError::Invalid(
-            "specify a scope: {\"all\": true}, a \"source\", a \"handler\", or both names".to_owned(),
-        )),
+        (true, ..) => Err(ApiError::invalid("\"all\" can't be combined with \"source\" or \"handler\"")),
+        (false, None, None) => {
+            Err(ApiError::invalid("specify a scope: {\"all\": true}, a \"source\", a \"handler\", or both names"))
+        }
     }
 }
 

@@ -6,7 +6,6 @@ mod reported_text;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use axum::Json;
 use axum::extract::FromRequestParts;
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
@@ -17,13 +16,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use uuid::Uuid;
 
-use crate::api::auth::{MayWork, Role};
-use crate::api::body::{Body, RequestBody};
-use crate::api::error::ApiError;
 use crate::api::openapi::Reads;
 use crate::api::path::Path;
-use crate::api::routes::{JsonResult, OperatorState, Routes};
-use crate::api::{Operator, masking};
+use crate::api::{
+    ApiError, Body, Json, JsonResult, Operator, OperatorState, RequestBody, Role, Routes, Stamp, masking,
+};
 use crate::config::parse_duration;
 use crate::deliver::{AttemptResult, PullError, Ticket, Worker};
 use crate::handler::envelope::Envelope;
@@ -31,7 +28,6 @@ use crate::handler::{Pulled, pull};
 use crate::job::Outcome;
 use crate::serve::Line;
 use crate::store::JobKey;
-use crate::store::search::Stamp;
 use reported_text::ReportedText;
 
 #[rustfmt::skip]
@@ -148,7 +144,6 @@ impl ClaimedJob {
 
 async fn claim(
     operator: OperatorState,
-    _: MayWork,
     Path(name): Path<String>,
     Wait(wait, line): Wait,
     Body(ClaimRequest { claim, max }): Body<ClaimRequest>,
@@ -183,7 +178,6 @@ impl RequestBody for JobDone {
 
 async fn ack(
     operator: OperatorState,
-    _: MayWork,
     Path(name): Path<String>,
     Body(JobDone { claim, job, result }): Body<JobDone>,
 ) -> JsonResult<JobReported> {
@@ -222,15 +216,12 @@ pub(crate) struct JobReported {}
 
 async fn nack(
     operator: OperatorState,
-    _: MayWork,
     Path(name): Path<String>,
     Body(JobFailed { claim, job, delay, reason: why, permanent }): Body<JobFailed>,
 ) -> JsonResult<JobReported> {
     let retry_after = delay.as_deref().map(|text| length("delay", text)).transpose()?;
     if permanent && retry_after.is_some() {
-        return Err(ApiError::Invalid(
-            "a permanent failure is not retried: set either delay or permanent, not both".into(),
-        ));
+        return Err(ApiError::invalid("a permanent failure is not retried: set either delay or permanent, not both"));
     }
     let outcome = if permanent { Outcome::Permanent } else { Outcome::Failed { retry_after } };
     let reason = why.and_then(ReportedText::into_text).unwrap_or_else(|| "its worker gave no reason".to_owned());
@@ -258,7 +249,6 @@ pub(crate) struct LeaseExtended {
 
 async fn extend(
     operator: OperatorState,
-    _: MayWork,
     Path(name): Path<String>,
     Body(LeaseRequest { claim, length: text }): Body<LeaseRequest>,
 ) -> JsonResult<LeaseExtended> {
@@ -314,7 +304,7 @@ fn read(job: &str) -> Result<Ticket, ApiError> {
         let key = JobKey { delivery: Uuid::from_bytes(*delivery), event, subscription, run };
         Some(Ticket { key, attempt, n: i64::from_be_bytes(n.try_into().ok()?) })
     };
-    read().ok_or_else(|| ApiError::Invalid("job must be the \"job\" of a claim's answer".to_owned()))
+    read().ok_or_else(|| ApiError::invalid("job must be the \"job\" of a claim's answer"))
 }
 
 #[cfg(test)]

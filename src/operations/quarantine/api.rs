@@ -5,13 +5,12 @@ use serde::{Deserialize, Serialize};
 use sqlx::FromRow;
 use uuid::Uuid;
 
-use crate::api::body::RequestBody;
 use crate::api::masking::HeaderLine;
+use crate::api::{RequestBody, Stamp};
 use crate::explain::Diagnosis;
 use crate::operations::deliveries::api::Body;
 use crate::receive::refusal_log::{Count, Refusal};
 use crate::states::states;
-use crate::store::search::Stamp;
 
 /// What this process has refused. It is kept in memory.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]

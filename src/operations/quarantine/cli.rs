@@ -12,11 +12,9 @@ use super::api::{
 };
 use crate::config::parse_duration;
 use crate::receive::refusal_log::Refusal;
-use crate::terminal::client::{Api, ApiResponse, Client, refuse_unknown_source};
-use crate::terminal::exit::{Exit, Failure};
+use crate::terminal::client::refuse_unknown_source;
 use crate::terminal::format::{ago, query, text, time};
-use crate::terminal::table::Table;
-use crate::terminal::{Invocation, Run};
+use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Invocation, Run, Table};
 
 /// See which requests were refused and why, and release them
 #[derive(Debug, clap::Parser)]
@@ -152,18 +150,7 @@ async fn list(invocation: &Invocation, args: &List) -> Result<Exit, Failure> {
         refuse_unknown_source(&client, args.filter.source.as_deref()).await?;
         screen.line("No stored refused request matches.");
     } else {
-        let mut table = Table::new(["REFUSAL", "REFUSED", "SOURCE", "REASON", "SENDER", "BYTES"]);
-        for item in &items {
-            table.row([
-                text(&item.id),
-                time(item.at),
-                text(&item.source),
-                text(&item.reason),
-                text(&item.peer),
-                text(&item.size),
-            ]);
-        }
-        screen.table(&table);
+        screen.table(&kept_table(&items));
         screen.line("\n`hookgate refusals show ID` says why.");
     }
     if next.is_some() {
@@ -171,6 +158,17 @@ async fn list(invocation: &Invocation, args: &List) -> Result<Exit, Failure> {
     }
     screen.value(&json!({"items": items, "more": next.is_some()}));
     Ok(Exit::Done)
+}
+
+fn kept_table(items: &[ApiResponse<RefusalSummary>]) -> Table {
+    Columns::of(items)
+        .column("REFUSAL", |item| text(&item.id))
+        .column("REFUSED", |item| time(item.at))
+        .column("SOURCE", |item| text(&item.source))
+        .column("REASON", |item| text(&item.reason))
+        .column("SENDER", |item| text(&item.peer))
+        .column("BYTES", |item| text(&item.size))
+        .table()
 }
 
 async fn show(invocation: &Invocation, client: &Client, id: Uuid) -> Result<Exit, Failure> {

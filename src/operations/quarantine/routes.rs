@@ -1,7 +1,6 @@
 //! `/refusals`: lists refused requests, explains why they were refused, and releases them from the quarantine.
 //! `receive/release.rs` verifies and records them.
 
-use axum::Json;
 use hookgate_providers::Request;
 use serde_json::{Value, json};
 use uuid::Uuid;
@@ -11,21 +10,16 @@ use super::api::{
     ReleasedItem,
 };
 use super::sql;
-use crate::api::Operator;
-use crate::api::auth::{MayOperate, Role};
-use crate::api::body::Body;
 use crate::api::confirmation::{UNCONFIRMED, is_confirmed};
-use crate::api::cursor::{self, Page};
-use crate::api::error::ApiError;
-use crate::api::masking;
 use crate::api::parameters::{AFTER, BEFORE, CURSOR, LIMIT, Parameter, Parameters, SOURCE, bound};
 use crate::api::path::{Path, Segment};
-use crate::api::routes::{JsonResult, OperatorState, Routes};
+use crate::api::{
+    ApiError, Body, Caller, Json, JsonResult, Operator, OperatorState, Page, Role, Routes, Stamp, cursor, masking,
+};
 use crate::explain::Treatment;
 use crate::headers;
 use crate::operations::deliveries::{self, Range};
 use crate::receive::release;
-use crate::store::search::Stamp;
 use crate::store::{refusals as store, registry};
 
 #[rustfmt::skip]
@@ -77,8 +71,8 @@ impl Segment for RefusalId {
 
     fn read(text: &str) -> Result<Self, ApiError> {
         Uuid::parse_str(text).map(Self).map_err(|_| {
-            ApiError::Invalid(
-                "the path needs the id of a refused request, a UUID; GET /api/v1/refusals/kept lists them".to_owned(),
+            ApiError::invalid(
+                "the path needs the id of a refused request, a UUID; GET /api/v1/refusals/kept lists them",
             )
         })
     }
@@ -115,9 +109,7 @@ async fn show(operator: OperatorState, Path(RefusalId(id)): Path<RefusalId>) -> 
 impl ReleaseRequest {
     fn checked(self) -> Result<Self, ApiError> {
         if self.filter == RefusalFilter::default() {
-            return Err(ApiError::Invalid(
-                "filter: select requests by source, reason, after, before or ids".to_owned(),
-            ));
+            return Err(ApiError::invalid("filter: select requests by source, reason, after, before or ids"));
         }
         if self.filter.ids.as_ref().is_some_and(|ids| !(1..=MOST).contains(&ids.len())) {
             return Err(ApiError::Invalid(format!("filter.ids must have 1 to {MOST} ids")));
@@ -139,11 +131,7 @@ impl ReleasedItem {
     }
 }
 
-async fn release(
-    operator: OperatorState,
-    caller: MayOperate,
-    Body(asked): Body<ReleaseRequest>,
-) -> JsonResult<Released> {
+async fn release(operator: OperatorState, caller: Caller, Body(asked): Body<ReleaseRequest>) -> JsonResult<Released> {
     let ReleaseRequest { filter, count, cursor } = asked.checked()?;
     let bound = |name: &str, text: &Option<String>| text.as_deref().map(|text| bound(name, text)).transpose();
     let mut range = Range {

@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::api::body::RequestBody;
+use crate::api::RequestBody;
 
 // Flags that are not set are left out, because a gateway of an earlier release refuses members that it does not know.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize, JsonSchema)]

@@ -1,9 +1,7 @@
 //! `reload`: asks a running gateway to reload its configuration.
 
 use super::api::{ReloadRequest, Reloaded};
-use crate::terminal::client::{Api, Client};
-use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::{Invocation, Run};
+use crate::terminal::{Api, Client, Exit, Failure, Invocation, Run};
 
 /// Reload a running gateway's configuration and secrets
 #[derive(Debug, clap::Parser)]

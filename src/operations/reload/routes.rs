@@ -7,16 +7,11 @@ use futures_util::future::BoxFuture;
 
 use super::api::{ReloadRequest, Reloaded};
 use crate::Error;
-use crate::api::auth::{MayOperate, Role};
-use crate::api::body::Body;
-use crate::api::error::ApiError;
 use crate::api::openapi::Reads;
-use crate::api::routes::{JsonResult, OperatorState, Routes};
+use crate::api::{ApiError, Body, Caller, JsonResult, OperatorState, Role, Routes};
 
-#[rustfmt::skip]
 pub(super) fn table(routes: Routes) -> Routes {
-    routes
-        .post(Role::Operate, "/reload", "Reads the configuration of this process again, and applies it", reload)
+    routes.post(Role::Operate, "/reload", "Reads the configuration of this process again, and applies it", reload)
 }
 
 /// Reloads as the caller asked, and gives the whole answer. A gateway adds this to its router as an extension. A router
@@ -30,7 +25,7 @@ impl Reads for Option<Extension<Reloader>> {}
 
 pub(crate) async fn reload(
     operator: OperatorState,
-    caller: MayOperate,
+    caller: Caller,
     reloader: Option<Extension<Reloader>>,
     Body(asked): Body<ReloadRequest>,
 ) -> JsonResult<Reloaded> {

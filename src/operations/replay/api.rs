@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::api::body::RequestBody;
+use crate::api::RequestBody;
 
 /// The options of a replay. With `{}` or an empty body, the replay runs the handlers that have not succeeded yet.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]

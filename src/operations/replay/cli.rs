@@ -12,12 +12,8 @@ use crate::operations::bulk_replay::cli::{FILTERS, StartArgs};
 use crate::operations::deliveries::api::{DeliverySummary, Job};
 use crate::operations::handlers::api::Handler;
 use crate::store::pauses::PauseRow;
-use crate::terminal::client::{Api, ApiResponse, Client};
-use crate::terminal::exit::{Exit, Failure};
 use crate::terminal::format::text;
-use crate::terminal::id::Id;
-use crate::terminal::table::Table;
-use crate::terminal::{Invocation, Run};
+use crate::terminal::{Api, ApiResponse, Client, Exit, Failure, Id, Invocation, Run, Table};
 
 /// Run the handlers of one delivery again, or of many
 #[derive(Debug, clap::Parser)]

@@ -2,23 +2,18 @@
 
 use super::ReplayError;
 use super::api::{ReplayRequest, Replayed};
-use crate::api::auth::{MayOperate, Role};
-use crate::api::body::Body;
-use crate::api::error::ApiError;
 use crate::api::openapi::Accepted;
 use crate::api::path::Path;
-use crate::api::routes::{OperatorState, Routes};
+use crate::api::{ApiError, Body, Caller, OperatorState, Role, Routes};
 use crate::operations::deliveries::{DeliveryId, NO_DELIVERY};
 
-#[rustfmt::skip]
 pub(super) fn table(routes: Routes) -> Routes {
-    routes
-        .post(Role::Operate, "/deliveries/{id}/replay", "Runs a delivery's handlers again", post_replay)
+    routes.post(Role::Operate, "/deliveries/{id}/replay", "Runs a delivery's handlers again", post_replay)
 }
 
 async fn post_replay(
     operator: OperatorState,
-    caller: MayOperate,
+    caller: Caller,
     Path(DeliveryId(id)): Path<DeliveryId>,
     Body(request): Body<ReplayRequest>,
 ) -> Result<Accepted<Replayed>, ApiError> {

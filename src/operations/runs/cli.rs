@@ -4,11 +4,9 @@
 use serde_json::json;
 
 use super::api::Call;
-use crate::terminal::client::{Api, ApiResponse, Client, segment};
-use crate::terminal::exit::{Exit, Failure};
+use crate::terminal::client::segment;
 use crate::terminal::format::{text, time};
-use crate::terminal::table::Table;
-use crate::terminal::{Invocation, Run};
+use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Invocation, Run, Table};
 
 /// List the requests that carried the same name in their header Hookgate-Task
 #[derive(Debug, clap::Parser)]
@@ -28,30 +26,22 @@ impl Run for Args {
         let client = Client::connect(invocation, &self.api)?;
         let path = format!("runs/{}", segment(&self.task));
         let (items, _) = client.list(&path, &[], usize::MAX).await?;
-        if items.is_empty() {
-            invocation.screen.line("No calls were recorded for this task.");
-        } else {
-            invocation.screen.table(&table(&items));
-        }
+        invocation.screen.table_or(&table(&items), "No calls were recorded for this task.");
         invocation.screen.value(&json!({"task": self.task, "items": items}));
         Ok(Exit::Done)
     }
 }
 
 fn table(items: &[ApiResponse<Call>]) -> Table {
-    let mut table = Table::new(["CALLED", "STEP", "CALLER", "OPERATION", "OUTCOME", "DELIVERY", "STATE"]);
-    for item in items {
-        table.row([
-            time(item.called_at),
-            text(&item.step),
-            text(&item.tenant),
-            format!("{}/{}", text(&item.source), text(&item.operation)),
-            text(&item.outcome),
-            text(&item.delivery),
-            text(&item.state),
-        ]);
-    }
-    table
+    Columns::of(items)
+        .column("CALLED", |item| time(item.called_at))
+        .column("STEP", |item| text(&item.step))
+        .column("CALLER", |item| text(&item.tenant))
+        .column("OPERATION", |item| format!("{}/{}", text(&item.source), text(&item.operation)))
+        .column("OUTCOME", |item| text(&item.outcome))
+        .column("DELIVERY", |item| text(&item.delivery))
+        .column("STATE", |item| text(&item.state))
+        .table()
 }
 
 #[cfg(test)]

@@ -1,20 +1,16 @@
 //! `/runs/{task}`: lists the calls that services and agents made for one task. A caller names its task in the header
 //! `Hookgate-Task`.
 
-use axum::Json;
 use uuid::Uuid;
 
 use super::api::Call;
 use super::sql;
-use crate::api::cursor::{self, Page};
 use crate::api::parameters::{CURSOR, LIMIT, Parameters};
 use crate::api::path::Path;
-use crate::api::routes::{JsonResult, OperatorState, Routes};
+use crate::api::{Json, JsonResult, OperatorState, Page, Routes, cursor};
 
-#[rustfmt::skip]
 pub(super) fn table(routes: Routes) -> Routes {
-    routes
-        .get("/runs/{task}", "Lists your services' calls for a task, oldest first", &[LIMIT, CURSOR], show)
+    routes.get("/runs/{task}", "Lists your services' calls for a task, oldest first", &[LIMIT, CURSOR], show)
 }
 
 async fn show(operator: OperatorState, Path(task): Path<String>, parameters: Parameters) -> JsonResult<Page<Call>> {

@@ -5,11 +5,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sqlx::FromRow;
 
-use crate::api::body::RequestBody;
 use crate::api::configured::Address;
+use crate::api::{RequestBody, Stamp};
 use crate::sealing::KeyAge;
 use crate::store::pairing::{SecretRow, WindowRow};
-use crate::store::search::Stamp;
 
 /// An ingest endpoint.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, FromRow, JsonSchema)]

@@ -9,11 +9,8 @@ use super::api::{
 };
 use crate::config::{Name, parse_duration, show_duration};
 use crate::sealing::KeyAge;
-use crate::terminal::client::{Api, ApiResponse, Client};
-use crate::terminal::exit::{Exit, Failure};
 use crate::terminal::format::text;
-use crate::terminal::table::Table;
-use crate::terminal::{Invocation, Run};
+use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Invocation, Run, Table};
 
 /// How often `sources pair --wait` polls the operator API.
 const ASK: Duration = Duration::from_millis(500);
@@ -23,10 +20,7 @@ const ASK: Duration = Duration::from_millis(500);
 #[command(name = "sources")]
 pub(crate) enum Command {
     /// List the sources
-    List {
-        #[command(flatten)]
-        api: Api,
-    },
+    List(Api),
     /// Show a source and its paired secrets, but never their values
     Show {
         /// The source's name
@@ -70,32 +64,29 @@ impl Run for Command {
     async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
         let screen = invocation.screen;
         match self {
-            Command::List { api } => {
+            Command::List(api) => {
                 let items = Client::connect(invocation, api)?.all("sources").await?;
                 screen.table(&table(&items));
                 screen.value(&json!({ "items": items }));
-                Ok(Exit::Done)
             }
             Command::Show { name, api } => {
                 let source =
                     Client::connect(invocation, api)?.get::<SourceDetail>(&format!("sources/{name}"), &[]).await?;
                 details(&source).iter().for_each(|line| screen.line(line));
                 screen.value(&source);
-                Ok(Exit::Done)
             }
-            Command::Pair(args) => pair(invocation, args).await,
+            Command::Pair(args) => return pair(invocation, args).await,
             Command::Forget { name, secret, api } => {
                 let client = Client::connect(invocation, api)?;
-                let done = client
-                    .post::<SecretForgotten>(&format!("sources/{name}/forget"), &ForgetRequest { secret: *secret })
-                    .await?;
+                let request = ForgetRequest { secret: *secret };
+                let done = client.post::<SecretForgotten>(&format!("sources/{name}/forget"), &request).await?;
                 screen.line(format!(
                     "Secret {secret} of {name} is wiped. Every gateway stops accepting it within seconds."
                 ));
                 screen.value(&done);
-                Ok(Exit::Done)
             }
         }
+        Ok(Exit::Done)
     }
 }
 
@@ -130,19 +121,15 @@ async fn pair(invocation: &Invocation, args: &Pair) -> Result<Exit, Failure> {
 }
 
 fn table(items: &[ApiResponse<Source>]) -> Table {
-    let mut table = Table::new(["SOURCE", "PROVIDER", "SECRETS", "PAIRED", "SIGNED", "PAIRING", "SECRETS LAST USED"]);
-    for source in items {
-        table.row([
-            text(&source.row.name),
-            text(&source.row.provider),
-            live(source).to_string(),
-            text(&source.row.paired_at),
-            signed(source),
-            pairing(source),
-            last_uses(source),
-        ]);
-    }
-    table
+    Columns::of(items)
+        .column("SOURCE", |source| text(&source.row.name))
+        .column("PROVIDER", |source| text(&source.row.provider))
+        .column("SECRETS", |source| live(source).to_string())
+        .column("PAIRED", |source| text(&source.row.paired_at))
+        .column("SIGNED", |source| signed(source))
+        .column("PAIRING", |source| pairing(source))
+        .column("SECRETS LAST USED", |source| last_uses(source))
+        .table()
 }
 
 /// Formats the time at which each of the source's secrets last verified a request, ordered by secret number.

@@ -3,26 +3,21 @@
 
 use std::time::Duration;
 
-use axum::Json;
 use hookgate_providers::MAX_SECRETS;
+use sqlx::PgConnection;
 
 use super::api::{
     DeclaredSource, ForgetRequest, PairRequest, PairedSecret, PairingOpened, ProviderFacts, SecretForgotten, SecretUse,
     Source, SourceDetail,
 };
 use super::sql;
-use crate::api::auth::{MayOperate, Role};
-use crate::api::body::Body;
 use crate::api::configured::Configured;
-use crate::api::cursor::Page;
-use crate::api::error::ApiError;
 use crate::api::path::Path;
-use crate::api::routes::{JsonResult, OperatorState, Routes};
+use crate::api::{ApiError, Body, Caller, Json, JsonResult, OperatorState, Page, Role, Routes, Stamp};
 use crate::config::{RetentionClass, parse_duration};
 use crate::receive::pairing_window;
 use crate::store::configuration::{self, Limits};
 use crate::store::pairing;
-use crate::store::search::Stamp;
 use crate::store::secret_uses::{self, UseRow};
 
 #[rustfmt::skip]
@@ -52,7 +47,7 @@ async fn list(operator: OperatorState) -> JsonResult<Page<Source>> {
 
 async fn show(operator: OperatorState, Path(name): Path<String>) -> JsonResult<SourceDetail> {
     let mut reading = operator.read().await?;
-    let row = sql::sources(&mut reading).await?.into_iter().find(|row| row.name == name).ok_or(NO_SOURCE)?;
+    let row = find(&mut reading, &name).await?;
     let window = pairing::window(&mut reading, &name).await?;
     let rows = pairing::secrets(&mut reading, &name).await?;
     let uses = secret_uses::all(&mut reading).await?;
@@ -64,6 +59,10 @@ async fn show(operator: OperatorState, Path(name): Path<String>) -> JsonResult<S
     let secrets = secrets.collect();
     let provider_facts = settings.configured.provider(&row.name, &row.provider).map(ProviderFacts::from);
     Ok(Json(SourceDetail { source: shown(&settings.configured, row, &uses, &limits), provider_facts, window, secrets }))
+}
+
+async fn find(conn: &mut PgConnection, name: &str) -> Result<DeclaredSource, ApiError> {
+    sql::sources(conn).await?.into_iter().find(|row| row.name == name).ok_or(NO_SOURCE)
 }
 
 fn shown(configured: &Configured, row: DeclaredSource, uses: &[UseRow], limits: &Limits) -> Source {
@@ -96,15 +95,12 @@ fn shown(configured: &Configured, row: DeclaredSource, uses: &[UseRow], limits: 
 /// handshake.
 async fn pair(
     operator: OperatorState,
-    caller: MayOperate,
+    caller: Caller,
     Path(name): Path<String>,
     Body(asked): Body<PairRequest>,
 ) -> JsonResult<PairingOpened> {
     let length = length(asked)?;
-    let row = {
-        let rows = sql::sources(&mut *operator.read().await?).await?;
-        rows.into_iter().find(|row| row.name == name).ok_or(NO_SOURCE)?
-    };
+    let row = find(&mut *operator.read().await?, &name).await?;
     let settings = operator.settings();
     let configured = &settings.configured;
     if !configured.provider(&name, &row.provider).is_some_and(|provider| provider.offers_secrets()) {
@@ -114,10 +110,9 @@ async fn pair(
         )));
     }
     if !configured.sealing.can_seal() {
-        return Err(ApiError::Invalid(
+        return Err(ApiError::invalid(
             "`secrets.sealing_key` is not set, so a secret could not be kept: make a key with `openssl rand -base64 32`, refer \
-             to it as { env = \"HOOKGATE_SEALING_KEY\" } there, and start every gateway with it"
-                .to_owned(),
+             to it as { env = \"HOOKGATE_SEALING_KEY\" } there, and start every gateway with it",
         ));
     }
     let live = configured.sources.get(&name).map_or(0, |source| source.secrets.len()) as i64 + row.paired_secrets;
@@ -142,11 +137,10 @@ fn length(asked: PairRequest) -> Result<Duration, ApiError> {
 /// Erases a secret that the provider sent during pairing.
 async fn forget(
     operator: OperatorState,
-    caller: MayOperate,
+    caller: Caller,
     Path(name): Path<String>,
-    Body(asked): Body<ForgetRequest>,
+    Body(ForgetRequest { secret }): Body<ForgetRequest>,
 ) -> JsonResult<SecretForgotten> {
-    let ForgetRequest { secret } = asked;
     if !pairing_window::forget(&operator.pool, &name, secret, &caller.name).await? {
         return Err(ApiError::NotFound("the source has no paired secret of this number, or it is forgotten already"));
     }

@@ -8,11 +8,8 @@ use super::api::Attention;
 use crate::config::show_duration;
 use crate::operations::breakers::api::{Breaker, BreakerState};
 use crate::operations::traffic::api::Backlog;
-use crate::terminal::client::{Api, ApiResponse, Client};
-use crate::terminal::exit::{Exit, Failure};
 use crate::terminal::format::text;
-use crate::terminal::table::Table;
-use crate::terminal::{Invocation, Run};
+use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Invocation, Run, Table};
 
 /// See whether webhooks flow, and which problems need attention
 #[derive(Debug, clap::Parser)]
@@ -29,11 +26,7 @@ impl Run for Args {
             tokio::try_join!(attention(&client), client.all::<Backlog>("backlog"), client.all::<Breaker>("breakers"))?;
         let findings = &attention.findings;
         let screen = invocation.screen;
-        if backlog.is_empty() {
-            screen.line("No job waits, and none is dead.");
-        } else {
-            screen.table(&table(&backlog));
-        }
+        screen.table_or(&table(&backlog), "No job waits, and none is dead.");
         screen.line("");
         for finding in findings {
             let note = if finding.needs_attention() { "" } else { "Note: " };
@@ -67,20 +60,16 @@ async fn attention(client: &Client) -> Result<ApiResponse<Attention>, Failure> {
 }
 
 fn table(backlog: &[ApiResponse<Backlog>]) -> Table {
-    let mut table = Table::new(["HANDLER", "READY", "RUNNING", "WAITING", "DEAD", "LATE BY"]);
-    for handler in backlog {
-        let jobs = |state: &str| handler.jobs.get(state).unwrap_or(&0).to_string();
-        let late = handler.overdue_seconds.filter(|late| *late >= 1.0);
-        table.row([
-            text(&handler.handler),
-            jobs("ready"),
-            jobs("running"),
-            jobs("waiting"),
-            text(&handler.dead),
-            late.map(|late| show_duration(Duration::from_secs(late as u64))).unwrap_or_default(),
-        ]);
-    }
-    table
+    let jobs = |handler: &Backlog, state: &str| handler.jobs.get(state).unwrap_or(&0).to_string();
+    let late = |seconds: f64| (seconds >= 1.0).then(|| show_duration(Duration::from_secs(seconds as u64)));
+    Columns::of(backlog)
+        .column("HANDLER", |handler| text(&handler.handler))
+        .column("READY", |handler| jobs(handler, "ready"))
+        .column("RUNNING", |handler| jobs(handler, "running"))
+        .column("WAITING", |handler| jobs(handler, "waiting"))
+        .column("DEAD", |handler| text(&handler.dead))
+        .column("LATE BY", |handler| handler.overdue_seconds.and_then(late).unwrap_or_default())
+        .table()
 }
 
 #[cfg(test)]

@@ -2,16 +2,14 @@
 
 use std::time::Duration;
 
-use axum::Json;
 use axum::response::{IntoResponse, Response};
 use http::{StatusCode, header};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::json;
 
-use crate::api::Operator;
 use crate::api::openapi::{Answers, Description};
-use crate::api::routes::OperatorState;
+use crate::api::{Json, Operator, OperatorState};
 use crate::database;
 use crate::deliver::stall;
 use crate::receive::intake::LogStatus;

@@ -1,12 +1,8 @@
 //! `/attention`: lists what needs an operator. `/intake` shows what waits in this process's intake log.
 
-use axum::Json;
-
 use super::api::Attention;
 use super::health;
-use crate::api::Operator;
-use crate::api::error::ApiError;
-use crate::api::routes::{JsonResult, OperatorState, Routes};
+use crate::api::{ApiError, Json, JsonResult, Operator, OperatorState, Routes};
 use crate::attention::{self, Finding, Process};
 use crate::receive::intake::LogStatus;
 
@@ -35,8 +31,6 @@ pub(crate) async fn findings(operator: &Operator) -> sqlx::Result<Vec<Finding>> 
 }
 
 pub(crate) async fn intake(operator: OperatorState) -> JsonResult<LogStatus> {
-    let occupancy = operator.intake.as_ref();
-    occupancy
-        .map(|occupancy| Json(occupancy.status()))
-        .ok_or(ApiError::NotFound("this process has no intake log: see `intake.log`"))
+    let missing = ApiError::NotFound("this process has no intake log: see `intake.log`");
+    Ok(Json(operator.intake.as_ref().ok_or(missing)?.status()))
 }

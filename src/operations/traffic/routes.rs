@@ -3,20 +3,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use axum::Json;
-
 use super::api::{Backlog, Traffic};
 use super::sql;
-use crate::api::cursor::{self, Page};
-use crate::api::error::ApiError;
 use crate::api::parameters::{AFTER, BEFORE, CURSOR, Parameter, Parameters};
-use crate::api::routes::{JsonResult, OperatorState, Routes};
+use crate::api::{ApiError, Json, JsonResult, OperatorState, Page, Routes, Stamp, cursor};
 use crate::config::parse_duration;
 use crate::operations::deliveries::Range;
 use crate::operations::deliveries::api::JobState;
 use crate::operations::deliveries::sql::nth_newest;
 use crate::store::partitions::stamped_at;
-use crate::store::search::Stamp;
 
 #[rustfmt::skip]
 pub(super) fn table(routes: Routes) -> Routes {
@@ -56,7 +51,7 @@ fn step(text: Option<&str>) -> Result<Duration, ApiError> {
     if (SHORTEST..=LONGEST).contains(&step) && step.subsec_nanos() == 0 {
         return Ok(step);
     }
-    Err(ApiError::Invalid("step must be whole seconds from 1s to 1d, such as 15m".to_owned()))
+    Err(ApiError::invalid("step must be whole seconds from 1s to 1d, such as 15m"))
 }
 
 /// Lists each handler's unfinished and dead jobs as counts. Handlers that have none are left out.
