@@ -41,10 +41,7 @@ impl Ingest {
         let recorded = self.intake.record_or_spool(arrival, memory).await;
         spans.recorded(&recorded);
 
-        let recorded = match recorded {
-            Ok(recorded) => recorded,
-            Err(why) => return (reply::not_durable(why), "not_durable"),
-        };
+        let Ok(recorded) = recorded else { return (reply::retry_later(), "not_durable") };
         let response = match respond::await_answer(&self.answers, call, &recorded).await {
             Some(answer) => reply::handler_response(&recorded, &answer),
             None => reply::recorded(&recorded, &source.acknowledgement),

@@ -15,9 +15,8 @@ use hookgate_providers::{Event, Headers, Placed, Provider, Verified};
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
-use super::matching::{self, Read};
 use super::reply::Status;
-use super::stored_keys;
+use super::{matching, stored_keys};
 use crate::config::OUTBOX;
 use crate::handler::envelope::Envelope;
 use crate::headers;
@@ -112,7 +111,7 @@ impl Arrival {
     /// Creates an arrival. Requires a `Verified`, which only the signature check returns, so an unverified request
     /// can't become an arrival.
     pub(crate) fn new(
-        (id, received_at): (Uuid, DateTime<Utc>),
+        stamp @ (id, _): (Uuid, DateTime<Utc>),
         source: Arc<str>,
         wire: RawRequest,
         Verification { provider, verified, secret }: Verification<'_>,
@@ -129,23 +128,37 @@ impl Arrival {
                 ArrivedEvent::new(id, &event, provider.id_names)
             }
         };
-        let events: Vec<_> = verified.events().iter().map(arrived).collect();
+        let events = verified.events().iter().map(arrived).collect();
+        let target = storable(&wire.target, usize::MAX);
+        let content_type = wire.content_type.map(|text| storable(&text, READABLE));
+        let wire = RawRequest { target, content_type, ..wire };
+        Self { secret, sender, ..Self::of_events(stamp, source, wire, *provider, events) }
+    }
+
+    /// What every kind of arrival starts from. `wire` must be in its stored form.
+    fn of_events(
+        (id, received_at): (Uuid, DateTime<Utc>),
+        source: Arc<str>,
+        wire: RawRequest,
+        provider: Provider,
+        events: Vec<ArrivedEvent>,
+    ) -> Self {
         Self {
             id,
             received_at,
             source,
             method: wire.method,
-            target: storable(&wire.target, usize::MAX),
-            sender,
-            is_released: false,
-            is_late: false,
+            target: wire.target,
             headers: wire.headers,
             body: wire.body,
-            secret,
-            content_type: wire.content_type.map(|text| storable(&text, READABLE)),
+            secret: 0,
+            sender: None,
+            is_released: false,
+            is_late: false,
+            content_type: wire.content_type,
             batch: describe(&events),
             events,
-            provider: *provider,
+            provider,
             placed: Vec::new(),
             routed: None,
             form: None,
@@ -178,11 +191,13 @@ impl Arrival {
         self.placed = placements.into_iter().cloned().zip(placed).collect();
     }
 
+    fn parts(&self) -> RequestParts<'_> {
+        RequestParts { method: &self.method, target: &self.target, headers: &self.headers, body: &self.body }
+    }
+
     fn placed_at(&self, placements: &[&Placement]) -> Vec<Vec<Placed>> {
         let pointers: Vec<_> = self.events.iter().map(|event| event.pointer.as_deref()).collect();
-        let received =
-            RequestParts { method: &self.method, target: &self.target, headers: &self.headers, body: &self.body };
-        received.place(&self.provider, &pointers, placements)
+        self.parts().place(&self.provider, &pointers, placements)
     }
 
     /// The ordering key and version of an event for a subscription. The handler's settings override the source's.
@@ -216,16 +231,10 @@ impl Arrival {
             return;
         }
         let array = self.events.first().and_then(|event| event.pointer.as_deref()?.rsplit_once('/'));
-        let read = Read {
-            provider: &self.provider,
-            method: &self.method,
-            target: &self.target,
-            headers: &self.headers,
-            body: &self.body,
-            array: array.map(|(array, _)| array),
-        };
+        let array = array.map(|(array, _)| array);
         let types: Vec<_> = self.events.iter().map(|event| event.readable_type.as_deref()).collect();
-        let mut decided = matching::filtered(&read, &types, table.on(source.id)).into_iter();
+        let mut decided =
+            matching::filtered(&self.provider, self.parts(), array, &types, table.on(source.id)).into_iter();
         for event in &mut self.events {
             event.filtered = decided.next().unwrap_or_default();
         }

@@ -21,9 +21,7 @@ const TICK: Duration = Duration::from_secs(5);
 
 /// Creates delivery ids from the database's time. The ids of one process always increase.
 #[derive(Debug)]
-pub(crate) struct DatabaseClock {
-    state: Mutex<ClockReading>,
-}
+pub(crate) struct DatabaseClock(Mutex<ClockReading>);
 
 #[derive(Debug)]
 struct ClockReading {
@@ -35,24 +33,24 @@ struct ClockReading {
 impl DatabaseClock {
     /// Starts from a time that the database just returned.
     pub(crate) fn new(now: DateTime<Utc>) -> Self {
-        Self { state: Mutex::new(ClockReading { seen: now, at: Instant::now(), sequence: ContextV7::new() }) }
+        Self(Mutex::new(ClockReading { seen: now, at: Instant::now(), sequence: ContextV7::new() }))
     }
 
     /// Stores a time that the database just returned.
     pub(crate) fn sync(&self, now: DateTime<Utc>) {
-        let mut state = locked(&self.state);
+        let mut state = locked(&self.0);
         state.seen = now;
         state.at = Instant::now();
     }
 
     /// The estimated database time.
     pub(crate) fn now(&self) -> DateTime<Utc> {
-        locked(&self.state).now()
+        locked(&self.0).now()
     }
 
     /// Returns a new delivery id and the timestamp that the id contains.
     pub(crate) fn stamp(&self) -> (Uuid, DateTime<Utc>) {
-        let state = locked(&self.state);
+        let state = locked(&self.0);
         let now = state.now();
         let seconds = now.timestamp().max(0) as u64;
         let stamp = Timestamp::from_unix(&state.sequence, seconds, now.timestamp_subsec_nanos());
@@ -78,7 +76,7 @@ pub(crate) async fn sync_forever(clock: Arc<DatabaseClock>, pool: PgPool) {
     }
 }
 
-async fn query_time(pool: &PgPool) -> sqlx::Result<DateTime<Utc>> {
+pub(super) async fn query_time(pool: &PgPool) -> sqlx::Result<DateTime<Utc>> {
     partitions::now(&mut *single(pool).await?).await
 }
 

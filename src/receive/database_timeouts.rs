@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use sqlx::Postgres;
 use sqlx::pool::PoolConnection;
+use sqlx::{PgConnection, PgPool, Postgres};
 
 use crate::database;
 
@@ -19,6 +19,29 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 /// effect.
 pub(super) async fn with_ingest_timeout<T>(exchange: impl Future<Output = sqlx::Result<T>>) -> sqlx::Result<T> {
     database::with_timeout(QUERY_TIMEOUT, exchange).await
+}
+
+/// Runs `exchange` on `conn` with the timeout, and gives the connection back.
+pub(super) async fn on_connection<T>(
+    mut conn: PoolConnection<Postgres>,
+    exchange: impl AsyncFnOnce(&mut PgConnection) -> sqlx::Result<T>,
+) -> sqlx::Result<T> {
+    let outcome = with_ingest_timeout(exchange(&mut conn)).await;
+    give_back(conn, &outcome);
+    outcome
+}
+
+/// Like [`database::query`], but the timeout starts once a connection is acquired.
+pub(super) async fn ingest_query<T>(
+    pool: &PgPool,
+    statements: impl AsyncFnOnce(&mut PgConnection) -> sqlx::Result<T>,
+) -> sqlx::Result<T> {
+    let exchange = async |conn: &mut PgConnection| {
+        let mut single = database::single_on(pool, conn).await?;
+        let found = statements(&mut single).await?;
+        single.done().await.map(|()| found)
+    };
+    on_connection(database::acquire(pool).await?, exchange).await
 }
 
 /// Returns a connection to its pool. Closes the connection instead if the server did not respond or is a standby.

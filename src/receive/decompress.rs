@@ -18,13 +18,11 @@ const TIME_LIMIT: Duration = Duration::from_secs(2);
 
 /// Lets the large bodies of a source be decompressed one at a time.
 #[derive(Debug)]
-pub(crate) struct DecompressionQueue {
-    turn: Semaphore,
-}
+pub(crate) struct DecompressionQueue(Semaphore);
 
 impl DecompressionQueue {
     pub(crate) fn new() -> Self {
-        Self { turn: Semaphore::new(1) }
+        Self(Semaphore::new(1))
     }
 
     /// Runs `verify`, which decompresses the request's body. Returns `None` if the wait for other large bodies times
@@ -38,7 +36,7 @@ impl DecompressionQueue {
         if !is_large(provider, request) {
             return Some(verify());
         }
-        let _turn = timeout(TIME_LIMIT, self.turn.acquire()).await.ok()?.ok()?;
+        let _turn = timeout(TIME_LIMIT, self.0.acquire()).await.ok()?.ok()?;
         Some(match Handle::current().runtime_flavor() {
             // `block_in_place` would panic on a current-thread runtime, so call the function directly.
             RuntimeFlavor::CurrentThread => verify(),

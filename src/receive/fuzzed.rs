@@ -140,15 +140,8 @@ pub fn receive_any(bytes: &[u8]) -> bool {
         return false;
     }
     let Some(verified) = input.verified() else { return false };
-    let kept = headers::encode(&input.headers);
-    assert!(headers::decode(&kept) == input.headers, "headers are kept otherwise");
-    let wire = RawRequest {
-        method: "POST".to_owned(),
-        target: input.target.clone(),
-        headers: kept,
-        content_type: input.headers.single("content-type").ok().flatten().map(|value| value.escape_ascii().to_string()),
-        body: Bytes::copy_from_slice(input.body),
-    };
+    let wire = RawRequest::new("POST", &input.target, &input.headers, Bytes::copy_from_slice(input.body));
+    assert!(headers::decode(&wire.headers) == input.headers, "headers are kept otherwise");
     let verification = Verification { provider: &input.provider, verified: &verified, secret: 0 };
     let mut arrival = Arrival::new((Uuid::from_u128(7), DateTime::UNIX_EPOCH), "x".into(), wire, verification);
     let table = routing_table();

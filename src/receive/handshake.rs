@@ -8,7 +8,7 @@ use hookgate_providers::{Reply, Secret};
 use tokio::time::Instant;
 
 use super::keys::KeyStore;
-use super::pairing_handshake::{Offer, Pairing};
+use super::pairing_handshake::Pairing;
 use super::rate_limit::Pace;
 use super::reply;
 use super::source::Source;
@@ -92,17 +92,8 @@ fn counted(source: &str, response: Response, outcome: HandshakeOutcome) -> (Resp
 /// Stores the secret that the sender offers, if there is one and an operator has opened pairing.
 async fn pair(source: &str, pairing: &Pairing, offered: Option<&Secret>) -> HandshakeOutcome {
     let Some(offered) = offered else { return HandshakeOutcome::Answered };
-    match pairing.offer(source, offered).await {
-        Ok(Offer::Taken) => HandshakeOutcome::Answered,
-        Ok(Offer::Closed) => HandshakeOutcome::PairingClosed,
-        Ok(Offer::Used) => HandshakeOutcome::PairingUsed,
-        Ok(Offer::NoKey) => HandshakeOutcome::PairingNoKey,
-        Ok(Offer::Full) => HandshakeOutcome::PairingFull,
-        Err(error) => {
-            outage::failed("pairing", &error);
-            HandshakeOutcome::NotDurable
-        }
-    }
+    let outcome = pairing.offer(source, offered).await;
+    outcome.inspect_err(|error| outage::failed("pairing", error)).unwrap_or(HandshakeOutcome::NotDurable)
 }
 
 /// Fetches the URL that confirms the subscription to the provider, if the handshake names one.

@@ -8,26 +8,21 @@ use hookgate_providers::{Provider, Request, document, elements, values};
 
 use crate::condition::Subject;
 use crate::headers;
-use crate::registry::Subscription;
+use crate::registry::{RequestParts, Subscription};
 
-/// The parts of a request that conditions look at.
-pub(super) struct Read<'a> {
-    pub(super) provider: &'a Provider,
-    pub(super) method: &'a str,
-    pub(super) target: &'a str,
-    /// The headers as stored.
-    pub(super) headers: &'a [u8],
-    pub(super) body: &'a [u8],
-    /// The pointer to a batch's array; `None` if the request is one event.
-    pub(super) array: Option<&'a str>,
-}
-
-/// For each event, the subscriptions that take its type but whose condition filters it out.
+/// For each event, the subscriptions that take its type but whose condition filters it out. `array` is the pointer
+/// to a batch's array, or `None` if the request is one event.
 ///
 /// The document is parsed once, and each element of a batch once more, regardless of the number of conditions. Nothing
 /// is parsed if no handler of the source has a condition. If a batch element can't be found, conditions treat all its
 /// fields as missing.
-pub(super) fn filtered(read: &Read<'_>, types: &[Option<&str>], subscriptions: &[Arc<Subscription>]) -> Vec<Vec<i32>> {
+pub(super) fn filtered(
+    provider: &Provider,
+    read: RequestParts<'_>,
+    array: Option<&str>,
+    types: &[Option<&str>],
+    subscriptions: &[Arc<Subscription>],
+) -> Vec<Vec<i32>> {
     let conditional: Vec<_> =
         subscriptions.iter().filter_map(|subscription| Some((subscription, subscription.filter.as_ref()?))).collect();
     if conditional.is_empty() {
@@ -39,8 +34,8 @@ pub(super) fn filtered(read: &Read<'_>, types: &[Option<&str>], subscriptions: &
 
     let headers = headers::decode(read.headers);
     let request = Request { method: read.method, url: read.target, headers: &headers, body: read.body };
-    let document = if pointers.is_empty() { Cow::default() } else { document(read.provider, &request) };
-    let texts: Vec<&[u8]> = match read.array {
+    let document = if pointers.is_empty() { Cow::default() } else { document(provider, &request) };
+    let texts: Vec<&[u8]> = match array {
         None => vec![&document],
         Some(array) => elements(&document, array).unwrap_or_default().into_iter().map(str::as_bytes).collect(),
     };

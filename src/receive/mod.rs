@@ -162,7 +162,8 @@ impl Ingest {
         parts: &Parts,
         body: Body,
     ) -> (Option<Arc<Source>>, Answered) {
-        let headers = received_headers(&parts.headers);
+        // hyper has already lower-cased the names, and grouped the values of a repeated header.
+        let headers: Headers = parts.headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())).collect();
         let host = parts.uri.authority().map(|authority| authority.as_str());
         let host =
             host.or_else(|| headers.single("host").ok().flatten().and_then(|host| std::str::from_utf8(host).ok()));
@@ -199,15 +200,6 @@ impl Ingest {
         };
         (Some(source), answered)
     }
-}
-
-/// Copies the request's headers. hyper has already lower-cased their names and grouped the values of a repeated header.
-fn received_headers(map: &http::HeaderMap) -> Headers {
-    let mut headers = Headers::new();
-    for (name, value) in map {
-        headers.push(name.as_str(), value.as_bytes());
-    }
-    headers
 }
 
 #[cfg(test)]

@@ -57,11 +57,8 @@ pub(crate) fn origin(peer: SocketAddr, headers: &Headers, host: Option<&str>, tr
         // the client's address only if both headers report the same one.
         (Some(one), Some(other)) if one != other => {
             let client = one.client.filter(|_| one.client == other.client);
-            ReportedOrigin {
-                client,
-                sender_unknown: one.sender_unknown || other.sender_unknown,
-                ..ReportedOrigin::default()
-            }
+            let sender_unknown = one.sender_unknown || other.sender_unknown;
+            ReportedOrigin { client, sender_unknown, ..ReportedOrigin::default() }
         }
         (Some(reported), _) | (None, Some(reported)) => reported,
         (None, None) => ReportedOrigin::default(),
@@ -179,11 +176,8 @@ fn address(text: &str) -> Option<IpAddr> {
 
 /// Whether the text is a host with or without a port, and has no character that would end the host early in a URL.
 fn is_authority(text: &str) -> bool {
-    !text.is_empty()
-        && text.len() <= 255
-        && text
-            .bytes()
-            .all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_' | b':' | b'[' | b']'))
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-._:[]".contains(&byte);
+    !text.is_empty() && text.len() <= 255 && text.bytes().all(is_allowed)
 }
 
 #[cfg(test)]

@@ -20,7 +20,11 @@ use crate::telemetry;
 /// while the next batch is written.
 pub(super) fn report(writer: &Arc<Writer>, batch: Vec<Pending>, written: &RecordedBatch) {
     let table = writer.routing_table();
-    let new = NewRows::of(written);
+    // This includes the deliveries without events.
+    let stored: HashSet<Uuid> = written.stored.iter().copied().collect();
+    let new_events = count(written.new.iter().map(|(delivery, _)| *delivery));
+    // A parked event is stored, but given to no handler.
+    let parked_events = count(written.repeats.iter().filter(|repeat| repeat.parked).map(|repeat| repeat.delivery));
     note_repeats(&batch, &written.repeats);
     let mut has_jobs = false;
     let mut known = Vec::new();
@@ -32,13 +36,13 @@ pub(super) fn report(writer: &Arc<Writer>, batch: Vec<Pending>, written: &Record
             pending.answer(Err(NotDurable::Unstorable));
             continue;
         };
-        if new.deliveries.contains(&arrival.id) {
-            let is_parked = arrival.events() > 0 && new.parked(arrival.id) == arrival.events();
+        if stored.contains(&arrival.id) {
+            let is_parked = parked_events.get(&arrival.id) == Some(&arrival.events());
             let status = if is_parked { Status::Conflict } else { arrival.status(source, &table) };
             has_jobs |= status == Status::Accepted;
             count_filtered(arrival, source, &table, written);
             let delivery = arrival.id;
-            if new.events(delivery) == arrival.receipts(source).count() {
+            if new_events.get(&delivery).copied().unwrap_or(0) == arrival.receipts(source).count() {
                 let responder = if is_parked { None } else { arrival.responder(source, &table) };
                 pending.answer(Ok(Recorded { delivery, event: 0, status, responder }));
                 continue;
@@ -97,34 +101,11 @@ fn note_repeats(batch: &[Pending], repeats: &[Repeat]) {
     }
 }
 
-/// A summary of what one write transaction stored, grouped by delivery.
-struct NewRows {
-    /// Deliveries that were stored, including those without events.
-    deliveries: HashSet<Uuid>,
-    events: HashMap<Uuid, usize>,
-    /// The number of events that are parked: stored, but given to no handler.
-    parked: HashMap<Uuid, usize>,
-}
-
-impl NewRows {
-    fn of(written: &RecordedBatch) -> Self {
-        let mut events = HashMap::with_capacity(written.new.len());
-        for (delivery, _) in &written.new {
-            *events.entry(*delivery).or_default() += 1;
-        }
-        let mut parked = HashMap::new();
-        for repeat in written.repeats.iter().filter(|repeat| repeat.parked) {
-            *parked.entry(repeat.delivery).or_default() += 1;
-        }
-        Self { deliveries: written.stored.iter().copied().collect(), events, parked }
+/// Counts how often each delivery occurs.
+fn count(deliveries: impl Iterator<Item = Uuid>) -> HashMap<Uuid, usize> {
+    let mut counts = HashMap::with_capacity(deliveries.size_hint().0);
+    for delivery in deliveries {
+        *counts.entry(delivery).or_default() += 1;
     }
-
-    fn parked(&self, delivery: Uuid) -> usize {
-        self.parked.get(&delivery).copied().unwrap_or(0)
-    }
-
-    /// The number of a delivery's new events.
-    fn events(&self, delivery: Uuid) -> usize {
-        self.events.get(&delivery).copied().unwrap_or(0)
-    }
+    counts
 }

@@ -16,12 +16,13 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use super::database_timeouts::with_ingest_timeout;
 use super::endpoints::Endpoints;
+use super::handshake::HandshakeOutcome;
 use super::secrets::{Live, LiveSecrets};
 use crate::database::{self, begin, single};
 use crate::lock::locked;
 use crate::sealing::SealingKeys;
 use crate::store::audit::audit;
-use crate::store::pairing::{self, Window, row_name};
+use crate::store::pairing::{self, row_name};
 use crate::telemetry::outage;
 
 /// How often the paired secrets are read again.
@@ -45,21 +46,6 @@ pub(crate) struct Pairing {
     told: Mutex<HashSet<(String, i16)>>,
 }
 
-/// The result of offering a secret.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Offer {
-    /// The secret is stored. It may have been stored earlier, if the provider is repeating the handshake.
-    Taken,
-    /// No pairing window is open.
-    Closed,
-    /// The window has already accepted another secret.
-    Used,
-    /// This gateway has no key to encrypt the secret for storage.
-    NoKey,
-    /// The source already has the maximum number of secrets in use.
-    Full,
-}
-
 impl Pairing {
     pub(crate) fn new(pool: PgPool, keys: SealingKeys, endpoints: Arc<Endpoints>) -> Self {
         Self { pool, keys, endpoints, read_at: tokio::sync::Mutex::default(), told: Mutex::default() }
@@ -67,46 +53,50 @@ impl Pairing {
 
     /// Accepts or refuses a secret that a provider offers in a handshake. If this returns an error, the secret may or
     /// may not have been stored, and the provider repeats the handshake.
-    pub(super) async fn offer(&self, source: &str, offered: &Secret) -> sqlx::Result<Offer> {
+    pub(super) async fn offer(&self, source: &str, offered: &Secret) -> sqlx::Result<HandshakeOutcome> {
         let Some(live) = self.endpoints.offering(source) else {
-            return Ok(Offer::Closed);
+            return Ok(HandshakeOutcome::PairingClosed);
         };
         let offer = database::with_timeout(TIME_LIMIT, self.take(source, &live, offered)).await?;
         match offer {
             // The secret is committed, so the handshake succeeds even if this reload fails. The next reload picks up
             // the secret.
-            Offer::Taken => outage::noted("pairing", &database::with_timeout(POLL_AGAIN, self.refresh()).await),
-            Offer::NoKey => tracing::error!(source, "pairing.no_key: set `secrets.sealing_key` on this gateway too"),
-            Offer::Closed | Offer::Used | Offer::Full => {}
+            HandshakeOutcome::Answered => {
+                outage::noted("pairing", &database::with_timeout(POLL_AGAIN, self.refresh()).await)
+            }
+            HandshakeOutcome::PairingNoKey => {
+                tracing::error!(source, "pairing.no_key: set `secrets.sealing_key` on this gateway too")
+            }
+            _ => {}
         }
         Ok(offer)
     }
 
     /// Stores the encrypted secret, closes the pairing window and writes the audit entry, in one transaction.
-    async fn take(&self, source: &str, live: &LiveSecrets, offered: &Secret) -> sqlx::Result<Offer> {
+    async fn take(&self, source: &str, live: &LiveSecrets, offered: &Secret) -> sqlx::Result<HandshakeOutcome> {
         let mut tx = begin(&self.pool).await?;
         let window = match pairing::lock(&mut tx, source).await? {
             Some(window) if window.is_open => window,
-            _ => return Ok(Offer::Closed),
+            _ => return Ok(HandshakeOutcome::PairingClosed),
         };
         if let Some(taken) = window.secret {
+            // The provider may be repeating the handshake.
             let again = self.stored(&mut tx, source, taken).await?.is_some_and(|stored| stored == *offered);
-            return Ok(if again { Offer::Taken } else { Offer::Used });
+            return Ok(if again { HandshakeOutcome::Answered } else { HandshakeOutcome::PairingUsed });
         }
         if !live.now().has_room() {
-            return Ok(Offer::Full);
+            return Ok(HandshakeOutcome::PairingFull);
         }
         let number = pairing::next_number(&mut tx, window.source).await?;
         let Some(sealed) = self.keys.seal(offered, &row_name(source, number)) else {
-            return Ok(Offer::NoKey);
+            return Ok(HandshakeOutcome::PairingNoKey);
         };
-        let Window { opened_by, .. } = &window;
         pairing::take(&mut tx, &window, number, &sealed).await?;
         let detail = json!({ "secret": number, "before": "open", "after": "closed" });
-        audit(&mut tx, opened_by, "source.paired", source, &detail).await?;
+        audit(&mut tx, &window.opened_by, "source.paired", source, &detail).await?;
         tx.commit().await?;
         tracing::info!(source, number, "pairing.taken");
-        Ok(Offer::Taken)
+        Ok(HandshakeOutcome::Answered)
     }
 
     async fn stored(&self, conn: &mut sqlx::PgConnection, source: &str, number: i16) -> sqlx::Result<Option<Secret>> {
@@ -162,11 +152,8 @@ impl Pairing {
     async fn read(&self) -> sqlx::Result<bool> {
         let sources = self.endpoints.all_offering();
         let names: Vec<String> = sources.iter().map(|source| source.name.to_string()).collect();
-        let rows = with_ingest_timeout(async {
-            let mut conn = single(&self.pool).await?;
-            pairing::all(&mut conn, Some(&names)).await
-        })
-        .await?;
+        let rows =
+            with_ingest_timeout(async { pairing::all(&mut *single(&self.pool).await?, Some(&names)).await }).await?;
         let mut paired: HashMap<&str, Vec<(i16, Secret)>> = HashMap::new();
         for row in &rows {
             match self.keys.open(&row.key_id, &row.sealed, &row_name(&row.source, row.number)) {

@@ -164,29 +164,16 @@ fn row(
     keys: &DataKeys,
 ) -> Result<NewRefusal, TooLarge> {
     let RawRequest { method, target, headers, body, .. } = wire;
-    let target = storable(&target, usize::MAX);
-    let new = NewRefusal {
-        id,
-        received_at,
-        reason,
-        peer: peer.to_string(),
-        method,
-        base,
-        target,
-        headers,
-        body,
-        data_key: None,
+    let mut target = storable(&target, usize::MAX);
+    let (headers, body, data_key) = match keys.seal_request(id, &target, &headers, &body)? {
+        None => (headers, body, None),
+        Some(sealed) => {
+            // Store only the path unencrypted, as for accepted requests. The query string may contain secrets.
+            target.truncate(target.find('?').unwrap_or(target.len()));
+            (sealed.head, sealed.body.into(), Some(sealed.data_key))
+        }
     };
-    let Some(sealed) = keys.seal_request(id, &new.target, &new.headers, &new.body)? else { return Ok(new) };
-    // Store only the path unencrypted, as for accepted requests. The query string may contain secrets.
-    let path = new.target.split('?').next().unwrap_or_default().to_owned();
-    Ok(NewRefusal {
-        target: path,
-        headers: sealed.head,
-        body: sealed.body.into(),
-        data_key: Some(sealed.data_key),
-        ..new
-    })
+    Ok(NewRefusal { id, received_at, reason, peer: peer.to_string(), method, base, target, headers, body, data_key })
 }
 
 fn count(source: &str, outcome: &'static str, requests: u64) {

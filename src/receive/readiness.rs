@@ -18,19 +18,14 @@ pub struct Recording(Mutex<Option<Instant>>);
 
 impl Recording {
     pub(crate) fn worked(&self) {
-        self.note(None);
+        *locked(&self.0) = None;
     }
 
     pub(crate) fn failed(&self) {
-        self.note(Some(Instant::now()));
+        *locked(&self.0) = Some(Instant::now());
     }
 
     pub(crate) fn is_failing(&self) -> bool {
-        let failed = *locked(&self.0);
-        failed.is_some_and(|at| at.elapsed() < DOUBTFUL)
-    }
-
-    fn note(&self, failed: Option<Instant>) {
-        *locked(&self.0) = failed;
+        locked(&self.0).is_some_and(|at| at.elapsed() < DOUBTFUL)
     }
 }

@@ -77,18 +77,11 @@ impl Refusals {
         metrics::counter!(telemetry::REFUSALS, "source" => label, "reason" => reason).increment(1);
         let headers = headers.into_iter().take(NAMES).map(cut).collect();
         let source = source.map(str::to_owned);
-        let refusal = Refusal {
-            at: Stamp(at),
-            source: source.clone(),
-            reason: reason.into(),
-            peer,
-            size,
-            headers,
-            released: false,
-        };
+        let key = (source.clone(), reason);
+        let refusal = Refusal { at: Stamp(at), source, reason: reason.into(), peer, size, headers, released: false };
 
         let mut inner = locked(&self.inner);
-        *inner.counts.entry((source, reason)).or_default() += 1;
+        *inner.counts.entry(key).or_default() += 1;
         if inner.recent.len() == KEPT {
             inner.recent.pop_front();
         }
@@ -125,18 +118,14 @@ impl Refusals {
 
     /// The newest `limit` refusals, newest first.
     pub(crate) fn recent(&self, limit: usize) -> Vec<Refusal> {
-        let inner = locked(&self.inner);
-        inner.recent.iter().rev().take(limit).cloned().collect()
+        locked(&self.inner).recent.iter().rev().take(limit).cloned().collect()
     }
 
     /// Every count since the process started, by source and reason.
     pub(crate) fn counts(&self) -> Vec<Count> {
         let inner = locked(&self.inner);
-        inner
-            .counts
-            .iter()
-            .map(|((source, reason), n)| Count { source: source.clone(), reason: Cow::Borrowed(reason), refusals: *n })
-            .collect()
+        let counts = inner.counts.iter();
+        counts.map(|((source, why), n)| Count { source: source.clone(), reason: (*why).into(), refusals: *n }).collect()
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use hookgate_idempotency::Problem;
-use hookgate_providers::{Provider, Request, Secret};
+use hookgate_providers::Request;
 use serde_json::Value;
 use sqlx::PgPool;
 use tokio::sync::Mutex;
@@ -20,7 +20,7 @@ use super::request_spans::Spans;
 use super::source::Source;
 use super::verify::Authentic;
 use super::{Ingest, command};
-use crate::database::{begin, partition_creation, single};
+use crate::database::{begin, partition_creation, query, single};
 use crate::explain::{self, CapturedRequest, Treatment};
 use crate::sealing::DataKeys;
 use crate::store::audit::audit;
@@ -65,9 +65,26 @@ impl Receiving {
     /// checked against the request's original arrival time. Returns `None` if this process does not serve the request's
     /// source.
     pub(crate) async fn explain(&self, refusal: &StoredRefusal) -> Option<Treatment> {
-        let recheck = Recheck::of(&*self.ingest.upgrade()?, refusal).await?;
+        let ingest = self.ingest.upgrade()?;
+        let source = verifier(&ingest, refusal).await.ok()??;
+        let url = url(&ingest, &source, refusal);
+        // A shutdown waits for the `Ingest` to be dropped.
+        drop(ingest);
+        let live = source.secrets.now();
+        let refusal = refusal.clone();
         let _alone = self.explaining.lock().await;
-        tokio::task::spawn_blocking(move || recheck.explain()).await.ok()
+        let explaining = tokio::task::spawn_blocking(move || {
+            let headers = headers::decode(&refusal.headers);
+            explain::answer(&CapturedRequest {
+                provider: &source.provider,
+                request: Request { method: &refusal.method, url: &url, headers: &headers, body: &refusal.body },
+                secrets: live.secrets(),
+                retired: &[],
+                max_body: source.max_body,
+                now: refusal.received_at.timestamp(),
+            })
+        });
+        explaining.await.ok()
     }
 
     /// Verifies a refused request again, with the current secrets and its original arrival time. If the request passes,
@@ -147,9 +164,7 @@ pub(crate) async fn release(
     ids: &[Uuid],
     (actor, order): (&str, &Value),
 ) -> sqlx::Result<Vec<(Uuid, Released)>> {
-    let mut conn = single(pool).await?;
-    audit(&mut conn, actor, "refusals.release", "refusals", order).await?;
-    conn.done().await?;
+    query(pool, async |conn| audit(conn, actor, "refusals.release", "refusals", order).await).await?;
     let (begun, mut results) = (Instant::now(), Vec::with_capacity(ids.len()));
     let mut ensured = None;
     for id in ids {
@@ -203,43 +218,4 @@ fn url(ingest: &Ingest, source: &Source, refusal: &StoredRefusal) -> String {
     let base = source.public_url.as_ref().or(refusal.base.as_ref()).unwrap_or(&ingest.listens_at);
     let key = source.url_key.as_ref().map(|key| key.expose());
     format!("{base}{}", PathRules::restore(&refusal.target, key))
-}
-
-/// A refused request, with the settings and secrets needed to verify it again.
-struct Recheck {
-    provider: Provider,
-    secrets: Vec<Secret>,
-    max_body: usize,
-    url: String,
-    refusal: StoredRefusal,
-}
-
-impl Recheck {
-    async fn of(ingest: &Ingest, refusal: &StoredRefusal) -> Option<Self> {
-        let source = verifier(ingest, refusal).await.ok()??;
-        Some(Self {
-            provider: source.provider,
-            secrets: source.secrets.now().secrets().to_vec(),
-            max_body: source.max_body,
-            url: url(ingest, &source, refusal),
-            refusal: refusal.clone(),
-        })
-    }
-
-    fn explain(&self) -> Treatment {
-        let headers = headers::decode(&self.refusal.headers);
-        explain::answer(&CapturedRequest {
-            provider: &self.provider,
-            request: Request {
-                method: &self.refusal.method,
-                url: &self.url,
-                headers: &headers,
-                body: &self.refusal.body,
-            },
-            secrets: &self.secrets,
-            retired: &[],
-            max_body: self.max_body,
-            now: self.refusal.received_at.timestamp(),
-        })
-    }
 }

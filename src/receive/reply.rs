@@ -9,7 +9,7 @@ use hookgate_providers::{Coding, MAX_EVENTS, Reply};
 use http::{HeaderValue, StatusCode, header};
 
 use super::body::BodyError;
-use super::recorder::{NotDurable, Recorded};
+use super::recorder::Recorded;
 use crate::answers::Answer;
 use crate::{config, hops};
 
@@ -170,8 +170,7 @@ pub(crate) fn body_error(why: BodyError) -> Response {
 
 /// Builds the 413 response for an authentic batch with more events than can be recorded in time.
 pub(crate) fn too_many_events() -> Response {
-    let text = format!("too many events: a request may have {MAX_EVENTS}");
-    (StatusCode::PAYLOAD_TOO_LARGE, [(header::CONTENT_TYPE, "text/plain; charset=utf-8")], text).into_response()
+    plain(StatusCode::PAYLOAD_TOO_LARGE, format!("too many events: a request may have {MAX_EVENTS}"))
 }
 
 /// The response to an event that has passed through too many gateways. It includes the hop count header, so that the
@@ -182,11 +181,6 @@ pub(crate) fn loop_detected() -> Response {
     response
 }
 
-/// Builds the 503 response for a request that could not be stored durably, so that the provider retries.
-pub(crate) fn not_durable(_: NotDurable) -> Response {
-    retry_later()
-}
-
 /// Builds a 503 response that asks the provider to retry. Used when the gateway is temporarily unable to verify or
 /// store a request.
 pub(crate) fn retry_later() -> Response {
@@ -195,6 +189,6 @@ pub(crate) fn retry_later() -> Response {
     response
 }
 
-fn plain(status: StatusCode, text: &'static str) -> Response {
+fn plain(status: StatusCode, text: impl IntoResponse) -> Response {
     (status, [(header::CONTENT_TYPE, "text/plain; charset=utf-8")], text).into_response()
 }

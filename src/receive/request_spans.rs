@@ -27,14 +27,11 @@ struct Open {
     /// The span for recording the delivery. It is the parent span of all attempts.
     recorded: SpanContext,
     verified: SystemTime,
-    outcome: Option<SpanOutcome>,
+    outcome: Option<&'static str>,
 }
 
-#[derive(Debug, Clone, Copy)]
-struct SpanOutcome {
-    word: &'static str,
-    is_failure: bool,
-}
+/// The only outcome that marks a span as failed.
+const NOT_DURABLE: &str = "not_durable";
 
 impl Spans {
     /// Starts the spans for an arrival. `request` is the time at which the request's headers arrived.
@@ -49,9 +46,9 @@ impl Spans {
             Ok(recorded) => {
                 // For a duplicate, this is the id of the original delivery.
                 open.delivery = recorded.delivery;
-                open.end_recording(SpanOutcome { word: recorded.status.as_str(), is_failure: false });
+                open.end_recording(recorded.status.as_str());
             }
-            Err(_) => open.end_recording(SpanOutcome { word: "not_durable", is_failure: true }),
+            Err(_) => open.end_recording(NOT_DURABLE),
         }
     }
 }
@@ -73,7 +70,7 @@ impl Open {
         })
     }
 
-    fn end_recording(&mut self, outcome: SpanOutcome) {
+    fn end_recording(&mut self, outcome: &'static str) {
         self.outcome = Some(outcome);
         let parent = self.request.map(|(_, request)| request).or(self.sender);
         self.end("record", SpanKind::Producer, self.recorded, parent, self.verified, outcome);
@@ -86,7 +83,7 @@ impl Open {
         context: SpanContext,
         parent: Option<SpanContext>,
         started: SystemTime,
-        outcome: SpanOutcome,
+        outcome: &'static str,
     ) {
         self.tracer.end(Span {
             context,
@@ -97,9 +94,9 @@ impl Open {
             attributes: vec![
                 attribute("hookgate.source", &self.source),
                 attribute("hookgate.delivery", self.delivery),
-                attribute("hookgate.outcome", outcome.word),
+                attribute("hookgate.outcome", outcome),
             ],
-            error: outcome.is_failure.then_some(outcome.word),
+            error: (outcome == NOT_DURABLE).then_some(outcome),
         });
     }
 }
@@ -108,7 +105,7 @@ impl Open {
 /// and its attempts need their parent span.
 impl Drop for Open {
     fn drop(&mut self) {
-        let outcome = self.outcome.unwrap_or(SpanOutcome { word: "disconnected", is_failure: false });
+        let outcome = self.outcome.unwrap_or("disconnected");
         if self.outcome.is_none() {
             self.end_recording(outcome);
         }

@@ -11,10 +11,9 @@ use sqlx::PgPool;
 use tokio::time::Instant;
 
 use super::SourceRequest;
-use super::database_timeouts::{give_back, with_ingest_timeout};
+use super::database_timeouts::ingest_query;
 use super::recorder::Recorded;
 use crate::answers::{Answer, AnswerKey, Answers, Waited};
-use crate::database::{acquire, single_on};
 use crate::sealing::DataKeys;
 use crate::store::answers as store;
 use crate::telemetry;
@@ -65,7 +64,10 @@ pub(crate) async fn poll_answers(answers: Arc<Answers>, keys: Arc<DataKeys>, poo
             if wanted.is_empty() {
                 break;
             }
-            match query_answers(&pool, &keys, &wanted).await {
+            let now = Instant::now();
+            let wanted: Vec<_> =
+                wanted.iter().map(|(key, until)| (*key, until.saturating_duration_since(now))).collect();
+            match ingest_query(&pool, async |conn| store::decided(conn, &keys, &wanted).await).await {
                 Ok(found) => found.into_iter().for_each(|(key, told)| answers.tell(key, told.map(Arc::new))),
                 // A failed poll is only logged. At worst, the waiting requests time out and get the source's default
                 // response.
@@ -77,25 +79,6 @@ pub(crate) async fn poll_answers(answers: Arc<Answers>, keys: Arc<DataKeys>, poo
             }
         }
     }
-}
-
-async fn query_answers(
-    pool: &PgPool,
-    keys: &DataKeys,
-    wanted: &[(AnswerKey, Instant)],
-) -> sqlx::Result<Vec<(AnswerKey, Option<Answer>)>> {
-    let now = Instant::now();
-    let wanted: Vec<_> = wanted.iter().map(|(key, until)| (*key, until.saturating_duration_since(now))).collect();
-    let mut conn = acquire(pool).await?;
-    let found = with_ingest_timeout(async {
-        let mut alone = single_on(pool, &mut conn).await?;
-        let found = store::decided(&mut alone, keys, &wanted).await?;
-        alone.done().await?;
-        Ok(found)
-    })
-    .await;
-    give_back(conn, &found);
-    found
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use sqlx::PgPool;
 use tokio::sync::Notify;
 
 use super::database_timeouts::with_ingest_timeout;
-use crate::database::single;
+use crate::database::query;
 use crate::lock::locked;
 use crate::store::secret_uses::{self, Use};
 use crate::telemetry::outage;
@@ -65,12 +65,7 @@ impl Uses {
             at: *at,
         });
         let uses: Vec<Use> = uses.collect();
-        let stored = with_ingest_timeout(async {
-            let mut conn = single(pool).await?;
-            secret_uses::note(&mut conn, &uses).await?;
-            conn.done().await
-        });
-        let stored = stored.await;
+        let stored = with_ingest_timeout(query(pool, async |conn| secret_uses::note(conn, &uses).await)).await;
         if stored.is_err() {
             taken.into_iter().for_each(|((source, usage_id), at)| self.note(&source, usage_id, at));
         }

@@ -72,6 +72,7 @@ impl Source {
             Some(own) => Acknowledgement::configured(own),
             None => Acknowledgement::of_provider(&source.provider.reply),
         };
+        let names = source.secrets.iter().map(|secret| secret.name().map(ToString::to_string).unwrap_or_default());
         Self {
             name: source.name.as_str().into(),
             provider,
@@ -93,11 +94,7 @@ impl Source {
             url_key: source.url_key.clone(),
             allow_from: source.allow_from.clone(),
             decompression: DecompressionQueue::new(),
-            callers: source
-                .secrets
-                .iter()
-                .map(|secret| secret.name().map(ToString::to_string).unwrap_or_default())
-                .collect(),
+            callers: names.collect(),
         }
     }
 

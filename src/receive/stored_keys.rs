@@ -16,11 +16,11 @@ use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
 
 use super::arrival::storable_key;
-use crate::database::{begin, single};
+use crate::database::{begin, query, single};
 use crate::headers;
 use crate::registry::{Placement, RequestParts};
 use crate::sealing::DataKeys;
-use crate::store::deliveries;
+use crate::store::deliveries::{self, Stored};
 use crate::store::ordering_keys::{self as store, Unread};
 use crate::store::refusals::{self, StoredRefusal};
 use crate::store::search::scan::{self, Range};
@@ -110,12 +110,8 @@ async fn load_keys(
             Some(events) => events.iter().map(|event| event.pointer.as_deref()).collect(),
             None => vec![None],
         };
-        let received = RequestParts {
-            method: &stored.method,
-            target: &stored.target,
-            headers: &stored.headers,
-            body: &stored.body,
-        };
+        let Stored { method, target, headers, body, .. } = &stored;
+        let received = RequestParts { method, target, headers, body };
         let provider = find(&stored.provider).unwrap_or(&Provider::DEFAULT);
         ids.push(*id);
         found.push(handler_keys(received, provider, &pointers, places, storable_key));
@@ -177,10 +173,8 @@ pub(crate) async fn read_refusals(
             let places = reading.places.0;
             let parsing = tokio::task::spawn_blocking(move || claims(&refusal, &provider, &places));
             let (claims, handler_keys) = parsing.await.map_err(|error| sqlx::Error::Decode(error.into()))?;
-            let mut conn = single(pool).await?;
             let claims = (!is_current).then_some((&claims, read_as.as_slice()));
-            store::describe_refusal(&mut conn, reading.id, claims, &handler_keys).await?;
-            conn.done().await?;
+            query(pool, async |conn| store::describe_refusal(conn, reading.id, claims, &handler_keys).await).await?;
         }
         if is_last {
             return Ok(());

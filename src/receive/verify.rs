@@ -160,11 +160,8 @@ impl Source {
                 Ok(Verdict::Handshake(reply)) => return Ok(Authentic::Handshake(reply)),
                 Ok(Verdict::Delivery(verified)) if self.provider.sends_events_by(request.method) => {
                     let place = verified.secret_index();
-                    return Ok(Authentic::Delivery {
-                        verified,
-                        secret: live.number(place),
-                        usage_id: live.usage_id(place),
-                    });
+                    let secret = live.number(place);
+                    return Ok(Authentic::Delivery { verified, secret, usage_id: live.usage_id(place) });
                 }
                 Ok(Verdict::Delivery(_)) => return Err(NotAccepted::NoEvent),
                 Ok(Verdict::NeedKey(wanted)) if asked.len() < ROUNDS => {

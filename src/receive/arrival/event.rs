@@ -1,20 +1,20 @@
 //! Computes the values that the recording transaction writes for each event of a request.
 
-mod occasion;
-
 use hookgate_providers::{Event, IdNames};
 use serde::{Deserialize, Serialize};
 use sqlx::types::Json;
 use uuid::Uuid;
 
-use self::occasion::Occasion;
+use super::Arrival;
 use super::hashes::{READABLE, first_16, object_key, receipt_key, short_hash};
+use crate::headers;
 use crate::store::batch_events::{BatchEvent, BatchEvents};
+use crate::store::receipts::of_objects::ObjectReceipt;
 use crate::store::repeats::Guard;
 use crate::store::storable;
 
 /// An event whose id, type and ordering key are truncated and sanitized for storage.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct ArrivedEvent {
     pub(super) key: [u8; 16],
     /// The receipt key in the format used before migration 0012, which leaves out the body's fingerprint. Set only if
@@ -98,4 +98,40 @@ impl ArrivedEvent {
 pub(super) fn describe(events: &[ArrivedEvent]) -> Option<BatchEvents> {
     let is_batch = events.iter().any(|event| event.pointer.is_some());
     is_batch.then(|| Json(events.iter().map(ArrivedEvent::describe).collect()))
+}
+
+/// One of several events that may have the same object and the same body. Older gateways knew such an event
+/// only by these two.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct Occasion {
+    /// The receipt keys of the object: without the body, as before migration 0012, and with it.
+    former_keys: [[u8; 16]; 2],
+    /// The header that tells these events apart, as it is stored.
+    header: Vec<u8>,
+}
+
+impl Occasion {
+    fn of(event: &Event) -> Option<Self> {
+        let former = event.former_key.as_ref()?;
+        Some(Self {
+            former_keys: [receipt_key(&former.dedup_key), object_key(&former.dedup_key, &event.fingerprint)],
+            header: headers::encode(&[(former.header, former.value.as_str())].into_iter().collect()),
+        })
+    }
+}
+
+impl Arrival {
+    /// The receipts that older gateways may have stored for this request's events at `source`.
+    pub(crate) fn object_receipts(&self, source: i32) -> impl Iterator<Item = ObjectReceipt<'_>> {
+        let occasions = self.events.iter().filter_map(|event| Some((event, event.occasion.as_ref()?)));
+        occasions.flat_map(move |(event, occasion)| {
+            occasion.former_keys.map(|former_key| ObjectReceipt {
+                source,
+                key: event.key,
+                former_key,
+                fingerprint: event.fingerprint,
+                header: &occasion.header,
+            })
+        })
+    }
 }

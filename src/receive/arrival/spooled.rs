@@ -12,8 +12,8 @@ use hookgate_providers::Provider;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::Arrival;
-use super::event::{ArrivedEvent, describe};
+use super::event::ArrivedEvent;
+use super::{Arrival, RawRequest};
 use crate::receive::intake::{Entry, StoredEntry};
 use crate::sealing::{DataKeys, KeyId, Sealed};
 use crate::store::deliveries::Sender;
@@ -84,28 +84,17 @@ impl Arrival {
         let facts: Facts<'_> = serde_json::from_slice(&facts).map_err(unread)?;
         let known = provider.filter(|provider| provider.name == facts.provider);
         let known = known.or_else(|| hookgate_providers::find(&facts.provider).copied());
-        let events = facts.events.into_owned();
-        Ok(Self {
-            id: facts.id,
-            received_at: *received_at,
-            source: source.clone(),
+        let provider = known.unwrap_or(Provider::DEFAULT);
+        let wire = RawRequest {
             method: facts.method.into_owned(),
             target: facts.target.into_owned(),
             headers: headers.into(),
-            body: rest,
-            secret: facts.secret,
-            sender: facts.sender,
-            is_released: false,
-            is_late: true,
             content_type: facts.content_type.map(Cow::into_owned),
-            batch: describe(&events),
-            events,
-            provider: known.unwrap_or(Provider::DEFAULT),
-            placed: Vec::new(),
-            routed: None,
-            form: None,
-            sealed: None,
-        })
+            body: rest,
+        };
+        let arrival =
+            Self::of_events((facts.id, *received_at), source.clone(), wire, provider, facts.events.into_owned());
+        Ok(Self { secret: facts.secret, sender: facts.sender, is_late: true, ..arrival })
     }
 }
 

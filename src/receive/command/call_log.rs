@@ -10,8 +10,7 @@ use sqlx::PgPool;
 use tokio::task::JoinSet;
 
 use crate::batcher::{self, Awaited, Batcher};
-use crate::database::{acquire, single_on};
-use crate::receive::database_timeouts::{give_back, with_ingest_timeout};
+use crate::receive::database_timeouts::ingest_query;
 use crate::store::calls::{self, Called};
 use crate::telemetry::outage;
 
@@ -34,7 +33,7 @@ impl Calls {
         tasks.spawn(async move {
             while let Some(batch) = batches.next().await {
                 let (calls, told): (Vec<Called>, Vec<_>) = batch.into_iter().unzip();
-                outage::noted("calls", &store(&pool, &calls).await);
+                outage::noted("calls", &ingest_query(&pool, async |conn| calls::insert(conn, &calls).await).await);
                 drop(told);
             }
         });
@@ -49,16 +48,4 @@ impl Calls {
         };
         let _ = tokio::time::timeout(TIME_LIMIT, stored).await;
     }
-}
-
-async fn store(pool: &PgPool, all: &[Called]) -> sqlx::Result<()> {
-    let mut conn = acquire(pool).await?;
-    let stored = with_ingest_timeout(async {
-        let mut single = single_on(pool, &mut conn).await?;
-        calls::insert(&mut single, all).await?;
-        single.done().await
-    })
-    .await;
-    give_back(conn, &stored);
-    stored
 }

@@ -30,7 +30,7 @@ use uuid::Uuid;
 
 use super::arrival::{Verification, receipt_key};
 use super::body::Memory;
-use super::database_timeouts::{give_back, with_ingest_timeout};
+use super::database_timeouts::ingest_query;
 use super::duplicates::is_past;
 use super::recorder::Recorded;
 use super::reply::{self, Status};
@@ -38,7 +38,6 @@ use super::request_spans::Spans;
 use super::source::Source;
 use super::write::Writer;
 use super::{Answered, Ingest, SourceRequest};
-use crate::database::{acquire, single_on};
 use crate::store::calls::Called;
 use crate::store::search::Stamp;
 use crate::store::{commands, receipts, storable};
@@ -96,16 +95,7 @@ impl Commands {
     async fn read_state(&self, source: &str, pointer: &Pointer) -> sqlx::Result<Lookup> {
         let place = tokio::time::timeout(TURN, self.state_readers.acquire()).await;
         let _place = place.ok().and_then(Result::ok).ok_or(sqlx::Error::PoolTimedOut)?;
-        let mut conn = acquire(&self.writer.pool).await?;
-        let found = with_ingest_timeout(async {
-            let mut single = single_on(&self.writer.pool, &mut conn).await?;
-            let found = self.find(&mut single, source, pointer).await?;
-            single.done().await?;
-            Ok(found)
-        })
-        .await;
-        give_back(conn, &found);
-        found
+        ingest_query(&self.writer.pool, async |conn| self.find(conn, source, pointer).await).await
     }
 
     async fn find(&self, conn: &mut PgConnection, source: &str, pointer: &Pointer) -> sqlx::Result<Lookup> {
@@ -137,20 +127,11 @@ impl Commands {
         let (Some(task), Some(source)) = (named("hookgate-task"), table.source(&call.source.name)) else { return };
         let operation = behind(call.source, &call.kept_target).trim_start_matches('/');
         let operation = storable(operation, LONGEST_NAME);
-        self.calls
-            .keep(Called {
-                id,
-                at,
-                task,
-                step: named("hookgate-step"),
-                source: source.id,
-                tenant: tenant.to_owned(),
-                operation,
-                key: key.map(str::to_owned),
-                outcome,
-                delivery,
-            })
-            .await;
+        let step = named("hookgate-step");
+        let tenant = tenant.to_owned();
+        let key = key.map(str::to_owned);
+        let called = Called { id, at, task, step, source: source.id, tenant, operation, key, outcome, delivery };
+        self.calls.keep(called).await;
     }
 }
 
@@ -179,10 +160,7 @@ pub(super) async fn post(
     let mut spans = Spans::begin(ingest.tracer.as_ref(), &arrival, Some(call.started));
     let recorded = ingest.intake.record_or_refuse(arrival, memory).await;
     spans.recorded(&recorded);
-    let recorded = match recorded {
-        Ok(recorded) => recorded,
-        Err(_) => return (Problem::Unavailable.into_response(), "not_durable"),
-    };
+    let Ok(recorded) = recorded else { return (Problem::Unavailable.into_response(), "not_durable") };
     if recorded.status == Status::Conflict {
         let word = word(&Problem::KeyReused);
         commands.keep(call, stamp, tenant, Some(&pointer.key), (word, None)).await;
@@ -245,8 +223,7 @@ async fn state(ingest: &Ingest, call: &SourceRequest<'_>, tenant: &str, wait: Du
     match ingest.commands.poll_state(&call.source.name, &pointer, wait).await? {
         Lookup::Unknown => Err(Problem::KeyUnknown),
         Lookup::Gone => {
-            let location = format!("{}{}", call.source.prefix(), call.parts.uri.path());
-            Err(Problem::AnswerGone { location: Some(location) })
+            Err(Problem::AnswerGone { location: Some(format!("{}{}", call.source.prefix(), call.parts.uri.path())) })
         }
         Lookup::Known(status) => Ok(shown(&status, &pointer)),
     }

@@ -11,7 +11,7 @@ use http::header::CONTENT_TYPE;
 use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
 
-use crate::database::single;
+use crate::database::query;
 use crate::headers;
 use crate::receive::arrival::Arrival;
 use crate::receive::database_timeouts::with_ingest_timeout;
@@ -41,11 +41,7 @@ fn noted_as(delivery: Uuid, form: [u8; 16]) -> Uuid {
 /// Notes the form of a command that was just recorded. A failure is ignored, because the stored request serves until it
 /// expires.
 pub(super) async fn note(pool: &PgPool, delivery: Uuid, form: [u8; 16]) {
-    let noting = async {
-        let mut conn = single(pool).await?;
-        once::claim(&mut conn, noted_as(delivery, form), delivery).await?;
-        conn.done().await
-    };
+    let noting = query(pool, async |conn| once::claim(conn, noted_as(delivery, form), delivery).await);
     let _ = with_ingest_timeout(noting).await;
 }
 

@@ -7,8 +7,7 @@
 
 use std::sync::Arc;
 
-use sqlx::pool::PoolConnection;
-use sqlx::{PgConnection, Postgres};
+use sqlx::PgConnection;
 use uuid::Uuid;
 
 use super::known::{DedupResult, Known, is_past};
@@ -16,7 +15,7 @@ use super::recurring;
 use crate::database::{acquire, begin_on};
 use crate::receive::arrival::Arrival;
 use crate::receive::command::same_form;
-use crate::receive::database_timeouts::{give_back, with_ingest_timeout};
+use crate::receive::database_timeouts::on_connection;
 use crate::receive::pending::{NotDurable, Pending, Recorded};
 use crate::receive::write::Writer;
 use crate::registry::{RoutedSource, RoutingTable};
@@ -39,14 +38,15 @@ pub(super) async fn process(writer: &Arc<Writer>, mut pending: Pending) {
         return pending.answer(Err(NotDurable::Unstorable));
     };
     let parts = Parts { writer, table: &table, source, arrival: &pending.arrival };
+    let look_up = async |conn: sqlx::Result<_>| on_connection(conn?, async |conn| transact(conn, &parts).await).await;
     // Retry once after any error. This is safe, because a failed transaction is rolled back.
-    let mut outcome = look_up(acquire(&writer.pool).await, &parts).await;
+    let mut outcome = look_up(acquire(&writer.pool).await).await;
     if outcome.is_err() {
-        outcome = look_up(writer.writable_connection().await, &parts).await;
+        outcome = look_up(writer.writable_connection().await).await;
     }
     outage::noted("duplicate", &outcome);
     match outcome {
-        Ok(RequestOutcome::Recorded(recorded, JobReady(is_due))) => {
+        Ok(RequestOutcome::Recorded { recorded, is_due }) => {
             if is_due {
                 writer.wake.notify();
             }
@@ -67,20 +67,10 @@ struct Parts<'a> {
 
 /// The outcome for a request in which at least one event was received before.
 enum RequestOutcome {
-    Recorded(Recorded, JobReady),
+    /// `is_due` says whether a job became ready to run. Workers are woken after the commit.
+    Recorded { recorded: Recorded, is_due: bool },
     /// A receipt had expired and is deleted now, so the arrival has to be recorded as new.
     Expired,
-}
-
-/// Whether a job became ready to run. Workers are woken after the commit.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct JobReady(bool);
-
-async fn look_up(conn: sqlx::Result<PoolConnection<Postgres>>, parts: &Parts<'_>) -> sqlx::Result<RequestOutcome> {
-    let mut conn = conn?;
-    let outcome = with_ingest_timeout(transact(&mut conn, parts)).await;
-    give_back(conn, &outcome);
-    outcome
 }
 
 /// Records the duplicate or conflict, and requeues the affected dead jobs, in one transaction.
@@ -108,16 +98,18 @@ async fn transact(conn: &mut PgConnection, parts: &Parts<'_>) -> sqlx::Result<Re
     let mut found = known.own(parts.arrival);
     // `released` holds the new jobs for the conflicting events. Wake the workers if there are any. The jobs are not
     // queued if the same conflicting body was received before, but a needless wake-up is harmless.
-    let mut work = JobReady(!released.is_empty());
+    let mut is_due = !released.is_empty();
     for (event, receipt) in known.conflicts {
         found = found.max(Some(conflict(&mut tx, event, receipt, parts).await?));
     }
     for receipt in known.copies {
-        let (copied, due) = copy(&mut tx, receipt, parts).await?;
-        (found, work) = (found.max(Some(copied)), work.max(due));
+        let act = copy(&mut tx, receipt, parts).await?;
+        found = found.max(Some(DedupResult::copy(receipt.id(), act)));
+        is_due |= act != DuplicateAction::Noted;
     }
     tx.commit().await?;
-    Ok(RequestOutcome::Recorded(DedupResult::recorded(found, parts.arrival, parts.source, parts.table), work))
+    let recorded = DedupResult::recorded(found, parts.arrival, parts.source, parts.table);
+    Ok(RequestOutcome::Recorded { recorded, is_due })
 }
 
 /// Gives a turn to each event whose body has returned. `events` must be sorted by key, and then by index.
@@ -145,11 +137,11 @@ async fn mark_returns(
 
 /// Handles a duplicate of a known event. Requeues the event's dead jobs, unless an operator cancelled them, and makes
 /// its waiting jobs due. The duplicate is always recorded.
-async fn copy(tx: &mut PgConnection, receipt: &Receipt, parts: &Parts<'_>) -> sqlx::Result<(DedupResult, JobReady)> {
+async fn copy(tx: &mut PgConnection, receipt: &Receipt, parts: &Parts<'_>) -> sqlx::Result<DuplicateAction> {
     let (delivery, event) = (receipt.delivery, receipt.event);
     if parts.arrival.is_command() {
         copies::insert(tx, delivery, event, DuplicateAction::Noted, parts.writer.gateway).await?;
-        return Ok((DedupResult::Copy((delivery, event)), JobReady(false)));
+        return Ok(DuplicateAction::Noted);
     }
     let redriven = dead::redrive(&mut *tx, &[delivery], Some(&[event]), None, Requester::Sender).await?;
     let made_due = waiting::run_now(&mut *tx, &[(delivery, event)], None, Requester::Sender).await?.len();
@@ -161,7 +153,7 @@ async fn copy(tx: &mut PgConnection, receipt: &Receipt, parts: &Parts<'_>) -> sq
     copies::insert(tx, delivery, event, act, parts.writer.gateway).await?;
     let source = parts.arrival.source.to_string();
     metrics::counter!(telemetry::DUPLICATES, "source" => source, "act" => act.as_str()).increment(1);
-    Ok((DedupResult::copy((delivery, event), act), JobReady(act != DuplicateAction::Noted)))
+    Ok(act)
 }
 
 /// Stores a conflict (a known id with a different body) as a separate delivery. The delivery gets jobs only if the
@@ -175,7 +167,7 @@ async fn conflict(
 ) -> sqlx::Result<DedupResult> {
     if parts.arrival.is_command() {
         if same_form::is_same(&mut *tx, &parts.writer.data_keys, receipt.delivery, parts.arrival).await? {
-            return Ok(copy(tx, receipt, parts).await?.0);
+            return Ok(DedupResult::copy(receipt.id(), copy(tx, receipt, parts).await?));
         }
         return Ok(DedupResult::Conflict(receipt.id()));
     }

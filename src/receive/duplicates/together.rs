@@ -9,7 +9,7 @@ use uuid::Uuid;
 use super::known::{DedupResult, EventId, Known, is_past};
 use crate::database::{acquire, begin_on};
 use crate::lock::locked;
-use crate::receive::database_timeouts::{give_back, with_ingest_timeout};
+use crate::receive::database_timeouts::on_connection;
 use crate::receive::pending::{NotDurable, Pending, Recorded};
 use crate::receive::write::Writer;
 use crate::registry::RoutingTable;
@@ -86,10 +86,7 @@ impl DuplicateBatch<'_> {
         conn: sqlx::Result<PoolConnection<Postgres>>,
         arrivals: &[Pending],
     ) -> sqlx::Result<Vec<BatchedOutcome>> {
-        let mut conn = conn?;
-        let outcome = with_ingest_timeout(self.transact(&mut conn, arrivals)).await;
-        give_back(conn, &outcome);
-        outcome
+        on_connection(conn?, async |conn| self.transact(conn, arrivals).await).await
     }
 
     /// Records all duplicates, and updates their dead and waiting jobs, in one transaction.

@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 
 use super::log::{Entry, Log};
 use super::occupancy::Occupancy;
-use crate::batcher::{self, Awaited, Batcher, Batches};
+use crate::batcher::{self, Awaited, Batcher};
 use crate::receive::body::Memory;
 
 /// The maximum number of entries in one append. Their senders all wait until the whole append is durable.
@@ -38,8 +38,24 @@ impl Appender {
         appended: Arc<Notify>,
         tasks: &mut JoinSet<()>,
     ) -> Self {
-        let (queue, batches) = batcher::queue(batcher::UNLIMITED, BATCH);
-        tasks.spawn(run(log, occupancy, appended, batches));
+        let (queue, mut batches) = batcher::queue::<Awaited<QueuedEntry, bool>>(batcher::UNLIMITED, BATCH);
+        tasks.spawn(async move {
+            while let Some(batch) = batches.next().await {
+                let entries = batch.iter().map(|(waiting, _)| &waiting.entry);
+                let outcome = log.append(entries.clone().cloned().collect()).await;
+                match &outcome {
+                    Ok(()) => appended.notify_one(),
+                    Err(error) => {
+                        tracing::error!(%error, deliveries = batch.len(), "intake.append_failed: the requests get 503");
+                        occupancy.failed(entries);
+                    }
+                }
+                for (_waiting, durable) in batch {
+                    // Sending the result fails if the client has disconnected. Its entry stays in the log anyway.
+                    let _ = durable.send(outcome.is_ok());
+                }
+            }
+        });
         Self { queue }
     }
 
@@ -48,29 +64,6 @@ impl Appender {
     pub(super) async fn append(&self, entry: Entry, memory: Memory, within: Duration) -> bool {
         let Ok(durable) = self.queue.submit(QueuedEntry { entry, _memory: memory }) else { return false };
         matches!(tokio::time::timeout(within, durable).await, Ok(Ok(true)))
-    }
-}
-
-async fn run(
-    log: Arc<dyn Log>,
-    occupancy: Arc<Occupancy>,
-    appended: Arc<Notify>,
-    mut batches: Batches<Awaited<QueuedEntry, bool>>,
-) {
-    while let Some(batch) = batches.next().await {
-        let entries = batch.iter().map(|(waiting, _)| &waiting.entry);
-        let outcome = log.append(entries.clone().cloned().collect()).await;
-        match &outcome {
-            Ok(()) => appended.notify_one(),
-            Err(error) => {
-                tracing::error!(%error, deliveries = batch.len(), "intake.append_failed: the requests get 503");
-                occupancy.failed(entries);
-            }
-        }
-        for (_waiting, durable) in batch {
-            // Sending the result fails if the client has disconnected. Its entry stays in the log anyway.
-            let _ = durable.send(outcome.is_ok());
-        }
     }
 }
 

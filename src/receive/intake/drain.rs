@@ -5,17 +5,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chrono::Days;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::Notify;
 use uuid::Uuid;
 
 use super::log::{Entry, Log, Position, SetAside, StoredEntry};
 use super::occupancy::Occupancy;
 use crate::database::partition_creation::ensure_day;
-use crate::database::single;
+use crate::database::{query, single};
 use crate::receive::arrival::Arrival;
+use crate::receive::database_clock::query_time;
 use crate::receive::database_timeouts::with_ingest_timeout;
 use crate::receive::endpoints::Endpoints;
-use crate::receive::pending::{NotDurable, Pending, Recorded};
+use crate::receive::pending::{NotDurable, Pending};
 use crate::receive::write::Writer;
 use crate::store::{erase, erasures, partitions};
 use crate::telemetry::outage;
@@ -123,7 +124,7 @@ impl Drain {
         let outcomes = self.write(&kept).await;
         // Retry from the first failed entry onwards. Deduplication skips any later entries that were already recorded.
         let done = outcomes.iter().position(|outcome| matches!(outcome, EntryOutcome::NotNow)).unwrap_or(kept.len());
-        if outcomes.iter().any(|outcome| matches!(outcome, EntryOutcome::Recorded)) {
+        if outcomes.contains(&EntryOutcome::Recorded) {
             self.occupancy.database_is_back();
         }
         let after = match done.checked_sub(1) {
@@ -160,12 +161,10 @@ impl Drain {
         // An erasure that ran while these requests were in the log has missed them, so make erasures scan this range of
         // delivery ids again. If `rescan_erasures` fails, keep the entries in the log and retry. Deduplication prevents
         // them from being recorded twice.
-        if outcomes.iter().any(|outcome| matches!(outcome, EntryOutcome::Recorded)) && !self.rescan_erasures(&ids).await
-        {
-            outcomes
-                .iter_mut()
-                .filter(|outcome| matches!(outcome, EntryOutcome::Recorded))
-                .for_each(|outcome| *outcome = EntryOutcome::NotNow);
+        if outcomes.contains(&EntryOutcome::Recorded) && !self.rescan_erasures(&ids).await {
+            for outcome in outcomes.iter_mut().filter(|outcome| **outcome == EntryOutcome::Recorded) {
+                *outcome = EntryOutcome::NotNow;
+            }
         }
         outcomes
     }
@@ -192,7 +191,13 @@ impl Drain {
         let mut outcomes = Vec::with_capacity(receivers.len());
         for receiver in receivers {
             outcomes.push(match receiver {
-                Ok(receiver) => EntryOutcome::of(receiver.await),
+                Ok(receiver) => match receiver.await.unwrap_or(Err(NotDurable::Failed)) {
+                    Ok(_) => EntryOutcome::Recorded,
+                    Err(NotDurable::Unstorable) => {
+                        EntryOutcome::Never("the database refuses its data; the log has the error".into())
+                    }
+                    Err(NotDurable::Busy | NotDurable::TooSlow | NotDurable::Failed) => EntryOutcome::NotNow,
+                },
                 Err(why) => EntryOutcome::Never(why),
             });
         }
@@ -203,12 +208,8 @@ impl Drain {
     /// deliveries were still in the log, and so missed them. Returns `false` if the update fails.
     async fn rescan_erasures(&self, ids: &[Uuid]) -> bool {
         let (Some(first), Some(last)) = (ids.iter().min(), ids.iter().max()) else { return true };
-        let updated = with_ingest_timeout(async {
-            let mut conn = single(&self.writer.pool).await?;
-            erasures::rescan(&mut conn, *first, *last).await?;
-            conn.done().await
-        });
-        let updated = updated.await;
+        let updating = query(&self.writer.pool, async |conn| erasures::rescan(conn, *first, *last).await);
+        let updated = with_ingest_timeout(updating).await;
         outage::noted("late_erasures", &updated);
         updated.is_ok()
     }
@@ -288,22 +289,9 @@ impl Drain {
         loop {
             tokio::time::sleep(PAUSE).await;
             self.occupancy.show_age(self.writer.clock.now());
-            let asked = with_ingest_timeout(async { partitions::now(&mut *single(&self.writer.pool).await?).await });
-            if let Ok(now) = asked.await {
+            if let Ok(now) = with_ingest_timeout(query_time(&self.writer.pool)).await {
                 return self.writer.clock.sync(now);
             }
-        }
-    }
-}
-
-impl EntryOutcome {
-    fn of(result: Result<Result<Recorded, NotDurable>, oneshot::error::RecvError>) -> Self {
-        match result {
-            Ok(Ok(_)) => Self::Recorded,
-            Ok(Err(NotDurable::Unstorable)) => {
-                Self::Never("the database refuses its data; the log has the error".into())
-            }
-            Ok(Err(NotDurable::Busy | NotDurable::TooSlow | NotDurable::Failed)) | Err(_) => Self::NotNow,
         }
     }
 }

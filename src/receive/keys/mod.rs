@@ -12,7 +12,6 @@
 //! Any sender can trigger a fetch. To limit fetches, `hookgate-providers` asks for a key only after all checks that
 //! need no key have passed.
 
-mod freshness;
 mod key_cache;
 mod outbound;
 
@@ -52,7 +51,24 @@ impl KeyStore {
 
     /// Returns the key server's response to `request`, from the cache if possible.
     pub(crate) async fn get(self: &Arc<Self>, request: &KeyRequest) -> Result<Arc<[u8]>, Unavailable> {
-        self.obtain(KeyServerRequest::of(request)).await
+        let wanted = KeyServerRequest::of(request);
+        let fetch = {
+            let mut cache = locked(&self.cache);
+            match cache.lookup(&wanted.id, Instant::now()) {
+                CacheLookup::Fresh(bytes) => return Ok(bytes),
+                CacheLookup::Stale { bytes, refresh } => {
+                    if refresh {
+                        // The caller gets the stale key at once. The refresh only benefits later requests.
+                        let _ = self.spawn_fetch(&mut cache, wanted);
+                    }
+                    return Ok(bytes);
+                }
+                CacheLookup::Awaited(fetch) => fetch,
+                CacheLookup::Failed => return Err(Unavailable),
+                CacheLookup::Nothing => self.spawn_fetch(&mut cache, wanted)?,
+            }
+        };
+        fetch.await
     }
 
     /// Refetches a provider's keys, because the cached response `known` lacks the key that a webhook names. `since` is
@@ -82,27 +98,7 @@ impl KeyStore {
     /// Requests a URL, such as a subscription's confirmation link, and discards the response.
     pub(crate) async fn visit(&self, url: &str) -> Result<(), FetchError> {
         let _slot = self.slots.try_acquire().map_err(|_| FetchError::Busy)?;
-        self.outbound.fetch(&KeyServerRequest::visit(url)).await.map(drop)
-    }
-
-    async fn obtain(self: &Arc<Self>, wanted: KeyServerRequest) -> Result<Arc<[u8]>, Unavailable> {
-        let fetch = {
-            let mut cache = locked(&self.cache);
-            match cache.lookup(&wanted.id, Instant::now()) {
-                CacheLookup::Fresh(bytes) => return Ok(bytes),
-                CacheLookup::Stale { bytes, refresh } => {
-                    if refresh {
-                        // The caller gets the stale key at once. The refresh only benefits later requests.
-                        let _ = self.spawn_fetch(&mut cache, wanted);
-                    }
-                    return Ok(bytes);
-                }
-                CacheLookup::Awaited(fetch) => fetch,
-                CacheLookup::Failed => return Err(Unavailable),
-                CacheLookup::Nothing => self.spawn_fetch(&mut cache, wanted)?,
-            }
-        };
-        fetch.await
+        self.outbound.fetch(&KeyServerRequest::get(String::new(), url.to_owned())).await.map(drop)
     }
 
     /// Starts a fetch in its own task, which outlives the caller because other requests may wait for the same key. The

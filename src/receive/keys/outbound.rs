@@ -11,7 +11,6 @@ use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::{Certificate, Client, Url, redirect, retry};
 
-use super::freshness::fresh_for;
 use crate::outbound::Resolver;
 
 /// The timeout for a whole fetch, from the DNS lookup to the last byte. It is short, because the webhook's sender waits
@@ -21,6 +20,10 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 const STALE: Duration = Duration::from_secs(24 * 3600);
 /// The maximum size of a response, in bytes. Published keys and certificates are a few kB.
 const LARGEST: usize = 256 * 1024;
+/// The bounds on how long a fetched key stays fresh. Within them, the host's `Cache-Control` header decides.
+const SHORTEST: Duration = Duration::from_secs(5 * 60);
+const LONGEST: Duration = Duration::from_secs(24 * 3600);
+const DEFAULT_LIFETIME: Duration = Duration::from_secs(3600);
 
 /// An HTTP request to a provider's key server.
 pub(super) struct KeyServerRequest {
@@ -163,10 +166,6 @@ impl KeyServerRequest {
         }
     }
 
-    pub(super) fn visit(url: &str) -> Self {
-        Self::get(String::new(), url.to_owned())
-    }
-
     pub(super) fn get(id: String, url: String) -> Self {
         Self { id, method: Method::GET, url, headers: HeaderMap::new(), body: Vec::new(), keep_for: Duration::MAX }
     }
@@ -186,6 +185,21 @@ fn callable(text: &str) -> Result<Url, FetchError> {
     let bare =
         url.port().is_none() && url.username().is_empty() && url.password().is_none() && url.fragment().is_none();
     if url.scheme() == "https" && named && bare { Ok(url) } else { Err(FetchError::Url) }
+}
+
+/// Derives the cache lifetime from `Cache-Control`. The lifetime is at least `SHORTEST`. Otherwise a host that forbids
+/// caching would cause one fetch per webhook.
+pub(super) fn fresh_for(cache_control: Option<&str>) -> Duration {
+    let Some(header) = cache_control else { return DEFAULT_LIFETIME };
+    let mut age = None;
+    for directive in header.split(',').map(|directive| directive.trim().to_ascii_lowercase()) {
+        match directive.split_once('=') {
+            Some(("max-age", seconds)) => age = seconds.trim_matches('"').parse().ok().or(age),
+            None if matches!(&*directive, "no-store" | "no-cache") => return SHORTEST,
+            _ => {}
+        }
+    }
+    age.map_or(DEFAULT_LIFETIME, Duration::from_secs).clamp(SHORTEST, LONGEST)
 }
 
 /// Resolves every name to one address.
@@ -230,5 +244,23 @@ mod tests {
         // RFC 6761: names below localhost resolve to loopback, or not at all.
         let wanted = KeyServerRequest::get("k".into(), "https://keys.localhost/".into());
         assert!(matches!(outbound.fetch(&wanted).await, Err(FetchError::Unreachable(_))));
+    }
+
+    #[test]
+    fn what_the_host_says_counts_within_bounds() {
+        let table = [
+            (None, 3600),
+            (Some("public"), 3600),
+            (Some("public, max-age=7200, must-revalidate"), 7200),
+            (Some("Max-Age=\"600\""), 600),
+            (Some("max-age=0"), 300),
+            (Some("no-store, max-age=7200"), 300),
+            (Some("max-age=31536000"), 86_400),
+            (Some("max-age=99999999999999999999999"), 3600),
+            (Some("s-maxage=600"), 3600),
+        ];
+        for (header, seconds) in table {
+            assert_eq!(fresh_for(header).as_secs(), seconds, "{header:?}");
+        }
     }
 }
