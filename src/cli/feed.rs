@@ -39,7 +39,7 @@ impl std::str::FromStr for Start {
 }
 
 /// A position in the stream of deliveries.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Feed {
     filters: Vec<(&'static str, String)>,
     /// The next search returns deliveries received at or after this time.
@@ -94,17 +94,7 @@ impl Feed {
                 (time - LATE, time, id)
             }
         };
-        Self {
-            filters,
-            from,
-            late_from,
-            last_recorded: None,
-            only_late: false,
-            behind,
-            behind_recorded: None,
-            seen: HashSet::new(),
-            contact: Contact::default(),
-        }
+        Self { filters, from, late_from, behind, ..Self::default() }
     }
 
     /// Follows only the deliveries that are recorded late, from `start` on.

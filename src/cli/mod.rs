@@ -29,12 +29,11 @@ use std::process::ExitCode;
 
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 
-use crate::config::{ConfigError, LoadOptions, Settings};
+use crate::config::{ConfigError, LoadOptions, Settings, SourceSettings};
 use crate::gateway::Builder;
 use crate::operations::{self, FEATURES};
-use crate::terminal::Invocation;
 use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::print_stderr;
+use crate::terminal::{Invocation, print_stderr};
 
 /// Receives webhooks: verified, deduplicated, durably queued, processed in order, replayed.
 #[derive(Debug, Parser)]
@@ -161,6 +160,15 @@ fn definition() -> clap::Command {
 fn parse(args: impl IntoIterator<Item = OsString>) -> Result<(Cli, ArgMatches), clap::Error> {
     let matches = definition().try_get_matches_from(args)?;
     Ok((Cli::from_arg_matches(&matches)?, matches))
+}
+
+/// The configured source of this name, or a failure that lists the names.
+fn source_named<'c>(config: &'c Settings, name: &str) -> Result<&'c SourceSettings, Failure> {
+    let names = || config.sources.keys().map(|name| name.as_str()).collect::<Vec<_>>().join(", ");
+    config.sources.get(name).ok_or_else(|| {
+        Failure::new(Exit::NotFound, format!("no source is called \"{name}\""))
+            .advise(format!("the configured sources are: {}", names()))
+    })
 }
 
 /// A file of environment variables, for the commands that read the whole configuration.

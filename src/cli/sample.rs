@@ -1,7 +1,7 @@
 //! Makes a signed request as a provider would send it, for `send` and for the demo.
 
 use hookgate_providers::scheme::{Scheme, Token};
-use hookgate_providers::{Headers, Locate, Provider, Secret, SignError, Unsigned, sign, signature_headers};
+use hookgate_providers::{Headers, Locate, Provider, Secret, Unsigned, sign, signature_headers};
 use serde_json::{Value, json};
 
 use super::send::unsignable;
@@ -82,37 +82,14 @@ fn with_wrong_token(body: &[u8], token: &Token) -> Option<Vec<u8>> {
     Some(document.to_string().into_bytes())
 }
 
-/// An error from building a sample request.
-#[derive(Debug)]
-pub(super) enum Unmade {
-    /// The user asked for a request that can't be built, such as a sample of an unknown event type.
-    Asked(Failure),
-    /// The request can't be signed with this secret.
-    Unsigned(SignError),
-}
-
-impl Unmade {
-    /// The failure to show to the user.
-    pub(super) fn failure(self, provider: &Provider) -> Failure {
-        match self {
-            Self::Asked(failure) => failure,
-            Self::Unsigned(error) => unsignable::failure(provider, error),
-        }
-    }
-}
-
 /// Makes and signs the request.
-pub(super) fn signed(wish: &Wish<'_>, secret: &Secret) -> Result<Signed, Unmade> {
-    let (mut headers, body) = unsigned(wish).map_err(Unmade::Asked)?;
+pub(super) fn signed(wish: &Wish<'_>, secret: &Secret) -> Result<Signed, Failure> {
+    let (mut headers, body) = unsigned(wish)?;
     let query = token_query(wish);
     let url = format!("{}{query}", wish.url);
     let method = wish.provider.methods.first().copied().unwrap_or("POST");
-    let added = sign(
-        wish.provider,
-        &Unsigned { method, url: &url, headers: &headers, body: &body, id: wish.id, now: wish.now },
-        secret,
-    )
-    .map_err(Unmade::Unsigned)?;
+    let request = Unsigned { method, url: &url, headers: &headers, body: &body, id: wish.id, now: wish.now };
+    let added = sign(wish.provider, &request, secret).map_err(|error| unsignable::failure(wish.provider, error))?;
     headers.extend(added.iter());
     // If a header already authenticates the request, leave the token out of the URL. A CloudEvents source accepts its
     // token in a header or in the URL, but refuses a request that has it in both.
@@ -232,9 +209,7 @@ pub(super) fn put(document: &mut Value, pointer: &str, text: &str) {
         }
         place = match (place, index) {
             (Value::Array(elements), Some(index)) => {
-                while elements.len() <= index {
-                    elements.push(Value::Null);
-                }
+                elements.resize(elements.len().max(index + 1), Value::Null);
                 &mut elements[index]
             }
             (Value::Object(object), _) => object.entry(key).or_insert(Value::Null),
@@ -308,7 +283,7 @@ mod tests {
     #[test]
     fn an_unknown_event_names_the_known_ones() {
         let stripe = find("stripe").expect("built in");
-        let Err(Unmade::Asked(failure)) = signed(&wish(stripe, "invoice.payed"), &secret()) else {
+        let Err(failure) = signed(&wish(stripe, "invoice.payed"), &secret()) else {
             panic!("no such sample");
         };
         assert!(failure.to_string().contains("invoice.paid"), "{failure}");

@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::{IsTerminal as _, stderr, stdin};
 
 use serde_json::json;
-use tokio::signal::unix::SignalKind;
+use tokio::signal::unix::{Signal, SignalKind};
 
 use super::{Variables, watch};
 use crate::config::{ConfigError, LogFormat, ProcessRole, Settings, TokenHash};
@@ -77,7 +77,7 @@ pub(super) async fn run_until_signal(
     let api = running.operator_addr().filter(|_| prints_events).and_then(|at| Client::new(local_url(at), token).ok());
     let watch = async {
         match api {
-            Some(api) => watch::print_events(invocation.screen, &api, begun, None).await,
+            Some(api) => watch::print_events(invocation.screen, &api, begun).await,
             None => std::future::pending().await,
         }
     };
@@ -93,7 +93,7 @@ pub(super) async fn run_until_signal(
 }
 
 /// Reloads the gateway at each SIGHUP. The gateway logs the result itself.
-async fn reload(running: &Running, hangups: Option<tokio::signal::unix::Signal>) {
+async fn reload(running: &Running, hangups: Option<Signal>) {
     let Some(mut hangups) = hangups else { return std::future::pending().await };
     while hangups.recv().await.is_some() {
         let _ = running.reload_if_harmless().await;
@@ -140,9 +140,9 @@ pub(super) fn refused(error: crate::Error) -> Failure {
 
 /// The signals that stop a gateway: SIGTERM, ctrl-C, and the SIGHUP that a closing terminal sends.
 pub(super) struct Stop {
-    terminate: tokio::signal::unix::Signal,
-    interrupt: tokio::signal::unix::Signal,
-    hangup: Option<tokio::signal::unix::Signal>,
+    terminate: Signal,
+    interrupt: Signal,
+    hangup: Option<Signal>,
 }
 
 impl Stop {
@@ -154,11 +154,8 @@ impl Stop {
     /// Listens for a second stop signal, which ends the process at once. SIGHUP does not count: when a terminal closes,
     /// both the system and the shell can send one.
     pub(super) fn again() -> Result<Self, Failure> {
-        Ok(Self {
-            terminate: signal(SignalKind::terminate())?,
-            interrupt: signal(SignalKind::interrupt())?,
-            hangup: None,
-        })
+        let terminate = signal(SignalKind::terminate())?;
+        Ok(Self { terminate, interrupt: signal(SignalKind::interrupt())?, hangup: None })
     }
 
     pub(super) async fn signalled(mut self) {
@@ -176,12 +173,12 @@ impl Stop {
     }
 }
 
-fn signal(kind: SignalKind) -> Result<tokio::signal::unix::Signal, Failure> {
+fn signal(kind: SignalKind) -> Result<Signal, Failure> {
     tokio::signal::unix::signal(kind).map_err(|error| Failure::no(format!("can't install a signal handler: {error}")))
 }
 
 /// Listens for SIGHUP if this process treats it as a request to reload the configuration. Otherwise returns `None`.
-fn reloads() -> Result<Option<tokio::signal::unix::Signal>, Failure> {
+fn reloads() -> Result<Option<Signal>, Failure> {
     if on_hangup() == OnHangup::Reload { signal(SignalKind::hangup()).map(Some) } else { Ok(None) }
 }
 

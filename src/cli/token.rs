@@ -2,7 +2,6 @@
 
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
-use rand::Rng as _;
 use serde_json::json;
 
 use crate::config::TokenHash;
@@ -10,8 +9,7 @@ use crate::terminal::Invocation;
 use crate::terminal::exit::{Exit, Failure};
 
 pub(super) fn run(invocation: &Invocation) -> Result<Exit, Failure> {
-    let mut random = [0; 32];
-    rand::rng().fill_bytes(&mut random);
+    let random: [u8; 32] = rand::random();
     let token = format!("hgt_{}", BASE64_URL_SAFE_NO_PAD.encode(random));
     let hash = TokenHash::of(token.as_bytes());
     let screen = invocation.screen;

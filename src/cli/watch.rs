@@ -29,10 +29,9 @@ const SEEN: usize = 100;
 /// Each poll fetches the attempts of at most this many deliveries.
 const FOLLOWED: usize = 20;
 
-/// Prints the gateway's events, optionally only those of `source`, until the future is dropped. If the token is refused,
-/// says so and prints no more.
-pub(super) async fn print_events(screen: Screen, api: &Client, begun: DateTime<Utc>, source: Option<&str>) {
-    print_until_refused(screen, api, begun, source).await;
+/// Prints the gateway's events until the future is dropped. If the token is refused, says so and prints no more.
+pub(super) async fn print_events(screen: Screen, api: &Client, begun: DateTime<Utc>) {
+    print_until_refused(screen, api, begun, None).await;
     print_stderr("the token that reads the events is no longer accepted: restart to see events again".to_owned());
     std::future::pending().await
 }
@@ -205,12 +204,8 @@ fn describe_attempt(attempt: &Attempt, delivery: &Delivery) -> String {
         (JobState::Waiting, None) => format!("; next try at {}", clock(job.due.map_or_else(Utc::now, |due| due.0))),
         _ => String::new(),
     });
-    format!(
-        "{handler}: attempt {number} {}: {}{}",
-        text(&attempt.outcome),
-        text(&attempt.error),
-        next.unwrap_or_default()
-    )
+    let next = next.unwrap_or_default();
+    format!("{handler}: attempt {number} {}: {}{next}", text(&attempt.outcome), text(&attempt.error))
 }
 
 #[cfg(test)]

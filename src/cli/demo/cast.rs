@@ -8,7 +8,6 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hookgate_providers::{Provider, Secret};
-use rand::Rng as _;
 
 use crate::config::{Mode, Settings};
 use crate::terminal::exit::Failure;
@@ -42,22 +41,15 @@ pub(super) struct Sender {
 }
 
 /// The signing secret of each demo source. Every demo run generates new secrets.
-#[derive(Debug)]
-pub(super) struct DemoSecrets(BTreeMap<&'static str, String>);
+pub(super) type DemoSecrets = BTreeMap<&'static str, String>;
 
-impl DemoSecrets {
-    pub(super) fn fresh() -> Self {
-        let sources = PROVIDERS.into_iter().chain([DESCRIBED]);
-        Self(sources.map(|source| (source, secret())).collect())
-    }
-
-    fn of(&self, source: &str) -> &str {
-        self.0.get(source).map_or("", String::as_str)
-    }
+pub(super) fn fresh_secrets() -> DemoSecrets {
+    PROVIDERS.into_iter().chain([DESCRIBED]).map(|source| (source, secret())).collect()
 }
 
 /// The demo's configuration as TOML.
 pub(super) fn configuration(ingest: SocketAddr, operator: SocketAddr, secrets: &DemoSecrets) -> String {
+    let secret_of = |source: &str| secrets.get(source).map_or("", String::as_str);
     let mut text = format!(
         "# Written by `hookgate dev --demo`, for commands that talk to it while it runs.\n\n\
          [server]\ningest = \"{ingest}\"\noperator = \"{operator}\"\n\n\
@@ -66,14 +58,13 @@ pub(super) fn configuration(ingest: SocketAddr, operator: SocketAddr, secrets: &
          [log]\nlevel = \"warn,hookgate::gateway=error\"\n"
     );
     for provider in PROVIDERS {
-        text +=
-            &format!("\n[source.{provider}]\nprovider = \"{provider}\"\nsecrets = [\"{}\"]\n", secrets.of(provider));
+        text += &format!("\n[source.{provider}]\nprovider = \"{provider}\"\nsecrets = [\"{}\"]\n", secret_of(provider));
     }
     text += &format!(
         "\n[source.{DESCRIBED}]\nprovider = \"hmac\"\nsecrets = [\"{}\"]\n\n\
          [source.{DESCRIBED}.hmac]\nheader = \"x-partner-signature\"\nprefix = \"sha256=\"\n\
          delivery_id = \"header:x-partner-delivery\"\nevent_type = \"json:/type\"\nordering_key = \"json:/data/id\"\n",
-        secrets.of(DESCRIBED)
+        secret_of(DESCRIBED)
     );
     text
 }
@@ -89,9 +80,7 @@ pub(super) fn resolve(text: &str, pg_bin: Option<&str>) -> Result<Settings, Fail
 /// Generates a secret in the format that Standard Webhooks requires: `whsec_` and base64. The demo's other providers
 /// accept any text as a secret, so this format works for them too.
 fn secret() -> String {
-    let mut random = [0; 32];
-    rand::rng().fill_bytes(&mut random);
-    format!("whsec_{}", STANDARD.encode(random))
+    format!("whsec_{}", STANDARD.encode(rand::random::<[u8; 32]>()))
 }
 
 /// Creates a simulated webhook sender for each source in the configuration.
@@ -140,7 +129,7 @@ mod tests {
 
     #[test]
     fn the_demo_has_a_sender_for_each_of_its_providers_and_one_described() {
-        let text = configuration(([127, 0, 0, 1], 8080).into(), ([127, 0, 0, 1], 8081).into(), &DemoSecrets::fresh());
+        let text = configuration(([127, 0, 0, 1], 8080).into(), ([127, 0, 0, 1], 8081).into(), &fresh_secrets());
         let config = resolve(&text, None).expect("accepted");
         let doubts = config.contradictions().into_iter().filter(|problem| problem.severity != Severity::Note);
         assert_eq!(doubts.map(|problem| problem.sentence).collect::<Vec<_>>(), [""; 0]);

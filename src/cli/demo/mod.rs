@@ -29,7 +29,7 @@ pub(super) async fn run(invocation: &Invocation, exit: bool) -> Result<Exit, Fai
     let screen = invocation.screen;
     let stop = Stop::listen()?;
     let [ingest, operator] = PORTS.map(cast::address);
-    let secrets = DemoSecrets::fresh();
+    let secrets = cast::fresh_secrets();
     let text = cast::configuration(ingest, operator, &secrets);
     let config = cast::resolve(&text, invocation.variable("HOOKGATE_PG_BIN"))?;
     let senders = cast::senders(&config);

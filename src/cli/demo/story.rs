@@ -74,7 +74,7 @@ impl Story {
             token: None,
             now: Utc::now().timestamp(),
         };
-        signed(&wish, &sender.key).map_err(|unmade| unmade.failure(&sender.provider))
+        signed(&wish, &sender.key)
     }
 
     async fn send(&mut self, kind: RequestKind, sender: &Sender, request: Signed) -> Result<(), Failure> {
@@ -115,11 +115,8 @@ impl Story {
     /// Fetches each unfinished delivery from the API, and prints its new attempts.
     async fn poll_attempts(&mut self) -> Result<(), Failure> {
         let mut news = Vec::new();
-        for sent in self
-            .sent
-            .iter_mut()
-            .filter(|sent| sent.kind == RequestKind::Deliver && sent.state() != Some(&DeliveryState::Done))
-        {
+        let deliveries = self.sent.iter_mut().filter(|sent| sent.kind == RequestKind::Deliver);
+        for sent in deliveries.filter(|sent| sent.state() != Some(&DeliveryState::Done)) {
             let Some(id) = &sent.delivery else { continue };
             sent.details = Some((*self.api.get::<Delivery>(&format!("deliveries/{id}"), &[]).await?).clone());
             for attempt in sent.attempts() {

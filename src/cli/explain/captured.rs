@@ -1,7 +1,5 @@
 //! Parses a raw HTTP/1 request that was captured from a proxy's log, `nc -l` or a debugger. Does no I/O.
 
-use std::ops::Range;
-
 use hookgate_providers::Headers;
 
 /// A captured request.
@@ -40,14 +38,11 @@ pub(super) enum NotARequest {
 /// Parses the request line, the headers and the body. Accepts both LF and CRLF line endings.
 pub(super) fn read(bytes: &[u8]) -> Result<Captured, NotARequest> {
     let text = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
-    let mut lines = Lines { text, at: 0 };
-    let first = lines.next().unwrap_or_default();
-    let (method, target) = request_line(&text[first]).ok_or_else(|| misread(text))?;
+    let mut rest = text;
+    let (method, target) = next_line(&mut rest).and_then(request_line).ok_or_else(|| misread(text))?;
     let mut headers = Headers::new();
-    let mut number = 1;
-    loop {
-        number += 1;
-        let line = &text[lines.next().ok_or(NotARequest::NoBlankLine)?];
+    for number in 2.. {
+        let line = next_line(&mut rest).ok_or(NotARequest::NoBlankLine)?;
         if line.is_empty() {
             break;
         }
@@ -55,26 +50,16 @@ pub(super) fn read(bytes: &[u8]) -> Result<Captured, NotARequest> {
         headers.push(name, value);
     }
     let mut notes = Vec::new();
-    let body = body(&headers, &text[lines.at..], &mut notes);
+    let body = body(&headers, rest, &mut notes);
     Ok(Captured { method, target, headers, body, notes })
 }
 
-/// Iterates over lines as ranges of the text, without their line ends.
-struct Lines<'t> {
-    text: &'t [u8],
-    at: usize,
-}
-
-impl Iterator for Lines<'_> {
-    type Item = Range<usize>;
-
-    fn next(&mut self) -> Option<Range<usize>> {
-        let start = self.at;
-        let length = self.text[start..].iter().position(|byte| *byte == b'\n')?;
-        self.at = start + length + 1;
-        let end = start + length;
-        Some(start..if self.text[start..end].ends_with(b"\r") { end - 1 } else { end })
-    }
+/// Takes the next line off `rest`, without its line end. `None` if no line end is left.
+fn next_line<'t>(rest: &mut &'t [u8]) -> Option<&'t [u8]> {
+    let end = rest.iter().position(|byte| *byte == b'\n')?;
+    let line = &rest[..end];
+    *rest = &rest[end + 1..];
+    Some(line.strip_suffix(b"\r").unwrap_or(line))
 }
 
 fn request_line(line: &[u8]) -> Option<(String, String)> {
@@ -158,10 +143,8 @@ fn body(headers: &Headers, rest: &[u8], notes: &mut Vec<String>) -> Vec<u8> {
 fn dechunked(mut rest: &[u8]) -> Option<Vec<u8>> {
     let mut body = Vec::new();
     loop {
-        let mut lines = Lines { text: rest, at: 0 };
-        let line = std::str::from_utf8(&rest[lines.next()?]).ok()?;
+        let line = std::str::from_utf8(next_line(&mut rest)?).ok()?;
         let size = usize::from_str_radix(line.split(';').next()?.trim(), 16).ok()?;
-        rest = &rest[lines.at..];
         if size == 0 {
             return Some(body);
         }

@@ -39,7 +39,7 @@ pub(super) struct Args {
 pub(super) fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Failure> {
     let mut captured = captured(args)?;
     let config = invocation.config(Mode::Dev)?;
-    let source = source(&config, &args.source)?;
+    let source = super::source_named(&config, args.source.as_str())?;
     let retired =
         args.old_secret_env.iter().map(|variable| old_secret(invocation, variable)).collect::<Result<Vec<_>, _>>()?;
     // Show what `hookgate check` finds wrong with this source's secrets, since that may explain the refusal.
@@ -49,9 +49,8 @@ pub(super) fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Failure>
     let received = ReceivedAt::of(args, &captured);
     let base = public_url(&config, source).unwrap_or_else(|| {
         if source.provider.scheme.signs_url() {
-            captured
-                .notes
-                .push("its signature covers the URL, and neither the source nor the server has a public_url".into());
+            let note = "its signature covers the URL, and neither the source nor the server has a public_url";
+            captured.notes.push(note.into());
         }
         local_url(config.server.ingest).as_str().trim_end_matches('/').to_owned()
     });
@@ -85,14 +84,6 @@ fn captured(args: &Args) -> Result<Captured, Failure> {
     captured::read(&bytes).map_err(|error| {
         Failure::usage(format!("{} is not a captured HTTP request: {error}", args.request.display()))
             .advise("`hookgate explain --help` describes the format and how to capture a request")
-    })
-}
-
-fn source<'c>(config: &'c Settings, name: &Name) -> Result<&'c SourceSettings, Failure> {
-    let names = || config.sources.keys().map(|name| name.as_str()).collect::<Vec<_>>().join(", ");
-    config.sources.get(name).ok_or_else(|| {
-        Failure::new(Exit::NotFound, format!("no source is called \"{name}\""))
-            .advise(format!("the configured sources are: {}", names()))
     })
 }
 
@@ -146,10 +137,8 @@ fn print_report(
     let print_line = |label: &str, text: String| invocation.screen.line(format!("{label:<9} {text}"));
     let provider = &source.provider;
     print_line("source", format!("{} ({})", source.name, provider.title));
-    print_line(
-        "request",
-        format!("{}, {} headers, {} bytes", captured.method, captured.headers.iter().count(), captured.body.len()),
-    );
+    let headers: Vec<&str> = captured.headers.iter().map(|(name, _)| name).collect();
+    print_line("request", format!("{}, {} headers, {} bytes", captured.method, headers.len(), captured.body.len()));
     print_line("received", format!("{} ({})", received.text(), received.by));
     let secrets: Vec<String> = source.secrets.iter().map(|secret| secret.reference().to_string()).collect();
     let numbered = |(n, name): (usize, &String)| format!("{} {name}", n + 1);
@@ -163,14 +152,12 @@ fn print_report(
         print_line("note", (*note).clone());
     }
     let reasons = answer.reasons();
-    print_line(
-        "verdict",
-        match answer {
-            Treatment::Delivery => "it would be accepted".to_owned(),
-            Treatment::Handshake => "it is a handshake: it would be answered, and is not an event".to_owned(),
-            Treatment::Refused(why, _) => format!("it would be refused: {why}"),
-        },
-    );
+    let verdict = match answer {
+        Treatment::Delivery => "it would be accepted".to_owned(),
+        Treatment::Handshake => "it is a handshake: it would be answered, and is not an event".to_owned(),
+        Treatment::Refused(why, _) => format!("it would be refused: {why}"),
+    };
+    print_line("verdict", verdict);
     if !reasons.is_empty() {
         invocation.screen.line("");
     }
@@ -182,7 +169,7 @@ fn print_report(
         "source": source.name,
         "provider": provider.name,
         "method": captured.method,
-        "headers": captured.headers.iter().map(|(name, _)| name).collect::<Vec<_>>(),
+        "headers": headers,
         "body_bytes": captured.body.len(),
         "received_at": received.text(),
         "received_at_from": received.by,

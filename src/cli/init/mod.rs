@@ -11,7 +11,6 @@ mod notes;
 use std::path::PathBuf;
 
 use hookgate_providers::find;
-use rand::Rng as _;
 use serde_json::json;
 
 use super::{providers, send};
@@ -50,11 +49,8 @@ pub(super) fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Failure>
     }
     let docs = provider.map_or("", |provider| provider.docs);
     let notes = provider.map(notes::notes).unwrap_or_default();
-    let wrote_secret = files::append_variable(&args.env_file, &variable, || {
-        let mut random = [0; 32];
-        rand::rng().fill_bytes(&mut random);
-        block::env_line(&variable, &guide, random)
-    })?;
+    let env_line = || block::env_line(&variable, &guide, rand::random());
+    let wrote_secret = files::append_variable(&args.env_file, &variable, env_line)?;
     files::append(&file, &block::source(name, &args.provider, docs, &notes, &variable))?;
 
     let url = webhook_url(&existing, name)?;
@@ -121,44 +117,41 @@ struct InitReport<'a> {
 
 impl InitReport<'_> {
     fn print(&self, invocation: &Invocation, args: &Args, guide: &Guide, existing: &Existing) {
-        let print_line = |line: String| invocation.screen.line(line);
+        let screen = invocation.screen;
         let env = args.env_file.display();
-        print_line(format!("wrote    [source.{}] to {}", self.name, self.file.display()));
-        print_line(match (self.wrote_secret, guide.secret) {
+        screen.line(format!("wrote    [source.{}] to {}", self.name, self.file.display()));
+        screen.line(match (self.wrote_secret, guide.secret) {
             (false, _) => format!("kept     {} as it is in {env}", self.variable),
             (true, SecretOrigin::Ours(_)) => format!("wrote    {} to {env}: a fresh secret", self.variable),
             (true, SecretOrigin::Theirs(place)) => {
                 format!("wrote    {}='' to {env}; fill it in between the quotes: {place}", self.variable)
             }
         });
-        print_line(format!("\nAt the provider\n  url      {}", self.url));
-        print_line(format!("  paste    {}", guide.paste));
-        print_line(format!("  events   {}", guide.events));
+        screen.line(format!("\nAt the provider\n  url      {}", self.url));
+        screen.line(format!("  paste    {}", guide.paste));
+        screen.line(format!("  events   {}", guide.events));
         if !self.docs.is_empty() {
-            print_line(format!("  docs     {}", self.docs));
+            screen.line(format!("  docs     {}", self.docs));
         }
         for note in &self.notes {
-            print_line(format!("  note     {note}"));
+            screen.line(format!("  note     {note}"));
         }
         if existing.public_url_of(self.name).is_none() {
-            print_line(
-                "\nThe provider must reach that URL. From this machine, one of these gives it a public host:"
-                    .to_owned(),
-            );
+            screen.line("\nThe provider must reach that URL. From this machine, one of these gives it a public host:");
             for (tool, command) in tunnels(existing.ingest().port()) {
-                print_line(format!("  {tool:<12} {command}"));
+                screen.line(format!("  {tool:<12} {command}"));
             }
-            print_line("Set server.public_url to that host; then the same command prints the full URL.".to_owned());
+            screen.line("Set server.public_url to that host; then the same command prints the full URL.");
         }
         // The printed instructions load the env file with the shell's `.` command. Prefix a relative path with `./`,
         // because that command would look for a bare file name in `PATH`.
         let here = if args.env_file.is_absolute() { "" } else { "./" };
-        print_line(format!("\nThen\n  set -a; . {here}{env}; set +a\n  hookgate dev"));
+        screen.line(format!("\nThen\n  set -a; . {here}{env}; set +a\n  hookgate dev"));
         if let Some(sample) = find(&args.provider).and_then(|provider| provider.samples.first()) {
-            print_line(format!("  hookgate send {} {}", self.name, sample.event));
+            screen.line(format!("  hookgate send {} {}", self.name, sample.event));
         }
         if existing.has_sources() {
-            print_line("\nRestart a running gateway to apply the new source.".to_owned());
+            screen.line("\nRestart a running gateway to apply the new source.");
         }
     }
 }

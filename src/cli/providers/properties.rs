@@ -8,6 +8,13 @@ use crate::config::{show_duration, show_size};
 
 /// The provider's facts as pairs of label and text, in display order. No label is longer than [`LONGEST_LABEL`].
 pub(super) fn facts(provider: &Provider) -> Vec<(&'static str, String)> {
+    let events = match provider.events {
+        Events::Whole => "one per request".to_owned(),
+        Events::Each("") => "each element of the top-level JSON array".to_owned(),
+        Events::Each(pointer) => format!("each element of json:{pointer}"),
+        Events::EachIn(kind, "") => format!("each element of the top-level array in a {kind} body"),
+        Events::EachIn(kind, pointer) => format!("each element of json:{pointer} in a {kind} body"),
+    };
     let mut facts = vec![
         ("docs", provider.docs.to_owned()),
         ("signature", provider.scheme.to_string()),
@@ -17,16 +24,7 @@ pub(super) fn facts(provider: &Provider) -> Vec<(&'static str, String)> {
         ("event type", places(provider.event_type)),
         ("ordering key", places(provider.ordering_key)),
         ("version", places(provider.version)),
-        (
-            "events",
-            match provider.events {
-                Events::Whole => "one per request".to_owned(),
-                Events::Each("") => "each element of the top-level JSON array".to_owned(),
-                Events::Each(pointer) => format!("each element of json:{pointer}"),
-                Events::EachIn(kind, "") => format!("each element of the top-level array in a {kind} body"),
-                Events::EachIn(kind, pointer) => format!("each element of json:{pointer} in a {kind} body"),
-            },
-        ),
+        ("events", events),
         ("methods", provider.accepts().collect::<Vec<_>>().join(", ")),
         ("response", format!("{} within {}", reply(&provider.reply), show_duration(provider.ack_deadline))),
         ("may resend for", resends(provider)),
@@ -35,8 +33,8 @@ pub(super) fn facts(provider: &Provider) -> Vec<(&'static str, String)> {
         facts.push(("largest body", show_size(bytes)));
     }
     if !provider.volatile.is_empty() {
-        facts
-            .push(("volatile", provider.volatile.iter().map(|at| format!("json:{at}")).collect::<Vec<_>>().join(", ")));
+        let places: Vec<_> = provider.volatile.iter().map(|at| format!("json:{at}")).collect();
+        facts.push(("volatile", places.join(", ")));
     }
     facts.extend(provider.handshake.iter().map(|handshake| ("handshake", self::handshake(handshake))));
     facts.push(("samples", provider.samples.iter().map(|sample| sample.event).collect::<Vec<_>>().join(", ")));
@@ -129,10 +127,8 @@ fn answer(answer: &Answer) -> String {
         Answer::AllowOrigin => "200 with the origins and rates of secrets verify:ORIGIN RATE".to_owned(),
         Answer::Header(name) => format!("200 with header:{name}"),
         Answer::Headers(headers) => {
-            format!(
-                "200 with {}",
-                headers.iter().map(|(name, _)| format!("header:{name}")).collect::<Vec<_>>().join(", ")
-            )
+            let names: Vec<_> = headers.iter().map(|(name, _)| format!("header:{name}")).collect();
+            format!("200 with {}", names.join(", "))
         }
         other => format!("{other:?}"),
     }

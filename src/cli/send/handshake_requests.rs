@@ -65,14 +65,8 @@ fn request(handshake: &Handshake, wish: &Wish<'_>) -> Result<Signed, Failure> {
     let mut signed = asked.finished(wish.provider);
     if handshake.proof == Proof::Signature {
         let url = format!("{}{}", wish.url, signed.query);
-        let unsigned = Unsigned {
-            method: signed.method,
-            url: &url,
-            headers: &signed.headers,
-            body: &signed.body,
-            id: "handshake",
-            now: wish.now,
-        };
+        let Signed { method, headers, body, .. } = &signed;
+        let unsigned = Unsigned { method, url: &url, headers, body, id: "handshake", now: wish.now };
         let made = wish.secrets.iter().map(|secret| sign(wish.provider, &unsigned, secret));
         let added = made.reduce(Result::or).ok_or_else(|| Failure::no("the source has no secret"))?;
         signed.headers.extend(added.map_err(|error| super::unsignable::failure(wish.provider, error))?.iter());
@@ -101,19 +95,19 @@ fn asked_for(answer: &Answer) -> Vec<Locate> {
 
 /// A request that is being built.
 #[derive(Default)]
-struct DraftRequest {
+struct DraftRequest<'a> {
     method: Option<&'static str>,
     headers: Headers,
-    query: Vec<(&'static str, String)>,
-    form: Vec<(&'static str, String)>,
+    query: Vec<(&'static str, &'a str)>,
+    form: Vec<(&'static str, &'a str)>,
     json: Value,
 }
 
-impl DraftRequest {
-    fn set_value(&mut self, place: Locate, text: &str) {
-        let set = |pairs: &mut Vec<(&'static str, String)>, name: &'static str| {
+impl<'a> DraftRequest<'a> {
+    fn set_value(&mut self, place: Locate, text: &'a str) {
+        let set = |pairs: &mut Vec<(&'static str, &'a str)>, name: &'static str| {
             pairs.retain(|(known, _)| *known != name);
-            pairs.push((name, text.to_owned()));
+            pairs.push((name, text));
         };
         match place {
             Locate::Header(name) => {
@@ -128,9 +122,6 @@ impl DraftRequest {
     }
 
     fn finished(mut self, provider: &Provider) -> Signed {
-        let pairs = |pairs: &[(&'static str, String)]| {
-            query(&pairs.iter().map(|(name, value)| (*name, value.as_str())).collect::<Vec<_>>())
-        };
         let method = self.method.or(provider.methods.first().copied()).unwrap_or("POST");
         // Send `{}` instead of an empty body. For some providers, the gateway refuses an empty POST before any other
         // check.
@@ -139,19 +130,15 @@ impl DraftRequest {
         }
         let body = if !self.form.is_empty() {
             self.headers.push("content-type", "application/x-www-form-urlencoded");
-            pairs(&self.form).into_bytes()
+            query(&self.form).into_bytes()
         } else if !self.json.is_null() {
             self.headers.push("content-type", "application/json");
             self.json.to_string().into_bytes()
         } else {
             Vec::new()
         };
-        Signed {
-            method,
-            query: if self.query.is_empty() { String::new() } else { format!("?{}", pairs(&self.query)) },
-            headers: self.headers,
-            body,
-        }
+        let query = if self.query.is_empty() { String::new() } else { format!("?{}", query(&self.query)) };
+        Signed { method, query, headers: self.headers, body }
     }
 }
 

@@ -11,8 +11,8 @@ use reqwest::{StatusCode, Url};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::providers;
-use super::sample::{Signed, Unmade, Wish, signed};
+use super::sample::{Signed, Wish, signed};
+use super::{providers, source_named};
 use crate::config::{Mode, Settings, SourceSettings};
 use crate::error::with_causes;
 use crate::terminal::exit::{Exit, Failure};
@@ -88,12 +88,8 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
         Some(url) => url.clone(),
         None => below(&local_url(config.server.ingest), &source.ingest_path())?,
     };
-    let data = args
-        .data
-        .as_ref()
-        .map(std::fs::read)
-        .transpose()
-        .map_err(|error| Failure::usage(format!("--data cannot be read: {error}")))?;
+    let data = args.data.as_ref().map(std::fs::read).transpose();
+    let data = data.map_err(|error| Failure::usage(format!("--data cannot be read: {error}")))?;
     let public = match source.public_url.as_ref().or(config.server.public_url.as_ref()).map(|url| Url::parse(url)) {
         Some(Ok(base)) => below(&base, &source.ingest_path())?,
         _ => to.clone(),
@@ -130,20 +126,16 @@ impl Plan<'_> {
             invocation.screen.line(format!("{}  {took:7.1} ms  {delivery}event {id}  {said}", answer.status.as_u16()));
             shown.push(json!({"id": id, "delivery": answer.delivery, "status": answer.status.as_u16(), "ms": took, "body": answer.body}));
         }
-        invocation
-            .screen
-            .value(&json!({"to": host(&self.to), "source": self.source.name, "as_told": as_told, "sent": shown}));
+        let exit = self.conclude(invocation, as_told, &shown);
         if !as_told && !invocation.screen.json {
-            eprintln!(
-                "error: {}",
-                if self.args.tamper { "a forged request was accepted" } else { "not every request was accepted" }
-            );
+            let why = if self.args.tamper { "a forged request was accepted" } else { "not every request was accepted" };
+            eprintln!("error: {why}");
         }
-        Ok(if as_told { Exit::Done } else { Exit::No })
+        Ok(exit)
     }
 
     fn request(&self) -> Result<(String, Signed), Failure> {
-        let id = self.args.id.clone().unwrap_or_else(fresh_id);
+        let id = self.args.id.clone().unwrap_or_else(|| Uuid::now_v7().to_string());
         let provider = &self.source.provider;
         let made = self.source.keys.iter().zip(&self.source.secrets).map(|(key, secret)| {
             let wish = Wish {
@@ -157,9 +149,10 @@ impl Plan<'_> {
             };
             signed(&wish, key)
         });
-        let request =
-            first_made(made).ok_or_else(|| Failure::no(format!("source {} has no secret", self.source.name)))?;
-        let request = request.map_err(|unmade| unmade.failure(provider))?;
+        // Take the first success, or the first error if all failed. Several secrets are tried because some, such as
+        // public keys, can verify but not sign.
+        let made = made.reduce(|first, other| if first.is_ok() || other.is_err() { first } else { other });
+        let request = made.ok_or_else(|| Failure::no(format!("source {} has no secret", self.source.name)))??;
         let request = if self.args.tamper { request.tampered(provider) } else { request };
         Ok((id, request))
     }
@@ -183,21 +176,15 @@ impl Plan<'_> {
             invocation.screen.line(format!("{method}  {}  {}", answer.status.as_u16(), answer.body.trim()));
             shown.push(json!({"method": method, "status": answer.status.as_u16(), "body": answer.body}));
         }
-        invocation
-            .screen
-            .value(&json!({"to": host(&self.to), "source": self.source.name, "as_told": shaken, "sent": shown}));
-        Ok(if shaken { Exit::Done } else { Exit::No })
+        Ok(self.conclude(invocation, shaken, &shown))
     }
-}
 
-/// `made` has one signing result for each of the source's secrets. Returns the first success, or the first error if all
-/// failed. Several secrets are tried because some, such as public keys, can verify but not sign.
-fn first_made(made: impl Iterator<Item = Result<Signed, Unmade>>) -> Option<Result<Signed, Unmade>> {
-    made.reduce(|first, other| if first.is_ok() || other.is_err() { first } else { other })
-}
-
-fn fresh_id() -> String {
-    Uuid::now_v7().to_string()
+    /// Prints the result for `--json`, and returns the exit code.
+    fn conclude(&self, invocation: &Invocation, as_told: bool, sent: &[Value]) -> Exit {
+        let result = json!({"to": host(&self.to), "source": self.source.name, "as_told": as_told, "sent": sent});
+        invocation.screen.value(&result);
+        if as_told { Exit::Done } else { Exit::No }
+    }
 }
 
 /// Returns the source's webhook URL: the ingest listener's base URL followed by `/in/{source}`.
@@ -241,8 +228,6 @@ fn host(url: &Url) -> String {
 }
 
 fn choose<'c>(config: &'c Settings, args: &Args) -> Result<&'c SourceSettings, Failure> {
-    let fits =
-        |source: &&SourceSettings| source.provider.name == args.provider || source.name.as_str() == args.provider;
     let Some(name) = &args.source else {
         let of_provider = config.sources.values().find(|source| source.provider.name == args.provider);
         if let Some(source) = of_provider.or_else(|| config.sources.get(args.provider.as_str())) {
@@ -254,19 +239,14 @@ fn choose<'c>(config: &'c Settings, args: &Args) -> Result<&'c SourceSettings, F
         return Err(Failure::new(Exit::NotFound, format!("no source has the provider {}", args.provider))
             .advise(format!("add one with `hookgate init {}`", args.provider)));
     };
-    let names = || config.sources.keys().map(|name| name.as_str()).collect::<Vec<_>>().join(", ");
-    let source = config.sources.get(name.as_str()).ok_or_else(|| {
-        Failure::new(Exit::NotFound, format!("no source is called \"{name}\""))
-            .advise(format!("the configured sources are: {}", names()))
-    })?;
-    if fits(&source) {
-        Ok(source)
-    } else {
-        Err(Failure::usage(format!(
+    let source = source_named(config, name)?;
+    if source.provider.name != args.provider && source.name.as_str() != args.provider {
+        return Err(Failure::usage(format!(
             "source {name} has the provider {}, not {}: a sample with another provider's signature would be refused",
             source.provider.name, args.provider
-        )))
+        )));
     }
+    Ok(source)
 }
 
 fn list(invocation: &Invocation, args: &Args) -> Result<Exit, Failure> {
