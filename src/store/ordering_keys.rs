@@ -34,7 +34,7 @@ pub(super) fn hashed(key: &str) -> String {
 /// The SQL `from` and `where` clauses for the subscriptions `u` whose handlers look for a key of their own in the
 /// request `d`. `w.place` is a list of locations, as JSON text: the present one, or a former one that was replaced after
 /// the request arrived (see `registry::subscribe`).
-const LOOKING: &str = "from hookgate.subscriptions u join hookgate.handlers n on n.id = u.handler
+const FROM_KEYED_SUBSCRIPTIONS: &str = "from hookgate.subscriptions u join hookgate.handlers n on n.id = u.handler
     cross join lateral (select u.routing ->> 'ordering_key' as place where u.routing ? 'ordering_key'
                          union all
                         select f.key from jsonb_each_text(u.routing -> 'former_keys') f
@@ -46,13 +46,13 @@ const LOOKING: &str = "from hookgate.subscriptions u join hookgate.handlers n on
 pub(super) fn is_unread() -> String {
     format!(
         "(d.erased_at is null
-          and exists (select {LOOKING} and not coalesce(d.handler_keys ? w.place, false)))"
+          and exists (select {FROM_KEYED_SUBSCRIPTIONS} and not coalesce(d.handler_keys ? w.place, false)))"
     )
 }
 
 /// The SQL column `places`: the lists of locations at which handlers look in the request `d`.
 fn places() -> String {
-    format!("to_jsonb(array(select distinct w.place::jsonb {LOOKING})) as places")
+    format!("to_jsonb(array(select distinct w.place::jsonb {FROM_KEYED_SUBSCRIPTIONS})) as places")
 }
 
 /// A delivery whose keys must be read.

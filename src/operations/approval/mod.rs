@@ -26,7 +26,7 @@ pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &
 /// The actor name that is recorded when the gateway itself rejects a job.
 const GATEWAY: &str = "hookgate";
 /// The maximum number of jobs that one check rejects for missing their approval deadline.
-const A_LOOK: i64 = 100;
+const MAX_EXPIRED_PER_CHECK: i64 = 100;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Decision {
@@ -137,7 +137,7 @@ pub(crate) async fn confirm(
 
 /// Rejects jobs whose approval deadline has passed.
 pub(crate) async fn expire(pool: &PgPool) -> sqlx::Result<()> {
-    let expired = store::expired(&mut *single(pool).await?, A_LOOK).await?;
+    let expired = store::expired(&mut *single(pool).await?, MAX_EXPIRED_PER_CHECK).await?;
     for id in expired {
         match decide(pool, id, Decision::Expire, GATEWAY, Some("nobody decided in time")).await {
             Err(HeldError::Database(error)) => return Err(error),
