@@ -215,38 +215,22 @@ pub async fn run_and_inspect<T>(
     pool: &PgPool,
     inspect: impl AsyncFnOnce(&mut PgConnection) -> T,
 ) -> Result<(Report, T), sqlx::Error> {
-    let job = JobKey { delivery: event.delivery.id, event: 0, subscription: 0, run: i32::from(event.delivery.replay) };
+    let rehearsal = Arc::new(Rehearsal::default());
     let token = Token { worker: Uuid::now_v7(), n: 1 };
     let transaction = begin_with(pool, &handler_tx::mark(token, handler.timeout)).await?;
-    let rehearsal = Arc::new(Rehearsal::default());
-    let parts = ContextParts {
-        pool: Some(pool.clone()),
-        token,
-        job,
-        delivery: Arc::new(event.delivery),
-        attempt: event.attempt,
-        deadline: Instant::now() + handler.timeout,
-        handler: Arc::clone(&handler.name),
-        intent: 0,
-        state: Arc::new(event.state),
-        breakers: None,
-        responds: handler.responds,
-        journal: Journal::Rehearsed(Arc::clone(&rehearsal)),
-    };
-    let mut cx = Context::within(parts, transaction);
+    let trial = Trial { handler, delivery: event.delivery, state: Arc::new(event.state), pool };
+    let mut cx = Context::within(trial.parts(&rehearsal, trial.delivery.replay, event.attempt, token), transaction);
+    // The event's state is to be dropped with the context, before `inspect` runs.
+    drop(trial);
     let ended = tokio::time::timeout(handler.timeout, handler.runner.run(&mut cx)).await;
     let idempotency_key = cx.idempotency_key().to_owned();
-    let mut report = Report { outcome: Outcome::Ok, error: None, idempotency_key, answer: None, messages: Vec::new() };
-    match ended {
-        Ok(Ok(())) => {}
-        Ok(Err(error)) => {
-            (report.outcome, report.error) = (Outcome::of(&error.outcome()), Some(error.describe()));
-        }
-        Err(_) => {
-            (report.outcome, report.error) = (Outcome::Timeout, Some(format!("timed out after {:?}", handler.timeout)))
-        }
-    }
-    report.answer = cx.take_answer().filter(|_| report.outcome == Outcome::Ok).map(|answer| Answer {
+    let (outcome, error) = match ended {
+        Ok(Ok(())) => (Outcome::Ok, None),
+        Ok(Err(error)) => (Outcome::of(&error.outcome()), Some(error.describe())),
+        Err(_) => (Outcome::Timeout, Some(format!("timed out after {:?}", handler.timeout))),
+    };
+    let mut report = Report { outcome, error, idempotency_key, answer: None, messages: Vec::new() };
+    report.answer = cx.answer.take().filter(|_| report.outcome == Outcome::Ok).map(|answer| Answer {
         status: answer.status.as_u16(),
         content_type: String::from_utf8_lossy(answer.headers.get(CONTENT_TYPE).map_or(b"", |text| text.as_bytes()))
             .into_owned(),
@@ -267,4 +251,31 @@ pub async fn run_and_inspect<T>(
     let seen = inspect(&mut transaction).await;
     transaction.rollback().await?;
     Ok((report, seen))
+}
+
+/// A handler, and what all its attempts in one test share.
+struct Trial<'a> {
+    handler: &'a Handler,
+    delivery: Delivery,
+    state: Arc<SharedState>,
+    pool: &'a PgPool,
+}
+
+impl Trial<'_> {
+    fn parts(&self, rehearsal: &Arc<Rehearsal>, replay: bool, attempt: u32, token: Token) -> ContextParts {
+        ContextParts {
+            pool: Some(self.pool.clone()),
+            token,
+            job: JobKey { delivery: self.delivery.id, event: 0, subscription: 0, run: i32::from(replay) },
+            delivery: Arc::new(Delivery { replay, ..self.delivery.clone() }),
+            attempt,
+            deadline: Instant::now() + self.handler.timeout,
+            handler: Arc::clone(&self.handler.name),
+            intent: 0,
+            state: Arc::clone(&self.state),
+            breakers: None,
+            responds: self.handler.responds,
+            journal: Journal::Rehearsed(Arc::clone(rehearsal)),
+        }
+    }
 }

@@ -188,24 +188,17 @@ impl Reader {
         ];
         let about: Vec<&str> = about.iter().filter(|(_, there)| *there).map(|(name, _)| *name).collect();
         match about[..] {
-            [] => {
-                return Err(format!(
-                    "`{at}` says nothing about the event: add one of the keys event, header, json, not, any or all"
-                ));
-            }
-            [_] => {}
             [one, other, ..] => {
                 return Err(format!(
                     "`{at}` has both `{one}` and `{other}`: write two conditions; list them together if both must \
                      match, or under `any` if one match is enough"
                 ));
             }
+            [] | ["header" | "json"] => {}
+            [about] => refuse_operators(at, condition, about)?,
         }
-        if header.is_none() && json.is_none() {
-            refuse_operators(at, condition, about[0])?;
-        }
-        Ok(match condition {
-            Condition { event: Some(patterns), .. } => Test::Event(event_patterns(at, patterns)?),
+        match condition {
+            Condition { event: Some(patterns), .. } => event_patterns(at, patterns).map(Test::Event),
             Condition { header: Some(name), .. } => {
                 let name = validate_text(at, "header", name)?;
                 let name: HeaderName = name.to_ascii_lowercase().parse().map_err(|_| {
@@ -213,19 +206,20 @@ impl Reader {
                 })?;
                 let is = operator(at, condition)?;
                 validate_header_test(at, &is)?;
-                Test::Header(name.as_str().to_owned(), is)
+                Ok(Test::Header(name.as_str().to_owned(), is))
             }
             Condition { json: Some(pointer), .. } => {
-                let pointer = self.pointer(at, pointer)?;
-                Test::Json(pointer, operator(at, condition)?)
+                Ok(Test::Json(self.pointer(at, pointer)?, operator(at, condition)?))
             }
             Condition { not: Some(inner), .. } => {
-                Test::Not(Box::new(self.one(&format!("{at}.not"), inner, depth + 1)?))
+                Ok(Test::Not(self.one(&format!("{at}.not"), inner, depth + 1)?.into()))
             }
-            Condition { any: Some(inner), .. } => Test::Any(self.list(&format!("{at}.any"), inner, depth + 1)?),
-            Condition { all: Some(inner), .. } => Test::All(self.list(&format!("{at}.all"), inner, depth + 1)?),
-            _ => unreachable!("one of them is there"),
-        })
+            Condition { any: Some(inner), .. } => self.list(&format!("{at}.any"), inner, depth + 1).map(Test::Any),
+            Condition { all: Some(inner), .. } => self.list(&format!("{at}.all"), inner, depth + 1).map(Test::All),
+            _ => Err(format!(
+                "`{at}` says nothing about the event: add one of the keys event, header, json, not, any or all"
+            )),
+        }
     }
 
     fn pointer(&mut self, at: &str, pointer: &str) -> Result<String, String> {
@@ -236,9 +230,7 @@ impl Reader {
                 "`{at}.json` is not a JSON pointer (`{shown}`): it must begin with a slash, as in \"/data/object/id\""
             ));
         }
-        let escapes = pointer.match_indices('~');
-        let is_escape = |(tilde, _): (usize, &str)| matches!(pointer.as_bytes().get(tilde + 1), Some(b'0' | b'1'));
-        if !escapes.into_iter().all(is_escape) {
+        if !pointer.split('~').skip(1).all(|after_tilde| after_tilde.starts_with(['0', '1'])) {
             return Err(format!(
                 "`{at}.json` is not a JSON pointer (`{shown}`): in a name, ~ is written ~0 and / is written ~1"
             ));
@@ -275,34 +267,28 @@ fn operators(condition: &Condition) -> Vec<&'static str> {
 }
 
 fn operator(at: &str, condition: &Condition) -> Result<Is, String> {
-    match operators(condition)[..] {
-        [] => {
-            return Err(format!("`{at}` names a field but no condition for it: add equals, in, prefix or exists"));
-        }
-        [_] => {}
-        [one, other, ..] => {
-            return Err(format!("`{at}` has both `{one}` and `{other}`: write two conditions, one for each"));
-        }
+    if let [one, other, ..] = operators(condition)[..] {
+        return Err(format!("`{at}` has both `{one}` and `{other}`: write two conditions, one for each"));
     }
-    Ok(match condition {
-        Condition { equals: Some(scalar), .. } => Is::OneOf(vec![value(at, "equals", scalar)?]),
+    match condition {
+        Condition { equals: Some(scalar), .. } => Ok(Is::OneOf(vec![value(at, "equals", scalar)?])),
         Condition { one_of: Some(scalars), .. } if scalars.is_empty() => {
-            return Err(format!("`{at}.in` is an empty list, so no event can match: write the allowed values"));
+            Err(format!("`{at}.in` is an empty list, so no event can match: write the allowed values"))
         }
         Condition { one_of: Some(scalars), .. } if scalars.len() > MOST_VALUES => {
-            return Err(format!("`{at}.in` has {} values: at most {MOST_VALUES}", scalars.len()));
+            Err(format!("`{at}.in` has {} values: at most {MOST_VALUES}", scalars.len()))
         }
         Condition { one_of: Some(scalars), .. } => {
-            Is::OneOf(scalars.iter().map(|scalar| value(at, "in", scalar)).collect::<Result<_, _>>()?)
+            scalars.iter().map(|scalar| value(at, "in", scalar)).collect::<Result<_, _>>().map(Is::OneOf)
         }
         Condition { prefix: Some(prefix), .. } if prefix.is_empty() => {
-            return Err(format!("`{at}.prefix` is empty, so it matches every string: write exists = true"));
+            Err(format!("`{at}.prefix` is empty, so it matches every string: write exists = true"))
         }
-        Condition { prefix: Some(prefix), .. } => Is::Prefix(validate_text(at, "prefix", prefix)?.to_owned()),
-        Condition { exists: Some(wanted), .. } => Is::There(*wanted),
-        Condition { null: Some(wanted), .. } => Is::Null(*wanted),
-        _ => unreachable!("one of them is there"),
-    })
+        Condition { prefix: Some(prefix), .. } => Ok(Is::Prefix(validate_text(at, "prefix", prefix)?.to_owned())),
+        Condition { exists: Some(wanted), .. } => Ok(Is::There(*wanted)),
+        Condition { null: Some(wanted), .. } => Ok(Is::Null(*wanted)),
+        _ => Err(format!("`{at}` names a field but no condition for it: add equals, in, prefix or exists")),
+    }
 }
 
 /// Refuses operators that can't apply to headers, whose values are always strings.

@@ -79,10 +79,8 @@ impl Forwarder {
         match sent {
             Ok(accepted) => {
                 locked(&self.pace).accepted();
-                cx.set_status(accepted.status);
-                if let Some(answer) = accepted.answer {
-                    cx.relay(answer);
-                }
+                cx.status = Some(accepted.status);
+                cx.answer = accepted.answer;
                 Ok(())
             }
             Err(failure) => {
@@ -127,18 +125,18 @@ impl Forwarder {
         match failure {
             Failure::Unsendable(why) => HandlerError::permanently(why),
             Failure::Unreachable(why) => {
-                cx.set_sent(false);
+                cx.sent = Some(false);
                 HandlerError::because(why)
             }
             Failure::Unanswered(why) => {
-                cx.set_sent(true);
+                cx.sent = Some(true);
                 HandlerError::because(why)
             }
             Failure::TimedOut(why) => HandlerError::because(why),
             Failure::Refused(Refusal { status, why, retry, proves_no_effect }) => {
-                cx.set_status(status);
+                cx.status = Some(status);
                 if proves_no_effect {
-                    cx.set_sent(false);
+                    cx.sent = Some(false);
                 }
                 match retry {
                     Retry::Later(None) => HandlerError::because(why),

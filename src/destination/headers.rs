@@ -1,7 +1,5 @@
 //! Builds the headers that a forward sends. This module does no I/O.
 
-use std::fmt::Write;
-
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
 
 use hookgate_providers::SignError;
@@ -10,6 +8,7 @@ use super::indexes;
 use super::sign::Signer;
 use crate::config::{ForwardSettings, is_of_a_hop, is_ours};
 use crate::handler::Delivery;
+use crate::handler::envelope::percent_encoded;
 use crate::hops;
 use crate::telemetry::traces::TRACEPARENT;
 
@@ -130,14 +129,7 @@ fn is_of_trace(name: &HeaderName) -> bool {
 /// Encodes text from a payload as a header value. Everything except visible ASCII is percent-encoded, which prevents
 /// header injection. Returns `None` if the value would be too long.
 fn header_value(text: &str) -> Option<HeaderValue> {
-    let mut encoded = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        match byte {
-            b'%' => encoded.push_str("%25"),
-            0x21..=0x7e => encoded.push(char::from(byte)),
-            _ => write!(encoded, "%{byte:02X}").ok()?,
-        }
-    }
+    let encoded = percent_encoded(text, |byte| byte.is_ascii_graphic() && *byte != b'%');
     if encoded.len() > LONGEST_VALUE { None } else { HeaderValue::from_str(&encoded).ok() }
 }
 

@@ -14,8 +14,7 @@ use tokio::time::Instant;
 use super::forward::Forwarder;
 use super::{Accepted, Failure};
 use crate::config;
-use crate::handler::CHOICES;
-use crate::handler::{Context, HandlerError, lookup_wait};
+use crate::handler::{CHOICES, Context, HandlerError, lookup_wait};
 use crate::store::attempts::EarlierAttempts;
 
 /// The request timeout when `hold` is enabled, as a fraction of the attempt's remaining time. The request must time out
@@ -39,7 +38,7 @@ impl Forwarder {
                 let key_ttl = config::show_duration(key_ttl);
                 let why =
                     format!("it was sent longer ago than the destination remembers its key (`key_ttl`, {key_ttl})");
-                return Err(HandlerError::held(approval_message(&why, cx)));
+                return Err(held(&why, cx));
             }
             _ => {}
         }
@@ -51,7 +50,7 @@ impl Forwarder {
         })?;
         let Some(Accepted { status, answer }) = found else {
             let Some(wait) = self.unsettled(earlier) else { return Ok(false) };
-            cx.set_status(404);
+            cx.status = Some(404);
             let why = "not sent: `lookup` answered 404, but the destination may still be processing an earlier attempt \
                  (`lookup_wait`)";
             return Err(HandlerError::deferred(wait, why.to_owned()));
@@ -65,10 +64,10 @@ impl Forwarder {
         if found_nothing && had_no_effect {
             return Ok(false);
         }
-        cx.set_status(status);
+        cx.status = Some(status);
         let why = "the result of `lookup` is empty or can't be read; its URL must answer with the object or with 404";
-        let answer = answer.filter(|_| !found_nothing).ok_or_else(|| HandlerError::held(approval_message(why, cx)))?;
-        cx.relay(answer);
+        let answer = answer.filter(|_| !found_nothing).ok_or_else(|| held(why, cx))?;
+        cx.answer = Some(answer);
         Ok(true)
     }
 
@@ -89,14 +88,11 @@ impl Forwarder {
         // not answered is recorded with the outcome `held`, not as a failure.)
         let earlier = cx.earlier().await?;
         if earlier.is_unclear || earlier.has_gaps(cx.attempt()) {
-            return Err(HandlerError::held(approval_message(
-                "an earlier attempt was cut off or got no clear answer",
-                cx,
-            )));
+            return Err(held("an earlier attempt was cut off or got no clear answer", cx));
         }
         // A forced replay repeats a finished job, and this destination does not recognise a repeat.
         if cx.delivery().is_replay() && !earlier.is_approved {
-            return Err(HandlerError::held(approval_message("this is a forced replay of a finished job", cx)));
+            return Err(held("this is a forced replay of a finished job", cx));
         }
         Ok(())
     }
@@ -112,6 +108,11 @@ impl Forwarder {
     pub(super) fn time_limit(&self, cx: &Context) -> Duration {
         if self.holds_repeats(cx) { cx.left().mul_f64(PART) } else { cx.left() }
     }
+}
+
+/// Holds the job for approval, because an earlier attempt may have taken effect.
+fn held(why: &str, cx: &Context) -> HandlerError {
+    HandlerError::held(approval_message(why, cx))
 }
 
 /// Holds the job for approval, because the message may have taken effect despite the error.

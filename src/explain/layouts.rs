@@ -61,27 +61,23 @@ struct Signature {
 
 fn signatures(name: &str, value: &str) -> Vec<Signature> {
     let pairs: Vec<(&str, &str)> = value.split(',').filter_map(|pair| pair.trim().split_once('=')).collect();
-    let of = |text: &str, more: &[(&str, &str)]| {
+    let of = |text: &str, more: &[(&str, &str)], times| {
         let (algorithm, encoding) = form(text)?;
-        let mut written = Table::new();
-        for (key, value) in [("header", name), ("algorithm", algorithm), ("encoding", encoding)].iter().chain(more) {
-            written.insert((*key).to_owned(), Value::from(*value));
-        }
-        Some(written)
+        let settings = [("header", name), ("algorithm", algorithm), ("encoding", encoding)];
+        let written = settings.iter().chain(more).map(|&(key, value)| (key.to_owned(), Value::from(value))).collect();
+        Some(Signature { written, times })
     };
     let mut found = Vec::new();
     if value.contains(',') {
         for (key, text) in &pairs {
             let times = pairs.iter().filter_map(|(key, value)| Some(((*key).to_owned(), unit_of(value)?))).collect();
-            found.extend(of(text, &[("pair", key)]).map(|written| Signature { written, times }));
+            found.extend(of(text, &[("pair", key)], times));
         }
     }
+    found.extend(of(value, &[], Vec::new()));
     // The signature may have a prefix, as in `sha256=…`, `v0=…` or `HMAC-SHA256 …`.
-    let prefix = value.find(['=', ' ', ':']).filter(|at| *at < LONGEST_PREFIX).map(|at| &value[..=at]);
-    found.extend(of(value, &[]).map(|written| Signature { written, times: Vec::new() }));
-    if let Some(prefix) = prefix {
-        let written = of(&value[prefix.len()..], &[("prefix", prefix)]);
-        found.extend(written.map(|written| Signature { written, times: Vec::new() }));
+    if let Some(at) = value.find(['=', ' ', ':']).filter(|at| *at < LONGEST_PREFIX) {
+        found.extend(of(&value[at + 1..], &[("prefix", &value[..=at])], Vec::new()));
     }
     found
 }
@@ -118,9 +114,10 @@ fn unit_of(value: &str) -> Option<&'static str> {
 /// these: a timestamp, an id and a timestamp, or the URL.
 fn layouts(signature: &Signature, times: &[(&str, &str)], headers: &[(&str, &str)]) -> Vec<Table> {
     let signs = |parts: &[&str]| {
-        parts.iter().filter(|part| !part.is_empty()).map(|part| Value::from(*part)).collect::<Vec<_>>()
+        let parts = parts.iter().filter(|part| !part.is_empty()).map(|part| Value::from(*part)).collect();
+        Table::from_iter([("signs".to_owned(), Value::Array(parts))])
     };
-    let mut all = vec![Table::from_iter([("signs".to_owned(), Value::Array(signs(&["body"])))])];
+    let mut all = vec![signs(&["body"])];
     let own = signature.times.iter().map(|(key, unit)| (format!("pair:{key}"), *unit));
     let places: Vec<(String, &str)> =
         own.chain(times.iter().map(|(name, unit)| (format!("header:{name}"), *unit))).collect();
@@ -130,17 +127,14 @@ fn layouts(signature: &Signature, times: &[(&str, &str)], headers: &[(&str, &str
         for between in BETWEEN {
             let with_id = ids.iter().map(|id| signs(&[id, between, "timestamp", between, "body"]));
             let plain = [signs(&["timestamp", between, "body"]), signs(&["body", between, "timestamp"])];
-            all.extend(plain.into_iter().chain(with_id).map(|signs| {
-                Table::from_iter([
-                    ("signs".to_owned(), Value::Array(signs)),
-                    ("timestamp".to_owned(), Value::from(place.as_str())),
-                    ("timestamp_unit".to_owned(), Value::from(*unit)),
-                ])
-            }));
+            for mut layout in plain.into_iter().chain(with_id) {
+                layout.insert("timestamp".to_owned(), Value::from(place.as_str()));
+                layout.insert("timestamp_unit".to_owned(), Value::from(*unit));
+                all.push(layout);
+            }
         }
     }
-    let with_url = [signs(&["url", "body"]), signs(&["method", "url", "body"])];
-    all.extend(with_url.into_iter().map(|signs| Table::from_iter([("signs".to_owned(), Value::Array(signs))])));
+    all.extend([signs(&["url", "body"]), signs(&["method", "url", "body"])]);
     all
 }
 

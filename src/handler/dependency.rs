@@ -31,17 +31,13 @@ use crate::store::Token;
 /// ```
 #[must_use = "the circuit breaker protects only calls made through this dependency"]
 pub struct Dependency {
-    name: String,
-    breakers: Option<Arc<Breakers>>,
-    by: Token,
-    left: Duration,
+    pub(super) name: String,
+    pub(super) breakers: Option<Arc<Breakers>>,
+    pub(super) by: Token,
+    pub(super) left: Duration,
 }
 
 impl Dependency {
-    pub(crate) fn new(name: String, breakers: Option<Arc<Breakers>>, by: Token, left: Duration) -> Self {
-        Self { name: names::of_dependency(name), breakers, by, left }
-    }
-
     /// Makes a call, unless the breaker is open. The breaker counts a failure if the call returns a retryable error, or
     /// if the handler times out during the call. A [`permanent`](super::Fail::permanent) error or a snooze does not
     /// count, because it indicates a problem with the event and not with the dependency.

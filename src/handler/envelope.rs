@@ -116,7 +116,8 @@ impl Envelope {
             ("hookgate-caller", self.caller.as_ref()),
             ("hookgate-tenant", self.tenant.as_ref()),
         ];
-        values.into_iter().filter_map(|(name, value)| Some((name, visible(value?))))
+        // `%` is kept, so escapes that the sender wrote stay as they are.
+        values.into_iter().filter_map(|(name, value)| Some((name, percent_encoded(value?, u8::is_ascii_graphic))))
     }
 }
 
@@ -148,10 +149,10 @@ fn name(parameter: &str) -> String {
     String::from_utf8_lossy(&name).into_owned()
 }
 
-/// Percent-encodes everything except visible ASCII. Escapes that the sender wrote stay as they are.
-fn visible(text: &str) -> String {
+/// Percent-encodes every byte that `is_kept` does not accept.
+pub(crate) fn percent_encoded(text: &str, is_kept: fn(&u8) -> bool) -> String {
     text.bytes().fold(String::with_capacity(text.len()), |mut encoded, byte| {
-        if byte.is_ascii_graphic() {
+        if is_kept(&byte) {
             encoded.push(char::from(byte));
         } else {
             let _ = write!(encoded, "%{byte:02X}");

@@ -19,25 +19,24 @@ use crate::job::Outcome;
 /// the standard `From<T> for T`.
 pub struct HandlerError {
     outcome: Outcome,
-    cause: Cause,
-}
-
-enum Cause {
-    Text(String),
-    Error(Box<dyn Error + Send + Sync>),
+    cause: Box<dyn Error + Send + Sync>,
 }
 
 impl HandlerError {
+    fn new(outcome: Outcome, text: String) -> Self {
+        Self { outcome, cause: text.into() }
+    }
+
     /// Creates an error from a message. The job is retried on its normal schedule.
     pub fn because(text: impl Into<String>) -> Self {
-        Self { outcome: Outcome::Failed { retry_after: None }, cause: Cause::Text(text.into()) }
+        Self::new(Outcome::Failed { retry_after: None }, text.into())
     }
 
     /// Postpones the job for `wait` (at least a second), or until another job in the same lane finishes. Use this
     /// method when an event depends on another event that has not arrived yet. Snoozing uses up no attempt and does not
     /// block the lane. A job's total snooze time is limited. A snooze that would exceed the limit counts as a failure.
     pub fn snooze(wait: Duration) -> Self {
-        Self { outcome: Outcome::Snoozed { wait }, cause: Cause::Text("stepped aside".to_owned()) }
+        Self::new(Outcome::Snoozed { wait }, "stepped aside".to_owned())
     }
 
     /// Marks the error as permanent. The job is dead at once, without automatic retries.
@@ -60,35 +59,32 @@ impl HandlerError {
 
     /// Creates an error that postpones the job by `wait`, because a resource that the handler needs is unavailable.
     pub(crate) fn deferred(wait: Duration, text: String) -> Self {
-        Self { outcome: Outcome::Deferred { wait }, cause: Cause::Text(text) }
+        Self::new(Outcome::Deferred { wait }, text)
     }
 
     /// Holds the job because an attempt may already have taken effect. A person must decide whether to retry.
     pub(crate) fn held(text: String) -> Self {
-        Self { outcome: Outcome::Held { tried: true, unanswered: false, step: None }, cause: Cause::Text(text) }
+        Self::new(Outcome::Held { tried: true, unanswered: false, step: None }, text)
     }
 
     /// Like [`Self::held`], but for a request whose response was missing or ambiguous.
     pub(crate) fn held_unanswered(text: String) -> Self {
-        Self { outcome: Outcome::Held { tried: true, unanswered: true, step: None }, cause: Cause::Text(text) }
+        Self::new(Outcome::Held { tried: true, unanswered: true, step: None }, text)
     }
 
     /// Like [`Self::held`], but for the call of the durable step with this key. The person's decision applies to that
     /// call alone.
     pub(crate) fn held_step(key: Uuid, text: String) -> Self {
-        Self { outcome: Outcome::Held { tried: true, unanswered: false, step: Some(key) }, cause: Cause::Text(text) }
+        Self::new(Outcome::Held { tried: true, unanswered: false, step: Some(key) }, text)
     }
 
     /// Creates an error that makes the job wait for manual approval before it runs.
     pub(crate) fn unapproved() -> Self {
-        Self {
-            outcome: Outcome::Held { tried: false, unanswered: false, step: None },
-            cause: Cause::Text("waits for approval".to_owned()),
-        }
+        Self::new(Outcome::Held { tried: false, unanswered: false, step: None }, "waits for approval".to_owned())
     }
 
     pub(crate) fn undecodable(text: String) -> Self {
-        Self { outcome: Outcome::Undecodable, cause: Cause::Text(text) }
+        Self::new(Outcome::Undecodable, text)
     }
 
     /// How the attempt ended.
@@ -98,22 +94,17 @@ impl HandlerError {
 
     /// Formats the error and all its causes as `outer: middle: inner`. This text is stored with the attempt.
     pub fn describe(&self) -> String {
-        let error = match &self.cause {
-            Cause::Text(text) => return text.clone(),
-            Cause::Error(error) => error,
-        };
-        let causes = std::iter::successors(error.source(), |&cause| cause.source()).map(ToString::to_string);
+        let causes = std::iter::successors(self.cause.source(), |&cause| cause.source()).map(ToString::to_string);
         // Many error messages already end with their source's message. Don't append it twice.
-        causes.fold(
-            error.to_string(),
-            |told, cause| if told.ends_with(&cause) { told } else { format!("{told}: {cause}") },
-        )
+        let append =
+            |told: String, cause: String| if told.ends_with(&cause) { told } else { format!("{told}: {cause}") };
+        causes.fold(self.cause.to_string(), append)
     }
 }
 
 impl<E: Into<Box<dyn Error + Send + Sync>>> From<E> for HandlerError {
     fn from(error: E) -> Self {
-        Self { outcome: Outcome::Failed { retry_after: None }, cause: Cause::Error(error.into()) }
+        Self { outcome: Outcome::Failed { retry_after: None }, cause: error.into() }
     }
 }
 

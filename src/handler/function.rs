@@ -1,11 +1,11 @@
 //! Lets a plain `async fn` be a handler.
 
-use std::future::Future;
 use std::marker::PhantomData;
+use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 
-use super::{Context, FromDelivery, Handler, HandlerError, Named, Run};
+use super::{Context, FromDelivery, Handler, HandlerError, HandlerKind, Named, Run};
 
 /// An async function that takes a payload and `&mut Context`.
 ///
@@ -32,6 +32,20 @@ where
 }
 
 impl Named {
+    /// Completes the handler with an `async fn(payload, &mut Context) -> Result<(), HandlerError>`.
+    ///
+    /// The payload is decoded from the event's JSON. If the JSON does not fit the payload type, the job is dead at
+    /// once, because a retry would fail too. Use [`Raw`](super::Raw) to get the bytes, or `serde_json::Value` to accept
+    /// any JSON. The job's error gives the location in the JSON, but never quotes the payload.
+    pub fn run<F, E, Via>(self, function: F) -> Handler
+    where
+        F: for<'a> HandlerFn<'a, E>,
+        E: FromDelivery<Via> + Send + 'static,
+        Via: 'static,
+    {
+        self.complete(HandlerKind::Rust, Arc::new(Function::<F, E, Via> { call: function, takes: PhantomData }))
+    }
+
     /// Completes the handler with a closure that captures values and returns its future in a box.
     ///
     /// For a function, or an `async` closure that captures nothing, use [`Named::run`] instead.
@@ -59,15 +73,9 @@ impl Named {
 }
 
 /// A function together with the type of its payload.
-pub(super) struct Function<F, E, Via> {
+struct Function<F, E, Via> {
     call: F,
     takes: PhantomData<fn() -> (E, Via)>,
-}
-
-impl<F, E, Via> Function<F, E, Via> {
-    pub(super) fn new(call: F) -> Self {
-        Self { call, takes: PhantomData }
-    }
 }
 
 impl<F, E, Via> Run for Function<F, E, Via>

@@ -49,24 +49,22 @@ struct Positions {
     free: u32,
 }
 
+/// Returns the id of the message that the handler is publishing.
+pub(super) async fn next(cx: &mut Context, said: MessageContent<'_>) -> Result<Uuid, HandlerError> {
+    let job = cx.downstream_key;
+    let has_positions = cx.delivery().origin.is_none();
+    if has_positions && !cx.published.positions.contains_key(said.topic) {
+        let positions = positions(cx, said.topic).await?;
+        cx.published.positions.insert(said.topic.to_owned(), positions);
+    }
+    Ok(cx.published.next(job, said))
+}
+
 impl MessageIds {
     pub(super) fn is_empty(&self) -> bool {
         self.times.is_empty()
     }
-}
 
-/// Returns the id of the message that the handler is publishing.
-pub(super) async fn next(cx: &mut Context, said: MessageContent<'_>) -> Result<Uuid, HandlerError> {
-    let job = cx.downstream_key();
-    let has_positions = cx.delivery().origin.is_none();
-    if has_positions && !cx.message_ids().positions.contains_key(said.topic) {
-        let positions = positions(cx, said.topic).await?;
-        cx.message_ids().positions.insert(said.topic.to_owned(), positions);
-    }
-    Ok(cx.message_ids().next(job, said))
-}
-
-impl MessageIds {
     fn next(&mut self, job: Uuid, said: MessageContent<'_>) -> Uuid {
         let (topic, payload) = (said.topic.as_bytes(), canonical(said.payload.as_bytes()));
         let identity = match (said.name, said.key) {
@@ -117,7 +115,7 @@ impl Positions {
 
 /// Reads the messages that earlier runs of the job have published on this topic.
 async fn positions(cx: &mut Context, topic: &str) -> Result<Positions, HandlerError> {
-    let (job, mut positions) = (cx.downstream_key(), Positions::default());
+    let (job, mut positions) = (cx.downstream_key, Positions::default());
     let Journal::Stored { data_keys, .. } = cx.journal().clone() else { return Ok(positions) };
     if cx.attempt() == 1 && !cx.delivery().is_replay() {
         return Ok(positions);

@@ -44,7 +44,7 @@ pub(crate) use journal::Journal;
 pub use options::{Named, On, on};
 pub use publish::Publish;
 pub(crate) use pull::Pulled;
-pub(crate) use rehearsal::Rehearsal;
+pub(crate) use rehearsal::{Records, Rehearsal};
 pub(crate) use state::SharedState;
 pub use step::Step;
 pub(crate) use step::{CHOICES, Finding, check_call};

@@ -3,9 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::Run;
 use super::definition::{Approval, Handler, HandlerKind, OrderSettings};
-use super::function::Function;
-use super::{FromDelivery, HandlerFn, Run};
 use crate::condition::Condition;
 use crate::config::{self, HandlerPolicy, OnFailure, Order, Rate};
 use crate::job::Policy;
@@ -258,20 +257,6 @@ impl Named {
             .timeout(policy.timeout)
             .concurrency(policy.concurrency)
             .backoff(policy.backoff_base, policy.backoff_factor, policy.backoff_cap)
-    }
-
-    /// Completes the handler with an `async fn(payload, &mut Context) -> Result<(), HandlerError>`.
-    ///
-    /// The payload is decoded from the event's JSON. If the JSON does not fit the payload type, the job is dead at
-    /// once, because a retry would fail too. Use [`Raw`](super::Raw) to get the bytes, or `serde_json::Value` to accept
-    /// any JSON. The job's error gives the location in the JSON, but never quotes the payload.
-    pub fn run<F, E, Via>(self, function: F) -> Handler
-    where
-        F: for<'a> HandlerFn<'a, E>,
-        E: FromDelivery<Via> + Send + 'static,
-        Via: 'static,
-    {
-        self.complete(HandlerKind::Rust, Arc::new(Function::<F, E, Via>::new(function)))
     }
 
     pub(crate) fn complete(self, kind: HandlerKind, runner: Arc<dyn Run>) -> Handler {

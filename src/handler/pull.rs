@@ -4,11 +4,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use serde::Serialize;
 use uuid::Uuid;
 
+pub(crate) use super::context::result;
 use super::{Context, Delivery, FromDelivery, Handler, HandlerError, HandlerKind, Named, Raw, Run, context, on};
-use crate::answers::Answer;
 use crate::breaker::names;
 use crate::config::{self, Pattern};
 use crate::store::derived_keys as keys;
@@ -53,9 +52,4 @@ impl Pulled {
 /// the worker retries with the same value, it gets the same id.
 pub(crate) fn claimant(handler: &str, claim: &str) -> Uuid {
     keys::derived("hookgate pull 1", &[handler.as_bytes(), claim.as_bytes()])
-}
-
-/// Encodes a command's result for the caller. Fails if the result is too large.
-pub(crate) fn result(value: &impl Serialize) -> Result<Answer, HandlerError> {
-    context::result(value)
 }

@@ -26,27 +26,29 @@ pub(crate) struct Rehearsal {
     age: f64,
 }
 
-#[derive(Default)]
-struct Records {
+/// What the runs have done so far.
+#[derive(Clone, Default)]
+pub(crate) struct Records {
     /// The results of finished steps. A simulated rollback changes neither this field nor the field `calls`.
     steps: HashMap<Uuid, Vec<u8>>,
-    calls: BTreeSet<(String, Uuid)>,
+    /// The names and idempotency keys of the calls that steps made.
+    pub(crate) calls: BTreeSet<(String, Uuid)>,
     /// The names of the steps whose calls took effect, whether or not their results were stored.
     made: HashMap<Uuid, String>,
     /// The hash of the input with which each step was begun.
     inputs: HashMap<Uuid, Uuid>,
     /// The result of each call to a system that honours idempotency keys, by the step's name and key.
-    answers: BTreeMap<(String, Uuid), Vec<u8>>,
+    pub(crate) answers: BTreeMap<(String, Uuid), Vec<u8>>,
     /// The name of a step whose call took effect twice, because its idempotency key had expired.
-    repeated: Option<String>,
+    pub(crate) repeated: Option<String>,
     committed: Effects,
     /// The uncommitted writes of the current simulated transaction.
     open: Effects,
     /// The possible crash points that the handler has reached, across all runs.
-    reached: Vec<String>,
+    pub(crate) reached: Vec<String>,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Effects {
     once: HashSet<Uuid>,
     messages: Vec<Message>,
@@ -112,11 +114,6 @@ impl Rehearsal {
         records.repeated = records.made.get(&key).cloned();
     }
 
-    /// The name of a step whose call took effect twice.
-    pub(crate) fn repeated(&self) -> Option<String> {
-        locked(&self.records).repeated.clone()
-    }
-
     pub(super) async fn finish(&self, wanted: StepRequest<'_>, result: Vec<u8>) -> Vec<u8> {
         locked(&self.records).made.insert(wanted.key, wanted.name.to_owned());
         if wanted.is_keyed {
@@ -160,18 +157,8 @@ impl Rehearsal {
         }
     }
 
-    pub(crate) fn reached(&self) -> Vec<String> {
-        locked(&self.records).reached.clone()
-    }
-
-    /// The names and idempotency keys of the calls that steps made.
-    pub(crate) fn calls(&self) -> BTreeSet<(String, Uuid)> {
-        locked(&self.records).calls.clone()
-    }
-
-    /// The results of the calls to systems that honour idempotency keys, by the step's name and key.
-    pub(crate) fn answers(&self) -> BTreeMap<(String, Uuid), Vec<u8>> {
-        locked(&self.records).answers.clone()
+    pub(crate) fn records(&self) -> Records {
+        locked(&self.records).clone()
     }
 
     /// The committed messages, in the order in which they were published.

@@ -10,14 +10,13 @@ use std::time::Duration;
 
 use sqlx::postgres::PgPool;
 use sqlx::{AssertSqlSafe, Executor, Postgres, Transaction};
-use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::Event;
 use super::tables::{Tables, Volatile};
-use crate::handler::{Context, ContextParts, Delivery, Handler, HandlerError, Journal, Rehearsal, SharedState};
+use super::{Event, Trial};
+use crate::handler::{Context, Handler, HandlerError, Records, Rehearsal};
 use crate::job::Outcome;
-use crate::store::{JobKey, Token, handler_tx};
+use crate::store::{Token, handler_tx};
 use other_system::OtherSystem;
 
 /// The maximum number of attempts per event. Only the first attempt is made to crash, so the second must succeed.
@@ -91,10 +90,10 @@ impl fmt::Debug for Torn {
 /// # }
 /// ```
 pub async fn torture(handler: &Handler, event: Event, pool: &PgPool) -> Result<usize, Torn> {
-    let other = OtherSystem::of(&event);
-    let victim = Victim { handler, other: &other, delivery: event.delivery, state: Arc::new(event.state), pool };
-    let clean = victim.effects(Rehearsal::default(), 1, "without a crash").await?;
-    let again = victim.effects(Rehearsal::default(), 1, "when it runs a second time").await?;
+    let other = OtherSystem::of(&event.state);
+    let trial = Trial { handler, delivery: event.delivery, state: Arc::new(event.state), pool };
+    let clean = trial.effects(Rehearsal::default(), 1, "without a crash").await?;
+    let again = trial.effects(Rehearsal::default(), 1, "when it runs a second time").await?;
     let volatile = clean.tables.volatile(&again.tables);
     let exact = clean.messages == again.messages;
     let compare = |when: String, effects: &Effects| match clean.difference(effects, &volatile, exact) {
@@ -104,22 +103,22 @@ pub async fn torture(handler: &Handler, event: Event, pool: &PgPool) -> Result<u
     // Compare the two clean runs. The job's transaction was rolled back after the first run. So if the second run ends
     // with more rows, the handler wrote them outside that transaction.
     compare("it writes outside `cx.tx()` and ran twice".to_owned(), &again)?;
-    if let Some(difference) = other.ignored_key(&clean.answers, &again.answers) {
+    if let Some(difference) = other.ignored_key(&clean.records.answers, &again.records.answers) {
         return Err(Torn::Differs { when: "it ran twice".to_owned(), difference });
     }
-    for (number, boundary) in clean.reached.iter().enumerate() {
+    for (number, boundary) in clean.records.reached.iter().enumerate() {
         let when = format!("it crashed {boundary}");
-        let effects = victim.effects(Rehearsal::crashing_at(number), 1, &format!("after {when}")).await?;
+        let effects = trial.effects(Rehearsal::crashing_at(number), 1, &format!("after {when}")).await?;
         compare(when, &effects)?;
     }
-    for (number, boundary) in clean.reached.iter().enumerate() {
+    for (number, boundary) in clean.records.reached.iter().enumerate() {
         let when = format!("it crashed {boundary}, and the other system forgot the key");
-        let effects = victim.effects(Rehearsal::crashing_at(number).forgetting(), 1, &format!("after {when}")).await?;
+        let effects = trial.effects(Rehearsal::crashing_at(number).forgetting(), 1, &format!("after {when}")).await?;
         compare(when, &effects)?;
     }
-    for (number, boundary) in clean.reached.iter().enumerate() {
+    for (number, boundary) in clean.records.reached.iter().enumerate() {
         let when = format!("it stalled {boundary}, and a rival took over");
-        if let Some(effects) = victim.rivalled(number, &volatile, &when).await? {
+        if let Some(effects) = trial.rivalled(number, &volatile, &when).await? {
             compare(when, &effects)?;
         }
         // Don't test stalls after the transaction has opened. The stalled attempt would hold the transaction's locks,
@@ -129,8 +128,8 @@ pub async fn torture(handler: &Handler, event: Event, pool: &PgPool) -> Result<u
         }
     }
     let when = "the event was replayed by force (`cx.once()` guards against that)";
-    compare(when.to_owned(), &victim.effects(Rehearsal::default(), 2, "when the event is replayed").await?)?;
-    Ok(clean.reached.len())
+    compare(when.to_owned(), &trial.effects(Rehearsal::default(), 2, "when the event is replayed").await?)?;
+    Ok(clean.records.reached.len())
 }
 
 /// The side effects of running a handler on one event, once or repeatedly.
@@ -138,14 +137,9 @@ struct Effects {
     tables: Tables,
     /// The id, topic and payload of each published message.
     messages: BTreeSet<(Uuid, String, String)>,
-    calls: BTreeSet<(String, Uuid)>,
-    /// The results of the calls to systems that honour idempotency keys, by the step's name and key.
-    answers: BTreeMap<(String, Uuid), Vec<u8>>,
+    records: Records,
     /// By how much the number of [`Event::counting`] has grown.
     counted: usize,
-    reached: Vec<String>,
-    /// The name of a durable step whose external call took effect twice, if any.
-    repeated: Option<String>,
     /// Whether the job is waiting for a person's approval. Incomplete effects are then expected, and do not fail the
     /// test.
     is_held: bool,
@@ -155,13 +149,13 @@ impl Effects {
     /// Describes the first difference between `other` and the clean run `self`. Message payloads are compared only if
     /// `exact` is set.
     fn difference(&self, other: &Self, volatile: &Volatile, exact: bool) -> Option<String> {
-        if let Some(name) = &other.repeated {
+        if let Some(name) = &other.records.repeated {
             return Some(format!(
                 "step `{name}` took effect twice, because its `.verify(…)` did not find the first call"
             ));
         }
         let calls = || {
-            let (name, _) = self.calls.symmetric_difference(&other.calls).next()?;
+            let (name, _) = self.records.calls.symmetric_difference(&other.records.calls).next()?;
             Some(format!("step `{name}` made its call with another idempotency key, or not at all"))
         };
         let messages = || {
@@ -187,28 +181,21 @@ impl Effects {
     }
 }
 
-struct Victim<'a> {
-    handler: &'a Handler,
-    other: &'a OtherSystem,
-    delivery: Delivery,
-    state: Arc<SharedState>,
-    pool: &'a PgPool,
-}
-
-impl Victim<'_> {
+impl Trial<'_> {
     /// Runs the handler on the event to completion, `times` times. Returns the side effects, and rolls back the
     /// database changes.
     async fn effects(&self, rehearsal: Rehearsal, times: i32, when: &str) -> Result<Effects, Torn> {
-        let before = self.other.count();
+        let other = OtherSystem::of(&self.state);
+        let before = other.count();
         let effects = self.effects_from(1, &Arc::new(rehearsal), times, when).await?;
-        Ok(Effects { counted: self.other.count().saturating_sub(before), ..effects })
+        Ok(Effects { counted: other.count().saturating_sub(before), ..effects })
     }
 
     /// Stalls the first attempt at the crash point with index `boundary`, while a second attempt completes the job.
     /// Returns `None` if the handler finishes without reaching that point.
     async fn rivalled(&self, boundary: usize, volatile: &Volatile, when: &str) -> Result<Option<Effects>, Torn> {
         let rehearsal = Arc::new(Rehearsal::crashing_at(boundary));
-        let mut cx = Context::new(self.parts(&rehearsal, 0, 1, Token { worker: Uuid::now_v7(), n: 1 }));
+        let mut cx = Context::new(self.parts(&rehearsal, false, 1, Token { worker: Uuid::now_v7(), n: 1 }));
         let mut stalled = Box::pin(async move {
             // Ignore the stalled attempt's result. In production, the second attempt would have taken over the job, so
             // this result would be refused.
@@ -229,14 +216,16 @@ impl Victim<'_> {
             drop(stalled);
             return rival.await.map(Some);
         };
-        let (effects, before) = (effects?, self.committed().await?);
+        let mut effects = effects?;
+        let before = self.committed().await?;
         rehearsal.resume();
         stalled.await?;
         if let Some(difference) = before.difference(&self.committed().await?, volatile).filter(|_| !effects.is_held) {
             let difference = format!("the fenced attempt wrote outside `cx.tx()`: {difference}");
             return Err(Torn::Differs { when: when.to_owned(), difference });
         }
-        Ok(Some(Effects { calls: rehearsal.calls(), ..effects }))
+        effects.records.calls = rehearsal.records().calls;
+        Ok(Some(effects))
     }
 
     async fn committed(&self) -> sqlx::Result<Tables> {
@@ -258,16 +247,7 @@ impl Victim<'_> {
         let tables = Tables::read(&mut transaction).await?;
         transaction.rollback().await?;
         let messages = rehearsal.messages().into_iter().map(|message| (message.id, message.topic, message.payload));
-        Ok(Effects {
-            tables,
-            messages: messages.collect(),
-            calls: rehearsal.calls(),
-            answers: rehearsal.answers(),
-            counted: 0,
-            reached: rehearsal.reached(),
-            repeated: rehearsal.repeated(),
-            is_held,
-        })
+        Ok(Effects { tables, messages: messages.collect(), records: rehearsal.records(), counted: 0, is_held })
     }
 
     /// Runs a job's attempts, using a savepoint in place of each attempt's transaction. The returned flag says whether
@@ -286,7 +266,7 @@ impl Victim<'_> {
             transaction.execute("savepoint torture").await?;
             let mark = handler_tx::mark(token, self.handler.timeout);
             sqlx::raw_sql(AssertSqlSafe(mark)).execute(&mut *transaction).await?;
-            let mut cx = Context::within(self.parts(rehearsal, run, attempt, token), transaction);
+            let mut cx = Context::within(self.parts(rehearsal, run > 0, attempt, token), transaction);
             let whole = async {
                 self.handler.runner.run(&mut cx).await?;
                 rehearsal.reach("before its transaction was committed".to_owned()).await;
@@ -322,22 +302,5 @@ impl Victim<'_> {
             }
         }
         Err(fails("it crashed twice".to_owned()))
-    }
-
-    fn parts(&self, rehearsal: &Arc<Rehearsal>, run: i32, attempt: u32, token: Token) -> ContextParts {
-        ContextParts {
-            pool: Some(self.pool.clone()),
-            token,
-            job: JobKey { delivery: self.delivery.id, event: 0, subscription: 0, run },
-            delivery: Arc::new(Delivery { replay: run > 0, ..self.delivery.clone() }),
-            attempt,
-            deadline: Instant::now() + self.handler.timeout,
-            handler: Arc::clone(&self.handler.name),
-            intent: 0,
-            state: Arc::clone(&self.state),
-            breakers: None,
-            responds: self.handler.responds,
-            journal: Journal::Rehearsed(Arc::clone(rehearsal)),
-        }
     }
 }

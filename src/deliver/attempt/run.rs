@@ -100,7 +100,7 @@ impl<'a> Attempt<'a> {
         let timeout = handler.timeout.min(LONGEST);
         let mut cx = Context::new(worker.context_parts(handler, job, claim.token, delivery, timeout));
         if let Some(span) = &span {
-            cx.set_span(span.context);
+            cx.span = Some(span.context);
         }
         // The panic guard also covers the handler's destructors after a timeout, and the formatting of its error. An
         // uncaught panic would end this task without recording a failure. The job would then never reach its retry
@@ -115,7 +115,7 @@ impl<'a> Attempt<'a> {
         let ended = AssertUnwindSafe(guarded.instrument(log_span)).catch_unwind().await;
         let (outcome, error) = ended.unwrap_or_else(|panic| (Outcome::Panic, Some(panic_text(&*panic))));
         let mut result = AttemptResult {
-            status: cx.status(),
+            status: cx.status,
             called: cx.called(handler.kind, &outcome),
             has_undoable: cx.has_undoable(),
             ..AttemptResult::new(outcome, error)
@@ -124,7 +124,7 @@ impl<'a> Attempt<'a> {
             span.end(handler, cx.delivery(), job, &result);
         }
         if result.outcome == Outcome::Ok {
-            result.answer = cx.take_answer();
+            result.answer = cx.answer.take();
             result.has_published = cx.has_published();
             result.transaction = cx.into_transaction();
         } else if let Some(lent) = cx.into_transaction()

@@ -125,14 +125,8 @@ impl Http {
             let (head, body) = response.into_parts();
             let excerpt = excerpt(body, EXPLAIN.min(limit)).await.without(&MaskedSecrets::of(&self.forward, sent));
             let config::Forward { to, permanent, .. } = &self.forward.frozen;
-            return Err(Failure::Refused(response::refusal(
-                status,
-                &head.headers,
-                to,
-                &excerpt,
-                permanent,
-                Utc::now(),
-            )));
+            let refusal = response::refusal(status, &head.headers, to, &excerpt, permanent, Utc::now());
+            return Err(Failure::Refused(refusal));
         }
         let answer = if wants_answer {
             relay::answer(response, limit).await

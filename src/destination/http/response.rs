@@ -87,8 +87,7 @@ pub(super) fn refusal(
     }
     let text = excerpt.text();
     if !text.is_empty() {
-        why.push_str(": ");
-        why.push_str(&text);
+        why.push_str(&format!(": {text}"));
     }
     if permanent.holds(status.as_u16()) {
         return refusal(format!("{why} (not retried: `permanent` holds {})", status.as_u16()), Retry::Never);

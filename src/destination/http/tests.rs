@@ -90,7 +90,7 @@ async fn the_bytes_received_are_the_bytes_sent() {
 
     forward_to(address).run(&mut cx).await.expect("204 is success");
 
-    assert_eq!(cx.status(), Some(204));
+    assert_eq!(cx.status, Some(204));
     let request = requests.recv().await.expect("it arrived");
     let split = request.windows(4).position(|window| window == b"\r\n\r\n").expect("a head");
     let head = String::from_utf8_lossy(&request[..split]).to_ascii_lowercase();
@@ -108,7 +108,7 @@ async fn every_2xx_is_success() {
         let (address, _requests) = destination(answer.leak().as_bytes()).await;
         let mut cx = context(sample());
         forward_to(address).run(&mut cx).await.expect("success");
-        assert_eq!(cx.status(), Some(status));
+        assert_eq!(cx.status, Some(status));
     }
 }
 
@@ -123,7 +123,7 @@ async fn a_redirect_is_not_followed() {
     let error = forward_to(address).run(&mut cx).await.expect_err("307 is no success");
 
     assert!(error.describe().contains("127.0.0.1"), "{error:?}");
-    assert_eq!(cx.status(), Some(307));
+    assert_eq!(cx.status, Some(307));
     assert!(requests.recv().await.is_some());
     assert!(redirected.try_recv().is_err(), "the redirect was followed");
 }

@@ -51,10 +51,6 @@ impl Heard {
         let room = (LONGEST_KEPT + 1).saturating_sub(heard.len());
         heard.extend_from_slice(&bytes[..bytes.len().min(room)]);
     }
-
-    fn forget(&self) {
-        locked(&self.0).clear();
-    }
 }
 
 /// The connection's protocol, which is reported to hyper.
@@ -100,7 +96,7 @@ impl Wire {
     /// failed, the new request gets an error, so that it does not use the broken connection.
     fn begins(&mut self, first: &[u8]) -> io::Result<()> {
         if is_head(first) {
-            self.heard.forget();
+            locked(&self.heard.0).clear();
             if self.lost {
                 return Err(io::ErrorKind::BrokenPipe.into());
             }

@@ -5,18 +5,17 @@ use std::sync::atomic::Ordering;
 
 use uuid::Uuid;
 
+use crate::breaker::names;
 use crate::database::single;
-use crate::handler::{Context, Delivery, Dependency, HandlerError, HandlerKind, step};
+use crate::handler::{Context, Delivery, Dependency, HandlerError, HandlerKind};
 use crate::job::Outcome;
 use crate::lock::locked;
 use crate::store::{attempts, derived_keys as keys, holds};
 
-impl Context {
-    /// The idempotency key as a UUID, the form in which it is stored.
-    pub(in crate::handler) fn downstream_key(&self) -> Uuid {
-        self.downstream_key
-    }
+/// The maximum length of a step's name, in bytes.
+const LONGEST_NAME: usize = 200;
 
+impl Context {
     /// The 36-character idempotency key to send to external systems, so that they do the work only once. The key stays
     /// the same across retries, crashes and replays. Each combination of handler and event has its own key. An event
     /// that is sent again after a backup was restored gets the same key, if it has an id.
@@ -29,13 +28,19 @@ impl Context {
     /// and all gateways share one breaker per name. If the name is a URL, only its scheme, host and port are used.
     pub fn dependency(&self, name: impl Into<String>) -> Dependency {
         self.reaches_out.store(true, Ordering::Relaxed);
-        Dependency::new(name.into(), self.parts.breakers.clone(), self.parts.token, self.left())
+        let name = names::of_dependency(name.into());
+        Dependency { name, breakers: self.parts.breakers.clone(), by: self.parts.token, left: self.left() }
     }
 
     /// Registers a step. Fails if its name is invalid or already used in this run, or if `cx.tx()` was called before.
     pub(in crate::handler) fn enter(&self, name: &str) -> Result<(), HandlerError> {
-        step::check_name(name)?;
         let refused = |why: String| Err(HandlerError::permanently(why));
+        if name.is_empty() || name.len() > LONGEST_NAME || name.contains('\0') {
+            let len = name.len();
+            return refused(format!(
+                "a step's name has 1 to {LONGEST_NAME} bytes and no U+0000, and this one has {len}"
+            ));
+        }
         if self.writes {
             return refused(format!(
                 "step `{name}` comes after `cx.tx()`: call other systems before you write, because a transaction can't undo a call"
@@ -71,10 +76,6 @@ impl Context {
         self.patiently(async { holds::is_approved(&mut *single(pool).await?, self.parts.job).await }).await
     }
 
-    pub(crate) fn set_sent(&mut self, sent: bool) {
-        self.sent = Some(sent);
-    }
-
     /// Whether this attempt may have called another system, if its outcome and status don't show that. With a permanent
     /// error, a Rust handler declares that it did nothing outside its steps.
     pub(crate) fn called(&self, kind: HandlerKind, outcome: &Outcome) -> Option<bool> {
@@ -83,15 +84,6 @@ impl Context {
         }
         let has_steps = !locked(&self.steps).is_empty();
         (has_steps || (self.reaches_out.load(Ordering::Relaxed) && *outcome != Outcome::Permanent)).then_some(true)
-    }
-
-    /// The HTTP status the destination answered with, for the attempt's record.
-    pub(crate) fn status(&self) -> Option<u16> {
-        self.status
-    }
-
-    pub(crate) fn set_status(&mut self, status: u16) {
-        self.status = Some(status);
     }
 }
 

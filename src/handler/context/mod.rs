@@ -23,14 +23,15 @@ use crate::breaker::Breakers;
 use crate::store::{JobKey, Token};
 use crate::telemetry::traces::SpanContext;
 pub(super) use calls::downstream_key;
-pub(super) use response::result;
+pub(crate) use response::result;
 
 /// Gives a handler access to the current attempt.
 ///
 /// `Context` has no lifetime parameter, so that a plain `async fn` that takes `&mut Context` can be a handler.
 pub struct Context {
-    parts: ContextParts,
-    downstream_key: Uuid,
+    pub(super) parts: ContextParts,
+    /// The idempotency key as a UUID, the form in which it is stored.
+    pub(super) downstream_key: Uuid,
     idempotency_key: String,
     transaction: Option<sqlx::Transaction<'static, Postgres>>,
     /// Whether the handler has called [`Context::tx`]. This differs from `transaction.is_some()` in handler tests,
@@ -40,15 +41,17 @@ pub struct Context {
     steps: Mutex<BTreeSet<String>>,
     /// Whether this run has reached a step that has a compensation.
     undoable: AtomicBool,
-    published: MessageIds,
+    pub(super) published: MessageIds,
     /// Whether the handler has taken its idempotency key or a dependency, which serve only to call other systems.
     reaches_out: AtomicBool,
     /// Whether a forward that failed may have sent the event.
-    sent: Option<bool>,
-    status: Option<u16>,
-    answer: Option<Answer>,
+    pub(crate) sent: Option<bool>,
+    /// The HTTP status the destination answered with, for the attempt's record.
+    pub(crate) status: Option<u16>,
+    /// The response for the sender: the handler's own, or the one that a forward passes on.
+    pub(crate) answer: Option<Answer>,
     /// The attempt's span, if deliveries are traced.
-    span: Option<SpanContext>,
+    pub(crate) span: Option<SpanContext>,
 }
 
 /// The values from which a worker builds an attempt's `Context`.
@@ -100,10 +103,6 @@ impl Context {
         Self { transaction: Some(transaction), ..Self::new(parts) }
     }
 
-    pub(super) fn message_ids(&mut self) -> &mut MessageIds {
-        &mut self.published
-    }
-
     /// Whether the handler has published any messages in this attempt.
     pub(crate) fn has_published(&self) -> bool {
         !self.published.is_empty()
@@ -117,10 +116,6 @@ impl Context {
         &self.parts.journal
     }
 
-    pub(super) fn intent(&self) -> u32 {
-        self.parts.intent
-    }
-
     /// The attempt number, starting at 1. It increases each time the job starts, including after a crash. Use the
     /// number for logging, not for decisions.
     pub fn attempt(&self) -> u32 {
@@ -131,15 +126,6 @@ impl Context {
     /// `None` if tracing is disabled.
     pub fn traceparent(&self) -> Option<String> {
         self.span.map(|span| span.to_string())
-    }
-
-    pub(crate) fn set_span(&mut self, span: SpanContext) {
-        self.span = Some(span);
-    }
-
-    /// The handler's name.
-    pub(crate) fn handler(&self) -> &str {
-        &self.parts.handler
     }
 
     /// Returns the event's stored request and metadata.

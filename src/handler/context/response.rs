@@ -27,7 +27,7 @@ impl Context {
                 "cx.respond in a handler that does not respond: add .respond() to the handler's definition",
             ));
         }
-        self.answer = Some(answer(status, content_type, body.into()).map_err(|why| HandlerError::permanently(why))?);
+        self.answer = Some(answer(status, content_type, body.into()).map_err(HandlerError::permanently)?);
         Ok(())
     }
 
@@ -39,20 +39,10 @@ impl Context {
         self.answer = Some(result(value)?);
         Ok(())
     }
-
-    /// Stores the destination's response, so that it can be passed on to the webhook's sender.
-    pub(crate) fn relay(&mut self, answer: Answer) {
-        self.answer = Some(answer);
-    }
-
-    /// Takes the response that the handler set for the sender, if any.
-    pub(crate) fn take_answer(&mut self) -> Option<Answer> {
-        self.answer.take()
-    }
 }
 
-/// Serializes a command's result as a JSON response for the caller.
-pub(in crate::handler) fn result(value: &impl Serialize) -> Result<Answer, HandlerError> {
+/// Serializes a command's result as a JSON response for the caller. Fails if the result is too large.
+pub(crate) fn result(value: &impl Serialize) -> Result<Answer, HandlerError> {
     let body = serde_json::to_vec(value).map_err(|error| HandlerError::from(error).permanent())?;
     let answer = answer(200, "application/json", body.into());
     answer.map_err(|why| HandlerError::permanently(why.replace("respond", "result")))

@@ -6,9 +6,9 @@ mod errors;
 mod run;
 
 use std::fmt;
-use std::pin::Pin;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -20,11 +20,9 @@ pub(crate) use decided::CHOICES;
 /// The default for how long an external system is assumed to remember an idempotency key. Stripe, for example, keeps
 /// keys for at least 24 hours: <https://docs.stripe.com/api/idempotent_requests>.
 const KEY_TTL: Duration = Duration::from_secs(24 * 3600);
-/// The maximum length of a step's name, in bytes.
-const LONGEST_NAME: usize = 200;
 
 type StepFn<'a, T> = Box<dyn FnOnce(String) -> CallFuture<'a, T> + Send + 'a>;
-type CallFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, HandlerError>> + Send + 'a>>;
+type CallFuture<'a, T> = BoxFuture<'a, Result<T, HandlerError>>;
 
 /// A call to an external system, created by [`Context::step`]. The call is made when you await the step.
 #[must_use = "a step does nothing until it is awaited"]
@@ -151,9 +149,7 @@ impl<'a, T> Step<'a, T> {
         self.verify_wait = wait;
         self
     }
-}
 
-impl<T> Step<'_, T> {
     /// Names a handler that undoes the call if the job is later marked dead or rejected. Define that handler with
     /// [`compensation`](super::compensation()). The handler receives a [`Compensation`](super::Compensation) that
     /// contains the step's result and `payload`.
@@ -194,15 +190,6 @@ where
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(self.run())
     }
-}
-
-/// Checks the name of a step.
-pub(super) fn check_name(name: &str) -> Result<(), HandlerError> {
-    if name.is_empty() || name.len() > LONGEST_NAME || name.contains('\0') {
-        let why = format!("a step's name has 1 to {LONGEST_NAME} bytes and no U+0000, and this one has {}", name.len());
-        return Err(HandlerError::permanently(why));
-    }
-    Ok(())
 }
 
 impl<T> fmt::Debug for Step<'_, T> {

@@ -16,7 +16,7 @@ use crate::job::Outcome;
 use crate::store::compensations::Undoing;
 use crate::store::decisions::Decided;
 use crate::store::derived_keys as keys;
-use crate::store::durable_steps::{Begun, Left, StepRequest, StepState};
+use crate::store::durable_steps::{Left, StepRequest, StepState};
 
 /// The shortest and the longest pause, in seconds, of a job that waits for a compensation. The pause grows, because a
 /// compensation may wait days for approval.
@@ -40,7 +40,7 @@ impl<T: Serialize + DeserializeOwned + Send> Step<'_, T> {
         let input = input.transpose().map_err(|error| errors::unwritable_input(&name, &error))?;
         let mut wanted = StepRequest {
             key,
-            owner: keys::of_job(cx.delivery().id(), cx.delivery().event, cx.handler(), cx.intent()),
+            owner: keys::of_job(cx.delivery().id(), cx.delivery().event, &cx.parts.handler, cx.parts.intent),
             job: cx.job(),
             name: &name,
             input: input.map(|input| fingerprint(key, input)),
@@ -66,7 +66,8 @@ impl<T: Serialize + DeserializeOwned + Send> Step<'_, T> {
             }
         };
         let key = wanted.key;
-        let is_forgotten = is_forgotten(begun, key_ttl);
+        // Repeating the call is unsafe if an earlier attempt may have made it, and its key may have expired since.
+        let is_forgotten = begun.starts > 1 && begun.age >= key_ttl.as_secs_f64();
         // What is known without a call: the result, a reason to stop, or `None` if the call is to be made.
         let known = match (is_forgotten, verify) {
             (false, _) => None,
@@ -116,9 +117,9 @@ impl<T: Serialize + DeserializeOwned + Send> Step<'_, T> {
 /// The idempotency key of the step's call, unless that call was undone: see [`next_key`].
 fn first_key(cx: &Context, name: &str, intent: Option<&(String, String)>) -> Uuid {
     match intent {
-        None => keys::derived("hookgate step 1", &[cx.downstream_key().as_bytes(), name.as_bytes()]),
+        None => keys::derived("hookgate step 1", &[cx.downstream_key.as_bytes(), name.as_bytes()]),
         Some((scope, business_key)) => {
-            let number = cx.intent().to_be_bytes();
+            let number = cx.parts.intent.to_be_bytes();
             keys::derived("hookgate intent 1", &[scope.as_bytes(), business_key.as_bytes(), name.as_bytes(), &number])
         }
     }
@@ -147,12 +148,6 @@ fn fingerprint(key: Uuid, mut input: serde_json::Value) -> Uuid {
     // A `HashMap` has another order in each process, and a feature of serde_json would keep that order.
     input.sort_all_objects();
     keys::derived("hookgate input 1", &[key.as_bytes(), input.to_string().as_bytes()])
-}
-
-/// Whether repeating the call is unsafe: an earlier attempt may have made the call, and its idempotency key may have
-/// expired since.
-fn is_forgotten(begun: Begun, key_ttl: Duration) -> bool {
-    begun.starts > 1 && begun.age >= key_ttl.as_secs_f64()
 }
 
 /// Prepares a step's compensation, and fails if the compensation handler is not registered. This runs before the step

@@ -8,6 +8,7 @@ use chrono::{DateTime, NaiveDateTime, Utc};
 use serde_json::Value;
 use uuid::Uuid;
 
+use crate::handler::SharedState;
 use crate::testing::Event;
 
 const FAULT: &str = "a new idempotency key for every call";
@@ -25,22 +26,22 @@ impl Event {
     /// Gives [`torture`](crate::testing::torture()) the number of effects at the external system so far, such as the
     /// charges of a fake bank. The test fails if a crash or a replay causes more effects than one clean run.
     pub fn counting(self, effects: impl Fn() -> usize + Send + Sync + 'static) -> Self {
-        let other = OtherSystem { count: Some(Arc::new(effects)), ..OtherSystem::of(&self) };
+        let other = OtherSystem { count: Some(Arc::new(effects)), ..OtherSystem::of(&self.state) };
         self.state(other)
     }
 
     /// Tells [`torture`](crate::testing::torture()) that this step may return another result for each call, because it
     /// only reads or draws a value. Otherwise `torture` concludes that the step has ignored its idempotency key.
     pub fn varying(self, step: impl Into<String>) -> Self {
-        let mut other = OtherSystem::of(&self);
+        let mut other = OtherSystem::of(&self.state);
         other.varying.insert(step.into());
         self.state(other)
     }
 }
 
 impl OtherSystem {
-    pub(super) fn of(event: &Event) -> Self {
-        event.state.get::<Self>().cloned().unwrap_or_default()
+    pub(super) fn of(state: &SharedState) -> Self {
+        state.get::<Self>().cloned().unwrap_or_default()
     }
 
     pub(super) fn count(&self) -> usize {
