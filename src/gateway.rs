@@ -20,10 +20,8 @@ use crate::receive::keys::TestServer;
 
 mod acceptance;
 mod ingest;
-mod intake_setup;
 mod operator_role;
 mod parts;
-mod process_state;
 mod provided;
 mod reload;
 mod running;
@@ -49,19 +47,16 @@ impl Gateway {
 pub struct Builder {
     /// An error says why a [`Config`] could not be converted.
     settings: Option<Result<Settings, String>>,
-    loader: Option<Loader>,
-    handlers: Vec<Handler>,
+    program: Program,
     state: SharedState,
-    provided: Provided,
     test_server: Option<TestServer>,
-    names: Option<Names>,
 }
 
 impl Builder {
     /// Adds a handler. Each handler needs a unique name.
     #[must_use]
     pub fn handler(mut self, handler: Handler) -> Self {
-        self.handlers.push(handler);
+        self.program.handlers.push(handler);
         self
     }
 
@@ -94,7 +89,7 @@ impl Builder {
         mut self,
         load: impl Fn() -> Result<Settings, ConfigError> + Send + Sync + 'static,
     ) -> Self {
-        self.loader = Some(Loader(Box::new(load)));
+        self.program.loader = Some(Loader(Box::new(load)));
         self
     }
 
@@ -111,31 +106,31 @@ impl Builder {
     /// hookgate either.
     #[must_use]
     pub fn pool(mut self, pool: &PgPool) -> Self {
-        self.provided.pool = Some(pool.clone());
+        self.program.provided.pool = Some(pool.clone());
         self
     }
 
     /// Opens no ports. The program serves [`Running::ingest_router`] and [`Running::operator_router`] itself.
     #[must_use]
     pub fn without_listeners(mut self) -> Self {
-        self.provided.server = true;
+        self.program.provided.server = true;
         self
     }
 
     /// Names the environment from which the configuration is loaded, if it is not only that of the process.
     pub(crate) fn environment(mut self, options: &config::LoadOptions) -> Self {
-        self.provided.variables = config::DatabaseVariables::of(options);
+        self.program.provided.variables = config::DatabaseVariables::of(options);
         self
     }
 
     /// The warning that the environment names another database than the one that [`Builder::migrate`] uses.
     pub(crate) fn unused_database(&self) -> Option<Problem> {
-        self.provided.variables.unused(&self.complete_settings().ok()?.database)
+        self.program.provided.variables.unused(&self.complete_settings().ok()?.database)
     }
 
     /// Adapts a configuration to the pool and server that the program provides, as a start does.
     pub(crate) fn completed(&self, config: Settings) -> Result<Settings, Error> {
-        self.provided.complete(config)
+        self.program.provided.complete(config)
     }
 
     /// For tests: fetches providers' public keys from a local server instead of the real providers.
@@ -146,7 +141,7 @@ impl Builder {
 
     /// For tests: overrides the DNS lookup of destinations' host names.
     pub(crate) fn names(mut self, names: Names) -> Self {
-        self.names = Some(names);
+        self.program.names = Some(names);
         self
     }
 
@@ -159,7 +154,7 @@ impl Builder {
                  and `database.pooler = false`",
             ));
         }
-        let database = self.provided.open(&config).await?;
+        let database = self.program.provided.open(&config).await?;
         let migrated = database::migrate(&database.pools.operator).await;
         database.close(config.server.shutdown_grace).await;
         migrated
@@ -173,7 +168,7 @@ impl Builder {
         if config.secrets.sealing_key.is_none() {
             return Err(Error::contradiction("there is no `secrets.sealing_key` to seal with"));
         }
-        let database = self.provided.open(&config).await?;
+        let database = self.program.provided.open(&config).await?;
         let rewrapped = key_rotation::rewrap(&database.pools.operator, &config.secrets.keys, forget).await;
         database.close(config.server.shutdown_grace).await;
         rewrapped.map_err(Error::database("nothing could be sealed anew"))
@@ -182,17 +177,15 @@ impl Builder {
     /// Checks the configuration and the handlers as [`Builder::start`] does, but opens neither a port nor the database.
     /// Returns the problems, most severe first. `start` refuses the configuration exactly if one of them is an error.
     pub fn check(&self) -> Vec<Problem> {
-        let (handlers, names, provided) = (self.handlers.clone(), self.names.clone(), self.provided.clone());
         match or_defaults(self.settings.clone()) {
-            Ok(config) => Program { loader: None, handlers, names, provided }.problems(config),
+            Ok(config) => self.program.problems(config),
             Err(error) => vec![Problem { severity: Severity::Error, sentence: error.to_string() }],
         }
     }
 
     /// Starts the gateway with the roles in `server.roles`. When this returns, the listening ports are open.
     pub async fn start(self) -> Result<Running, Error> {
-        let Self { settings, loader, handlers, state, provided, test_server, names } = self;
-        let program = Program { loader, handlers, names, provided };
+        let Self { settings, program, state, test_server } = self;
         let accepted = program.accept(or_defaults(settings)?)?;
         accepted.log_remarks();
         let AcceptedConfig { config, handlers, .. } = accepted;
@@ -203,7 +196,7 @@ impl Builder {
     }
 
     fn complete_settings(&self) -> Result<Settings, Error> {
-        self.provided.complete(or_defaults(self.settings.clone())?)
+        self.program.provided.complete(or_defaults(self.settings.clone())?)
     }
 }
 
@@ -232,7 +225,7 @@ impl std::fmt::Debug for Loader {
 }
 
 /// The builder's inputs that are kept after startup, because configuration reloads need them.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Program {
     loader: Option<Loader>,
     /// The Rust handlers that the application passed to the builder, unmodified.
@@ -255,19 +248,15 @@ impl Listeners {
     }
 
     fn bind(server: &config::Server) -> Result<Self, Error> {
-        let wanted = |role| server.roles.contains(&role);
+        let bind = |role, setting: &str, address| {
+            let listener = server.roles.contains(&role).then(|| listen(address));
+            listener.transpose().map_err(|error| Error::listener(setting, address, error))
+        };
         Ok(Self {
-            ingest: bind(wanted(ProcessRole::Ingest), "server.ingest", server.ingest)?,
-            operator: bind(wanted(ProcessRole::Operator), "server.operator", server.operator)?,
+            ingest: bind(ProcessRole::Ingest, "server.ingest", server.ingest)?,
+            operator: bind(ProcessRole::Operator, "server.operator", server.operator)?,
         })
     }
-}
-
-fn bind(wanted: bool, setting: &str, address: SocketAddr) -> Result<Option<TcpListener>, Error> {
-    if !wanted {
-        return Ok(None);
-    }
-    listen(address).map(Some).map_err(|error| Error::listener(setting, address, error))
 }
 
 /// The maximum number of connections waiting to be accepted. The kernel silently drops further connection attempts, and

@@ -4,12 +4,10 @@
 //! `config::builtin_source::EVENTS` gives the kind its severity, and lets handlers subscribe to it by name.
 
 mod finding;
-mod of_configuration;
 mod of_database;
 mod of_handlers;
 mod of_process;
 mod of_sources;
-mod of_steps;
 
 use sqlx::{Connection, PgConnection};
 
@@ -18,20 +16,15 @@ use crate::sqlstate::ErrorClass;
 pub(crate) use finding::Finding;
 pub(crate) use of_process::no_worker;
 
-/// What the process that looks knows, apart from the database.
-#[derive(Debug, Clone)]
-pub(crate) struct Process {
-    pub(crate) receiving: Receiving,
-}
-
-/// Returns all findings. `conn` must be in a transaction, which may be read-only.
-pub(crate) async fn find(conn: &mut PgConnection, process: &Process) -> sqlx::Result<Vec<Finding>> {
+/// Returns all findings. `conn` must be in a transaction, which may be read-only. `receiving` is what this
+/// process knows apart from the database.
+pub(crate) async fn find(conn: &mut PgConnection, receiving: &Receiving) -> sqlx::Result<Vec<Finding>> {
     let mut found = Vec::new();
     // Each function gets a savepoint, so that a statement that Postgres refuses does not hide the other findings.
     macro_rules! check {
         ($what:literal, $function:path) => {
             let mut part = conn.begin().await?;
-            let checked = $function(&mut part, process).await;
+            let checked = $function(&mut part, receiving).await;
             found.extend(checked.or_else(|error| not_checked($what, error))?);
             part.rollback().await?;
         };
@@ -41,10 +34,10 @@ pub(crate) async fn find(conn: &mut PgConnection, process: &Process) -> sqlx::Re
     check!("maintenance", of_database::maintenance);
     check!("ingest", of_process::no_ingest);
     check!("workers", of_process::stall);
-    check!("configuration", of_configuration::notices);
+    check!("configuration", of_process::configuration);
     check!("intake log", of_process::intake_log);
     check!("dead jobs", of_handlers::dead_jobs);
-    check!("steps", of_steps::unsettled);
+    check!("steps", of_handlers::unsettled);
     check!("lanes", of_handlers::stopped_lanes);
     check!("queues", of_handlers::queues);
     check!("breakers", of_handlers::breakers);

@@ -3,12 +3,12 @@
 use serde_json::json;
 use sqlx::PgConnection;
 
-use super::{Finding, Process};
+use super::{Finding, Receiving};
 use crate::database::ownership::missing_privilege;
 use crate::store::failing_steps::{self, FailingStep};
 use crate::store::partitions;
 
-pub(super) async fn privileges(conn: &mut PgConnection, _: &Process) -> sqlx::Result<Vec<Finding>> {
+pub(super) async fn privileges(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
     let finding = |sentence: String| {
         let advice = "Gateways do not start until this is done";
         Finding::new("database.privilege", "database", format!("A privilege is missing: {sentence}"), advice)
@@ -17,7 +17,7 @@ pub(super) async fn privileges(conn: &mut PgConnection, _: &Process) -> sqlx::Re
 }
 
 /// Partitions are made three days ahead. If tomorrow's are missing, that has failed for more than a day.
-pub(super) async fn partitions(conn: &mut PgConnection, _: &Process) -> sqlx::Result<Vec<Finding>> {
+pub(super) async fn partitions(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
     let today = partitions::now(conn).await?.date_naive();
     let missing = partitions::missing(conn, today, today.succ_opt().unwrap_or(today)).await?;
     let finding = |day| {
@@ -28,7 +28,7 @@ pub(super) async fn partitions(conn: &mut PgConnection, _: &Process) -> sqlx::Re
     Ok(missing.into_iter().take(1).map(finding).collect())
 }
 
-pub(super) async fn maintenance(conn: &mut PgConnection, _: &Process) -> sqlx::Result<Vec<Finding>> {
+pub(super) async fn maintenance(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
     let finding = |FailingStep { step, error, .. }| {
         let effect = match step.as_str() {
             "partitions" => "New partitions can't be made, and webhooks will be refused when the existing ones run out",

@@ -1,4 +1,4 @@
-//! Findings about handlers and their jobs.
+//! Findings about handlers, their jobs, and the calls of their durable steps.
 //!
 //! The problems of a handler that takes alert events are listed, but never become events. That handler would receive
 //! reports of its own failures.
@@ -8,16 +8,22 @@ use std::time::Duration;
 use serde_json::json;
 use sqlx::PgConnection;
 
-use super::{Finding, Process};
+use super::{Finding, Receiving};
 use crate::config::show_duration;
 use crate::plural::counted;
+use crate::store::open_calls::{self, Unsettled};
 use crate::store::pauses;
 use crate::store::search::attention::{self as facts, Backlog, Dead, Stopped};
 
 /// How long a job may be due before it counts as late.
 const LATE: Duration = Duration::from_secs(300);
+/// How long a call is listed. hookgate does not learn that a person has undone it, so the finding must end by itself.
+/// The job's error keeps the facts.
+const LISTED: Duration = Duration::from_secs(3 * 24 * 3600);
+/// How long a call keeps an incident open. Otherwise one old call would silence the alerts for later ones.
+const RECENT: Duration = Duration::from_secs(600);
 
-pub(super) async fn dead_jobs(conn: &mut PgConnection, _: &Process) -> sqlx::Result<Vec<Finding>> {
+pub(super) async fn dead_jobs(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
     let finding = |Dead { handler, takes_alerts, undoes, jobs, recent, reason }| {
         let finding = if undoes {
             let steps = counted(jobs, "step of a job", "steps of jobs");
@@ -36,7 +42,7 @@ pub(super) async fn dead_jobs(conn: &mut PgConnection, _: &Process) -> sqlx::Res
     Ok(facts::dead(conn).await?.into_iter().map(finding).collect())
 }
 
-pub(super) async fn stopped_lanes(conn: &mut PgConnection, _: &Process) -> sqlx::Result<Vec<Finding>> {
+pub(super) async fn stopped_lanes(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
     let finding = |Stopped { handler, takes_alerts, state, lanes, jobs }| {
         let stopped = counted(lanes, "lane is", "lanes are");
         let advice = format!("See `hookgate lanes list --state {state}`, then `hookgate lanes resume LANE`");
@@ -51,7 +57,7 @@ pub(super) async fn stopped_lanes(conn: &mut PgConnection, _: &Process) -> sqlx:
     Ok(facts::stopped_lanes(conn).await?.into_iter().map(finding).collect())
 }
 
-pub(super) async fn queues(conn: &mut PgConnection, _: &Process) -> sqlx::Result<Vec<Finding>> {
+pub(super) async fn queues(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
     let findings = |queue: &Backlog| {
         let found = [unserved(queue), late(queue), held(queue), retrying(queue)];
         found.map(|finding| finding.map(|finding| finding.event_if(!queue.takes_alerts)))
@@ -98,7 +104,7 @@ fn retrying(Backlog { handler, retrying, failing, .. }: &Backlog) -> Option<Find
     (*retrying > 0).then(|| finding.count(*retrying).detail(json!({ "jobs": retrying, "failing": failing })).notice())
 }
 
-pub(super) async fn breakers(conn: &mut PgConnection, _: &Process) -> sqlx::Result<Vec<Finding>> {
+pub(super) async fn breakers(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
     let finding = |(name, failures, takes_alerts): (String, i32, bool)| {
         let summary = format!("The breaker of {name} is open, so its events wait");
         let finding = Finding::new("destination.open", &name, summary, "See `hookgate breakers list`");
@@ -107,7 +113,7 @@ pub(super) async fn breakers(conn: &mut PgConnection, _: &Process) -> sqlx::Resu
     Ok(facts::open_breakers(conn).await?.into_iter().map(finding).collect())
 }
 
-pub(super) async fn pauses(conn: &mut PgConnection, _: &Process) -> sqlx::Result<Vec<Finding>> {
+pub(super) async fn pauses(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
     let finding = |pause: pauses::PauseRow| {
         let about = match (&pause.handler, &pause.source) {
             (Some(handler), Some(source)) => format!("handler {handler} on source {source}"),
@@ -119,4 +125,21 @@ pub(super) async fn pauses(conn: &mut PgConnection, _: &Process) -> sqlx::Result
         Finding::new("pause.active", &about, summary, advice).detail(json!(pause)).notice()
     };
     Ok(pauses::list(conn).await?.into_iter().map(finding).collect())
+}
+
+pub(super) async fn unsettled(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
+    let finding = |Unsettled { handler, takes_alerts, calls, ago, delivery, step }| {
+        let summary = format!(
+            "Ended jobs of handler {handler} left {} in effect, or in doubt, that nothing will undo",
+            counted(calls, "call", "calls")
+        );
+        let advice =
+            format!("See `hookgate deliveries show {delivery}` for the latest, and look at the external system");
+        let finding = Finding::new("step.unsettled", &handler, summary, advice).count(calls);
+        let is_recent = ago < RECENT.as_secs_f64();
+        finding
+            .detail(json!({ "calls": calls, "delivery": delivery, "key": step }))
+            .event_if(is_recent && !takes_alerts)
+    };
+    Ok(open_calls::unsettled(conn, LISTED).await?.into_iter().map(finding).collect())
 }

@@ -1,12 +1,13 @@
-//! Findings about the gateways themselves.
+//! Findings about the gateways themselves, and their configuration.
 
 use std::time::Duration;
 
 use serde_json::json;
 use sqlx::PgConnection;
 
-use super::{Finding, Process};
+use super::{Finding, Receiving};
 use crate::deliver::stall;
+use crate::in_force::report::{self, About, Notice};
 use crate::plural::counted;
 use crate::store::search::attention as facts;
 use crate::store::{processes, workers};
@@ -20,7 +21,7 @@ pub(crate) async fn no_worker(conn: &mut PgConnection, lease: Duration) -> sqlx:
 }
 
 /// Finds that no process receives webhooks. This also happens during a deploy, so it causes no alert.
-pub(super) async fn no_ingest(conn: &mut PgConnection, _: &Process) -> sqlx::Result<Vec<Finding>> {
+pub(super) async fn no_ingest(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
     if !processes::none_receives(conn).await? {
         return Ok(Vec::new());
     }
@@ -28,7 +29,7 @@ pub(super) async fn no_ingest(conn: &mut PgConnection, _: &Process) -> sqlx::Res
     Ok(vec![Finding::new("ingest.none", "ingest", summary, advice).notice()])
 }
 
-pub(super) async fn stall(_: &mut PgConnection, _: &Process) -> sqlx::Result<Vec<Finding>> {
+pub(super) async fn stall(_: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
     let finding = |waits| {
         let summary = format!("Jobs are due, but none is finishing: {waits}");
         Finding::new("engine.standing", "workers", summary, "See the log for details").detail(json!({ "waits": waits }))
@@ -36,8 +37,8 @@ pub(super) async fn stall(_: &mut PgConnection, _: &Process) -> sqlx::Result<Vec
     Ok(stall::why().into_iter().map(finding).collect())
 }
 
-pub(super) async fn intake_log(_: &mut PgConnection, process: &Process) -> sqlx::Result<Vec<Finding>> {
-    let Some(log) = process.receiving.intake_log() else { return Ok(Vec::new()) };
+pub(super) async fn intake_log(_: &mut PgConnection, receiving: &Receiving) -> sqlx::Result<Vec<Finding>> {
+    let Some(log) = receiving.intake_log() else { return Ok(Vec::new()) };
     let mut found = Vec::new();
     if log.deliveries > 0 {
         let summary = format!("{} in the intake log", counted(log.deliveries, "delivery waits", "deliveries wait"));
@@ -51,4 +52,23 @@ pub(super) async fn intake_log(_: &mut PgConnection, process: &Process) -> sqlx:
         found.push(Finding::new("intake.set_aside", "intake", summary, advice).count(log.set_aside as i64));
     }
     Ok(found)
+}
+
+pub(super) async fn configuration(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
+    let mut files = 0;
+    let finding = |Notice { about, sentence, step }| {
+        let mut letters = sentence.chars();
+        let summary: String = letters.next().into_iter().flat_map(char::to_uppercase).chain(letters).collect();
+        match about {
+            // Files differ during every rolling deploy, so this causes no alert. The number keeps processes apart
+            // without making a new time series for each process id.
+            About::File => {
+                files += 1;
+                Finding::new("config.not_in_force", &format!("file {files}"), summary, step).notice()
+            }
+            About::Retention => Finding::new("retention.shortened", "retention", summary, step),
+            About::Senders => Finding::new("source.missing", "sources", summary, step),
+        }
+    };
+    Ok(report::notices(conn).await?.into_iter().map(finding).collect())
 }

@@ -6,7 +6,7 @@ use chrono::TimeDelta;
 use serde_json::json;
 use sqlx::PgConnection;
 
-use super::{Finding, Process};
+use super::{Finding, Receiving};
 use crate::plural::counted;
 use crate::store::partitions;
 use crate::store::search::attention::{self as facts, RefusedRequests};
@@ -14,11 +14,11 @@ use crate::store::search::attention::{self as facts, RefusedRequests};
 /// This many refusals within ten minutes cause an alert.
 const BURST: i64 = 10;
 
-pub(super) async fn refusals(conn: &mut PgConnection, process: &Process) -> sqlx::Result<Vec<Finding>> {
+pub(super) async fn refusals(conn: &mut PgConnection, receiving: &Receiving) -> sqlx::Result<Vec<Finding>> {
     let since = partitions::now(conn).await? - TimeDelta::hours(1);
     let kept = facts::refused(conn, since).await?;
     let mut sources: BTreeMap<_, _> = kept.into_iter().map(|refused| (refused.source.clone(), refused)).collect();
-    for (source, reason) in process.receiving.refused_and_not_kept(since) {
+    for (source, reason) in receiving.refused_and_not_kept(since) {
         let none = RefusedRequests { source: source.clone(), requests: 0, recent: 0, reason: reason.to_owned() };
         sources.entry(source).or_insert(none).requests += 1;
     }
@@ -36,7 +36,7 @@ pub(super) async fn refusals(conn: &mut PgConnection, process: &Process) -> sqlx
 }
 
 /// A conflict alone needs no attention, because it may have run. If it has not, [`parked`] finds it.
-pub(super) async fn conflicts(conn: &mut PgConnection, _: &Process) -> sqlx::Result<Vec<Finding>> {
+pub(super) async fn conflicts(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
     let finding = |(source, conflicts, delivery): (String, i64, String)| {
         let summary = format!("Source {source} reused an event id with a different body");
         let advice = format!("See `hookgate deliveries show {delivery}`");
@@ -47,7 +47,7 @@ pub(super) async fn conflicts(conn: &mut PgConnection, _: &Process) -> sqlx::Res
 }
 
 /// A parked delivery needs attention for a day. After that it is only listed, because leaving it parked may be right.
-pub(super) async fn parked(conn: &mut PgConnection, _: &Process) -> sqlx::Result<Vec<Finding>> {
+pub(super) async fn parked(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
     let finding = |(source, deliveries, is_recent): (String, i64, bool)| {
         let parked = counted(deliveries, "delivery is", "deliveries are");
         let summary = format!("{parked} parked at source {source}, and given to no handler");
@@ -58,7 +58,7 @@ pub(super) async fn parked(conn: &mut PgConnection, _: &Process) -> sqlx::Result
     Ok(facts::parked(conn).await?.into_iter().map(finding).collect())
 }
 
-pub(super) async fn silent(conn: &mut PgConnection, process: &Process) -> sqlx::Result<Vec<Finding>> {
+pub(super) async fn silent(conn: &mut PgConnection, receiving: &Receiving) -> sqlx::Result<Vec<Finding>> {
     let finding = |(source, seconds, usual): (String, i64, i64)| {
         let summary = format!(
             "Source {source} has sent nothing for {} minutes; usually it is silent for at most {}",
@@ -69,14 +69,14 @@ pub(super) async fn silent(conn: &mut PgConnection, process: &Process) -> sqlx::
         Finding::new("source.silent", &source, summary, advice)
             .detail(json!({ "seconds": seconds, "usual_seconds": usual }))
     };
-    Ok(facts::silent(conn, &process.receiving.heard()).await?.into_iter().map(finding).collect())
+    Ok(facts::silent(conn, &receiving.heard()).await?.into_iter().map(finding).collect())
 }
 
-pub(super) async fn unused_secrets(conn: &mut PgConnection, process: &Process) -> sqlx::Result<Vec<Finding>> {
+pub(super) async fn unused_secrets(conn: &mut PgConnection, receiving: &Receiving) -> sqlx::Result<Vec<Finding>> {
     let finding = |(source, days): (String, i32)| {
         let summary = format!("A secret of source {source} has verified nothing for {days} days, and another one has");
         let advice = format!("Remove it if the provider does not need it. See `hookgate sources show {source}`");
         Finding::new("secret.unused", &source, summary, advice).detail(json!({ "days": days }))
     };
-    Ok(facts::unused_secrets(conn, &process.receiving.heard()).await?.into_iter().map(finding).collect())
+    Ok(facts::unused_secrets(conn, &receiving.heard()).await?.into_iter().map(finding).collect())
 }

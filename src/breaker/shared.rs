@@ -40,6 +40,7 @@ pub(crate) enum Availability {
 }
 
 /// The breakers of this process's destinations and dependencies.
+#[derive(Debug)]
 pub(crate) struct Breakers {
     /// The operator API's connection pool. Breakers use this pool so that their rows can be read even when handlers
     /// hold all connections of the worker's pool.
@@ -54,7 +55,7 @@ pub(crate) struct Breakers {
     cache: Mutex<Cache>,
 }
 
-#[derive(Default)]
+#[derive(Debug, Default)]
 struct Cache {
     read_at: Option<Instant>,
     names: BTreeSet<String>,
@@ -65,7 +66,7 @@ struct Cache {
     unavailable_until: HashMap<String, Instant>,
 }
 
-#[derive(Clone, Copy)]
+#[derive(Debug, Clone, Copy)]
 struct CachedRow {
     breaker: Breaker,
     /// The database's time when the row was read.
@@ -340,11 +341,5 @@ impl Breakers {
             HealthReport::Failed { unavailable_for: None }
         };
         runtime.spawn(async move { self.report(&name, by, report, is_probe).await });
-    }
-}
-
-impl std::fmt::Debug for Breakers {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Breakers").field("policy", &self.policy.load()).finish_non_exhaustive()
     }
 }

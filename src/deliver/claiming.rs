@@ -138,16 +138,13 @@ impl<'a> Claiming<'a> {
         let mut requeued = Vec::new();
         for (job, payload) in jobs::take(&mut *tx, keys, self.token, self.largest_payload).await? {
             let key = job.key();
-            match self.admit(ClaimTarget::Job(key), Sequence::Received, vec![job]) {
+            let target = ClaimTarget::Job(key);
+            match self.admit(target, Sequence::Received, vec![job]) {
                 Some(mut claim) => {
                     claim.payload = Some(payload);
                     self.claims.push(claim);
                 }
-                None => requeued.push(UnclaimReason::NotStarted(Duration::ZERO).update(
-                    ClaimTarget::Job(key),
-                    self.token,
-                    Some(key),
-                )),
+                None => requeued.push(UnclaimReason::NotStarted(Duration::ZERO).update(target, self.token, Some(key))),
             }
         }
         job_updates::apply(tx, &requeued.iter().collect::<Vec<_>>(), false).await.map(drop)

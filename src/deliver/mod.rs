@@ -18,7 +18,6 @@ mod claim_request;
 mod claiming;
 pub(crate) mod dead_calls;
 mod event;
-mod handler_list;
 mod heartbeat;
 mod low_water;
 mod main_loop;
@@ -136,7 +135,7 @@ pub(crate) struct Worker {
     pub(crate) breakers: Arc<Breakers>,
     answers: Arc<Answers>,
     data_keys: Arc<DataKeys>,
-    handlers: ArcSwap<handler_list::HandlerList>,
+    handlers: ArcSwap<active_handler::HandlerList>,
     update_batches: UpdateBatches,
     memory: payload::Memory,
     /// Held while a payload is read with a separate query, so that only one such query runs at a time.

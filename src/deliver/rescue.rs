@@ -142,11 +142,8 @@ async fn rescue_from(pool: &PgPool, worker: Uuid, lease: Duration, rescues: u32)
 /// Applies these updates, and publishes the compensations of the jobs that they mark dead.
 async fn requeue(savepoint: &mut PgConnection, updates: &[&JobUpdate]) -> sqlx::Result<()> {
     savepoints::apply(&mut *savepoint, updates).await?;
-    let dead = updates.iter().filter_map(|update| match &update.job {
-        Some((key, Transition::Dead(_))) => Some(*key),
-        _ => None,
-    });
-    let dead: Vec<JobKey> = dead.collect();
+    let jobs = updates.iter().filter_map(|update| update.job);
+    let dead: Vec<JobKey> = jobs.filter(|(_, to)| matches!(to, Transition::Dead(_))).map(|(key, _)| key).collect();
     if !dead.is_empty() {
         compensations::publish(savepoint, &dead).await?;
     }

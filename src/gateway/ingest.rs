@@ -5,13 +5,14 @@ use std::sync::Arc;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
-use super::intake_setup::intake;
 use super::operator_role::IngestState;
-use super::process_state::ProcessState;
+use super::parts::ProcessState;
 use super::running::Running;
+use crate::config::IntakeLog;
 use crate::receive::body::BodyLimits;
 use crate::receive::command::Commands;
 use crate::receive::database_clock::{self, DatabaseClock};
+use crate::receive::intake::{self, Intake, Local};
 use crate::receive::keys::{KeyStore, Outbound, TestServer};
 use crate::receive::pairing_handshake::{self, Pairing};
 use crate::receive::quarantine::Quarantine;
@@ -84,7 +85,7 @@ async fn ingest(
     process: &ProcessState,
     test_server: Option<TestServer>,
 ) -> Result<(Ingest, IngestState, JoinSet<()>), Error> {
-    let ProcessState { config, pools, wake, answers, data_keys, reloadable, tracer } = process;
+    let ProcessState { config, pools, wake, answers, data_keys, own, endpoints, tracer, .. } = process;
     let unreachable = || Error::database("the database can't be reached");
     let table = registry::load(&pools.ingest).await.map_err(unreachable())?;
     let now = async { partitions::now(&mut *database::single(&pools.ingest).await?).await };
@@ -94,7 +95,7 @@ async fn ingest(
         pools.ingest.clone(),
         Arc::clone(&clock),
         table,
-        Arc::clone(&reloadable.retention),
+        Arc::clone(&own.retention),
         Arc::clone(wake),
         Arc::clone(data_keys),
     ));
@@ -110,19 +111,19 @@ async fn ingest(
     let (recorder, mut writers) = Recorder::start(&settings, Arc::clone(&writer));
     let recording = Arc::clone(&writer.recording);
     let commands = Commands::new(Arc::clone(&writer), &mut writers);
-    let intake = intake(config, recorder, Arc::clone(&writer), &reloadable.endpoints, &mut writers).await?;
+    let intake = intake(process, recorder, Arc::clone(&writer), &mut writers).await?;
     let ingest_state = IngestState { recording, intake: intake.occupancy(), ..IngestState::default() };
     // The quarantine uses the operator pool, so that refused requests can't take connections from valid ones.
     let (pool, keys) = (pools.operator.clone(), Arc::clone(data_keys));
     let (quarantine, keeping) = Quarantine::new(pool, keys, *config.quarantine);
     writers.spawn(keeping.run());
 
-    let pairing = Pairing::new(pools.ingest.clone(), config.secrets.keys.clone(), Arc::clone(&reloadable.endpoints));
+    let pairing = Pairing::new(pools.ingest.clone(), config.secrets.keys.clone(), Arc::clone(endpoints));
     let pairing = Arc::new(pairing);
     pairing.refresh().await.map_err(unreachable())?;
     let scheme = if config.server.tls.is_some() { "https" } else { "http" };
     let ingest = Ingest {
-        endpoints: Arc::clone(&reloadable.endpoints),
+        endpoints: Arc::clone(endpoints),
         pairing,
         listens_at: format!("{scheme}://{}", config.server.ingest),
         trusted_proxies: config.server.trusted_proxies.clone(),
@@ -140,4 +141,32 @@ async fn ingest(
         tracer: tracer.clone(),
     };
     Ok((ingest, ingest_state, writers))
+}
+
+/// Builds the component that stores verified requests. Its background tasks are added to `tasks`, and exit when the
+/// component is dropped.
+async fn intake(
+    ProcessState { config, endpoints, .. }: &ProcessState,
+    recorder: Recorder,
+    writer: Arc<Writer>,
+    tasks: &mut JoinSet<()>,
+) -> Result<Intake, Error> {
+    let folder = match config.intake.log {
+        IntakeLog::Off => return Ok(Intake::without_log(recorder)),
+        IntakeLog::Local => config.intake.folder.clone(),
+    };
+    let unusable = |why: &dyn std::fmt::Display| {
+        Error::contradiction(format!("the intake log in {} can't be used: {why}", config.intake.folder.display()))
+    };
+    // Use a blocking thread, because opening the log after a crash reads the whole file.
+    let opened = tokio::task::spawn_blocking(move || Local::open(&folder)).await.map_err(|error| unusable(&error))?;
+    let log = opened.map_err(|error| unusable(&error))?;
+    let settings = intake::Settings {
+        size: config.intake.size as u64,
+        overload: config.intake.overload,
+        timeout: config.recorder.timeout,
+        batch: (config.recorder.batch, config.recorder.batch_bytes),
+    };
+    let with_log = Intake::with_log(recorder, writer, Arc::new(log), Arc::clone(endpoints), settings, tasks);
+    with_log.await.map_err(|error| unusable(&error))
 }

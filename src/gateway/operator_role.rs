@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::net::TcpListener;
 
-use super::process_state::ProcessState;
+use super::parts::ProcessState;
 use super::reload::Reload;
 use super::running::Running;
 use crate::admin::{self, Operator, Pulls, Recording, Refusals, ReloadRequest, Reloader, Searches};
@@ -52,12 +52,12 @@ fn operator(
     IngestState { refusals, receiving, recording, intake }: IngestState,
     reload: Arc<Reload>,
 ) -> Result<Operator, Error> {
-    let ProcessState { config, pools, wake, data_keys, reloadable, .. } = process;
+    let ProcessState { config, pools, wake, data_keys, api_settings, .. } = process;
     let wake = Arc::clone(wake);
     Ok(Operator {
         searches: Searches::in_half_of(&pools.operator),
         pool: pools.operator.clone(),
-        settings: Arc::clone(&reloadable.settings),
+        settings: Arc::clone(api_settings),
         metrics: telemetry::metrics()?,
         refusals,
         receiving,

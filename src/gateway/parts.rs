@@ -6,18 +6,16 @@ use arc_swap::ArcSwap;
 use tokio::sync::Mutex;
 
 use super::operator_role::{self, IngestState};
-use super::process_state::{ProcessState, Reloadable};
 use super::reload::Reload;
 use super::running::Running;
 use super::{Database, Listeners, Program, ingest, worker};
 use crate::answers::Answers;
-use crate::config::{ProcessRole, Settings};
+use crate::config::{self, ProcessRole, Settings};
 use crate::database::{self, Pools, begin, query, single};
 use crate::embedded::Embedded;
 use crate::handler::{Handler, SharedState};
 use crate::in_force::own_process::OwnProcess;
 use crate::in_force::{self, FileSettings};
-use crate::maintenance;
 use crate::maintenance::key_rotation::{self, Unusable};
 use crate::operations::{bulk_replay, erasure};
 use crate::outbound::Resolver;
@@ -26,7 +24,27 @@ use crate::receive::keys::TestServer;
 use crate::sealing::DataKeys;
 use crate::store::{breakers, configuration};
 use crate::telemetry::traces::Tracer;
-use crate::{Error, admin, destination, outbox, wake};
+use crate::wake::Wake;
+use crate::{Error, admin, destination, maintenance, outbox, wake};
+
+/// State shared by all roles in a process: the configuration, connection pools and notification channels.
+#[derive(Debug)]
+pub(super) struct ProcessState {
+    /// The configuration at the start. A reload does not replace it.
+    pub(super) config: Settings,
+    pub(super) pools: Pools,
+    /// Wakes workers when jobs are created: this process's worker directly, and other processes through LISTEN/NOTIFY.
+    pub(super) wake: Arc<Wake>,
+    pub(super) answers: Arc<Answers>,
+    pub(super) data_keys: Arc<DataKeys>,
+    pub(super) own: Arc<OwnProcess>,
+    /// The operator API's settings. A reload replaces them.
+    pub(super) api_settings: Arc<ArcSwap<admin::Settings>>,
+    /// The sources' webhook endpoints. A reload replaces them. Used only if this process has the ingest role.
+    pub(super) endpoints: Arc<Endpoints>,
+    /// The OpenTelemetry tracer, or `None` if tracing is disabled.
+    pub(super) tracer: Option<Tracer>,
+}
 
 /// Starts all roles that the configuration names.
 pub(super) async fn start(
@@ -63,18 +81,16 @@ pub(super) async fn start(
     // `recorder.queue` also limits how many requests may wait for a handler's response. That limit has no setting of
     // its own.
     let answers = Arc::new(Answers::new(config.recorder.queue, running.stop_ingest.clone()));
-    let reloadable = Reloadable {
-        retention: Arc::clone(&own.retention),
-        settings: Arc::new(ArcSwap::from_pointee(admin::Settings::of(&config))),
-        endpoints: Arc::new(Endpoints::new(&config)),
-    };
+    let api_settings = Arc::new(ArcSwap::from_pointee(admin::Settings::of(&config)));
+    let endpoints = Arc::new(Endpoints::new(&config));
     let resolver = Resolver::of_operators(&config.outbound.allow, program.names.clone());
     let tracer = Tracer::new(&config.traces, resolver).map(|(tracer, sending)| {
         running.background(sending);
         tracer
     });
-    running.tracer.clone_from(&tracer);
-    let process = ProcessState { config, pools, wake: Arc::default(), answers, data_keys, reloadable, tracer };
+    let wake = Arc::default();
+    let process =
+        Arc::new(ProcessState { config, pools, wake, answers, data_keys, own, api_settings, endpoints, tracer });
     let runs = |role| process.config.server.roles.contains(&role);
     let mut ingest_state = IngestState::default();
     if runs(ProcessRole::Ingest) {
@@ -84,29 +100,25 @@ pub(super) async fn start(
         true => Some(worker::start(&process, &mut running, handlers, state).await?),
         false => None,
     };
-    let (reloadable, pools) = (process.reloadable.clone(), process.pools.clone());
     let config = Mutex::new(process.config.clone());
-    let reload = Arc::new(Reload { program, config, pools, reloadable, worker, own: Arc::clone(&own) });
+    let reload = Arc::new(Reload { program, config, process: Arc::clone(&process), worker });
     running.reload = Some(Arc::clone(&reload));
     running.background(maintenance::incidents::watch(process.pools.operator.clone(), ingest_state.receiving.clone()));
     if runs(ProcessRole::Operator) {
         operator_role::start(&process, &mut running, listeners.operator, ingest_state, reload)?;
     }
-    let ProcessState { config, pools, wake, data_keys, tracer, .. } = process;
-    running.background(bulk_replay::run(pools.operator.clone(), Arc::clone(&data_keys), Arc::clone(&wake)));
-    running.background(erasure::run(pools.operator.clone(), Arc::clone(&data_keys)));
-    running.background(outbox::run(pools.operator.clone(), Arc::clone(&data_keys), Arc::clone(&wake), tracer));
+    let ProcessState { config, pools, wake, data_keys, own, tracer, .. } = &*process;
+    let pool = &pools.operator;
+    running.background(bulk_replay::run(pool.clone(), Arc::clone(data_keys), Arc::clone(wake)));
+    running.background(erasure::run(pool.clone(), Arc::clone(data_keys)));
+    running.background(outbox::run(pool.clone(), Arc::clone(data_keys), Arc::clone(wake), tracer.clone()));
     if config.database.listen {
-        running.background(wake::announce(pools.operator.clone(), wake));
+        running.background(wake::announce(pool.clone(), Arc::clone(wake)));
     }
-    let keeping = maintenance::Settings {
-        lease: config.worker.lease,
-        rescues: config.worker.rescues,
-        data_keys: Arc::clone(&data_keys),
-        retention_changed: Arc::clone(&own.retention_changed),
-    };
-    running.background(key_rotation::keep(data_keys, pools.operator.clone()));
-    running.background(maintenance::run(pools.operator, keeping));
+    running.background(key_rotation::keep(Arc::clone(data_keys), pool.clone()));
+    let config::Worker { lease, rescues, .. } = *config.worker;
+    let retention_changed = Arc::clone(&own.retention_changed);
+    running.background(maintenance::run(pool.clone(), lease, rescues, Arc::clone(data_keys), retention_changed));
     Ok(running)
 }
 

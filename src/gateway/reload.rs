@@ -12,15 +12,13 @@ use serde_json::json;
 use tokio::sync::Mutex;
 
 use super::acceptance::AcceptedConfig;
-use super::parts::{forget_former_breakers, written};
-use super::process_state::Reloadable;
+use super::parts::{ProcessState, forget_former_breakers, written};
 use super::{Program, worker};
 use crate::admin::{ReloadRequest, Reloaded};
 use crate::config::{Changes, ProcessRole, Settings};
-use crate::database::{Pools, begin, single, with_timeout};
+use crate::database::{begin, single, with_timeout};
 use crate::deliver::Worker;
 use crate::handler::Handler;
-use crate::in_force::own_process::OwnProcess;
 use crate::in_force::report::{self, Notice};
 use crate::in_force::{self, FileSettings};
 use crate::store::audit::audit;
@@ -36,11 +34,9 @@ pub(super) struct Reload {
     pub(super) program: Program,
     /// The active configuration. The lock is held throughout a reload, so that only one reload runs at a time.
     pub(super) config: Mutex<Settings>,
-    pub(super) pools: Pools,
-    pub(super) reloadable: Reloadable,
+    pub(super) process: Arc<ProcessState>,
     /// The worker, if this process has one.
     pub(super) worker: Option<Arc<Worker>>,
-    pub(super) own: Arc<OwnProcess>,
 }
 
 impl Reload {
@@ -74,7 +70,7 @@ impl Reload {
         let AcceptedConfig { config: next, handlers, .. } = accepted;
         let changes = config.changes_to(&next).map_err(Error::configuration)?;
         let mut warnings = self.consequences(&config, &next, asked.yes).await?;
-        let mut own = self.own.lock().await;
+        let mut own = self.process.own.lock().await;
         if asked.force || !changes.lines.is_empty() {
             let file = written(&next, &handlers);
             let declared = self.declare((&*config, &next), (&file, &handlers), &changes, (actor, asked.force));
@@ -89,7 +85,7 @@ impl Reload {
             tracing::warn!(by = actor, "config.consequence: {warning}");
         }
         // The reload has happened, so a failure from here on must not be reported as its refusal.
-        let verdict = with_timeout(TIME_LIMIT, self.own.judge(&mut own)).await.ok();
+        let verdict = with_timeout(TIME_LIMIT, self.process.own.judge(&mut own)).await.ok();
         match &verdict {
             Some(verdict) => warnings.extend(verdict.notices.iter().map(Notice::line)),
             None => warnings.push("the database did not say whether this file is in force: reload again".to_owned()),
@@ -108,7 +104,7 @@ impl Reload {
         let mut found = before.consequences_of(next);
         let sources: Vec<String> = found.iter().filter_map(|one| one.source.clone()).collect();
         if !sources.is_empty() {
-            let used = async { configuration::used(&mut *single(&self.pools.operator).await?, &sources).await };
+            let used = async { configuration::used(&mut *single(&self.process.pools.operator).await?, &sources).await };
             let used = with_timeout(TIME_LIMIT, used).await;
             let used =
                 used.map_err(Error::database("the database did not say which sources are in use: reload again"))?;
@@ -135,7 +131,7 @@ impl Reload {
         changes: &Changes,
         (actor, force): (&str, bool),
     ) -> sqlx::Result<()> {
-        let mut tx = begin(&self.pools.operator).await?;
+        let mut tx = begin(&self.process.pools.operator).await?;
         in_force::put(&mut tx, file, force).await?;
         let mut removed = if force { report::lost_sources(&mut tx).await? } else { Vec::new() };
         if config.server.roles.contains(&ProcessRole::Ingest) {
@@ -158,14 +154,13 @@ impl Reload {
     }
 
     fn replace(&self, config: &Settings, handlers: Vec<Handler>, changes: &Changes) {
-        let Reloadable { settings, endpoints, .. } = &self.reloadable;
         if let Some(worker) = &self.worker {
             worker.breakers.follow(worker::policy(&config.breaker));
             let handlers = handlers.into_iter().map(|handler| worker::limited(handler, config)).collect();
             worker.set_handlers(handlers, &changes.forwards, config.registry.release, config.fingerprint());
             worker.wake.notify_local();
         }
-        endpoints.replace(config, &changes.sources);
-        settings.store(Arc::new(admin::Settings::of(config)));
+        self.process.endpoints.replace(config, &changes.sources);
+        self.process.api_settings.store(Arc::new(admin::Settings::of(config)));
     }
 }

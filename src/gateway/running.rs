@@ -16,7 +16,6 @@ use crate::admin::ReloadRequest;
 use crate::database::{query, with_timeout};
 use crate::deliver::Worker;
 use crate::store::workers;
-use crate::telemetry::traces::Tracer;
 
 /// The timeout for deleting the worker's row at shutdown. It applies even if `server.shutdown_grace` is shorter.
 const LEAVING: Duration = Duration::from_secs(5);
@@ -38,7 +37,6 @@ pub struct Running {
     pub(super) ingest: Option<JoinHandle<()>>,
     pub(super) operator: Option<JoinHandle<()>>,
     pub(super) reload: Option<Arc<Reload>>,
-    pub(super) tracer: Option<Tracer>,
     worker: Option<(Arc<Worker>, JoinHandle<()>)>,
     background: JoinSet<()>,
     /// Cancelled as soon as any role's task exits or panics.
@@ -65,7 +63,6 @@ impl Running {
             ingest: None,
             operator: None,
             reload: None,
-            tracer: None,
             worker: None,
             background: JoinSet::new(),
             stopped: CancellationToken::new(),
@@ -195,7 +192,7 @@ impl Running {
         ended("worker", working).await;
         self.stop_operator.cancel();
         ended("operator", self.operator.take()).await;
-        if let Some(tracer) = self.tracer.take() {
+        if let Some(tracer) = self.reload.as_ref().and_then(|reload| reload.process.tracer.as_ref()) {
             tracer.flush().await;
         }
         self.background.shutdown().await;
@@ -208,7 +205,7 @@ impl Running {
             tracing::warn!(%error, "worker.leave_failed: its row goes when its lease is over");
         }
         if let Some(reload) = &self.reload
-            && let Err(error) = with_timeout(LEAVING, reload.own.leave()).await
+            && let Err(error) = with_timeout(LEAVING, reload.process.own.leave()).await
         {
             tracing::debug!(%error, "process.leave_failed: its row stops counting in a few seconds");
         }

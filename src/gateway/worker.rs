@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::process_state::ProcessState;
+use super::parts::ProcessState;
 use super::running::Running;
 use crate::config::{self, Settings};
 use crate::deliver::{self, Worker};

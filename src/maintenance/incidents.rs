@@ -10,7 +10,7 @@ use chrono::SecondsFormat;
 use serde_json::{Value, json};
 use sqlx::PgPool;
 
-use crate::attention::{self, Finding, Process};
+use crate::attention::{self, Finding};
 use crate::config::builtin_source;
 use crate::database::{begin, query, single, with_timeout};
 use crate::receive::release::Receiving;
@@ -24,12 +24,11 @@ const TIME_LIMIT: Duration = Duration::from_secs(30);
 /// Checks for problems until the future is dropped. If this process receives webhooks, it also records the problems as
 /// deliveries. Also examines this process's database timeouts, which may be a problem too.
 pub(crate) async fn watch(pool: PgPool, receiving: Receiving) {
-    let process = Process { receiving };
     let report = async {
         let mut tick = tokio::time::interval(POLL);
         loop {
             tick.tick().await;
-            outage::noted("incidents", &with_timeout(TIME_LIMIT, detect_and_report(&pool, &process)).await);
+            outage::noted("incidents", &with_timeout(TIME_LIMIT, detect_and_report(&pool, &receiving)).await);
         }
     };
     tokio::join!(report, outage::examine(pool.clone()));
@@ -38,14 +37,13 @@ pub(crate) async fn watch(pool: PgPool, receiving: Receiving) {
 /// Finds and reports problems. Transaction: all current problems are stored together. Each problem's event is then
 /// recorded separately, like a webhook. After a crash, the next check records the events that are not marked as
 /// reported. An event that was already recorded before the crash has the same id, so it is detected as a duplicate.
-async fn detect_and_report(pool: &PgPool, process: &Process) -> sqlx::Result<()> {
-    let receiving = &process.receiving;
+async fn detect_and_report(pool: &PgPool, receiving: &Receiving) -> sqlx::Result<()> {
     if !store::are_wanted(&mut *single(pool).await?, builtin_source::SOURCE).await? {
         return Ok(());
     }
     let mut tx = begin(pool).await?;
     store::hear(&mut tx, &receiving.heard()).await?;
-    let events = attention::find(&mut tx, process).await?.into_iter().filter(|finding| finding.is_event);
+    let events = attention::find(&mut tx, receiving).await?.into_iter().filter(|finding| finding.is_event);
     let found: Vec<Problem> = events.map(problem).collect();
     store::note(&mut tx, &found).await?;
     store::forget(&mut tx).await?;

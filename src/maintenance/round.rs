@@ -1,23 +1,44 @@
 //! Runs the slow maintenance tasks, and stores which of them failed, so that every process can report it.
 
-use sqlx::PgPool;
+use std::sync::Arc;
+use std::time::Duration;
 
-use super::{TIME_LIMIT, noted};
-use crate::database::{query, with_timeout, without_rows};
+use futures_util::FutureExt as _;
+use sqlx::PgPool;
+use tokio::sync::Notify;
+use tokio::time::interval;
+
+use super::{TIME_LIMIT, held_days, kept_days, noted, retention};
+use crate::config::Retention;
+use crate::database::{begin, partition_creation, query, single, with_timeout, without_rows};
+use crate::sealing::DataKeys;
 use crate::sqlstate::ErrorClass;
 use crate::store::failing_steps::{self, FailingStep};
-use crate::telemetry::outage;
+use crate::store::{breakers, compensations, configuration, erasures, lanes, refusals, request_keys};
+use crate::telemetry::{self, outage};
+
+/// The interval between runs of the slower maintenance tasks.
+const SLOW: Duration = Duration::from_secs(60);
+/// How long an unused circuit breaker's row is kept after its open period has ended. This exceeds the longest default
+/// retry delay (`backoff_cap`), so the row still exists when a waiting job is retried.
+const UNUSED_BREAKER: Duration = Duration::from_secs(2 * 3600);
+const LANES_A_BATCH: u64 = 1000;
+const COUNTERS_A_BATCH: i64 = 500;
+const REFUSALS_A_BATCH: u64 = 1000;
+const JOBS_A_BATCH: i64 = 1000;
+/// The maximum number of batches of idle lanes to delete per tick, so that the other maintenance tasks get their turn.
+const LANE_BATCHES: u32 = 20;
 
 /// The outcomes of one run of the tasks.
 #[derive(Debug, Default)]
-pub(super) struct Round {
+struct Round {
     passed: Vec<&'static str>,
     failed: Vec<FailingStep>,
 }
 
 impl Round {
     /// Runs a task with a timeout, and logs the result. An outage of the database says nothing about the task.
-    pub(super) async fn run<T>(&mut self, task: &'static str, work: impl Future<Output = sqlx::Result<T>>) {
+    async fn run<T>(&mut self, task: &'static str, work: impl Future<Output = sqlx::Result<T>>) {
         let outcome = with_timeout(TIME_LIMIT, work).await;
         outage::noted(task, &outcome);
         let Err(error) = outcome else { return self.passed.push(task) };
@@ -27,8 +48,113 @@ impl Round {
         }
     }
 
-    pub(super) async fn end(self, pool: &PgPool) {
+    async fn end(self, pool: &PgPool) {
         let stored = query(pool, async |conn| failing_steps::store(conn, &self.passed, &self.failed).await);
         noted("failing_steps", stored).await;
     }
+}
+
+/// Runs a round at each tick, and whenever the retention in force has changed.
+pub(super) async fn run_forever(pool: &PgPool, data_keys: &Arc<DataKeys>, retention_changed: &Notify) {
+    let mut tick = interval(SLOW);
+    let mut sweep = retention::Sweep::default();
+    let mut kept = kept_days::KeptDays::default();
+    let mut held = held_days::HeldDays::new(data_keys);
+    // The first run covers the changes until now.
+    retention_changed.notified().now_or_never();
+    loop {
+        tokio::select! {
+            _ = tick.tick() => {}
+            () = retention_changed.notified() => {}
+        }
+        let mut round = Round::default();
+        // A failed task does not stop the others.
+        round.run("partitions", partition_creation::ensure(pool)).await;
+        round.run("lanes", async { purge_lanes(pool, in_force(pool).await?.receipts).await }).await;
+        round.run("breakers", query(pool, async |conn| breakers::forget_unused(conn, UNUSED_BREAKER).await)).await;
+        round.run("audit", correct_lane_counters(pool)).await;
+        round.run("retired", crate::operations::handlers::retire::sweep(pool)).await;
+        round.run("compensations", publish_compensations(pool)).await;
+        let days = async { retention::drop_days(pool, &in_force(pool).await?, &mut kept, &mut held).await };
+        round.run("days", days).await;
+        round.run("refusals", async { purge_refusals(pool, &in_force(pool).await?).await }).await;
+        round.run("calls", async { retention::purge_calls(pool, in_force(pool).await?.receipts).await }).await;
+        round.run("erasures", async { keep_erasures(pool, in_force(pool).await?.receipts).await }).await;
+        round.run("request_keys", async { purge_request_keys(pool, in_force(pool).await?.receipts).await }).await;
+        round.run("guards", async { retention::purge_guards(pool, in_force(pool).await?.receipts).await }).await;
+        round.run("receipts", async { sweep.receipts(pool, in_force(pool).await?.receipts).await }).await;
+        round.end(pool).await;
+    }
+}
+
+/// Reads the retention in force. Each task that deletes reads it anew, because an earlier task may have taken a minute.
+async fn in_force(pool: &PgPool) -> sqlx::Result<Retention> {
+    Ok(configuration::limits(&mut *single(pool).await?).await?.retention())
+}
+
+/// Publishes the missing compensations of dead jobs. Compensations are normally published when a job is marked dead. A
+/// compensation can be missing if, for example, a worker lost its claim and finished a durable step when the job was
+/// already dead. The transaction locks the dead jobs, so that an operator can't requeue them at the same time.
+async fn publish_compensations(pool: &PgPool) -> sqlx::Result<()> {
+    let mut tx = begin(pool).await?;
+    let jobs = compensations::left_behind(&mut tx, JOBS_A_BATCH).await?;
+    compensations::publish(&mut tx, &jobs).await?;
+    tx.commit().await
+}
+
+async fn keep_erasures(pool: &PgPool, age: Duration) -> sqlx::Result<()> {
+    let mut conn = single(pool).await?;
+    erasures::rescan_for_late(&mut conn).await?;
+    erasures::purge(&mut conn, age).await?;
+    conn.done().await
+}
+
+/// How long the response to an operator's request with an `Idempotency-Key` is kept for retries.
+const ANSWER_KEPT: Duration = Duration::from_secs(24 * 3600);
+
+async fn purge_request_keys(pool: &PgPool, age: Duration) -> sqlx::Result<()> {
+    let mut conn = single(pool).await?;
+    request_keys::forget_answers(&mut conn, ANSWER_KEPT).await?;
+    request_keys::purge(&mut conn, age.max(ANSWER_KEPT)).await?;
+    conn.done().await
+}
+
+async fn purge_refusals(pool: &PgPool, retention: &Retention) -> sqlx::Result<()> {
+    let limit = REFUSALS_A_BATCH as i64;
+    while query(pool, async |conn| refusals::purge(conn, retention, limit).await).await? >= REFUSALS_A_BATCH {}
+    Ok(())
+}
+
+async fn purge_lanes(pool: &PgPool, marked: Duration) -> sqlx::Result<()> {
+    for _ in 0..LANE_BATCHES {
+        let limit = LANES_A_BATCH as i64;
+        let purged = query(pool, async |conn| lanes::purge_idle(conn, lanes::IDLE_LANE, marked, limit).await).await?;
+        if purged < LANES_A_BATCH {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// Corrects and logs wrong counters. A counter can only be wrong because of a bug or a manual change to the tables.
+/// The counter decides whether a lane is claimed, so a wrong one could leave the lane's jobs stuck.
+/// Transaction: all corrections commit together.
+async fn correct_lane_counters(pool: &PgPool) -> sqlx::Result<()> {
+    let mut tx = begin(pool).await?;
+    let suspects = lanes::miscounted(&mut tx, COUNTERS_A_BATCH).await?;
+    if suspects.is_empty() {
+        return Ok(());
+    }
+    let repaired = lanes::recount(&mut tx, &suspects).await?;
+    tx.commit().await?;
+    for lane in &repaired {
+        metrics::counter!(telemetry::LANES_REPAIRED).increment(1);
+        tracing::error!(
+            subscription = lane.subscription,
+            pending = lane.pending,
+            counted = lane.counted,
+            "lane.repaired"
+        );
+    }
+    Ok(())
 }

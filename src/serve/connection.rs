@@ -3,7 +3,6 @@
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
@@ -40,10 +39,7 @@ pub(super) struct Connections {
     http: auto::Builder<TokioExecutor>,
     tls: Option<TlsAcceptor>,
     router: Router,
-    max_head: usize,
-    header_timeout: Duration,
-    stall_timeout: Duration,
-    keep_alive: Duration,
+    settings: config::Server,
     stop: CancellationToken,
 }
 
@@ -70,21 +66,13 @@ impl Connections {
             // clients that never finish sending their headers. Neither kind replies to a ping.
             .keep_alive_interval(settings.header_timeout)
             .keep_alive_timeout(settings.header_timeout);
-        Self {
-            http,
-            tls: certificates.map(|certificates| certificates.acceptor()),
-            router,
-            max_head: settings.max_head,
-            header_timeout: settings.header_timeout,
-            stall_timeout: settings.stall_timeout,
-            keep_alive: settings.keep_alive,
-            stop,
-        }
+        let tls = certificates.map(|certificates| certificates.acceptor());
+        Self { http, tls, router, settings: settings.clone(), stop }
     }
 
     /// Serves requests on one connection until either side closes the connection or the gateway stops.
     pub(super) async fn converse(self: Arc<Self>, stream: TcpStream, peer: SocketAddr, slot: ConnectionSlot) {
-        let progress = Arc::new(Progress::new());
+        let progress = Arc::new(Progress::default());
         let close = self.stop.child_token();
         tokio::select! {
             // Polled in this order, so that an answer that is ready is sent before the connection is closed.
@@ -106,7 +94,7 @@ impl Connections {
                 }
             },
         };
-        let wire = TimedStream::new(io, Arc::clone(progress), self.stall_timeout);
+        let wire = TimedStream::new(io, Arc::clone(progress), self.settings.stall_timeout);
         let service =
             hyper::service::service_fn(|request| self.respond(peer, &line, progress.begin(&request), request));
         let connection = self.http.serve_connection(TokioIo::new(wire), service);
@@ -136,8 +124,8 @@ impl Connections {
         loop {
             let phase = *phases.borrow_and_update();
             let (time_limit, reason) = match phase {
-                Phase::Head => (self.header_timeout, "slow_head"),
-                Phase::Idle => (self.keep_alive, "idle"),
+                Phase::Head => (self.settings.header_timeout, "slow_head"),
+                Phase::Idle => (self.settings.keep_alive, "idle"),
                 Phase::Busy(_) => {
                     let _ = phases.changed().await;
                     continue;
@@ -210,6 +198,6 @@ impl Connections {
         }
         // Enforce the header size limit again. hyper checks it only between reads, so it misses oversized headers that
         // arrive in a single read.
-        (head.size() > self.max_head).then_some(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE)
+        (head.size() > self.settings.max_head).then_some(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE)
     }
 }

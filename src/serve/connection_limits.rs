@@ -5,11 +5,15 @@ use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio_util::sync::CancellationToken;
 
 use super::Peer;
 use crate::config::Network;
 use crate::lock::locked;
+
+/// The number of file descriptors reserved for database connections, files and outgoing requests.
+const OTHERS: u64 = 256;
 
 /// The connection slots of one listener.
 #[derive(Debug)]
@@ -36,24 +40,6 @@ struct WaitingConnection {
     eviction: CancellationToken,
 }
 
-/// Why a connection was refused: a limit is reached, and no idle connection can be evicted.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Crowded {
-    /// The limit for one peer is reached.
-    OfPeer,
-    InAll,
-}
-
-impl Crowded {
-    /// The label used in metrics.
-    pub(super) fn as_str(self) -> &'static str {
-        match self {
-            Self::OfPeer => "crowded_peer",
-            Self::InAll => "crowded",
-        }
-    }
-}
-
 /// The slot that one connection occupies.
 #[derive(Debug)]
 pub(super) struct ConnectionSlot {
@@ -73,16 +59,17 @@ impl ConnectionSlots {
         Self { most, most_of_one, trusted, inner: Mutex::default() }
     }
 
-    pub(super) fn take(self: &Arc<Self>, address: IpAddr) -> Result<ConnectionSlot, Crowded> {
+    /// Fails if a limit is reached and no idle connection can be evicted. The error is the reason as a metric label.
+    pub(super) fn take(self: &Arc<Self>, address: IpAddr) -> Result<ConnectionSlot, &'static str> {
         let trusted = self.trusted.iter().any(|network| network.contains(address));
         let peer = (!trusted).then(|| Peer::from(address));
         let mut inner = locked(&self.inner);
         let of_peer = peer.and_then(|peer| inner.of_peer.get(&peer)).copied().unwrap_or_default();
         if of_peer >= self.most_of_one && !inner.evict_idle(|waiting| waiting.peer == peer) {
-            return Err(Crowded::OfPeer);
+            return Err("crowded_peer");
         }
         if inner.taken >= self.most && !inner.evict_idle(|_| true) {
-            return Err(Crowded::InAll);
+            return Err("crowded");
         }
         inner.taken += 1;
         if let Some(peer) = peer {
@@ -98,13 +85,9 @@ impl ConnectionSlots {
 impl Inner {
     /// Evicts the longest-idle connection that matches `of`. Returns `false` if there is none.
     fn evict_idle(&mut self, of: impl Fn(&WaitingConnection) -> bool) -> bool {
-        let Some(number) = self.waiting.iter().find(|(_, waiting)| of(waiting)).map(|(number, _)| *number) else {
-            return false;
-        };
-        if let Some(waiting) = self.waiting.remove(&number) {
-            waiting.eviction.cancel();
-            self.free(waiting.peer);
-        }
+        let Some((_, idle)) = self.waiting.extract_if(.., |_, waiting| of(waiting)).next() else { return false };
+        idle.eviction.cancel();
+        self.free(idle.peer);
         true
     }
 
@@ -156,6 +139,25 @@ impl Drop for ConnectionSlot {
     }
 }
 
+/// Caps `connections` to fit the process's file descriptor limit. First raises the soft limit to the hard limit,
+/// because many systems default to 1024 but allow far more.
+pub(super) fn enough_for(connections: usize) -> usize {
+    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+    let raised = current != maximum && setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).is_ok();
+    let limit = if raised { maximum } else { current };
+    // An unlimited number of descriptors is reported as `None`.
+    let Some(limit) = limit else { return connections };
+    let possible = usize::try_from(limit.saturating_sub(OTHERS).max(1)).unwrap_or(usize::MAX);
+    if possible < connections {
+        tracing::warn!(
+            possible,
+            "listener.few_descriptors: `server.connections` is {connections} and this process may open {limit} files; raise \
+             its limit (`ulimit -n`, LimitNOFILE)"
+        );
+    }
+    connections.min(possible)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -176,7 +178,7 @@ mod tests {
     fn the_longest_waiting_gives_way_and_a_request_does_not() {
         let slots = slots(3, 3);
         let [busy, first, second] = [ONE, OTHER, ONE].map(|address| slots.take(address).unwrap());
-        assert_eq!(slots.take(OTHER).unwrap_err(), Crowded::InAll, "nobody waits");
+        assert_eq!(slots.take(OTHER).unwrap_err(), "crowded", "nobody waits");
         let (second_waits, _first_waits) = (second.wait(), first.wait());
         let fourth = slots.take(OTHER).unwrap();
         assert_eq!([is_evicted(&busy), is_evicted(&first), is_evicted(&second)], [false, false, true]);
@@ -193,7 +195,7 @@ mod tests {
         let other = slots.take(OTHER).unwrap();
         let _other_waits = other.wait();
         let [first, _second] = [ONE, ONE].map(|address| slots.take(address).unwrap());
-        assert_eq!(slots.take(ONE).unwrap_err(), Crowded::OfPeer);
+        assert_eq!(slots.take(ONE).unwrap_err(), "crowded_peer");
         let _first_waits = first.wait();
         let _third = slots.take(ONE).unwrap();
         assert!(is_evicted(&first) && !is_evicted(&other));

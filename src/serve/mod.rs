@@ -5,7 +5,6 @@
 
 mod connection;
 mod connection_limits;
-mod descriptors;
 mod frames;
 mod framing;
 mod hang_up;
@@ -18,7 +17,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::Router;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -42,7 +41,7 @@ pub(crate) async fn serve(
     certificates: Option<Arc<Certificates>>,
     stop: CancellationToken,
 ) {
-    let most = descriptors::enough_for(settings.connections);
+    let most = connection_limits::enough_for(settings.connections);
     let slots = Arc::new(ConnectionSlots::new(most, settings.connections_per_peer, settings.trusted_proxies.clone()));
     let connections = Arc::new(Connections::new(router, settings, certificates, stop.clone()));
     let served = TaskTracker::new();
@@ -64,23 +63,19 @@ pub(crate) async fn serve(
         };
         match slots.take(peer.ip()) {
             Ok(slot) => {
-                disable_nagle(&stream);
+                // Turn off Nagle's algorithm, which would delay small responses.
+                if let Err(error) = stream.set_nodelay(true) {
+                    tracing::debug!(%error, "listener.nodelay_failed");
+                }
                 served.spawn(Arc::clone(&connections).converse(stream, peer, slot));
             }
-            Err(crowded) => cut_off(crowded.as_str()),
+            Err(reason) => cut_off(reason),
         }
     }
     drop(listener);
     served.close();
     if tokio::time::timeout(settings.shutdown_grace, served.wait()).await.is_err() {
         tracing::warn!("listener.grace_over: requests were still running after `server.shutdown_grace`");
-    }
-}
-
-/// Turns off Nagle's algorithm, which would delay small responses.
-fn disable_nagle(stream: &TcpStream) {
-    if let Err(error) = stream.set_nodelay(true) {
-        tracing::debug!(%error, "listener.nodelay_failed");
     }
 }
 

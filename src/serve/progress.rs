@@ -15,10 +15,11 @@ use super::framing::Framing;
 use crate::lock::locked;
 
 /// The state of a connection, which decides its timeout.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Phase {
     /// Waiting for a request's headers. This phase starts when the client connects, and again at the first byte of each
     /// later HTTP/1 request.
+    #[default]
     Head,
     /// The connection is serving the given number of requests.
     Busy(usize),
@@ -27,7 +28,7 @@ pub(super) enum Phase {
 }
 
 /// Tracks whether a connection is reading headers, serving requests or idle.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Progress {
     phase: watch::Sender<Phase>,
     framing: Mutex<Framing>,
@@ -45,15 +46,6 @@ pub(super) struct Begun {
 }
 
 impl Progress {
-    pub(super) fn new() -> Self {
-        Self {
-            phase: watch::Sender::new(Phase::Head),
-            framing: Mutex::default(),
-            frames: Mutex::default(),
-            unread: AtomicBool::new(false),
-        }
-    }
-
     pub(super) fn follow(&self) -> watch::Receiver<Phase> {
         self.phase.subscribe()
     }

@@ -3,7 +3,7 @@
 use super::api::Attention;
 use super::health;
 use crate::api::{ApiError, Json, JsonResult, Operator, OperatorState, Routes};
-use crate::attention::{self, Finding, Process};
+use crate::attention::{self, Finding};
 use crate::receive::intake::LogStatus;
 
 #[rustfmt::skip]
@@ -25,7 +25,7 @@ pub(crate) async fn findings(operator: &Operator) -> sqlx::Result<Vec<Finding>> 
     let mut found: Vec<Finding> = obstacles.iter().map(|(name, why)| Finding::of_check(name, why)).collect();
     let mut reading = operator.read().await?;
     found.extend(attention::no_worker(&mut reading, operator.lease).await?);
-    found.extend(attention::find(&mut reading, &Process { receiving: operator.receiving.clone() }).await?);
+    found.extend(attention::find(&mut reading, &operator.receiving).await?);
     found.sort_by_key(Finding::rank);
     Ok(found)
 }
