@@ -163,15 +163,16 @@ pub(crate) async fn declare_on(
     // the old file, from the intake log or from the quarantine. Only a file that declares the handler decides this.
     let keeps = |pair: &Pair| {
         let is_declared = pair.release == release && handlers.iter().any(|handler| handler.name == pair.handler_name);
-        !is_declared || is_renamed(pair, in_file)
+        !is_declared || !renamed_to(pair, in_file).is_empty()
     };
-    let (matched_sources, matched_handlers): (Vec<i32>, Vec<i32>) = store::pairs(&mut *tx)
-        .await?
-        .into_iter()
+    let pairs = store::pairs(&mut *tx).await?;
+    let (matched_sources, matched_handlers): (Vec<i32>, Vec<i32>) = pairs
+        .iter()
         .filter(|pair| takes(&pair.sources, &pair.source_name) || pair.is_subscribed && keeps(pair))
         .map(|pair| (pair.source, pair.handler))
         .unzip();
     changed |= store::subscribe(&mut *tx, &matched_sources, &matched_handlers).await?;
+    inherit_pauses(&mut *tx, &pairs, in_file).await?;
     // Apply existing pauses to new subscriptions. A pause can cover a source, a handler, or all jobs.
     pauses::resolve(&mut *tx).await?;
     if changed {
@@ -180,13 +181,30 @@ pub(crate) async fn declare_on(
     Ok(())
 }
 
-/// Whether the pair's source has another name in a file: the file lacks it, and the handler takes a source with the same
-/// provider and tenant instead.
-fn is_renamed(pair: &Pair, in_file: &[SourceRow]) -> bool {
-    let is_alike = |source: &SourceRow| source.provider == pair.provider && source.tenant == pair.tenant;
-    !is_internal(&pair.source_name)
-        && in_file.iter().all(|source| source.name != pair.source_name)
-        && in_file.iter().any(|source| is_alike(source) && takes(&pair.sources, &source.name))
+/// The names that the pair's source may have been given in a file: if the file lacks it, the sources with the same
+/// provider and tenant that the handler takes instead.
+fn renamed_to<'f>(pair: &Pair, in_file: &'f [SourceRow]) -> Vec<&'f str> {
+    if is_internal(&pair.source_name) || in_file.iter().any(|source| source.name == pair.source_name) {
+        return Vec::new();
+    }
+    let alike = in_file.iter().filter(|source| source.provider == pair.provider && source.tenant == pair.tenant);
+    alike.map(|source| source.name.as_str()).filter(|name| takes(&pair.sources, name)).collect()
+}
+
+/// Copies the pauses of a renamed source to its new name. `pairs` were read before the new subscriptions were made. Only
+/// these inherit, so a pause that the operator has lifted since does not come back.
+async fn inherit_pauses(tx: &mut PgConnection, pairs: &[Pair], in_file: &[SourceRow]) -> sqlx::Result<()> {
+    for old in pairs.iter().filter(|pair| pair.is_subscribed && pair.is_paused) {
+        let names = renamed_to(old, in_file);
+        let is_heir =
+            |new: &&Pair| new.handler == old.handler && !new.is_subscribed && names.contains(&new.source_name.as_str());
+        for new in pairs.iter().filter(is_heir) {
+            // A source that has handlers already is not new, and they must keep running.
+            let is_new_source = !pairs.iter().any(|pair| pair.source == new.source && pair.is_subscribed);
+            pauses::inherit(&mut *tx, old.source, new.source, new.handler, is_new_source).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns the `from` patterns of the handlers that keep `source` as the old name of a renamed source. They match its

@@ -20,7 +20,11 @@ impl Settings {
         let mut found = Vec::new();
         for (name, before) in self.sources.iter().filter(|(_, source)| source.enabled && runs(ProcessRole::Ingest)) {
             let change = match next.sources.get(name) {
-                None => Some((true, "is removed or renamed, so its senders get 404")),
+                None => Some((
+                    true,
+                    "is removed or renamed, so its senders get 404 (events under a new name can overtake its queued \
+                     jobs: to keep their order, let its lanes drain first)",
+                )),
                 Some(after) => of_source((self, before), (next, after)),
             };
             found.extend(change.map(|(needs_yes, what)| Consequence {

@@ -86,6 +86,36 @@ pub(crate) async fn lift(conn: &mut PgConnection, scope: Scope<'_>) -> sqlx::Res
     Ok(done.rows_affected() > 0)
 }
 
+/// Copies the pause of a handler's subscription from the source `old` to the source `new`, and with `whole_source` also
+/// the pause of the source itself. The caller must have locked the registry.
+pub(crate) async fn inherit(
+    conn: &mut PgConnection,
+    old: i32,
+    new: i32,
+    handler: i32,
+    whole_source: bool,
+) -> sqlx::Result<()> {
+    raise(&mut *conn).await?;
+    sqlx::query(
+        "with of_source as (
+             update hookgate.sources n
+                set paused_at = o.paused_at, paused_by = o.paused_by, paused_reason = o.paused_reason
+               from hookgate.sources o
+              where $4 and o.id = $1 and n.id = $2 and n.paused_at is null)
+         update hookgate.subscriptions n
+            set paused_at = o.paused_at, paused_by = o.paused_by, paused_reason = o.paused_reason
+           from hookgate.subscriptions o
+          where o.source = $1 and n.source = $2 and o.handler = $3 and n.handler = $3 and n.paused_at is null",
+    )
+    .bind(old)
+    .bind(new)
+    .bind(handler)
+    .bind(whole_source)
+    .execute(conn)
+    .await?;
+    Ok(())
+}
+
 /// Updates `subscriptions.paused` from the pauses of all scopes. Writes only the rows that change.
 pub(crate) async fn resolve(conn: &mut PgConnection) -> sqlx::Result<()> {
     sqlx::query(

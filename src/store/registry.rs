@@ -157,13 +157,16 @@ pub(crate) struct Pair {
     /// The release that declared the handler.
     pub(crate) release: i64,
     pub(crate) is_subscribed: bool,
+    /// Whether the source or the subscription has a pause of its own.
+    pub(crate) is_paused: bool,
 }
 
 /// Every combination of a source and a handler that is not retired, whichever gateway declared them.
 pub(crate) async fn pairs(conn: &mut PgConnection) -> sqlx::Result<Vec<Pair>> {
     sqlx::query_as(
         "select s.id as source, s.name as source_name, s.provider, s.tenant, h.id as handler, h.name as handler_name,
-                h.sources, h.release, coalesce(u.active, false) as is_subscribed
+                h.sources, h.release, coalesce(u.active, false) as is_subscribed,
+                coalesce(s.paused_at, u.paused_at) is not null as is_paused
            from hookgate.sources s cross join hookgate.handlers h
            left join hookgate.subscriptions u on u.source = s.id and u.handler = h.id
           where h.retired_at is null

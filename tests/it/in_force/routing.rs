@@ -93,7 +93,8 @@ async fn a_source_with_senders_goes_only_on_purpose() {
     assert_eq!(gateway.ask("status").code, 0);
     gateway.reload(SHOP);
     gateway.place.write("");
-    assert!(gateway.ask("reload --yes").text.contains("senders get 404"));
+    let removed = gateway.ask("reload --yes");
+    assert!(removed.text.contains("senders get 404") && removed.text.contains("lanes drain first"), "{removed:?}");
     assert_eq!(gateway.ask("status").code, 0);
 }
 
@@ -171,4 +172,23 @@ async fn a_replay_gives_a_handler_no_event_of_a_source_that_it_has_left() {
     gateway.ask(&format!("replay {}", later.id()));
     let pool = database.pool().await;
     assert_eq!((count(&pool, "jobs").await, count(&pool, "attempts").await), (0, 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_renamed_source_inherits_its_pauses_once() {
+    for scope in ["", "--handler app"] {
+        let (database, mut destination) = (database().await, Destination::answering(&[]).await);
+        let (pool, url) = (database.pool().await, destination.url());
+        let file = |source: &str| SHOP.replace("shop", source) + &forward("app", source, "push", &url);
+        let gateway = Served::start(&database, &file("old"));
+        assert_eq!(gateway.ask(&format!("pause --source old {scope}")).code, 0);
+        assert_eq!(gateway.reload(&file("new")).code, 0);
+        assert_eq!(count(&pool, "subscriptions where paused").await, 2, "{scope}");
+        assert_eq!(gateway.json(&format!("resume --source new {scope}"))["changed"], true, "{scope}");
+        gateway.stop();
+
+        let gateway = Served::start(&database, &file("new"));
+        gateway.send("new", "1", "push").await;
+        assert_eq!(destination.next().await.header("x-github-delivery").as_deref(), Some("1"));
+    }
 }
