@@ -151,3 +151,20 @@ fn a_listener_on_every_address_is_reached_on_loopback() {
     assert_eq!(url("[::]:8080"), "http://[::1]:8080/");
     assert_eq!(url("192.0.2.1:80"), "http://192.0.2.1/");
 }
+
+#[test]
+fn an_erasure_by_the_provider_s_id_says_which_id_it_takes() {
+    let refused = parsed("hookgate erase --id evt_12").unwrap_err().to_string();
+    assert!(refused.contains("hookgate's id") && refused.contains("deliveries list --id"), "{refused}");
+}
+
+#[test]
+fn only_the_options_that_find_the_api_are_under_its_heading() {
+    let mut commands = vec![definition()];
+    while let Some(command) = commands.pop() {
+        for option in command.get_arguments().filter(|option| option.get_help_heading() == Some("Operator API")) {
+            assert!(matches!(option.get_long(), Some("api" | "token-env")), "{}: {option:?}", command.get_name());
+        }
+        commands.extend(command.get_subcommands().cloned());
+    }
+}

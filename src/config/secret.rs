@@ -197,9 +197,7 @@ impl Keyring<'_> {
                 Reference::File(path) => format!("the file {}", path.display()),
                 Reference::Literal => "the configuration".to_owned(),
             };
-            return Err(format!(
-                "`{setting}` is blank in {place}: anyone could sign with it; put the real secret there"
-            ));
+            return Err(format!("`{setting}` is blank in {place}: put the real value there"));
         }
         Ok(Secret { name: written.name, reference, value })
     }

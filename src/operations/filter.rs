@@ -200,8 +200,14 @@ pub(super) struct ScopeArgs {
     #[command(flatten)]
     filter: FilterArgs,
     /// The delivery with this id; may be given several times
-    #[arg(long = "id", value_name = "ID")]
+    #[arg(long = "id", value_name = "ID", value_parser = delivery_id)]
     ids: Vec<Uuid>,
+}
+
+fn delivery_id(text: &str) -> Result<Uuid, &'static str> {
+    Uuid::parse_str(text).map_err(|_| {
+        "write hookgate's id of the delivery, not the provider's: `hookgate deliveries list --id PROVIDER_ID` shows it"
+    })
 }
 
 impl ScopeArgs {

@@ -20,15 +20,17 @@ const TOKEN: &str = "HOOKGATE_TOKEN";
 /// The API's maximum page size.
 const PAGE: usize = 200;
 
+/// Set on each option of [`Api`], because `next_help_heading` would also cover a command's later options.
+const HEADING: &str = "Operator API";
+
 /// How a command finds the operator API.
 #[derive(Debug, Clone, clap::Args)]
-#[command(next_help_heading = "Operator API")]
 pub(crate) struct Api {
     /// The URL of the gateway's operator listener [default: the configuration's server.operator]
-    #[arg(long, value_name = "URL")]
+    #[arg(long, value_name = "URL", help_heading = HEADING)]
     pub(crate) api: Option<Url>,
     /// The environment variable that holds the bearer token [default: HOOKGATE_TOKEN]
-    #[arg(long, value_name = "VARIABLE")]
+    #[arg(long, value_name = "VARIABLE", help_heading = HEADING)]
     pub(crate) token_env: Option<String>,
 }
 
@@ -209,6 +211,7 @@ pub(crate) fn http() -> Result<reqwest::Client, Failure> {
 fn refused(status: StatusCode, problem: Value) -> Failure {
     let said = |key: &str| problem.get(key).and_then(Value::as_str).map(str::to_owned);
     let sentence = said("detail").or_else(|| said("title")).unwrap_or_else(|| format!("the gateway answered {status}"));
+    let action = said("action").as_deref().and_then(without_http);
     let (exit, advice) = match status {
         StatusCode::UNAUTHORIZED => {
             let advice = format!("put an operator token into {TOKEN}, or name its variable with --token-env");
@@ -218,11 +221,18 @@ fn refused(status: StatusCode, problem: Value) -> Failure {
             let advice = "use a token with a higher role: read can only view; operate and admin can also make changes";
             (Exit::NotAllowed, Some(advice.to_owned()))
         }
-        StatusCode::NOT_FOUND => (Exit::NotFound, said("action")),
-        StatusCode::SERVICE_UNAVAILABLE => (Exit::Unreachable, said("action")),
-        _ => (Exit::No, said("action")),
+        StatusCode::NOT_FOUND => (Exit::NotFound, action),
+        StatusCode::SERVICE_UNAVAILABLE => (Exit::Unreachable, action),
+        _ => (Exit::No, action),
     };
     Failure { exit, sentence, advice }
+}
+
+/// The sentences of a problem's `action` that don't speak of HTTP, which the user of a command does not see.
+fn without_http(action: &str) -> Option<String> {
+    let is_of_http = |sentence: &str| sentence.contains("GET") || sentence.contains("header");
+    let kept: String = action.split_inclusive(". ").filter(|sentence| !is_of_http(sentence)).collect();
+    (!kept.is_empty()).then(|| kept.trim_end().to_owned())
 }
 
 async fn json<T: DeserializeOwned>(response: Response) -> Result<T, Failure> {
@@ -270,6 +280,14 @@ mod tests {
         for (status, exit) in exits {
             assert_eq!(refused(status, Value::Null).exit, exit, "{status}");
         }
+    }
+
+    #[test]
+    fn advice_about_http_is_left_out() {
+        let advice = |action: &str| refused(StatusCode::CONFLICT, json!({"action": action})).advice;
+        assert_eq!(advice("Read the current state with GET, and resolve the conflict."), None);
+        assert_eq!(advice("Retry later. GET /readyz shows which check fails.").as_deref(), Some("Retry later."));
+        assert_eq!(advice("Nothing has changed. Reload again.").as_deref(), Some("Nothing has changed. Reload again."));
     }
 
     #[test]

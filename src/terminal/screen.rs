@@ -55,10 +55,12 @@ impl Screen {
         }
     }
 
-    /// Writes bytes unchanged, with and without `--json`.
+    /// Writes bytes unchanged, with and without `--json`. A reader that stops early is not an error.
     pub(crate) fn bytes(&self, bytes: &[u8]) -> io::Result<()> {
         let mut out = io::stdout().lock();
-        out.write_all(bytes)?;
-        out.flush()
+        match out.write_all(bytes).and_then(|()| out.flush()) {
+            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
+            written => written,
+        }
     }
 }

@@ -45,7 +45,7 @@ pub(super) fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Failure>
     }
     if existing.has_source(name) {
         return Err(Failure::no(format!("{} has a [source.{name}] already", file.display()))
-            .advise("change it there, or choose another name with --name NAME"));
+            .advise("change it there, or choose another name with --name NAME; to print its full URL, set server.public_url first"));
     }
     let docs = provider.map_or("", |provider| provider.docs);
     let notes = provider.map(notes::notes).unwrap_or_default();
@@ -141,7 +141,7 @@ impl InitReport<'_> {
             for (tool, command) in tunnels(existing.ingest().port()) {
                 screen.line(format!("  {tool:<12} {command}"));
             }
-            screen.line("Set server.public_url to that host; then the same command prints the full URL.");
+            screen.line("Set server.public_url to that host. Once it is set, this command prints the full URL.");
         }
         // The printed instructions load the env file with the shell's `.` command. Prefix a relative path with `./`,
         // because that command would look for a bare file name in `PATH`.

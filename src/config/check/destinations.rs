@@ -32,6 +32,14 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
                  public addresses: if the host is in your network, add that network to `outbound.allow`"
             ));
         }
+        if let Some(subject) = &forward.subject
+            && subject.replace("{event}", "").replace("{source}", "").contains(['{', '}'])
+        {
+            found.warning(format!(
+                "`forward.{name}.subject` is \"{subject}\", and only {{event}} and {{source}} are replaced, so the \
+                 other braces are published as they are: check the spelling"
+            ));
+        }
         for setting in own(forward, config) {
             found.error(format!(
                 "`forward.{name}.to` is hookgate's own `{setting}`, so deliveries would be forwarded in a loop: \

@@ -38,7 +38,8 @@ fn breaker(config: &Settings, found: &mut Findings) {
 
 fn policy(section: &str, policy: &HandlerPolicy, config: &Settings, found: &mut Findings) {
     let grace = config.server.shutdown_grace;
-    if policy.timeout > grace {
+    // A shutdown does not interrupt a pull worker: its claim is stored in the database.
+    if policy.timeout > grace && !section.starts_with("pull.") {
         found.warning(format!(
             "`{section}.timeout` ({}) is longer than `server.shutdown_grace` ({}), so a shutdown can interrupt an \
              attempt and the job will run again: raise the grace or lower the timeout",

@@ -81,7 +81,11 @@ impl Run for Resume {
     async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
         let done =
             Client::connect(invocation, &self.api)?.post::<PauseChange>("resume", &self.what.request(None)).await?;
-        let what = if done.changed { "is resumed" } else { "was not paused" };
+        let what = match done.changed {
+            true if self.what.all && !done.pauses.is_empty() => "is resumed, except what has a pause of its own",
+            true => "is resumed",
+            false => "was not paused",
+        };
         print_result(invocation, &format!("{} {what}.", self.what.subject()), &done);
         Ok(Exit::Done)
     }

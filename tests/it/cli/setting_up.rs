@@ -43,6 +43,8 @@ fn loaded(folder: &Path) -> String {
 fn init_prints_the_full_url_once_the_public_host_is_known() {
     let folder = folder();
     assert_eq!(code(&run(folder.path(), "init github")), 0);
+    let early = run(folder.path(), "init github");
+    assert!(code(&early) == 1 && err(&early).contains("set server.public_url first"), "{}", err(&early));
     let file = folder.path().join("hookgate.toml");
     let text = std::fs::read_to_string(&file).expect("written");
     let text = format!("[server]\npublic_url = \"https://hooks.example.com\"\n{text}");
@@ -98,4 +100,13 @@ fn the_forward_in_the_readme_takes_the_event_that_it_sends() {
     let sent = readme.lines().find_map(|line| line.strip_prefix("hookgate send stripe ")).expect("an event");
     let event = sent.split(' ').next().expect("its type");
     assert!(forward.from.matches("stripe") && forward.events.iter().any(|pattern| pattern.matches(event)), "{event}");
+}
+
+/// `openapi` writes its bytes as `deliveries body` does, and more of them than a pipe holds.
+#[test]
+fn a_reader_that_stops_early_is_no_error() {
+    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_hookgate"));
+    let mut child = command.arg("openapi").stdout(std::process::Stdio::piped()).spawn().expect("runs");
+    drop(child.stdout.take());
+    assert!(child.wait().expect("ends").success());
 }

@@ -327,3 +327,20 @@ fn what_protects_a_weak_provider_quiets_its_warning() {
         assert!(!said, "{text}: {problems:?}");
     }
 }
+
+#[test]
+fn an_unknown_placeholder_in_a_subject_is_a_warning() {
+    let severities = |subject: &str| -> Vec<Severity> {
+        let forward = "[[forward]]\nname = 'stream'\nfrom = 'stripe'\nto = 'nats://127.0.0.1'";
+        let problems = found(&format!("{STRIPE}{forward}\nsubject = '{subject}'")).into_iter();
+        problems.filter(|(_, said)| said.contains("`forward.stream.subject`")).map(|(severity, _)| severity).collect()
+    };
+    assert_eq!(severities("hooks.{evnt}"), [Severity::Warning]);
+    assert!(severities("hooks.{source}.{event}").is_empty());
+}
+
+#[test]
+fn a_pull_timeout_may_be_longer_than_the_shutdown_grace() {
+    let problems = found(&format!("{STRIPE}[[pull]]\nname = 'jobs'\nfrom = 'stripe'\ntimeout = '2m'"));
+    assert!(problems.iter().all(|(_, said)| !said.contains("shutdown_grace")), "{problems:?}");
+}

@@ -168,3 +168,9 @@ fn a_sealing_key_is_32_bytes_in_base64_and_never_shown() {
         assert!(refused.contains(named) && refused.contains("openssl rand -base64 32"), "{refused}");
     }
 }
+
+#[test]
+fn a_blank_database_url_is_not_called_a_signing_secret() {
+    let refused = load("[database]\nurl = { env = 'URL' }", &[("URL", "")]).unwrap_err().to_string();
+    assert!(refused.contains("`database.url` is blank") && !refused.contains("sign"), "{refused}");
+}

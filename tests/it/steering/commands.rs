@@ -48,7 +48,10 @@ async fn an_operator_pauses_looks_cancels_hands_over_and_retires_from_the_comman
     assert_eq!((code, &answer["cancelled"], unfinished(&pool).await), (0, &Value::from(3), 3));
 
     let (code, out, _) = run(&gateway, "resume --all").await;
-    assert!(code == 0 && out.contains("Everything is resumed.") && out.contains("handler old on source"), "{out}");
+    assert!(
+        code == 0 && out.contains("Everything is resumed, except") && out.contains("handler old on source"),
+        "{out}"
+    );
     let (code, out, _) = run(&gateway, "handlers redrive old --to new").await;
     assert_eq!(
         (code, out.as_str()),
