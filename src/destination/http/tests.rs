@@ -150,7 +150,7 @@ async fn after_a_429_nothing_is_sent_for_as_long_as_it_asks() {
     let mut next = context(sample());
     let error = forward.run(&mut next).await.expect_err("the pause is not over");
     assert!(matches!(error.outcome(), Outcome::Deferred { wait } if wait > Duration::from_secs(60)), "{error:?}");
-    assert_eq!(next.status(), None);
+    assert_eq!(next.status, None);
     assert!(requests.try_recv().is_err(), "it was sent");
 }
 
