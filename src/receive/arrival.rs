@@ -5,6 +5,7 @@ mod event;
 mod hashes;
 mod new_job;
 mod published;
+mod returned;
 mod spooled;
 
 use std::sync::Arc;

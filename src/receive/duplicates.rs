@@ -9,6 +9,7 @@
 
 mod alone;
 mod known;
+mod late;
 mod recurring;
 mod together;
 

@@ -2,10 +2,13 @@
 
 use std::collections::HashSet;
 
-use sqlx::PgConnection;
+use chrono::{DateTime, Utc};
+use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
 use super::bind::{Bind, sorted_unique};
+use super::receipts::BODIES;
+use super::record::NewReceipt;
 
 /// The action taken when a duplicate of an event arrived.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,20 +35,21 @@ impl DuplicateAction {
 /// Records a duplicate of the event identified by `delivery` and `event`.
 pub(crate) async fn insert(
     conn: &mut PgConnection,
-    delivery: Uuid,
-    event: i32,
+    (delivery, event): (Uuid, i32),
+    received_at: DateTime<Utc>,
     act: DuplicateAction,
     gateway: Uuid,
 ) -> sqlx::Result<()> {
     // The row gets the original delivery's retention class. If the original was purged, nothing is stored.
     sqlx::query(
-        "insert into hookgate.copies (retention, delivery, event, act, gateway)
-         select retention, id, $2, $3, $4 from hookgate.deliveries where id = $1",
+        "insert into hookgate.copies (retention, delivery, event, act, gateway, received_at)
+         select retention, id, $2, $3, $4, $5 from hookgate.deliveries where id = $1",
     )
     .bind(delivery)
     .bind(event)
     .bind(act.as_str())
     .bind(gateway)
+    .bind(received_at)
     .execute(conn)
     .await?;
     Ok(())
@@ -58,6 +62,7 @@ pub(crate) struct Copy {
     pub(crate) arrival: i32,
     /// The original event: its delivery id and its index within that delivery.
     pub(crate) event: (Uuid, i32),
+    pub(crate) received_at: DateTime<Utc>,
     pub(crate) act: DuplicateAction,
 }
 
@@ -72,7 +77,7 @@ pub(crate) async fn note(conn: &mut PgConnection, came: &[Copy], gateway: Uuid) 
     let (deliveries, events): (Vec<Uuid>, Vec<i32>) = came.iter().map(|copy| copy.event).unzip();
     let unsettled: Vec<i32> = sqlx::query_scalar(
         "with came as materialized (
-             select * from unnest($1::int[], $2::uuid[], $3::int[]) as c(arrival, delivery, event)
+             select * from unnest($1::int[], $2::uuid[], $3::int[], $6::timestamptz[]) as c(arrival, delivery, event, received_at)
          ), unfinished as materialized (
              -- Many events in `came` can belong to one delivery. `distinct` ensures that its jobs are read only once.
              select c.delivery, e.event
@@ -88,8 +93,8 @@ pub(crate) async fn note(conn: &mut PgConnection, came: &[Copy], gateway: Uuid) 
          ), unsettled as materialized (
              select distinct arrival from came where (delivery, event) in (select delivery, event from unfinished)
          ), noted as (
-             insert into hookgate.copies (retention, delivery, event, act, gateway)
-             select d.retention, c.delivery, c.event, 'noted', $4
+             insert into hookgate.copies (retention, delivery, event, act, gateway, received_at)
+             select d.retention, c.delivery, c.event, 'noted', $4, c.received_at
                from came c join hookgate.deliveries d on d.id = c.delivery
               -- The ids are passed again as an array, so that Postgres reads only their daily partitions.
               where d.id = any($5) and c.arrival not in (select arrival from unsettled)
@@ -101,6 +106,7 @@ pub(crate) async fn note(conn: &mut PgConnection, came: &[Copy], gateway: Uuid) 
     .bind(&events)
     .bind(gateway)
     .bind(sorted_unique(&deliveries))
+    .bind_column(came, |copy| copy.received_at)
     .fetch_all(conn)
     .await?;
     Ok(unsettled.into_iter().collect())
@@ -111,9 +117,9 @@ pub(crate) async fn note(conn: &mut PgConnection, came: &[Copy], gateway: Uuid) 
 pub(crate) async fn insert_all(conn: &mut PgConnection, came: &[Copy], gateway: Uuid) -> sqlx::Result<()> {
     let (deliveries, events): (Vec<Uuid>, Vec<i32>) = came.iter().map(|copy| copy.event).unzip();
     sqlx::query(
-        "insert into hookgate.copies (retention, delivery, event, act, gateway)
-         select d.retention, c.delivery, c.event, c.act, $4
-           from unnest($1::uuid[], $2::int[], $3::text[]) as c(delivery, event, act)
+        "insert into hookgate.copies (retention, delivery, event, act, gateway, received_at)
+         select d.retention, c.delivery, c.event, c.act, $4, c.received_at
+           from unnest($1::uuid[], $2::int[], $3::text[], $6::timestamptz[]) as c(delivery, event, act, received_at)
            join hookgate.deliveries d on d.id = c.delivery
           where d.id = any($5)",
     )
@@ -122,9 +128,50 @@ pub(crate) async fn insert_all(conn: &mut PgConnection, came: &[Copy], gateway: 
     .bind_column(came, |copy| copy.act.as_str())
     .bind(gateway)
     .bind(sorted_unique(&deliveries))
+    .bind_column(came, |copy| copy.received_at)
     .execute(conn)
     .await?;
     Ok(())
+}
+
+/// A request that was taken for a duplicate. All but `received_at` describes the event that it repeated.
+#[derive(Debug, FromRow)]
+pub(crate) struct Mistaken {
+    pub(crate) delivery: Uuid,
+    pub(crate) event: i32,
+    pub(crate) fingerprint: [u8; 16],
+    pub(crate) secret: i16,
+    pub(crate) received_at: DateTime<Utc>,
+}
+
+/// Finds the first duplicate of the body before `late` that was received after `late`, and before the delivery `next`.
+/// Erased bodies are left out.
+pub(crate) async fn mistaken(
+    conn: &mut PgConnection,
+    late: &NewReceipt,
+    received_at: DateTime<Utc>,
+    next: Option<Uuid>,
+) -> sqlx::Result<Option<Mistaken>> {
+    sqlx::query_as(AssertSqlSafe(format!(
+        "with earlier as (select delivery, event, substr(fingerprint, 1, 16) as fingerprint from {BODIES} where delivery < $3)
+         select e.delivery, e.event, e.fingerprint, d.secret, c.received_at
+           from earlier e
+           join hookgate.copies c using (delivery, event)
+           join hookgate.deliveries d on d.id = e.delivery
+          -- A body that has returned has several events, and a duplicate may be noted under any of them.
+          where e.fingerprint = (select fingerprint from earlier order by delivery desc, event desc limit 1)
+            and e.fingerprint <> $4 and d.erased_at is null and c.received_at > $5
+            and c.received_at < all (select received_at from hookgate.deliveries where id = $6)
+          order by c.received_at limit 1"
+    )))
+    .bind(late.source)
+    .bind(late.key)
+    .bind(late.delivery)
+    .bind(late.fingerprint)
+    .bind(received_at)
+    .bind(next)
+    .fetch_optional(conn)
+    .await
 }
 
 /// Returns which of these events have dead jobs that a redelivery may queue again.

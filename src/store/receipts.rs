@@ -12,6 +12,7 @@ use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
 use super::bind::Bind;
+use super::derived_keys::short_hash;
 use super::record::NewReceipt;
 use origins::KEEP_EXPIRED;
 
@@ -166,6 +167,15 @@ pub(crate) struct ReceiptBody {
 }
 
 impl ReceiptBody {
+    pub(crate) fn of(event: &NewReceipt) -> Self {
+        Self { fingerprint: event.fingerprint, turn: event.turn }
+    }
+
+    /// The turn of a body that returns right after this one. It is the same if the events are resent to a restored backup.
+    pub(crate) fn next_turn(&self) -> [u8; 16] {
+        short_hash(&[b"turn", &self.stored()])
+    }
+
     /// The value of `conflicts.fingerprint`: the fingerprint, followed by the turn if there is one.
     pub(crate) fn stored(&self) -> Vec<u8> {
         self.fingerprint.into_iter().chain(self.turn.into_iter().flatten()).collect()
@@ -177,9 +187,15 @@ impl ReceiptBody {
     }
 }
 
-/// Returns bodies that other deliveries than `own` brought with a receipt's key, oldest first: the receipt's, those that
-/// have one of the `fingerprints`, and as many of the latest as there are fingerprints. Leaves out conflicts from
-/// `before` on.
+/// SQL for all events that came with the key `$2` of the source `$1`. The receipt's event need not be the oldest, because
+/// an older one may have been recorded late.
+pub(super) const BODIES: &str =
+    "(select fingerprint, delivery, event from hookgate.receipts where source = $1 and key = $2
+     union all
+     select fingerprint, delivery, event from hookgate.conflicts where source = $1 and key = $2) bodies";
+
+/// Returns bodies that other deliveries than `own` brought with a receipt's key, oldest first: those that have one of
+/// the `fingerprints`, and as many of the latest as there are fingerprints. Leaves out deliveries from `before` on.
 ///
 /// A key can have very many conflicts, so they are sorted only if one of the fingerprints is known.
 pub(crate) async fn history(
@@ -189,28 +205,36 @@ pub(crate) async fn history(
     own: Uuid,
     before: Uuid,
 ) -> sqlx::Result<Vec<ReceiptBody>> {
-    let conflicts: Vec<Vec<u8>> = sqlx::query_scalar(
-        "with earlier as not materialized (
-             select fingerprint, delivery, event from hookgate.conflicts
-              where source = $1 and key = $2 and delivery <> $4 and delivery < $5
-         ), known as (select * from earlier where fingerprint = any($3))
+    let bodies: Vec<Vec<u8>> = sqlx::query_scalar(AssertSqlSafe(format!(
+        "with earlier as not materialized (select * from {BODIES} where delivery <> $4 and delivery < $5),
+              known as (select * from earlier where fingerprint = any($3))
          select fingerprint
            from (select * from known
                   union
-                 (select * from earlier where $6 or exists (select from known)
+                 (select * from earlier where exists (select from known)
                    order by delivery desc, event desc limit cardinality($3))) found
-          order by delivery, event",
-    )
+          order by delivery, event"
+    )))
     .bind(receipt.source)
     .bind(receipt.key)
     .bind(fingerprints)
     .bind(own)
     .bind(before)
-    .bind(fingerprints.contains(&receipt.fingerprint))
     .fetch_all(conn)
     .await?;
-    let first = (receipt.delivery != own).then_some(ReceiptBody { fingerprint: receipt.fingerprint, turn: None });
-    Ok(first.into_iter().chain(conflicts.iter().filter_map(|stored| ReceiptBody::from_stored(stored))).collect())
+    Ok(bodies.iter().filter_map(|stored| ReceiptBody::from_stored(stored)).collect())
+}
+
+/// Returns the first delivery after this event's that brought a body with the same key.
+pub(crate) async fn next_delivery(conn: &mut PgConnection, event: &NewReceipt) -> sqlx::Result<Option<Uuid>> {
+    sqlx::query_scalar(AssertSqlSafe(format!(
+        "select delivery from {BODIES} where delivery > $3 order by delivery limit 1"
+    )))
+    .bind(event.source)
+    .bind(event.key)
+    .bind(event.delivery)
+    .fetch_optional(conn)
+    .await
 }
 
 /// Whether a conflicting body has been seen before with the same dedup key.
@@ -224,14 +248,13 @@ pub(crate) enum ConflictNote {
 
 /// Records that a different body arrived with an existing dedup key. Each [`ReceiptBody`] is recorded only once.
 pub(crate) async fn note_conflict(conn: &mut PgConnection, receipt: &NewReceipt) -> sqlx::Result<ConflictNote> {
-    let body = ReceiptBody { fingerprint: receipt.fingerprint, turn: receipt.turn }.stored();
     let inserted = sqlx::query(
         "insert into hookgate.conflicts (source, key, fingerprint, delivery, event)
          values ($1, $2, $3, $4, $5) on conflict do nothing",
     )
     .bind(receipt.source)
     .bind(receipt.key.as_slice())
-    .bind(&body)
+    .bind(ReceiptBody::of(receipt).stored())
     .bind(receipt.delivery)
     .bind(receipt.event)
     .execute(&mut *conn)
@@ -249,13 +272,16 @@ pub(crate) async fn note_conflict(conn: &mut PgConnection, receipt: &NewReceipt)
         .await?;
         return Ok(ConflictNote::First { bodies });
     }
-    let (delivery, event) = sqlx::query_as(
-        "select delivery, event from hookgate.conflicts where source = $1 and key = $2 and fingerprint = $3",
-    )
-    .bind(receipt.source)
-    .bind(receipt.key.as_slice())
-    .bind(&body)
-    .fetch_one(conn)
-    .await?;
+    let (delivery, event) = find_conflict(conn, receipt).await?.ok_or(sqlx::Error::RowNotFound)?;
     Ok(ConflictNote::Known { delivery, event })
+}
+
+/// Returns the event that was stored as a conflict with this key and [`ReceiptBody`], if there is one.
+pub(crate) async fn find_conflict(conn: &mut PgConnection, receipt: &NewReceipt) -> sqlx::Result<Option<(Uuid, i32)>> {
+    sqlx::query_as("select delivery, event from hookgate.conflicts where source = $1 and key = $2 and fingerprint = $3")
+        .bind(receipt.source)
+        .bind(receipt.key)
+        .bind(ReceiptBody::of(receipt).stored())
+        .fetch_optional(conn)
+        .await
 }

@@ -1,9 +1,11 @@
 //! Queries for replays. They find the state of each subscription's jobs for a delivery, and queue new jobs.
 
+use chrono::{DateTime, Utc};
 use serde_json::{Value, json};
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
+use super::lanes;
 use super::record::NewJob;
 use super::search::Stamp;
 
@@ -126,12 +128,14 @@ pub(crate) struct Queued<'a> {
     pub(crate) run: i32,
     /// The job's previous position in its lane. If `None`, the job is appended to the lane.
     pub(crate) seq: Option<i64>,
+    /// Set if the job is recorded late, and takes the place of the time when its request was received.
+    pub(crate) received_at: Option<DateTime<Utc>>,
 }
 
 impl<'a> Queued<'a> {
     /// Prepares `job` to be queued for its first run, at the end of its lane.
     pub(crate) fn first(job: &'a NewJob) -> Self {
-        Self { job, run: 0, seq: None }
+        Self { job, run: 0, seq: None, received_at: None }
     }
 }
 
@@ -144,25 +148,32 @@ const AT_ONCE: usize = 250;
 pub(crate) async fn queue(conn: &mut PgConnection, jobs: &[Queued<'_>]) -> sqlx::Result<u64> {
     let mut queued = 0;
     for jobs in jobs.chunks(AT_ONCE) {
-        let rows = jobs.iter().enumerate().map(|(n, Queued { job, run, seq })| {
+        let rows = jobs.iter().enumerate().map(|(n, Queued { job, run, seq, received_at })| {
             let (lane, label) =
                 job.lane.as_ref().map(|(lane, label)| (format!("\\x{}", hex::encode(lane)), label)).unzip();
             json!({
                 "n": n, "delivery": job.delivery, "event": job.event, "subscription": job.subscription, "run": run,
                 "retention": job.retention, "version": job.version, "lane": lane, "label": label, "seq": seq,
-                "elements": job.elements,
+                "elements": job.elements, "eager": job.eager, "received_at": received_at,
             })
         });
-        queued += sqlx::query(QUEUE).bind(rows.collect::<Value>()).execute(&mut *conn).await?.rows_affected();
+        queued += sqlx::query(AssertSqlSafe(queue_sql()))
+            .bind(rows.collect::<Value>())
+            .execute(&mut *conn)
+            .await?
+            .rows_affected();
     }
     Ok(queued)
 }
 
-const QUEUE: &str = "
+fn queue_sql() -> String {
+    let (seq, out_of_order) = lanes::place("l.next_seq - j.from_end", "j.received_at");
+    format!("
     with wanted as (
         select w.*, row_number() over (partition by w.lane order by w.n desc) as from_end
           from jsonb_to_recordset($1) as w(n int, delivery uuid, event int, subscription int, run int, retention text,
-                                           version bigint, lane bytea, label text, seq bigint, elements int[])
+                                           version bigint, lane bytea, label text, seq bigint, elements int[],
+                                           eager bool, received_at timestamptz)
          where not exists (select from hookgate.jobs j
                             where (j.delivery, j.event, j.subscription, j.run) = (w.delivery, w.event, w.subscription, w.run))
     ), lane as (
@@ -171,7 +182,7 @@ const QUEUE: &str = "
                (extract(epoch from clock_timestamp()) * 1000000)::bigint + count(*), now()
           from wanted where lane is not null group by lane order by lane
             on conflict (lane) do update
-           set pending = l.pending + excluded.pending, next_seq = l.next_seq + excluded.pending,
+           set pending = l.pending + excluded.pending, next_seq = greatest(l.next_seq + excluded.pending, excluded.next_seq),
                -- An idle lane still has the priority class of its earlier jobs, so overwrite that class.
                class = case when l.pending = 0 then excluded.class else least(l.class, excluded.class) end,
                state = case l.state when 'idle' then 'ready' else l.state end,
@@ -180,8 +191,10 @@ const QUEUE: &str = "
     )
     insert into hookgate.jobs
            (delivery, event, subscription, run, retention, class, lane, seq, version, elements, out_of_order)
-    select w.delivery, w.event, w.subscription, w.run, w.retention, 2, w.lane, coalesce(w.seq, l.next_seq - w.from_end),
-           w.version, w.elements, coalesce(l.done_seq > w.seq, false)
-      from wanted w left join lane l on l.lane = w.lane
-     order by w.n
-        on conflict do nothing";
+    select j.delivery, j.event, j.subscription, j.run, j.retention, 2, j.lane,
+           coalesce(j.seq, case when j.lane is not null then {seq} end),
+           j.version, j.elements, coalesce(l.done_seq > j.seq, j.lane is not null and {out_of_order})
+      from wanted j left join lane l on l.lane = j.lane
+     order by j.n
+        on conflict do nothing")
+}

@@ -136,7 +136,7 @@ pub(super) async fn apply(
                     }
                 };
                 (numbered, done.run) = (Some((job.delivery, run)), Some(run));
-                queued.push(Queued { job, run, seq: part.existing.and_then(|existing| existing.seq) });
+                queued.push(Queued { run, seq: part.existing.and_then(|existing| existing.seq), ..Queued::first(job) });
                 done.queued.push(handler);
             }
         }

@@ -10,7 +10,8 @@ use std::sync::Arc;
 use sqlx::PgConnection;
 use uuid::Uuid;
 
-use super::known::{DedupResult, Known, is_past};
+use super::known::{DedupResult, EventId, Known, is_past};
+use super::late::{self, Since};
 use super::recurring;
 use crate::database::{acquire, begin_on};
 use crate::receive::arrival::Arrival;
@@ -65,6 +66,12 @@ struct Parts<'a> {
     arrival: &'a Arrival,
 }
 
+impl Parts<'_> {
+    fn runs_conflicts(&self) -> bool {
+        !self.source.parks_conflicts && !self.arrival.is_command()
+    }
+}
+
 /// The outcome for a request in which at least one event was received before.
 enum RequestOutcome {
     /// `is_due` says whether a job became ready to run. Workers are woken after the commit.
@@ -91,20 +98,51 @@ async fn transact(conn: &mut PgConnection, parts: &Parts<'_>) -> sqlx::Result<Re
         tx.commit().await?;
         return Ok(RequestOutcome::Expired);
     }
-    let released: Vec<NewJob> = known.conflicts.iter().flat_map(|(event, _)| released(parts, event)).collect();
-    let copied: Vec<_> = known.copies.iter().map(|receipt| receipt.id()).collect();
+    let mut found = known.own(parts.arrival);
+    let mut copied: Vec<_> = known.copies.iter().map(|receipt| receipt.id()).collect();
+    let mut conflicts = Vec::new();
+    for (event, receipt) in known.conflicts {
+        let stored = if parts.runs_conflicts() { receipts::find_conflict(&mut tx, event).await? } else { None };
+        match stored {
+            Some(id) if id.0 != event.delivery => copied.push(id),
+            _ => conflicts.push((event, receipt)),
+        }
+    }
+    copied.sort_unstable();
+    copied.dedup();
+    let mut by_id = Vec::new();
+    for of_id in conflicts.chunk_by(|(one, _), (next, _)| one.key == next.key) {
+        let Parts { writer, table, source, arrival } = *parts;
+        let since = match of_id.last() {
+            Some((last, _)) if arrival.is_late && parts.runs_conflicts() => {
+                late::since(&mut tx, arrival, last, source, table, &writer.data_keys).await?
+            }
+            _ => Since::default(),
+        };
+        by_id.push((of_id, since));
+    }
+    let mut to_record = Vec::new();
+    for (of_id, since) in &by_id {
+        to_record.extend(of_id.iter().map(|&(event, receipt)| (*parts, event, receipt, since.is_placed)));
+        if let Some((arrival, event)) = &since.returned {
+            to_record.push((Parts { arrival, ..*parts }, event, of_id[0].1, since.is_placed));
+        }
+    }
+    let released: Vec<NewJob> = to_record.iter().flat_map(|(parts, event, ..)| released(parts, event)).collect();
     lanes::lock(&mut tx, &copied, &released.iter().collect::<Vec<_>>()).await?;
 
-    let mut found = known.own(parts.arrival);
     // `released` holds the new jobs for the conflicting events. Wake the workers if there are any. The jobs are not
     // queued if the same conflicting body was received before, but a needless wake-up is harmless.
     let mut is_due = !released.is_empty();
-    for (event, receipt) in known.conflicts {
-        found = found.max(Some(conflict(&mut tx, event, receipt, parts).await?));
+    for (of_event, event, receipt, is_placed) in to_record {
+        let result = conflict(&mut tx, event, receipt, &of_event, is_placed).await?;
+        if event.delivery == parts.arrival.id {
+            found = found.max(Some(result));
+        }
     }
-    for receipt in known.copies {
-        let act = copy(&mut tx, receipt, parts).await?;
-        found = found.max(Some(DedupResult::copy(receipt.id(), act)));
+    for id in copied {
+        let act = copy(&mut tx, id, parts).await?;
+        found = found.max(Some(DedupResult::copy(id, act)));
         is_due |= act != DuplicateAction::Noted;
     }
     tx.commit().await?;
@@ -137,10 +175,10 @@ async fn mark_returns(
 
 /// Handles a duplicate of a known event. Requeues the event's dead jobs, unless an operator cancelled them, and makes
 /// its waiting jobs due. The duplicate is always recorded.
-async fn copy(tx: &mut PgConnection, receipt: &Receipt, parts: &Parts<'_>) -> sqlx::Result<DuplicateAction> {
-    let (delivery, event) = (receipt.delivery, receipt.event);
+async fn copy(tx: &mut PgConnection, id: EventId, parts: &Parts<'_>) -> sqlx::Result<DuplicateAction> {
+    let (delivery, event) = id;
     if parts.arrival.is_command() {
-        copies::insert(tx, delivery, event, DuplicateAction::Noted, parts.writer.gateway).await?;
+        copies::insert(tx, id, parts.arrival.received_at, DuplicateAction::Noted, parts.writer.gateway).await?;
         return Ok(DuplicateAction::Noted);
     }
     let redriven = dead::redrive(&mut *tx, &[delivery], Some(&[event]), None, Requester::Sender).await?;
@@ -150,7 +188,7 @@ async fn copy(tx: &mut PgConnection, receipt: &Receipt, parts: &Parts<'_>) -> sq
         (true, 1..) => DuplicateAction::MadeDue,
         (true, 0) => DuplicateAction::Noted,
     };
-    copies::insert(tx, delivery, event, act, parts.writer.gateway).await?;
+    copies::insert(tx, id, parts.arrival.received_at, act, parts.writer.gateway).await?;
     let source = parts.arrival.source.to_string();
     metrics::counter!(telemetry::DUPLICATES, "source" => source, "act" => act.as_str()).increment(1);
     Ok(act)
@@ -164,10 +202,11 @@ async fn conflict(
     event: &NewReceipt,
     receipt: &Receipt,
     parts: &Parts<'_>,
+    is_placed: bool,
 ) -> sqlx::Result<DedupResult> {
     if parts.arrival.is_command() {
         if same_form::is_same(&mut *tx, &parts.writer.data_keys, receipt.delivery, parts.arrival).await? {
-            return Ok(DedupResult::copy(receipt.id(), copy(tx, receipt, parts).await?));
+            return Ok(DedupResult::copy(receipt.id(), copy(tx, receipt.id(), parts).await?));
         }
         return Ok(DedupResult::Conflict(receipt.id()));
     }
@@ -176,14 +215,22 @@ async fn conflict(
             Ok(DedupResult::Conflict((delivery, noted)))
         }
         ConflictNote::Known { delivery, event } => {
-            copies::insert(tx, delivery, event, DuplicateAction::Noted, parts.writer.gateway).await?;
+            copies::insert(
+                tx,
+                (delivery, event),
+                parts.arrival.received_at,
+                DuplicateAction::Noted,
+                parts.writer.gateway,
+            )
+            .await?;
             Ok(DedupResult::Conflict((delivery, event)))
         }
         ConflictNote::First { bodies } => {
             raise_alarm(parts.source.parks_conflicts, &parts.arrival.source, event, receipt, bodies);
             deliveries::insert_conflict(&mut *tx, &parts.arrival.row(parts.source), event, receipt.delivery).await?;
+            let received_at = is_placed.then_some(parts.arrival.received_at);
             for job in released(parts, event) {
-                replays::queue(&mut *tx, &[replays::Queued::first(&job)]).await?;
+                replays::queue(&mut *tx, &[replays::Queued { received_at, ..replays::Queued::first(&job) }]).await?;
             }
             Ok(DedupResult::Conflict((event.delivery, event.event)))
         }
@@ -193,7 +240,7 @@ async fn conflict(
 /// The jobs of a conflicting event, if its source processes conflicts. Excludes the request's other events, whose jobs
 /// were already created.
 fn released(parts: &Parts<'_>, event: &NewReceipt) -> impl Iterator<Item = NewJob> {
-    let processes = !parts.source.parks_conflicts && !parts.arrival.is_command();
+    let processes = parts.runs_conflicts();
     let number = event.event;
     parts.arrival.jobs(parts.source, parts.table).filter(move |job| processes && job.event == number)
 }

@@ -4,7 +4,6 @@
 //! Only the id's latest body counts as a retry. An earlier body is a new event. It may also be a late retry, but nothing
 //! in the request tells the two apart, and in doubt an event runs.
 
-use crate::store::derived_keys::short_hash;
 use crate::store::receipts::ReceiptBody;
 
 /// Finds out which bodies of a request have returned, and gives each its [`ReceiptBody::turn`].
@@ -21,8 +20,7 @@ pub(super) fn bodies(mut history: Vec<ReceiptBody>, fingerprints: &[[u8; 16]]) -
     let first = history.len() - retries;
     for run in &runs[retries..] {
         let has_returned = history.iter().any(|body| body.fingerprint == run[0]);
-        // The turn follows from the body before it, so it is the same if the events are resent to a restored backup.
-        let turn = history.last().filter(|_| has_returned).map(|last| short_hash(&[b"turn", &last.stored()]));
+        let turn = history.last().filter(|_| has_returned).map(ReceiptBody::next_turn);
         history.push(ReceiptBody { fingerprint: run[0], turn });
     }
     history[first..].iter().zip(runs).flat_map(|(body, run)| std::iter::repeat_n(*body, run.len())).collect()

@@ -104,9 +104,15 @@ impl DuplicateBatch<'_> {
             .map(|wanted| Known::of(wanted, &existing, |delivery| is_past(delivery, writer)).filter(Known::is_plain))
             .collect();
         let mut came = Vec::new();
-        for (arrival, known) in (0..).zip(&known) {
+        for ((arrival, known), pending) in (0..).zip(&known).zip(arrivals) {
             let copies = known.iter().flat_map(|known| &known.copies);
-            came.extend(copies.map(|receipt| Copy { arrival, event: receipt.id(), act: DuplicateAction::Noted }));
+            let received_at = pending.arrival.received_at;
+            came.extend(copies.map(|receipt| Copy {
+                arrival,
+                event: receipt.id(),
+                received_at,
+                act: DuplicateAction::Noted,
+            }));
         }
         let unfinished = match pass {
             Pass::Note => copies::note(&mut tx, &came, writer.gateway).await?,

@@ -13,7 +13,7 @@
 use std::sync::LazyLock;
 
 use crate::store::deliveries::NOTE_LATE;
-use crate::store::lanes::IDLE_LANE;
+use crate::store::lanes;
 use crate::store::receipts::origins::NO_FORMER_WORKER;
 use crate::store::repeats::{self, Clauses};
 
@@ -22,7 +22,9 @@ pub(super) static PLAIN: LazyLock<String> = LazyLock::new(|| statement(Clauses::
 pub(super) static WITH_REPEATS: LazyLock<String> = LazyLock::new(|| statement(repeats::CLAUSES));
 
 fn statement(Clauses { again, columns, values, not_held, found }: Clauses) -> String {
-    let idle_lane = IDLE_LANE.as_secs();
+    let end =
+        "l.next_seq - count(*) over (partition by j.lane) + row_number() over (partition by j.lane order by j.ord) - 1";
+    let (seq, out_of_order) = lanes::place(end, "released.received_at");
     format!(
         "
 with plan as materialized (
@@ -131,12 +133,7 @@ with plan as materialized (
     insert into hookgate.jobs (delivery, event, subscription, run, retention, class, lane, seq, version, elements,
                                out_of_order)
     select j.delivery, j.event, j.subscription, 0, j.retention, 0, j.lane,
-           least(l.next_seq - count(*) over (partition by j.lane)
-                            + row_number() over (partition by j.lane order by j.ord) - 1,
-                 (extract(epoch from released.received_at) * 1000000)::bigint + j.event),
-           j.version, j.elements,
-           -- A later job may have run in a lane that has been purged since. Lanes with `order = latest` are kept.
-           coalesce(released.received_at < now() - {idle_lane} * interval '1 second' and not j.eager, false)
+           {seq}, j.version, j.elements, {out_of_order}
       from job j join lane l using (lane)
       -- A released request's job gets the place that it would have had.
       left join unnest($8::uuid[], $10::timestamptz[], $39::bool[]) as released(id, received_at, is_released)

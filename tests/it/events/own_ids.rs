@@ -3,10 +3,12 @@
 use hookgate::Running;
 use serde_json::{Value, json};
 
-use super::{all_done, forward};
+use super::{all_done, forward, operate};
 use crate::support::destination::Destination;
+use crate::support::eventually::eventually;
 use crate::support::gateway::{GITHUB_SECRET, Signed, start};
-use crate::support::postgres::database;
+use crate::support::postgres::{TestDatabase, database};
+use crate::support::rows::count;
 
 fn desk(provider: &str, more: &str) -> String {
     format!(
@@ -78,5 +80,79 @@ async fn a_batch_that_holds_several_states_of_an_object_is_new_only_once() {
         all_done(&pool).await;
         assert_eq!(keys(&mut app).await.is_empty(), is_retry, "{statuses:?}");
     }
+    gateway.shutdown().await;
+}
+
+/// Sends the ticket with this status to a gateway that lacks the secret, which keeps it in the quarantine.
+async fn refuse(database: &TestDatabase, config: &str, status: &str) {
+    let pool = database.pool().await;
+    let before = count(&pool, "refusals").await;
+    let gateway = start(database, &config.replace(GITHUB_SECRET, "the-secret-of-another-sender"), vec![]).await;
+    let request = Signed::github("unused", "issues", ticket(status).to_string()).to("desk");
+    assert_eq!(request.send(gateway.ingest_addr().unwrap()).await.status, 401);
+    eventually("it is kept", before + 1, async || count(&pool, "refusals").await).await;
+    gateway.shutdown().await;
+}
+
+/// Plays these statuses to a forward with this `order`, and then releases those that were refused, which begin with `!`.
+/// Returns the statuses that the forward got, and how many attempts were marked `out_of_order`.
+async fn after_release(order: &str, statuses: &[&str]) -> (Vec<String>, i64) {
+    let (database, mut app) = (database().await, Destination::answering(&[]).await);
+    let pool = database.pool().await;
+    let config =
+        desk("github", "ordering_key = ['json:/id']") + &forward("desk", &app) + &format!("order = {order:?}\n");
+    for status in statuses {
+        if let Some(status) = status.strip_prefix('!') {
+            refuse(&database, &config, status).await;
+        } else {
+            let gateway = start(&database, &config, vec![]).await;
+            send(&gateway, &[*status]).await;
+            all_done(&pool).await;
+            gateway.shutdown().await;
+        }
+    }
+    let gateway = start(&database, &config, vec![]).await;
+    operate(&gateway, "refusals/release", json!({"filter": {"source": "desk"}})).await;
+    all_done(&pool).await;
+    gateway.shutdown().await;
+    let mut got = Vec::new();
+    let mut keys = std::collections::HashSet::new();
+    while app.has_more() {
+        let call = app.next().await;
+        assert!(keys.insert(call.header("idempotency-key").unwrap()), "each call has a key of its own");
+        got.push(serde_json::from_slice::<Value>(&call.body).unwrap()["status"].as_str().unwrap().to_owned());
+    }
+    (got, count(&pool, "attempts where out_of_order").await)
+}
+
+#[tokio::test]
+async fn a_released_body_does_not_override_a_newer_one() {
+    assert_eq!(after_release("latest", &["!open", "closed"]).await.0, ["closed"]);
+    assert_eq!(after_release("latest", &["open", "!pending", "closed"]).await.0, ["open", "closed"]);
+    let (got, marked) = after_release("lane", &["!open", "closed"]).await;
+    assert_eq!((got.join(" ").as_str(), marked), ("closed open", 1));
+}
+
+#[tokio::test]
+async fn a_duplicate_runs_once_if_a_released_body_came_between_it_and_its_original() {
+    let (got, marked) = after_release("lane", &["open", "!pending", "open", "open"]).await;
+    assert_eq!((got.join(" ").as_str(), marked), ("open pending open", 0));
+    let (got, _) = after_release("lane", &["open", "!open", "!pending"]).await;
+    assert_eq!(got, ["open", "pending"], "a duplicate counts from its receipt, not from its release");
+}
+
+#[tokio::test]
+async fn a_resend_of_a_later_body_makes_its_waiting_job_due() {
+    let (database, mut app) = (database().await, Destination::answering(&[204, 500]).await);
+    let pool = database.pool().await;
+    let gateway = start(&database, &(desk("github", "") + &forward("desk", &app)), vec![]).await;
+    send(&gateway, &["open"]).await;
+    all_done(&pool).await;
+    send(&gateway, &["closed"]).await;
+    eventually("it waits", 1, async || count(&pool, "jobs where state = 'waiting'").await).await;
+    let resend = Signed::github("unused", "issues", ticket("closed").to_string()).to("desk");
+    assert_eq!(resend.send(gateway.ingest_addr().unwrap()).await.outcome(), "duplicate");
+    all_done(&pool).await;
+    assert_eq!(keys(&mut app).await.len(), 2);
     gateway.shutdown().await;
 }
