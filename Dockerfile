@@ -3,6 +3,8 @@
 
 FROM rust:1-bookworm AS build
 WORKDIR /build
+# Replaces the flags in .cargo/config.toml, so that jemalloc is compiled with all its inlining.
+ENV EXTRA_CFLAGS=-g0
 # The dependencies are a layer of their own: built from the manifests and empty crates, they stay cached while only
 # our sources change.
 COPY Cargo.toml Cargo.lock ./
@@ -15,12 +17,12 @@ RUN mkdir -p src providers/src providers/benches embedded/src idempotency/src pr
  && echo 'fn main() {}' \
   | tee src/main.rs bench/src/main.rs providers/benches/verify.rs tests/it/main.rs tests/chaos/main.rs >/dev/null \
  && touch src/lib.rs providers/src/lib.rs embedded/src/lib.rs idempotency/src/lib.rs probe/src/lib.rs \
- && cargo build --release --locked --package hookgate
+ && cargo build --profile dist --locked --package hookgate
 COPY . .
 # Copied files keep their times, which may be older than the empty crates': cargo must see them as changed.
 RUN find src providers/src embedded/src idempotency/src probe/src -name '*.rs' -exec touch {} + \
- && cargo build --release --locked --package hookgate \
- && cp target/release/hookgate /hookgate
+ && cargo build --profile dist --locked --package hookgate \
+ && cp target/dist/hookgate /hookgate
 
 FROM debian:bookworm-slim
 RUN apt-get update \
