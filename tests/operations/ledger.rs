@@ -22,7 +22,7 @@ pub(crate) enum Source {
 pub(crate) struct Event {
     pub(crate) number: usize,
     pub(crate) source: Source,
-    /// The source's name when the event was sent. Under a new name, a source has new lanes, pauses and receipts.
+    /// The source's name when the event was sent. Under a new name, a source has new lanes and receipts.
     pub(crate) sent_to: &'static str,
     pub(crate) kind: &'static str,
     /// The source's ordering key.

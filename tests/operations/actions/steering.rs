@@ -86,6 +86,10 @@ pub(super) fn resume(world: &mut World, _: Values) -> Checked {
     while let Some(name) = world.ledger.pauses.pop_first() {
         let resumed = world.gateway.post("resume", &scope(name));
         Rule::Said.forbid(!resumed.is_2xx(), "a pause can't be ended", resumed)?;
+        // A renamed source inherits its pause. Without a rename, the other name is unknown.
+        if let Some(other) = [("shop", "store"), ("store", "shop")].iter().find(|(own, _)| *own == name) {
+            world.gateway.post("resume", &scope(other.1));
+        }
     }
     Ok(())
 }
