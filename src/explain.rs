@@ -36,6 +36,7 @@ pub(crate) enum Treatment {
 
 /// A possible reason for the refusal, with advice on how to fix it.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Reason")]
 pub(crate) struct Diagnosis {
     /// A stable, machine-readable identifier for this kind of reason.
     pub(crate) code: Cow<'static, str>,
