@@ -93,6 +93,30 @@ pub(super) const PROVIDER: Provider = Provider {
             body: include_str!("../samples/stripe_checkout_session_completed.json"),
             object: "cs_test_7Yk2Nn5",
         },
+        Sample {
+            event: "invoice.payment_failed",
+            headers: HEADERS,
+            body: include_str!("../samples/stripe_invoice_payment_failed.json"),
+            object: "in_1QhGate7Yk2Nn5",
+        },
+        Sample {
+            event: "charge.dispute.created",
+            headers: HEADERS,
+            body: include_str!("../samples/stripe_dispute_created.json"),
+            object: "du_1QhGate7Yk2Nn5",
+        },
+        Sample {
+            event: "charge.dispute.closed",
+            headers: HEADERS,
+            body: include_str!("../samples/stripe_dispute_closed.json"),
+            object: "du_1QhGate7Yk2Nn5",
+        },
+        Sample {
+            event: "customer.created",
+            headers: HEADERS,
+            body: include_str!("../samples/stripe_customer_created.json"),
+            object: "cus_HookgateDemo01",
+        },
     ],
     ..super::BUILT_IN
 };
