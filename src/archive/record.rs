@@ -14,6 +14,7 @@ use uuid::Uuid;
 
 use crate::headers;
 use crate::sealing::{OVERHEAD, sealed_text};
+use crate::store::scripts::SKIPPED;
 use crate::store::search::Stamp;
 
 /// A delivery with its history. The `Debug` output omits the content.
@@ -119,6 +120,12 @@ pub(crate) struct Attempt {
     pub(crate) elements: Option<Vec<i32>>,
     pub(crate) former_keys: bool,
     pub(crate) called: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) script: Option<Uuid>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) sent: Option<Uuid>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) output: Option<String>,
 }
 
 /// A row of `dead`.
@@ -201,7 +208,8 @@ impl Record {
             event.remove("key");
         }
         for attempt in &mut self.attempts {
-            attempt.error = None;
+            (attempt.error, attempt.output) = (None, None);
+            attempt.sent.take_if(|sent| *sent != SKIPPED);
         }
         for job in &mut self.dead {
             (job.error, job.lane_label) = (None, None);
@@ -242,11 +250,15 @@ impl Record {
         *self != before
     }
 
-    /// The numbers of the data keys that open the request and the error texts.
+    /// The error texts and outputs that are encrypted, each with the number of its data key.
+    pub(crate) fn sealed_texts(&self) -> impl Iterator<Item = (i32, Vec<u8>)> {
+        let of_attempts = self.attempts.iter().flat_map(|one| [&one.error, &one.output]);
+        of_attempts.chain(self.dead.iter().map(|job| &job.error)).filter_map(|text| sealed_text(text.as_deref()?))
+    }
+
+    /// The numbers of the data keys that open the request and the texts.
     pub(super) fn data_keys(&self) -> impl Iterator<Item = i32> {
-        let errors = self.attempts.iter().map(|one| &one.error).chain(self.dead.iter().map(|job| &job.error));
-        let of_errors = errors.filter_map(|error| Some(sealed_text(error.as_deref()?)?.0));
-        self.sealed.iter().map(|sealed| sealed.data_key).chain(of_errors)
+        self.sealed.iter().map(|sealed| sealed.data_key).chain(self.sealed_texts().map(|(number, _)| number))
     }
 }
 

@@ -15,7 +15,7 @@ use crate::database::{begin, partition_creation, query, single, with_timeout, wi
 use crate::sealing::DataKeys;
 use crate::sqlstate::ErrorClass;
 use crate::store::failing_steps::{self, FailingStep};
-use crate::store::{breakers, compensations, configuration, erasures, lanes, refusals, request_keys};
+use crate::store::{breakers, compensations, configuration, erasures, lanes, refusals, request_keys, scripts};
 use crate::telemetry::{self, outage};
 
 /// The interval between runs of the slower maintenance tasks.
@@ -106,6 +106,7 @@ pub(super) async fn run_forever(
         round.run("guards", async { rows.guards(pool, links_kept(pool).await?).await }).await;
         round.run("receipts", async { rows.receipts(pool, links_kept(pool).await?).await }).await;
         round.run("expired_receipts", rows.expired_receipts(pool)).await;
+        round.run("scripts", query(pool, async |conn| scripts::forget_unused(conn).await)).await;
         round.end(pool).await;
     }
 }

@@ -80,8 +80,17 @@ impl DataKeys {
 
     /// Encrypts a handler's error text, because the text may quote the payload.
     pub(crate) fn seal_text(&self, delivery: Uuid, text: &str) -> String {
+        self.seal_text_within(delivery, text, LONGEST_TEXT)
+    }
+
+    /// Encrypts a command's output, whose size is limited already. It is opened like an error text.
+    pub(crate) fn seal_whole_text(&self, delivery: Uuid, text: &str) -> String {
+        self.seal_text_within(delivery, text, text.len())
+    }
+
+    fn seal_text_within(&self, delivery: Uuid, text: &str, longest: usize) -> String {
         let Some((number, cipher)) = self.current() else { return text.to_owned() };
-        let text = &text[..text.floor_char_boundary(LONGEST_TEXT)];
+        let text = &text[..text.floor_char_boundary(longest)];
         let sealed = cipher.seal(text.as_bytes(), &format!("{delivery}/text"));
         format!("{TEXT}{number}:{}", BASE64_STANDARD.encode(sealed.unwrap_or_default()))
     }

@@ -7,7 +7,7 @@ with step as materialized (
     select s.*, j.*
       from json_to_recordset($1::json) as s(
                n int, worker uuid, claim bigint, delivery uuid, event int, subscription int, run int,
-               outcome text, started_at timestamptz, status smallint, error text)
+               outcome text, started_at timestamptz, status smallint, error text, script uuid, sent uuid, output text)
      cross join lateral (
                select j.ctid as job_at, j.retention, j.seq, j.attempt, j.elements, j.ambiguous, j.out_of_order
                  from hookgate.jobs j
@@ -18,9 +18,9 @@ with step as materialized (
 ), logged as (
     insert into hookgate.attempts
            (retention, delivery, event, subscription, run, attempt, seq, outcome, started_at, ended_at, status, error,
-            worker, out_of_order, elements, ambiguous, former_keys)
+            worker, out_of_order, elements, ambiguous, script, sent, output, former_keys)
     select retention, delivery, event, subscription, run, attempt, seq, outcome, started_at, clock_timestamp(), status,
-           error, worker, out_of_order, elements, ambiguous, false
+           error, worker, out_of_order, elements, ambiguous, script, sent, output, false
       from step
 ), gone as (
     delete from hookgate.jobs j using step s where j.ctid = s.job_at

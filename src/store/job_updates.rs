@@ -9,6 +9,7 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 use serde::ser::{Serialize, SerializeMap, Serializer};
 use sqlx::{FromRow, PgConnection, Row as _};
+use uuid::Uuid;
 
 use super::deliveries::PayloadRow;
 use super::jobs::Started;
@@ -66,7 +67,7 @@ impl JobUpdate {
 
 /// Describes one attempt of a job, for its row in the table `attempts`. The row's remaining columns are copied from the
 /// job.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct AttemptRow {
     /// `Outcome::as_str`, or `lost`.
     pub(crate) outcome: &'static str,
@@ -76,12 +77,17 @@ pub(crate) struct AttemptRow {
     /// Whether the attempt may have called another system, if the outcome and the status don't show that.
     pub(crate) called: Option<bool>,
     pub(crate) error: Option<String>,
+    /// A forward's script and its result, as [`super::scripts::Transformed`] has them.
+    pub(crate) script: Option<Uuid>,
+    pub(crate) sent: Option<Uuid>,
+    /// What a command printed, in its stored form.
+    pub(crate) output: Option<String>,
 }
 
 impl AttemptRow {
     /// An attempt whose result is unknown, because its worker stopped or crashed.
     pub(crate) fn lost(why: &str) -> Self {
-        Self { outcome: "lost", started_at: None, status: None, called: None, error: Some(why.to_owned()) }
+        Self { outcome: "lost", error: Some(why.to_owned()), ..Self::default() }
     }
 }
 
@@ -188,6 +194,13 @@ impl Serialize for Row<'_> {
             row.serialize_entry("status", &attempt.status)?;
             row.serialize_entry("called", &attempt.called)?;
             row.serialize_entry("error", &attempt.error.as_deref().map(|text| storable(text, ERROR_LIMIT)))?;
+            if let Some(script) = &attempt.script {
+                row.serialize_entry("script", script)?;
+                row.serialize_entry("sent", &attempt.sent)?;
+            }
+            if let Some(output) = &attempt.output {
+                row.serialize_entry("output", output)?;
+            }
         }
         row.serialize_entry("halts", &(update.lane == LaneTransition::Halts))?;
         row.serialize_entry("unless_more", &matches!(update.lane, LaneTransition::WaitsUnlessNewer(_)))?;

@@ -65,6 +65,7 @@ pub(crate) mod request_keys;
 pub(crate) mod restored;
 pub(crate) mod schema;
 pub(crate) mod scope;
+pub(crate) mod scripts;
 pub(crate) mod search;
 pub(crate) mod secret_uses;
 pub(crate) mod session;

@@ -21,6 +21,7 @@ use crate::deliver::{Worker, event};
 use crate::handler::{Context, ContextParts, Delivery, Handler, HandlerError, HandlerKind, Journal};
 use crate::job::Outcome;
 use crate::store::jobs::Job;
+use crate::store::scripts::Transformed;
 use crate::store::{Token, handler_tx};
 
 /// The cap on a handler's timeout, so that adding it to the current time can't overflow.
@@ -36,6 +37,9 @@ pub(crate) struct AttemptResult {
     pub(crate) status: Option<u16>,
     /// Whether the attempt may have called another system, if the outcome and the status don't show that.
     pub(crate) called: Option<bool>,
+    /// The end of what a forward's command printed.
+    pub(crate) output: Option<String>,
+    pub(crate) transformed: Option<Transformed>,
     /// The handler's response to the webhook's sender. It is sent only if the job is recorded as successful.
     pub(crate) answer: Option<Answer>,
     /// Whether the handler published messages in its transaction.
@@ -53,6 +57,8 @@ impl AttemptResult {
             transaction: None,
             status: None,
             called: None,
+            output: None,
+            transformed: None,
             answer: None,
             has_published: false,
             has_undoable: false,
@@ -117,6 +123,8 @@ impl<'a> Attempt<'a> {
         let mut result = AttemptResult {
             status: cx.status,
             called: cx.called(handler.kind, &outcome),
+            output: cx.printed.text(),
+            transformed: cx.transformed.take(),
             has_undoable: cx.has_undoable(),
             ..AttemptResult::new(outcome, error)
         };

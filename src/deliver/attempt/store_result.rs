@@ -11,7 +11,7 @@ use sqlx::{Postgres, Transaction};
 
 use super::{Attempt, AttemptResult};
 use crate::answers::AnswerKey;
-use crate::database::{begin, with_timeout, without_rows};
+use crate::database::{begin, query, with_timeout, without_rows};
 use crate::deliver::unclaim::{UnclaimReason, unclaim};
 use crate::deliver::{IDLE_AT_MOST, payload, savepoints};
 use crate::handler::Approval;
@@ -20,6 +20,7 @@ use crate::sqlstate::ErrorClass;
 use crate::store::job_updates::{Applied, AttemptRow, ERROR_LIMIT, JobUpdate, NextJob, Rank};
 use crate::store::jobs::Job;
 use crate::store::lanes::{self, Sequence};
+use crate::store::scripts::{self, ScriptRow, Transformed};
 use crate::store::{ClaimTarget, JobKey, compensations, handler_tx, holds, storable};
 use crate::telemetry::{self, outage};
 
@@ -129,6 +130,9 @@ impl Attempt<'_> {
         transaction: Option<Transaction<'static, Postgres>>,
     ) -> Result<Applied, NotStored> {
         let Self { worker, claim, job, .. } = *self;
+        if let Some(Transformed { script, .. }) = result.transformed.as_ref().filter(|it| it.script.is_due()) {
+            Box::pin(self.keep_script(script)).await?;
+        }
         let update = self.update(result, transition, next);
         let has_more_writes = match transition {
             Transition::Done => result.answer.is_some(),
@@ -160,6 +164,20 @@ impl Attempt<'_> {
             );
         }
         Ok(applied)
+    }
+
+    /// Stores the script that this attempt's record names. If Postgres refuses it, the job's result is still stored.
+    async fn keep_script(&self, script: &ScriptRow) -> sqlx::Result<()> {
+        let writing = query(&self.worker.pool, async |conn| scripts::write(conn, script).await);
+        match with_timeout(self.worker.timeout(), writing).await {
+            Err(error) if ErrorClass::of(&error).is_some_and(ErrorClass::is_final) => {
+                let handler = &self.claim.active.handler.name;
+                tracing::error!(error = without_rows(&error), %handler, "script.not_kept");
+            }
+            written => written?,
+        }
+        script.note_written();
+        Ok(())
     }
 
     /// Applies the update in the handler's transaction or in a new one, and commits. Waits for the lane's lock. The
@@ -240,6 +258,9 @@ impl Attempt<'_> {
                 status: result.status,
                 called: result.called,
                 error: result.error.as_deref().map(sealed),
+                script: result.transformed.as_ref().map(|it| it.script.id),
+                sent: result.transformed.as_ref().and_then(|it| it.sent),
+                output: result.output.as_deref().map(|text| worker.data_keys.seal_whole_text(job.delivery, text)),
             }),
             lane: match claim.target {
                 ClaimTarget::Lane(_) => job::decide_lane(transition, claim.sequence == Sequence::Newest, on_failure),

@@ -2,6 +2,7 @@
 //! with them: write to the database, call other systems, and respond to the sender.
 
 mod calls;
+mod printed;
 mod response;
 mod transaction;
 
@@ -20,9 +21,11 @@ use super::message_ids::MessageIds;
 use super::{Delivery, HandlerError, SharedState};
 use crate::answers::Answer;
 use crate::breaker::Breakers;
+use crate::store::scripts::Transformed;
 use crate::store::{JobKey, Token};
 use crate::telemetry::traces::SpanContext;
 pub(super) use calls::downstream_key;
+pub(crate) use printed::Printed;
 pub(crate) use response::result;
 
 /// Gives a handler access to the current attempt.
@@ -48,6 +51,10 @@ pub struct Context {
     pub(crate) sent: Option<bool>,
     /// The HTTP status the destination answered with, for the attempt's record.
     pub(crate) status: Option<u16>,
+    /// What a forward's command has printed, for the attempt's record.
+    pub(crate) printed: Printed,
+    /// A forward's script and its result, for the attempt's record.
+    pub(crate) transformed: Option<Transformed>,
     /// The response for the sender: the handler's own, or the one that a forward passes on.
     pub(crate) answer: Option<Answer>,
     /// The attempt's span, if deliveries are traced.
@@ -93,6 +100,8 @@ impl Context {
             reaches_out: AtomicBool::default(),
             sent: None,
             status: None,
+            printed: Printed::default(),
+            transformed: None,
             answer: None,
             span: None,
         }

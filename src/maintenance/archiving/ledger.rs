@@ -42,7 +42,8 @@ fn stamped(day: &Day, selection: &str) -> String {
            from (select id, source, erased_at, own,
                         1000::bigint + octet_length(body) + octet_length(headers) + 500 * events as bytes
                    from {} {selection}) d
-          cross join lateral (select count(*), coalesce(sum(300 + coalesce(octet_length(error), 0)), 0) as bytes
+          cross join lateral (select count(*), coalesce(sum(300 + coalesce(octet_length(error), 0)
+                                                            + coalesce(octet_length(output), 0)), 0) as bytes
                                 from {} where delivery = d.id) a
           cross join lateral (select count(*), count(redriven_to) as redriven
                                 from hookgate.dead where delivery = d.id) x",

@@ -13,7 +13,7 @@ use crate::archive::record::Request;
 use crate::archive::{ArchiveError, Record, computed};
 use crate::database::{begin, single};
 use crate::receive::arrival::{NO_KEY, lane, receipt_key};
-use crate::sealing::{DataKeys, missing_key, renumbered_text, sealed_text};
+use crate::sealing::{DataKeys, missing_key, renumbered_text};
 use crate::store::restored::rows::{self as store, Batch};
 
 /// One statement inserts at most this many deliveries, and takes no more once it has this many bytes.
@@ -50,6 +50,7 @@ impl Rows {
             let (mut batches, mut batch, mut bytes) = (Vec::new(), Batch::default(), 0);
             for record in records {
                 bytes += record.body_size;
+                bytes += record.attempts.iter().filter_map(|one| one.output.as_ref()).map(String::len).sum::<usize>();
                 numbers.add(&mut batch, &record);
                 if batch.deliveries.len() >= DELIVERIES || bytes >= BYTES {
                     batches.push(std::mem::take(&mut batch));
@@ -94,8 +95,7 @@ async fn key_numbers(conn: &mut PgConnection, keys: &DataKeys, records: &[Record
         }
     }
     for record in records {
-        let errors = record.attempts.iter().map(|one| &one.error).chain(record.dead.iter().map(|job| &job.error));
-        let texts: Vec<_> = errors.filter_map(|error| sealed_text(error.as_deref()?)).collect();
+        let texts: Vec<_> = record.sealed_texts().collect();
         for (named, text) in texts {
             if let std::collections::btree_map::Entry::Vacant(number) = numbers.entry(named) {
                 let found = find(conn, keys, named, |cipher| cipher.open_text(record.id, &text).is_ok()).await;
@@ -145,13 +145,19 @@ impl Numbers {
             (row["delivery"], row["retention"]) = (json!(record.id), json!(record.retention));
             row
         };
+        let renumbered =
+            |text: &Option<String>| json!(text.as_deref().map(|text| renumbered_text(text, |named| self.key(named))));
         let of_handler = |members: Value, handler: &str, error: &Option<String>| {
             let mut row = row(members);
             row["subscription"] = json!(self.subscriptions.get(handler));
-            row["error"] = json!(error.as_deref().map(|text| renumbered_text(text, |named| self.key(named))));
+            row["error"] = renumbered(error);
             row
         };
-        batch.attempts.extend(record.attempts.iter().map(|one| of_handler(json!(one), &one.handler, &one.error)));
+        for attempt in &record.attempts {
+            let mut row = of_handler(json!(attempt), &attempt.handler, &attempt.error);
+            row["output"] = renumbered(&attempt.output);
+            batch.attempts.push(row);
+        }
         batch.copies.extend(record.received_again.iter().map(|copy| row(json!(copy))));
         for job in &record.dead {
             let mut row = of_handler(json!(job), &job.handler, &job.error);
