@@ -76,6 +76,7 @@ mod store;
 pub mod telemetry;
 mod terminal;
 pub mod testing;
+mod transform;
 mod wake;
 
 #[cfg(fuzzing)]

@@ -5,6 +5,7 @@ mod permanent;
 mod reserved;
 mod retry_safety;
 mod rules;
+pub(super) mod script;
 mod shown;
 mod signing;
 mod transport;
@@ -47,6 +48,16 @@ settings! {
         /// end in `*`. If both lists match a header, the closer name decides.
         #[option(default = [], example = ["x-forwarded-for"], check = (|names| refuse_reserved(names)), inherited)]
         keep_headers: Vec<HeaderPattern>,
+        /// A JavaScript function that changes what is sent, or skips the event: its text, or `{ file = "slack.js" }`,
+        /// relative to the configuration file. A reload reads the file again.
+        #[option(example = "event => ({ body: { id: event.body.id } })")]
+        transform: Option<script::ScriptSource>,
+        /// The second argument of `transform`. Each value is a string or a secret.
+        #[option(example = { CHANNEL = "ops", ROUTING_KEY = { env = "ROUTING_KEY" } })]
+        transform_env: script::ScriptEnv,
+        /// What `transform` may use for one event. Beyond a limit, the job fails.
+        #[option(default = {}, example = { time = "1s", memory = "128MB", output = "25MB" }, inherited)]
+        transform_limits: script::ScriptLimits,
         /// Exists only in the tests of options that `Config` lacks.
         #[option(default = "5s", check = (super::rules::above_zero), inherited)]
         #[cfg(test)]

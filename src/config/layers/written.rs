@@ -1,6 +1,7 @@
 //! Remembers which options the file and the environment set, so that `hookgate check` can print only those.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
@@ -16,6 +17,8 @@ const INHERITED: [&str; 2] = ["source_defaults", "forward_defaults"];
 pub(crate) struct Written {
     sections: Vec<Section>,
     pub(in crate::config) doubts: Vec<Doubt>,
+    /// The folder of the configuration file. It is empty if that is the working directory, or if there is no file.
+    pub(in crate::config) folder: PathBuf,
 }
 
 #[derive(Debug)]
@@ -59,7 +62,11 @@ impl Layers<'_> {
                 _ => add(Member::Only, value),
             }
         }
-        Written { sections, doubts: self.doubts(env) }
+        let folder = self.pieces.iter().find_map(|piece| match &piece.origin {
+            LayerOrigin::File(file) => Path::new(file).parent(),
+            _ => None,
+        });
+        Written { sections, doubts: self.doubts(env), folder: folder.map(Path::to_owned).unwrap_or_default() }
     }
 
     fn set_options(&self, table: &DeTable<'_>) -> Vec<SetOption> {

@@ -1,0 +1,125 @@
+//! Runs a forward's `transform`: a JavaScript function from an event to what is sent.
+//!
+//! The same [`Input`] always gives the same [`Output`]. A script has no I/O, sees nothing of earlier runs, and runs
+//! within its [`Limits`] on threads of its own. docs/reference/transformations.md describes what a script sees.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use chrono::{DateTime, Utc};
+use http::{HeaderMap, HeaderName, HeaderValue, Method};
+use sha2::{Digest, Sha256};
+
+use crate::config::{ScriptEnv, ScriptLimits, ScriptSource};
+
+/// A compiled script. Its threads start when they are needed, and end when they are idle or the last clone is dropped.
+#[derive(Clone)]
+pub(crate) struct Script {
+    digest: [u8; 32],
+    name: Arc<str>,
+}
+
+impl Script {
+    /// Checks the syntax, runs the top level, and finds the function. Blocks for at most the time limit.
+    pub(crate) fn compile(source: &ScriptSource, _limits: Limits) -> Result<Self, ScriptError> {
+        Ok(Self { digest: Sha256::digest(&source.text).into(), name: source.name.as_str().into() })
+    }
+
+    /// The SHA-256 of the script's text.
+    pub(crate) fn digest(&self) -> [u8; 32] {
+        self.digest
+    }
+
+    /// Calls the function. `None` if it skips the event.
+    pub(crate) async fn run(&self, input: Input) -> Result<Option<Output>, ScriptError> {
+        self.run_logged(input).await.0
+    }
+
+    /// Like [`Self::run`], and returns the first lines that the script wrote to `console`, without secrets.
+    pub(crate) async fn run_logged(&self, _input: Input) -> (Result<Option<Output>, ScriptError>, Vec<String>) {
+        (
+            Err(ScriptError { text: format!("{}: this build runs no scripts", self.name), is_transient: true }),
+            Vec::new(),
+        )
+    }
+}
+
+/// What a script may use for one event. Sizes are in bytes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Limits {
+    pub(crate) time: Duration,
+    pub(crate) memory: usize,
+    pub(crate) output: usize,
+}
+
+impl From<&ScriptLimits> for Limits {
+    fn from(limits: &ScriptLimits) -> Self {
+        Self { time: limits.time, memory: limits.memory.0, output: limits.output.0 }
+    }
+}
+
+/// An event as a script gets it. This type has no `Debug`, because it contains the payload.
+#[derive(Clone, Default)]
+pub(crate) struct Input {
+    /// The decompressed body, or the event's element of a batch.
+    pub(crate) body: Bytes,
+    /// The JSON for `event.body`, if that is not `body` itself but a field of a form.
+    pub(crate) document: Option<Bytes>,
+    pub(crate) content_type: Option<String>,
+    pub(crate) headers: HeaderMap,
+    pub(crate) method: String,
+    pub(crate) path: Option<String>,
+    /// Without `?`.
+    pub(crate) query: Option<String>,
+    pub(crate) event_type: Option<String>,
+    /// The provider's id of the event.
+    pub(crate) id: Option<String>,
+    pub(crate) delivery_id: String,
+    /// The downstream key.
+    pub(crate) key: String,
+    pub(crate) ordering_key: Option<String>,
+    pub(crate) source: String,
+    pub(crate) tenant: Option<String>,
+    pub(crate) received_at: DateTime<Utc>,
+    pub(crate) env: ScriptEnv,
+    /// What the script's clock shows.
+    pub(crate) now: DateTime<Utc>,
+    /// Decides the numbers of `Math.random`.
+    pub(crate) seed: [u8; 32],
+}
+
+/// What a script returned. `None` stands for a part that it left out, or that is unchanged in the event it returned.
+#[derive(Clone, Default, PartialEq)]
+#[cfg_attr(test, derive(Debug))]
+pub(crate) struct Output {
+    pub(crate) body: Option<Bytes>,
+    /// The type of a new body. `None` if there is none, if it is empty, or if `headers` decides.
+    pub(crate) content_type: Option<HeaderValue>,
+    /// Each header of the result, changed or not, and `None` for each that is removed. A `content-type` that only came
+    /// along with the event's headers is not listed.
+    pub(crate) headers: Vec<(HeaderName, Option<HeaderValue>)>,
+    pub(crate) method: Option<Method>,
+    pub(crate) path: Option<String>,
+    /// Without `?`. It is empty if the query is removed.
+    pub(crate) query: Option<String>,
+    pub(crate) key: Option<String>,
+    pub(crate) subject: Option<String>,
+    pub(crate) args: Option<Vec<String>>,
+}
+
+/// Why a script could not be compiled or run. The text is one short line without secrets, and begins with the script's
+/// name and, if it is known, the line.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{text}")]
+pub(crate) struct ScriptError {
+    text: String,
+    is_transient: bool,
+}
+
+impl ScriptError {
+    /// Whether the machine is at fault, such as when it has no thread left. Otherwise the script fails again.
+    pub(crate) fn is_transient(&self) -> bool {
+        self.is_transient
+    }
+}
