@@ -28,6 +28,8 @@ pub(crate) use error_text::without_rows;
 pub(crate) use migrations::{migrate, pending, refuse_other_schema, refuse_unwritable};
 pub(crate) use replication::{Replication, Unreplicated};
 pub(crate) use route::Route;
+#[cfg(feature = "table")]
+pub(crate) use route::{Addresses, failure_of_relay};
 
 /// A connection that was idle for longer than this is checked before use.
 const RESTED: Duration = Duration::from_secs(1);

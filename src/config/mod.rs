@@ -81,7 +81,7 @@ pub use secret::{Reference, Secret};
 pub use sections::breaker::Breaker;
 pub(crate) use sections::database::DatabaseSettings;
 pub use sections::database::{Database, DatabaseUrl};
-pub(crate) use sections::database::{protection, target, user_files};
+pub(crate) use sections::database::{ForwardDatabase, protection, target, user_files};
 pub use sections::intake::{Intake, IntakeLog};
 pub use sections::log::{Log, LogFormat};
 pub(crate) use sections::operator::TokenHash;

@@ -25,7 +25,11 @@ use sqlx::postgres::{PgConnectOptions, PgPoolOptions, PgSslMode};
 use sqlx::{ConnectOptions, Connection};
 use tokio_util::task::TaskTracker;
 
+#[cfg(feature = "table")]
+pub(crate) use self::failure::of_relay as failure_of_relay;
 use self::relay::Relay;
+pub(crate) use self::search::Addresses;
+use self::search::Search;
 use super::connections::OPERATOR;
 use super::with_timeout;
 use crate::Error;
@@ -71,7 +75,7 @@ impl Route {
             let place = Some(host.to_string());
             return Ok(Self { patience: target.connect_timeout, place, ..Self::from(&options) });
         }
-        let relay = Relay::start(Arc::clone(target))
+        let relay = Relay::start(Search::new(Arc::clone(target), None))
             .map_err(Error::database("hookgate can't open the Unix socket through which it connects to Postgres"))?;
         // The search ends by itself and says why. This is only the limit for a name with very many addresses.
         let patience = 2 * target.connect_timeout + Duration::from_secs(30);
@@ -79,11 +83,24 @@ impl Route {
         Ok(Self { relay: Some(Arc::new(relay)), patience, ..Self::from(&options) })
     }
 
-    /// Fails if a certificate, key or revocation list that the URL needs can't be used.
+    /// Prepares the route to the database of a forward, which may be reached only at the `allowed` addresses.
+    #[cfg(feature = "table")]
+    pub(crate) fn to_destination(target: &Arc<Target>, allowed: Addresses) -> sqlx::Result<Self> {
+        let relay = Relay::start(Search::new(Arc::clone(target), Some(allowed)))?;
+        let options = relay.leading_here(session_options(target)?);
+        Ok(Self { relay: Some(Arc::new(relay)), ..Self::from(&options) })
+    }
+
+    /// Fails if a certificate, key or revocation list that `database.url` needs can't be used.
     pub(crate) fn check_files(url: &DatabaseUrl) -> Result<(), Error> {
-        let target = url.target().filter(|target| target.hosts.iter().any(|host| host.socket().is_none()));
-        let checked = target.map_or(Ok(()), |target| tls::check_files(&target.protection));
+        let checked = url.target().map_or(Ok(()), |target| Self::check_files_of(target));
         checked.map_err(|why| Error::contradiction(format!("`database.url` can't be used: {why}")))
+    }
+
+    /// Like [`Self::check_files`], for any database.
+    pub(crate) fn check_files_of(target: &Target) -> Result<(), String> {
+        let may_use_tls = target.hosts.iter().any(|host| host.socket().is_none());
+        if may_use_tls { tls::check_files(&target.protection) } else { Ok(()) }
     }
 
     pub(crate) fn options(&self) -> &PgConnectOptions {

@@ -15,6 +15,7 @@ pub(crate) mod forward;
 mod headers;
 mod http;
 mod indexes;
+mod masking;
 mod nats;
 mod pace;
 mod retry_safety;

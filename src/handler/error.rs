@@ -57,6 +57,11 @@ impl HandlerError {
         Self::because(text).permanent()
     }
 
+    /// Ends the attempt as a timeout, which may have had its effect.
+    pub(crate) fn timed_out(text: String) -> Self {
+        Self::new(Outcome::Timeout, text)
+    }
+
     /// Creates an error that postpones the job by `wait`, because a resource that the handler needs is unavailable.
     pub(crate) fn deferred(wait: Duration, text: String) -> Self {
         Self::new(Outcome::Deferred { wait }, text)

@@ -57,4 +57,10 @@ use futures_util::future::BoxFuture;
 pub(crate) trait Run: Send + Sync {
     /// Runs the handler once. The caller adds the timeout and the panic guard, and cancels by dropping the future.
     fn run<'a>(&'a self, cx: &'a mut Context) -> BoxFuture<'a, Result<(), HandlerError>>;
+
+    /// How long after its deadline the future is dropped, if the handler keeps the deadline itself and then has to stop
+    /// what it started.
+    fn overtime(&self) -> std::time::Duration {
+        std::time::Duration::ZERO
+    }
 }

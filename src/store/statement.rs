@@ -85,6 +85,13 @@ impl Statement {
         Self(sqlx::query_with(text, buffer))
     }
 
+    /// Prepares the statement without a name, so that nothing of it stays in the session. Inside a transaction, that
+    /// works behind any pooler.
+    #[cfg(feature = "table")]
+    pub(crate) fn unnamed(self) -> Self {
+        Self(self.0.persistent(false))
+    }
+
     /// Binds the next argument.
     pub(crate) fn bind<'a>(self, argument: impl Argument<'a>) -> Self {
         argument.bind_to(self)

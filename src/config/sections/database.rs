@@ -16,6 +16,7 @@ use crate::config::reader::{Entry, Reader, Stop};
 use crate::config::rules::at_least_one;
 use crate::config::value::Value;
 pub use url::DatabaseUrl;
+pub(crate) use url::ForwardDatabase;
 
 settings! {
     /// The Postgres to use, and this process's three pools of connections to it. Connections are opened on demand. A

@@ -94,9 +94,8 @@ async fn authenticate(target: &Target, host: &Host, channel: &mut Channel) -> Re
     if asked == OK {
         return Ok(());
     }
-    let password = target.password(host).map_err(|why| {
-        Failure::lasting(format!("the server asks for a password: `database.url` and PGPASSWORD have none, and {why}"))
-    })?;
+    let password =
+        target.password(host).map_err(|why| Failure::lasting(format!("the server asks for a password: {why}")))?;
     if asked == SASL {
         prove(protection, channel, &mechanisms, password).await?;
     } else {

@@ -15,7 +15,6 @@ use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 use super::primary::Primary;
 use super::search::Search;
 use super::wire;
-use crate::config::target::Target;
 
 /// On Linux the socket has no file, so it also works on a read-only file system.
 const IS_ABSTRACT: bool = cfg!(target_os = "linux");
@@ -36,7 +35,7 @@ pub(super) struct Relay {
 }
 
 impl Relay {
-    pub(super) fn start(target: Arc<Target>) -> io::Result<Self> {
+    pub(super) fn start(search: Search) -> io::Result<Self> {
         let random = || hex::encode(rand::random::<[u8; 16]>());
         let folder = format!("{}hookgate-{}", if IS_ABSTRACT { "\0" } else { "/tmp/" }, random());
         if !IS_ABSTRACT {
@@ -44,7 +43,7 @@ impl Relay {
         }
         let listener = UnixListener::bind(format!("{folder}/.s.PGSQL.{PORT}"))?;
         let key: Arc<str> = random().into();
-        let (search, sessions) = (Arc::new(Search::new(target)), TaskTracker::new());
+        let (search, sessions) = (Arc::new(search), TaskTracker::new());
         let accepting = tokio::spawn(accept(listener, Arc::clone(&key), search, sessions.clone()));
         Ok(Self { folder, key, sessions, _accepting: AbortOnDropHandle::new(accepting) })
     }

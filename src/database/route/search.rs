@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use rand::seq::SliceRandom;
 
@@ -23,19 +24,26 @@ use crate::config::target::{Host, Target};
 /// How long a host or address is tried alone.
 const HEAD_START: Duration = Duration::from_secs(1);
 
+/// Finds the addresses at which a host name or IP address may be reached, with this port. The error says why none may.
+pub(crate) type Addresses =
+    Box<dyn Fn(String, u16) -> BoxFuture<'static, Result<Vec<SocketAddr>, String>> + Send + Sync>;
+
 pub(super) struct Search {
     target: Arc<Target>,
+    /// Set for the database of a forward. hookgate's own may be anywhere.
+    allowed: Option<Addresses>,
     /// The host with which the next search begins.
     first: AtomicUsize,
 }
 
 impl Search {
-    pub(super) fn new(target: Arc<Target>) -> Self {
-        Self { target, first: AtomicUsize::new(0) }
+    pub(super) fn new(target: Arc<Target>, allowed: Option<Addresses>) -> Self {
+        Self { target, allowed, first: AtomicUsize::new(0) }
     }
 
     /// Opens a session with these parameters of the startup message.
     pub(super) async fn session(&self, startup: &[(String, String)]) -> Result<Session, Failure> {
+        let startup = &self.without_variables(startup);
         let hosts = &self.target.hosts;
         let mut order: Vec<usize> = (0..hosts.len()).collect();
         order.rotate_left(self.first.load(Ordering::Relaxed));
@@ -50,6 +58,16 @@ impl Search {
         Ok(session)
     }
 
+    /// sqlx adds the variable PGOPTIONS to every session. It is meant for hookgate's own database alone.
+    fn without_variables(&self, startup: &[(String, String)]) -> Vec<(String, String)> {
+        let mut startup = startup.to_vec();
+        if self.allowed.is_some() {
+            startup.retain(|(name, _)| name != "options");
+            startup.extend(self.target.options.clone().map(|options| ("options".to_owned(), options)));
+        }
+        startup
+    }
+
     fn shuffled<T>(&self, mut items: Vec<T>) -> Vec<T> {
         if self.target.is_shuffled {
             items.shuffle(&mut rand::rng());
@@ -58,10 +76,11 @@ impl Search {
     }
 
     async fn at_host(&self, host: &Host, startup: &[(String, String)]) -> Result<Session, Failure> {
-        let addresses = match (host.socket(), host.address) {
-            (Some(path), _) => vec![Address::Unix(path)],
-            (None, Some(ip)) => vec![Address::Tcp(SocketAddr::new(ip, host.port))],
-            (None, None) => self.in_time(look_up(host)).await?,
+        let addresses = match (host.socket(), host.address, &self.allowed) {
+            (Some(path), ..) => vec![Address::Unix(path)],
+            (None, _, Some(allowed)) => self.in_time(look_up_allowed(host, allowed)).await?,
+            (None, Some(ip), None) => vec![Address::Tcp(SocketAddr::new(ip, host.port))],
+            (None, None, None) => self.in_time(look_up(host)).await?,
         };
         first_success(self.shuffled(addresses), |address| self.in_time(self.at_address(host, address, startup))).await
     }
@@ -115,6 +134,11 @@ impl Search {
 
 async fn look_up(host: &Host) -> Result<Vec<Address>, Failure> {
     Ok(tokio::net::lookup_host((host.name.as_str(), host.port)).await?.map(Address::Tcp).collect())
+}
+
+async fn look_up_allowed(host: &Host, allowed: &Addresses) -> Result<Vec<Address>, Failure> {
+    let name = host.address.map_or_else(|| host.name.clone(), |ip| ip.to_string());
+    Ok(allowed(name, host.port).await.map_err(Failure::no_way)?.into_iter().map(Address::Tcp).collect())
 }
 
 /// Tries the candidates in their order. The next one begins when one has failed, or after [`HEAD_START`].

@@ -112,7 +112,7 @@ impl<'a> Attempt<'a> {
         // uncaught panic would end this task without recording a failure. The job would then never reach its retry
         // limit, and would be retried for ever.
         let guarded = async {
-            match tokio::time::timeout(timeout, handler.run(&mut cx)).await {
+            match tokio::time::timeout(timeout + handler.runner.overtime(), handler.run(&mut cx)).await {
                 Ok(Ok(())) => (Outcome::Ok, None),
                 Ok(Err(error)) => (error.outcome(), Some(error.describe())),
                 Err(_) => (Outcome::Timeout, Some(format!("not done within {timeout:?}"))),

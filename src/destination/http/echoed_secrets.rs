@@ -1,5 +1,4 @@
-//! Masks a request's secrets in the destination's response. Some destinations echo the request, and an operator who can
-//! read responses is not necessarily allowed to see the secrets. This module does no I/O.
+//! Finds the secrets of a request, which a destination may echo in its response. This module does no I/O.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -7,16 +6,12 @@ use http::{HeaderMap, HeaderValue};
 use reqwest::Url;
 
 use crate::config::{ForwardSettings, Signing};
+pub(super) use crate::destination::masking::MaskedSecrets;
 use crate::headers::is_sensitive;
 
-/// The minimum length of a secret to mask. Shorter secrets would often match unrelated text.
-const SHORTEST: usize = 4;
 /// A path segment or query value of at least this length counts as a secret. Ordinary words, such as `webhooks`, are
 /// shorter.
 const LONG: usize = 16;
-
-/// The secrets to mask. They are sorted longest first, since one secret may be part of another.
-pub(super) struct MaskedSecrets(Vec<Vec<u8>>);
 
 impl MaskedSecrets {
     /// Collects the secrets in a request's URL, its configured headers, and the headers that were actually sent.
@@ -27,29 +22,7 @@ impl MaskedSecrets {
         let values = configured.filter(|value| value.is_sensitive()).chain(sent.map(|(_, value)| value));
         let mut secrets: Vec<_> = values.flat_map(in_header).collect();
         secrets.extend(in_url(&forward.to, forward.to_is_secret));
-        secrets.retain(|secret| secret.len() >= SHORTEST);
-        secrets.sort_unstable_by_key(|secret| std::cmp::Reverse(secret.len()));
-        Self(secrets)
-    }
-
-    /// Replaces each secret with `***`. A partial secret at the end of truncated text is masked too.
-    pub(super) fn mask(&self, text: &[u8]) -> Vec<u8> {
-        let (mut masked, mut rest) = (Vec::with_capacity(text.len()), text);
-        while let Some((first, others)) = rest.split_first() {
-            let begins =
-                |secret: &&Vec<u8>| rest.starts_with(secret) || (rest.len() >= SHORTEST && secret.starts_with(rest));
-            match self.0.iter().find(begins) {
-                Some(secret) => {
-                    masked.extend_from_slice(b"***");
-                    rest = rest.get(secret.len()..).unwrap_or_default();
-                }
-                None => {
-                    masked.push(*first);
-                    rest = others;
-                }
-            }
-        }
-        masked
+        Self::new(secrets)
     }
 }
 

@@ -70,9 +70,9 @@ fn without_effect(name: &str) -> Option<&'static str> {
         "sslkeylogfile" => "hookgate writes no session keys",
         "sslpassword" => "hookgate reads only keys that are not encrypted",
         "schema" | "currentSchema" | "search_path" => {
-            "hookgate's tables are in the schema `hookgate`. For handlers' SQL, write `options=-csearch_path%3DNAME`"
+            "hookgate's own tables are in the schema `hookgate`. For other tables, write `options=-csearch_path%3DNAME`"
         }
-        "connection_limit" | "pool_timeout" | "pool" => "`[database]` has the sizes of the pools",
+        "connection_limit" | "pool_timeout" | "pool" => "hookgate sizes its pools itself: see `[database]`",
         _ => return None,
     })
 }

@@ -97,10 +97,11 @@ impl Target {
         if let Some(password) = &self.password {
             return Ok(password.clone());
         }
-        let file = self.passfile.as_deref().ok_or("there is no password file")?;
+        let file = self.passfile.as_deref().ok_or("the URL has none")?;
         let alias = if SOCKET_FOLDERS.contains(&host.name.as_str()) { "localhost" } else { &host.name };
         user_files::password(file, &[&host.name, alias], [&host.port.to_string(), &self.database, &self.user])
             .map(Into::into)
+            .map_err(|why| format!("`database.url` and PGPASSWORD have none, and {why}"))
     }
 }
 

@@ -11,7 +11,7 @@ use sqlx::postgres::PgConnectOptions;
 use super::parameters::Parameters;
 use super::syntax;
 use super::target::Target;
-use super::user_files::Environment;
+use super::user_files::{self, Environment};
 use crate::config::env_file;
 use crate::config::secret::{Keyring, Reference, Secret, WrittenSecret, fault};
 
@@ -83,6 +83,31 @@ impl DatabaseUrl {
             "has `pgbouncer=true`, which has no effect: behind a pooler in transaction mode, set `database.pooler`";
         let prisma = (self.names_pooler && !pooler).then_some(prisma);
         self.remarks.iter().map(String::as_str).chain(prisma).map(|remark| format!("`database.url` {remark}"))
+    }
+}
+
+/// The database of a forward. Only the forward's own options count: what the gateway's variables and files say is meant
+/// for another database.
+pub(crate) struct ForwardDatabase {
+    pub(crate) target: Arc<Target>,
+    /// What has no effect. Each continues a sentence that begins with the option's name.
+    pub(crate) remarks: Vec<String>,
+}
+
+impl ForwardDatabase {
+    /// Reads a connection string, as if the parameters `before` and `after` stood around its own. Of two values, the
+    /// later counts. An error continues a sentence that begins with the option's name.
+    pub(crate) fn read(text: &str, before: &[(&str, String)], after: &[(&str, String)]) -> Result<Self, String> {
+        if let Some(fault) = fault(text, None) {
+            return Err(fault.into());
+        }
+        let owned = |(name, value): &(&str, String)| ((*name).to_owned(), value.clone());
+        let mut written = syntax::split(text)?;
+        written.pairs = before.iter().map(owned).chain(written.pairs).chain(after.iter().map(owned)).collect();
+        let mut parameters = Parameters::of(&written)?;
+        parameters.complete(&user_files::bare)?;
+        let target = Arc::new(Target::of(&mut parameters, &user_files::bare)?);
+        Ok(Self { target, remarks: parameters.remarks })
     }
 }
 

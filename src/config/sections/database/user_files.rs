@@ -4,7 +4,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 /// Returns the value of an environment variable, unless it is empty.
-pub(super) type Environment<'a> = dyn Fn(&str) -> Option<String> + 'a;
+pub(in crate::config) type Environment<'a> = dyn Fn(&str) -> Option<String> + 'a;
 
 /// The name and home folder of a user of the operating system.
 pub(crate) fn account(uid: u32) -> Option<(String, PathBuf)> {
@@ -22,8 +22,21 @@ pub(super) fn user_name(env: &Environment<'_>) -> Option<String> {
     own_account().map(|(name, _)| name).or_else(|| env("USER"))
 }
 
+pub(in crate::config) fn home(env: &Environment<'_>) -> Option<PathBuf> {
+    env("HOME").map(PathBuf::from).or_else(|| Some(own_account()?.1))
+}
+
 pub(super) fn in_home(env: &Environment<'_>, file: &str) -> Option<PathBuf> {
-    Some(env("HOME").map(PathBuf::from).or_else(|| Some(own_account()?.1))?.join(file))
+    home(env).filter(|home| !home.as_os_str().is_empty()).map(|home| home.join(file))
+}
+
+/// An environment without the `PG*` variables, and without the home folder with its passwords and certificates.
+pub(super) fn bare(name: &str) -> Option<String> {
+    match name {
+        "HOME" => Some(String::new()),
+        "USER" => Some("hookgate".to_owned()),
+        _ => None,
+    }
 }
 
 fn read(file: &Path) -> std::io::Result<String> {
