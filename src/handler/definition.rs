@@ -62,6 +62,8 @@ pub struct Handler {
     pub(crate) when: Vec<Condition>,
     pub(crate) responds: bool,
     pub(crate) approval: Approval,
+    /// Whether this forward sends each event of a batch by itself.
+    pub(crate) per_event: bool,
     pub(crate) runner: Arc<dyn Run>,
 }
 
@@ -115,6 +117,7 @@ impl Handler {
             // never stored, because `Handler::check` rejects a condition with such a number first.
             when: (!self.when.is_empty()).then(|| serde_json::to_value(&self.when).unwrap_or_default()),
             respond: self.responds,
+            per_event: self.per_event,
         }
     }
 }

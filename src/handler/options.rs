@@ -263,6 +263,7 @@ impl Named {
             when: self.when,
             responds: self.responds,
             approval: self.approval,
+            per_event: false,
             runner,
         };
         handler.placement = handler.routing().placement();

@@ -69,6 +69,19 @@ impl Job {
     }
 }
 
+/// Makes a running job for a whole batch the job of its first event. Returns `false` if the claim was lost. The caller
+/// must have locked the job's lane, and must queue jobs for the other events.
+pub(crate) async fn narrow(conn: &mut PgConnection, job: JobKey, token: Token) -> sqlx::Result<bool> {
+    let query = "\
+         update hookgate.jobs j set elements = null
+          where (j.delivery, j.event, j.subscription, j.run) = ($1, $2, $3, $4) and j.state = 'running'
+            and j.elements is not null
+            and ((j.worker, j.claim) is not distinct from ($5, $6)
+                 or exists (select from hookgate.lanes l
+                             where l.lane = j.lane and (l.worker, l.claim) is not distinct from ($5, $6)))";
+    Ok(sql!(query, job, token.worker, token.n).affected(conn).await? == 1)
+}
+
 /// Claims and starts jobs that [`super::pick::pick`] locked in this transaction. Returns each job with its payload, if
 /// the payload has at most `largest_payload` bytes and can be read.
 pub(crate) async fn take(

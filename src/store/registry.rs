@@ -54,6 +54,9 @@ pub(crate) struct Routing {
     /// Whether the handler's responses are sent to the provider.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) respond: bool,
+    /// Whether a forward gets a job for each event of a batch, as other handlers do. Also read by SQL.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) per_event: bool,
 }
 
 fn is_zero(ms: &i32) -> bool {
@@ -249,7 +252,8 @@ pub(crate) async fn snapshot(conn: &mut PgConnection) -> sqlx::Result<Snapshot> 
 /// Returns the subscriptions. Includes those of retired handlers only if `retired` is true.
 pub(crate) async fn subscriptions(conn: &mut PgConnection, retired: bool) -> sqlx::Result<Vec<SubscriptionRow>> {
     let query = "\
-         select u.id, u.source, h.name as handler, u.patterns, u.ordering, u.routing, h.kind = 'forward' as whole, u.active, s.weight
+         select u.id, u.source, h.name as handler, u.patterns, u.ordering, u.routing, u.active, s.weight,
+                h.kind = 'forward' and not (u.routing ? 'per_event') as whole
            from hookgate.subscriptions u join hookgate.handlers h on h.id = u.handler
            join hookgate.sources s on s.id = u.source
           where $1 or h.retired_at is null

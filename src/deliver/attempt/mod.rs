@@ -9,6 +9,7 @@ mod admit;
 mod observe;
 mod run;
 mod span;
+mod split;
 mod store_result;
 
 use std::time::{Duration, Instant};

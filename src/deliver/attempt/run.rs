@@ -83,7 +83,12 @@ impl<'a> Attempt<'a> {
         worker.note_progress();
         let running = active.stages.enter(Stage::Running);
         let began = Instant::now();
-        let result = match event::for_handler(admitted.payload, job, &active.handler).map(Arc::new) {
+        let delivery = if active.handler.per_event && job.elements.is_some() {
+            Box::pin(self.split(admitted.payload)).await.map(Arc::new)
+        } else {
+            event::for_handler(admitted.payload, job, &active.handler).map(Arc::new)
+        };
+        let result = match delivery {
             Ok(delivery) => self.call_handler(delivery).await,
             Err(error) => error.into(),
         };

@@ -3,6 +3,7 @@
 use uuid::Uuid;
 
 use super::hashes::lane;
+use crate::config::Order;
 use crate::registry::Subscription;
 use crate::store::record::NewJob;
 use crate::store::registry::SubscriptionRow;
@@ -29,6 +30,11 @@ impl From<&SubscriptionRow> for JobOptions {
 }
 
 impl JobOptions {
+    /// The options of a subscription that gets a job for each event.
+    pub(crate) fn per_event(id: i32, order: Order) -> Self {
+        Self { id, ordered: order != Order::None, latest: order == Order::Latest, whole: false }
+    }
+
     /// Builds the job for one event of a delivery, with this ordering key and version and no reordering delay.
     pub(crate) fn job(
         self,
