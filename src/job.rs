@@ -4,7 +4,7 @@
 //! ```text
 //! ready   → running   claimed, or next in its lane
 //! waiting → running   claimed when due, or after its delay was cut short
-//! running → done      the handler succeeded
+//! running → done      the handler succeeded, or a forward's script skipped the event
 //! running → waiting   failed with retries left; waits in its lane or outside it
 //! running → waiting   failed, and its lane halts
 //! running → waiting   snoozed: keeps its position; no failure is counted
@@ -44,6 +44,10 @@ pub(crate) enum Outcome {
     Ok,
     /// The handler failed, and a retry may succeed. The handler or the destination may have requested a delay.
     Failed { retry_after: Option<Duration> },
+    /// A forward's script skipped the event, so nothing was sent.
+    Skipped,
+    /// A forward's script did not end, and a retry may succeed. The destination was not asked.
+    Unprepared,
     /// The handler returned a permanent error, so the job is not retried.
     Permanent,
     /// The payload does not decode into the type the handler takes.
@@ -80,7 +84,8 @@ impl Outcome {
     pub(crate) fn as_str(&self) -> &'static str {
         match self {
             Self::Ok => "ok",
-            Self::Failed { .. } => "failed",
+            Self::Skipped => "skipped",
+            Self::Failed { .. } | Self::Unprepared => "failed",
             Self::Permanent | Self::Undecodable | Self::Escaped => "permanent",
             Self::Timeout => "timeout",
             Self::Panic => "panic",
@@ -222,7 +227,7 @@ const SHORTEST_SNOOZE: Duration = Duration::from_secs(1);
 /// The next state of a running job. `wait` is the delay before the job is due again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Transition {
-    /// The job has finished successfully.
+    /// The job has finished: it succeeded, or was skipped.
     Done,
     /// The job waits for a retry. Later jobs in the same lane wait too, except with `order = "latest"`, where a newer
     /// job replaces this one.
@@ -264,7 +269,7 @@ pub(crate) enum Transition {
 /// together are not all retried at the same time.
 pub(crate) fn decide(outcome: &Outcome, history: History, policy: &Policy, jitter: f64) -> Transition {
     match outcome {
-        Outcome::Ok => Transition::Done,
+        Outcome::Ok | Outcome::Skipped => Transition::Done,
         Outcome::Permanent => Transition::Dead(Death::Permanent),
         Outcome::Undecodable => Transition::Dead(Death::Undecodable),
         Outcome::Escaped => Transition::Dead(Death::TransactionEscaped),
@@ -282,7 +287,7 @@ pub(crate) fn decide(outcome: &Outcome, history: History, policy: &Policy, jitte
         }
         Outcome::Deferred { wait } => Transition::Defer { wait: *wait, starts_timer: false },
         Outcome::Failed { retry_after } => after_failure(*retry_after, history, policy, jitter),
-        Outcome::Timeout | Outcome::Panic => after_failure(None, history, policy, jitter),
+        Outcome::Timeout | Outcome::Panic | Outcome::Unprepared => after_failure(None, history, policy, jitter),
     }
 }
 

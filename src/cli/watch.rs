@@ -215,6 +215,9 @@ fn describe_attempt(attempt: &Attempt, delivery: &Delivery) -> String {
     if attempt.outcome == AttemptOutcome::Ok {
         return format!("{handler}: handled (attempt {number})");
     }
+    if attempt.outcome.as_str() == "skipped" {
+        return format!("{handler}: skipped: {}", text(&attempt.error));
+    }
     let same = |job: &&Job| {
         job.handler == attempt.handler && [job.event, job.run, job.attempt] == [attempt.event, attempt.run, number]
     };

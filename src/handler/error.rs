@@ -88,6 +88,16 @@ impl HandlerError {
         Self::new(Outcome::Held { tried: false, unanswered: false, step: None }, "waits for approval".to_owned())
     }
 
+    /// Ends the job without a failure, because a forward's script skipped the event.
+    pub(crate) fn skipped(text: String) -> Self {
+        Self::new(Outcome::Skipped, text)
+    }
+
+    /// Retries the job without telling the breaker, because the message could not be made.
+    pub(crate) fn unprepared(text: String) -> Self {
+        Self::new(Outcome::Unprepared, text)
+    }
+
     pub(crate) fn undecodable(text: String) -> Self {
         Self::new(Outcome::Undecodable, text)
     }

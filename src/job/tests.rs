@@ -15,6 +15,8 @@ fn each_outcome_has_its_transition() {
     let fresh = History::default();
     let table = [
         (Outcome::Ok, Transition::Done),
+        (Outcome::Skipped, Transition::Done),
+        (Outcome::Unprepared, Transition::Retry { wait: secs(5) }),
         (Outcome::Permanent, Transition::Dead(Death::Permanent)),
         (Outcome::Undecodable, Transition::Dead(Death::Undecodable)),
         (Outcome::Escaped, Transition::Dead(Death::TransactionEscaped)),

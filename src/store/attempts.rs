@@ -18,6 +18,14 @@ const UNCLEAR: &str = "(a.outcome in ('lost', 'timeout', 'panic', 'held')
 /// SQL condition: the forward attempt `a` failed without a response. The request may or may not have been sent.
 const UNANSWERED: &str = "(a.outcome in ('failed', 'permanent') and a.status is null and a.called is not false)";
 
+/// SQL condition: a script skipped the event of the attempt `a`, and no run has delivered it. So a replay repeats
+/// nothing. With `order = "latest"` it could still override a newer event, so such a job counts as finished.
+pub(crate) const SKIPPED: &str = "(a.outcome = 'skipped'
+      and not exists (select from hookgate.attempts sent
+                       where (sent.retention, sent.delivery, sent.subscription) = (a.retention, a.delivery, a.subscription)
+                         and sent.outcome = 'ok' and (sent.event = a.event or a.event = any(sent.elements)))
+      and not exists (select from hookgate.subscriptions su where su.id = a.subscription and su.ordering = 'latest'))";
+
 /// SQL condition: the attempt `a` of the handler `h` did not succeed, but may have had an effect. A pull worker shows
 /// that it did nothing only by reporting a permanent failure, since any other may be a crash of what it started.
 /// A forward's destination answers 409 or 410 if the key is in use or was used, so another call may have had the effect.
@@ -46,6 +54,11 @@ pub(crate) struct EarlierAttempts {
 }
 
 impl EarlierAttempts {
+    /// Whether an attempt before this one, and after the last success, may have taken effect.
+    pub(crate) fn may_have_acted(&self, attempt: u32) -> bool {
+        self.doubtful_ago.is_some() || self.has_gaps(attempt)
+    }
+
     /// Whether an attempt before this one left no record. Such an attempt may have sent its request.
     pub(crate) fn has_gaps(&self, attempt: u32) -> bool {
         !self.is_approved && self.logged + 1 < i64::from(attempt)

@@ -17,7 +17,7 @@ use crate::sealing::DataKeys;
 #[derive(Debug)]
 pub(crate) struct HandlerProgress {
     pub(crate) handler: String,
-    /// The job's state: `pending`, `held`, `uncertain`, `completed` or `failed`.
+    /// The job's state: `pending`, `held`, `uncertain`, `completed`, `skipped` or `failed`.
     pub(crate) state: String,
     /// Why the job is dead, or `superseded` or `stale` if `order = "latest"` left it out.
     pub(crate) reason: Option<String>,
@@ -65,7 +65,7 @@ pub(crate) async fn works(
     let query = format!(
         "with tried as materialized (
              select a.subscription,
-                    bool_or(a.outcome = 'ok') as done,
+                    bool_or(a.outcome = 'ok') as done, max(a.attempt) filter (where a.outcome = 'skipped') as skipped_at,
                     max(a.outcome) filter (where a.outcome in ('superseded', 'stale')) as left_out,
                     max(a.attempt) filter (where a.outcome in ('superseded', 'stale')) as left_out_at,
                     bool_or({may_have_acted}) as unclear, count(*) as logged,
@@ -95,7 +95,9 @@ pub(crate) async fn works(
                      when q.held then 'held'
                      when q.subscription is not null then 'pending'
                      when t.unclear or d.reason in ('poison', 'transaction_escaped') then 'uncertain'
-                     when (coalesce(d.attempt, t.left_out_at) <= coalesce(t.logged, 0)) is not true then 'uncertain'
+                     when (coalesce(d.attempt, t.left_out_at, t.skipped_at) <= coalesce(t.logged, 0)) is not true
+                          then 'uncertain'
+                     when d.subscription is null and t.skipped_at is not null then 'skipped'
                      else 'failed' end as state,
                 case when t.done is not true and q.subscription is null then coalesce(d.reason, t.left_out) end as reason,
                 case when t.done is not true then coalesce(d.error, t.last_error) end as error,

@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
+use super::attempts::SKIPPED;
 use super::place::{self, FIRST, Place};
 use super::record::NewJob;
 use super::restored::all_dead;
@@ -17,6 +18,8 @@ pub(crate) enum WorkState {
     #[sqlx(rename = "job")]
     Unfinished,
     Dead,
+    /// A script skipped the event (see [`SKIPPED`]).
+    Skipped,
     /// The job finished, or was handed over to another handler.
     Ended,
 }
@@ -29,6 +32,8 @@ pub(crate) struct ExistingJob {
     pub(crate) subscription: i32,
     /// The event index in the job's key. For a job with several events, this is the first of them.
     pub(crate) job: i32,
+    /// Whether the job is one for a whole batch. Its downstream key depends on that.
+    pub(crate) is_whole: bool,
     /// The job's state. A job may have rows in several of the tables `jobs`, `dead` and `attempts`. In that case, the
     /// state that is declared first in [`WorkState`] is used.
     pub(crate) state: WorkState,
@@ -37,21 +42,24 @@ pub(crate) struct ExistingJob {
 }
 
 /// Returns the state of each subscription's past and present jobs for these deliveries. All tables are read in one
-/// snapshot, so a job that finishes concurrently is not missed.
+/// snapshot, so a job that finishes concurrently is not missed. If a job for a whole batch was split, an event has the
+/// attempts of two jobs, and the newest attempt names its job.
 pub(crate) async fn existing_jobs(conn: &mut PgConnection, deliveries: &[Uuid]) -> sqlx::Result<Vec<ExistingJob>> {
     let query = format!(
-        "select delivery, e.event, subscription, (array_agg(w.event order by rank, w.event))[1] as job,
+        "select delivery, e.event, subscription, (array_agg(w.event order by rank, at desc, w.event))[1] as job,
+                (array_agg(w.elements is not null order by rank, at desc, w.event))[1] as is_whole,
                 (array_agg(state order by rank))[1] as state, max(seq) as seq
-           from (select delivery, event, subscription, 'job' as state, 0 as rank, seq, elements
+           from (select delivery, event, subscription, 'job' as state, 0 as rank, seq, elements, null::timestamptz as at
                    from hookgate.jobs where delivery = any($1)
                  union all
                  -- A job that was moved to another handler counts as ended for its original handler.
                  select delivery, event, subscription, case when redriven_to is null then 'dead' else 'ended' end,
-                        case when redriven_to is null then 1 else 2 end, seq, elements
+                        case when redriven_to is null then 1 else 2 end, seq, elements, null
                    from {} x where delivery = any($1)
                  union all
-                 select delivery, event, subscription, 'ended', 2, seq, elements
-                   from hookgate.attempts where delivery = any($1)) w
+                 select delivery, event, subscription, case when is_skipped then 'skipped' else 'ended' end,
+                        case when is_skipped then 3 else 4 end, seq, elements, ended_at
+                   from hookgate.attempts a, lateral (select {SKIPPED} as is_skipped) s where delivery = any($1)) w
           cross join lateral unnest(coalesce(w.elements, array[w.event])) as e(event)
           group by delivery, e.event, subscription",
         all_dead()

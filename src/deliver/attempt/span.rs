@@ -26,7 +26,10 @@ impl<'w> AttemptSpan<'w> {
 
     pub(super) fn end(self, handler: &Handler, delivery: &Delivery, job: &Job, result: &AttemptResult) {
         let outcome = result.outcome.as_str();
-        let is_error = !matches!(result.outcome, Outcome::Ok | Outcome::Snoozed { .. } | Outcome::Deferred { .. });
+        let is_error = !matches!(
+            result.outcome,
+            Outcome::Ok | Outcome::Skipped | Outcome::Snoozed { .. } | Outcome::Deferred { .. }
+        );
         let mut attributes = vec![
             attribute("hookgate.source", &delivery.source),
             attribute("hookgate.delivery", delivery.id),

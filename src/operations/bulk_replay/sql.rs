@@ -10,6 +10,7 @@ use crate::api::{ApiError, Stamp};
 use crate::operations::numbered::Numbered;
 use crate::operations::replay::PartState;
 use crate::operations::replay::api::Replayed;
+use crate::store::attempts::SKIPPED;
 use crate::store::ordering_keys::has_key;
 use crate::store::replays::ORPHANED_CALL;
 use crate::store::restored::{UNGUARDED, all_dead};
@@ -137,6 +138,9 @@ fn matching(rows: &str) -> String {
                                            and x.state = 'waiting') then 'waiting'
                            when exists (select from hookgate.jobs x
                                          where x.delivery = d.id and x.subscription = t.subscription) then 'queued'
+                           when exists (select from hookgate.attempts a
+                                         where a.retention = d.retention and a.delivery = d.id
+                                           and a.subscription = t.subscription and {SKIPPED}) then 'skipped'
                            when exists (select from hookgate.attempts x
                                          where x.retention = d.retention and x.delivery = d.id
                                            and x.subscription = t.subscription)
@@ -162,7 +166,7 @@ fn matching(rows: &str) -> String {
                 group by t.subscription) w
          where d.erased_at is null
            -- A handler that has left a source keeps only the deliveries that it got.
-           and (w.state in ('dead', 'waiting', 'queued', 'done')
+           and (w.state in ('dead', 'waiting', 'queued', 'skipped', 'done')
                 or w.subscription in (select id from hookgate.subscriptions where active))
            and ($4::int is null or d.source = $4)
            and ($5::text is null or {})

@@ -9,7 +9,8 @@ use crate::api::RequestBody;
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ReplayRequest {
-    /// Run only these handlers. A handler named here runs even if its condition filtered the event out.
+    /// Run only these handlers. A handler named here runs even if its condition filtered the event out, or its script
+    /// skipped it.
     pub(crate) handlers: Option<Vec<String>>,
     /// Also run the handlers that have already finished this delivery.
     #[serde(default)]
@@ -38,7 +39,7 @@ pub(crate) enum Only {
 
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct Replayed {
-    /// The replay's run number. It is set only if `force` made a finished job run again.
+    /// The replay's run number. It is set only if a finished or skipped job runs again.
     pub(crate) run: Option<i32>,
     /// Handlers that got a new job.
     pub(crate) queued: Vec<String>,

@@ -16,6 +16,9 @@ use crate::store::{holds, lanes, restored, waiting};
 /// The reason shown when a replay skips a held job. Whoever replays a delivery was not shown why the job is held.
 const HELD: &str = "waits for a person, and a replay decides nothing: see `hookgate held list`";
 
+/// The reason shown when a replay leaves a job alone that its script skipped.
+const SKIPPED: &str = "its script skipped this event; name the handler to run the script again";
+
 /// The action that a replay takes for one handler and event, depending on the job's state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Action {
@@ -31,13 +34,14 @@ enum Action {
 
 impl Action {
     /// `job` is `None` if the handler never received the event.
-    fn on(job: Option<WorkState>, force: bool) -> Self {
+    fn on(job: Option<WorkState>, request: &ReplayRequest) -> Self {
         match job {
             None => Self::Begin,
             Some(WorkState::Dead) => Self::Redrive,
             Some(WorkState::Unfinished) => Self::RunNow,
-            Some(WorkState::Ended) if force => Self::Repeat,
-            Some(WorkState::Ended) => Self::Leave,
+            Some(WorkState::Skipped) if request.runs_filtered() => Self::Repeat,
+            Some(WorkState::Ended) if request.force => Self::Repeat,
+            Some(WorkState::Skipped | WorkState::Ended) => Self::Leave,
         }
     }
 }
@@ -54,7 +58,7 @@ impl Only {
 }
 
 impl ReplayRequest {
-    /// Whether a handler runs although its condition filtered the event out.
+    /// Whether a handler runs although its condition filtered the event out, or its script skipped it.
     pub(super) fn runs_filtered(&self) -> bool {
         self.force || self.handlers.is_some()
     }
@@ -72,6 +76,7 @@ states! {
         Waiting = "waiting",
         Queued = "queued",
         Done = "done",
+        Skipped = "skipped",
         Conflict = "conflict",
         Filtered = "filtered",
         Taken = "taken",
@@ -85,13 +90,14 @@ pub(crate) fn states_to_run(request: &ReplayRequest, only: Only, runs_conflicts:
         (PartState::Dead, Some(WorkState::Dead), true),
         (PartState::Waiting, Some(WorkState::Unfinished), true),
         (PartState::Done, Some(WorkState::Ended), true),
+        (PartState::Skipped, Some(WorkState::Skipped), true),
         (PartState::Unhandled, None, true),
         (PartState::Taken, None, request.runs_taken()),
         (PartState::Filtered, None, request.runs_filtered()),
         (PartState::Conflict, None, runs_conflicts),
     ];
     let runs = |action| action != Action::Leave && only.allows(action);
-    let states = states.into_iter().filter(|(_, job, is_asked)| *is_asked && runs(Action::on(*job, request.force)));
+    let states = states.into_iter().filter(|(_, job, is_asked)| *is_asked && runs(Action::on(*job, request)));
     states.map(|(state, ..)| state).collect()
 }
 
@@ -108,7 +114,8 @@ pub(super) async fn apply(
     let (mut events, mut queued, mut unfinished, mut numbered) = (Vec::new(), Vec::new(), Vec::new(), None);
     let mut dead: BTreeMap<i32, Vec<Uuid>> = BTreeMap::new();
     for part in parts {
-        let action = Action::on(part.existing.map(|existing| existing.state), request.force);
+        let state = part.existing.map(|existing| existing.state);
+        let action = Action::on(state, request);
         let job = &part.job;
         let handler = part.subscription.handler.clone();
         if bulk.is_some_and(|only| !only.allows(action)) {
@@ -116,6 +123,7 @@ pub(super) async fn apply(
         }
         events.push((job.delivery, job.event));
         match action {
+            Action::Leave if state == Some(WorkState::Skipped) => done.skip(&handler, SKIPPED),
             Action::Leave => done.skip(&handler, "done"),
             Action::RunNow => unfinished.push((job, handler)),
             Action::Redrive => {
@@ -184,6 +192,6 @@ mod tests {
         assert_eq!(runs(&named, Only::Unfinished, true), "dead waiting");
         assert_eq!(runs(&named, Only::Unhandled, true), "unhandled taken filtered conflict");
         assert_eq!(runs(&plain, Only::All, false), "dead waiting unhandled");
-        assert_eq!(runs(&forced, Only::All, false), "dead waiting done unhandled filtered");
+        assert_eq!(runs(&forced, Only::All, false), "dead waiting done skipped unhandled filtered");
     }
 }

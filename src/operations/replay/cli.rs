@@ -21,8 +21,8 @@ use crate::terminal::{Api, ApiResponse, Client, Exit, Failure, Id, Invocation, R
     name = "replay",
     group(clap::ArgGroup::new("which").required(true).multiple(true).arg("id").args(FILTERS)),
     after_help = "By default, only unfinished handlers run. Finished handlers run again only with --force. Events \
-                  that a condition filtered out run with --handler or --force. Deliveries that were restored from \
-                  the archive after their guards expired run only with --force."
+                  that a condition filtered out or a script skipped run with --handler or --force. Deliveries that \
+                  were restored from the archive after their guards expired run only with --force."
 )]
 pub(super) struct Args {
     /// The delivery's id, or the provider's id of the event

@@ -2,7 +2,7 @@
 //!
 //! Promise: without `force`, no job that succeeded runs again. An unfinished or dead job is requeued as the same job. A
 //! handler that never received the event gets a new job. A finished job runs again only with `force`, and that run is
-//! recorded as a replay.
+//! recorded as a replay. A job that its script skipped runs again if the replay names its handler.
 //!
 //! If a handler has already received a command (`provider = "api"`), other handlers get that command only if the replay
 //! request names them. A delivery that was restored after its guards had expired runs only with `force`.
@@ -204,7 +204,8 @@ fn select_parts<'a>(
                 done.skip(&subscription.handler, FILTERED);
                 continue;
             }
-            let whole = subscription.whole && locked.events > 1;
+            // A job keeps its form, and so its downstream key, even if the handler now takes batches in another way.
+            let whole = existing.map_or(subscription.whole && locked.events > 1, |existing| existing.is_whole);
             let named = existing.map(|existing| existing.job);
             let is_mine = |part: &&mut Part<'_>| {
                 part.subscription.id == subscription.id && part.existing.map(|existing| existing.job) == named
@@ -213,8 +214,9 @@ fn select_parts<'a>(
                 part.job.elements.get_or_insert_default().push(event);
                 continue;
             }
-            let job = job(stored, locked, event, subscription);
-            parts.push(Part { subscription, existing, job: NewJob { event: named.unwrap_or(event), ..job } });
+            let elements = whole.then(|| vec![event]);
+            let job = NewJob { event: named.unwrap_or(event), elements, ..job(stored, locked, event, subscription) };
+            parts.push(Part { subscription, existing, job });
         }
     }
     parts

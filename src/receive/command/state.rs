@@ -35,12 +35,14 @@ impl CommandStatus {
     /// without a handler is reported as `held`, because it needs an operator's attention.
     ///
     /// A command has failed only if all its handlers have. Otherwise it had a part of its effect, which a caller who
-    /// sends it again as a new command would repeat.
+    /// sends it again as a new command would repeat. A handler whose script skipped the command counts only if all did:
+    /// the command then had no effect, and has failed.
     pub(super) fn state(&self) -> &'static str {
         let states = ["pending", "held", "uncertain", "failed", "completed"];
         let is_in = |state: &&str| self.works.iter().any(|work| work.state == *state);
         match states.into_iter().find(is_in) {
             Some("failed") if is_in(&"completed") => "uncertain",
+            None if is_in(&"skipped") => "failed",
             state => state.unwrap_or("held"),
         }
     }
@@ -157,6 +159,7 @@ mod tests {
         assert_eq!(state(&["failed", "completed"]), "uncertain");
         assert_eq!(state(&["failed", "failed"]), "failed");
         assert_eq!(state(&["uncertain", "held"]), "held");
+        assert_eq!([state(&["skipped", "completed"]), state(&["skipped"])], ["completed", "failed"]);
         assert_eq!(state(&[]), "held", "no handler took it");
     }
 
