@@ -3,6 +3,7 @@
 //! Standard output carries only the command's result; with `--json`, the result is one JSON value. Standard error
 //! carries one sentence about what went wrong and what to do. The exit code is one of [`exit::Exit`].
 
+pub(crate) mod archived_days;
 pub(crate) mod client;
 pub(crate) mod exit;
 pub(crate) mod format;

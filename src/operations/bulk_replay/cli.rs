@@ -14,8 +14,8 @@ use crate::operations::deliveries::api::DeliveryState;
 use crate::operations::filter::{DeliveryFilter, FilterArgs};
 use crate::operations::replay::api::{Only, ReplayRequest};
 use crate::plural::counted;
-use crate::terminal::format::text;
-use crate::terminal::{Api, Client, Columns, Exit, Failure, Invocation, Run, Table};
+use crate::terminal::format::{query, text};
+use crate::terminal::{Api, Client, Columns, Exit, Failure, Invocation, Run, Table, archived_days};
 
 /// See bulk replays, and pause, resume or cancel one
 #[derive(Debug, clap::Parser)]
@@ -126,6 +126,8 @@ impl StartArgs {
     ) -> Result<Exit, Failure> {
         let screen = invocation.screen;
         let request = self.request(each, Utc::now());
+        let DeliveryFilter { source, after, before, .. } = request.filter.clone();
+        archived_days::mention(client, &query([("source", source), ("after", after), ("before", before)])).await;
         if self.plan {
             let plan = client.post::<ReplayPlan>(BulkReplay::PATH, &request).await?;
             screen.table(&plan_table(&plan));

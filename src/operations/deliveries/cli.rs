@@ -13,7 +13,7 @@ use crate::operations::sources::api::secret_name;
 use crate::terminal::client::refuse_unknown_source;
 use crate::terminal::format::{ago, at_least_one, query, text, time};
 use crate::terminal::id::archived;
-use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Id, Invocation, Run, Table};
+use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Id, Invocation, Run, Table, archived_days};
 
 /// The time limit for a search that reads bodies, unless `--all` is given.
 const TIME_LIMIT: Duration = Duration::from_secs(10);
@@ -154,6 +154,11 @@ async fn list(invocation: &Invocation, args: &List) -> Result<Exit, Failure> {
     } else if next.is_some() {
         let shown = items.len();
         invocation.screen.line(format!("\nThere may be more than these {shown}: --limit N or --all shows them."));
+    }
+    // Archived days are the oldest, so a list that stops early would not have reached them unless it asks for old times.
+    let Filters { id, since, after, before, .. } = &args.filters;
+    if id.is_none() && (next.is_none() || since.is_some() || after.is_some() || before.is_some()) {
+        archived_days::mention(&client, &args.filters.query()).await;
     }
     invocation.screen.value(&json!({"items": items, "more": next.is_some()}));
     Ok(Exit::Done)

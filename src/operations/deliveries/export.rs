@@ -12,7 +12,7 @@ use super::api::{Body, Delivery, DeliverySummary};
 use super::cli::Filters;
 use crate::api::Page;
 use crate::plural::counted;
-use crate::terminal::{Api, Client, Exit, Failure, Invocation, print_stderr};
+use crate::terminal::{Api, Client, Exit, Failure, Invocation, archived_days, print_stderr};
 
 /// How many deliveries are read at once.
 const TOGETHER: usize = 4;
@@ -62,6 +62,7 @@ pub(super) async fn run(invocation: &Invocation, args: &Export) -> Result<Exit, 
     if let Some(file) = &args.output {
         print_stderr(format!("{} in {}", counted(count, "delivery is", "deliveries are"), file.display()));
     }
+    archived_days::mention(&client, &filters).await;
     Ok(Exit::Done)
 }
 
