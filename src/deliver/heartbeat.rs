@@ -21,6 +21,9 @@ use crate::telemetry::outage;
 /// How long a heartbeat waits for the operator pool before it also tries the engine's pool.
 const FALL_BACK_AFTER: Duration = Duration::from_millis(250);
 
+/// How long a heartbeat may take before the database is taken to be away.
+const LATE: Duration = Duration::from_secs(2);
+
 /// Tracks this worker's successful heartbeats, by its own monotonic clock.
 #[derive(Debug)]
 pub(crate) struct Heartbeats {
@@ -55,6 +58,13 @@ impl Heartbeats {
     pub(crate) fn cover(&self, claimed_at: Instant) -> bool {
         let beats = locked(&self.beats);
         beats.unbroken_since <= claimed_at && beats.last_sent.elapsed() < self.valid_for
+    }
+}
+
+impl Worker {
+    /// Whether the last heartbeat that was due has not reached the database.
+    pub(crate) fn is_cut_off(&self) -> bool {
+        locked(&self.heartbeats.beats).last_sent.elapsed() > self.settings.heartbeat + LATE
     }
 }
 

@@ -97,8 +97,15 @@ impl Worker {
             // the next regular poll may be much later.
             return Ok((Vec::new(), Some(AFTER_FAILURE)));
         }
-        let table = with_timeout(self.timeout(), self.routing_table(table)).await?;
-        self.breakers.refresh().await;
+        let reading = async {
+            let table = with_timeout(self.timeout(), self.routing_table(table)).await?;
+            self.breakers.refresh().await;
+            Ok::<_, sqlx::Error>(table)
+        };
+        // While the database is away, this is where a search waits. Unlike a claim, it can be given up at any point.
+        let Some(table) = self.stop.run_until_cancelled(reading).await.transpose()? else {
+            return Ok((Vec::new(), None));
+        };
         let (mut requests, blocked_for) = self.claim_requests(table, Instant::now());
         if requests.is_empty() {
             return Ok((Vec::new(), blocked_for));

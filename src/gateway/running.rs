@@ -21,6 +21,8 @@ use crate::store::workers;
 
 /// The timeout for deleting the worker's row at shutdown. It applies even if `server.shutdown_grace` is shorter.
 const LEAVING: Duration = Duration::from_secs(5);
+/// The same while the database does not take the worker's heartbeats.
+const LEAVING_UNHEARD: Duration = Duration::from_secs(1);
 
 /// The actor name that the audit trail shows when the process itself starts a reload, for example on SIGHUP.
 const SELF: &str = "hookgate";
@@ -251,6 +253,7 @@ impl Running {
         if let Some(tracer) = self.reload.as_ref().and_then(|reload| reload.process.tracer.as_ref()) {
             tracer.flush().await;
         }
+        let within = if worker.as_deref().is_some_and(Worker::is_cut_off) { LEAVING_UNHEARD } else { LEAVING };
         self.background.shutdown().await;
         // A start that never had its database has nobody to take leave of.
         if !self.startup.completed().await {
@@ -258,17 +261,23 @@ impl Running {
         }
         // Delete the worker's row only now that heartbeats have stopped. A later heartbeat would register the worker
         // again.
-        if let Some(worker) = worker
-            && let Err(error) =
-                with_timeout(LEAVING, query(&worker.pool, async |conn| workers::leave(conn, worker.id).await)).await
-        {
-            tracing::warn!(%error, "worker.leave_failed: its row goes when its lease is over");
-        }
-        if let Some(reload) = &self.reload
-            && let Err(error) = with_timeout(LEAVING, reload.process.own.leave()).await
-        {
-            tracing::debug!(%error, "process.leave_failed: its row stops counting in a few seconds");
-        }
+        let as_worker = async {
+            if let Some(worker) = worker
+                && let Err(error) =
+                    with_timeout(within, query(&worker.pool, async |conn| workers::leave(conn, worker.id).await)).await
+            {
+                tracing::warn!(%error, "worker.leave_failed: its row goes when its lease is over");
+            }
+        };
+        let reload = self.reload.as_ref();
+        let as_process = async {
+            if let Some(reload) = reload
+                && let Err(error) = with_timeout(within, reload.process.own.leave()).await
+            {
+                tracing::debug!(%error, "process.leave_failed: its row stops counting in a few seconds");
+            }
+        };
+        tokio::join!(as_worker, as_process);
         self.database.close(self.grace).await;
     }
 }

@@ -9,8 +9,9 @@ use tokio::net::TcpStream;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, config, start, start_with};
+use crate::support::gateway::{Signed, client, config, start, start_with};
 use crate::support::postgres::database;
+use crate::support::proxy::Proxy;
 
 /// Returns a handler that sends its attempt number to `told`. It then succeeds if `ends` is true, and otherwise hangs
 /// forever.
@@ -47,6 +48,21 @@ async fn a_gateway_that_is_dropped_takes_no_more_requests() {
     for port in ports {
         eventually("nobody listens", true, async || TcpStream::connect(port).await.is_err()).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_gateway_that_stops_does_not_wait_for_a_database_that_is_away() {
+    let database = database().await;
+    let (proxy, through) = Proxy::before(&database).await;
+    let mut patient = config(&through, "");
+    // The worker's queries then wait for half a minute or more.
+    patient.worker.lease = Duration::from_secs(600);
+    let gateway = start_with(patient, vec![credit(unbounded_channel().0, true)]).await;
+    proxy.silence();
+    let ready = format!("http://{}/readyz", gateway.operator_addr().unwrap());
+    let is_ready = async || client().get(&ready).send().await.unwrap().status().is_success();
+    eventually("it misses its database", false, is_ready).await;
+    assert_eq!(tokio::time::timeout(Duration::from_secs(24), gateway.shutdown()).await, Ok(()));
 }
 
 /// Channels for the `block` handler. It signals its start on the first, and then blocks until the test releases it
