@@ -72,6 +72,13 @@ pub(crate) async fn adopt(conn: &mut PgConnection, url: &str, manifest: &Manifes
     Ok(insert(conn, (url, &manifest.object), &manifest.place, &manifest.contents, ("stored", None)).await?.is_some())
 }
 
+/// Returns those of these names that are not listed in any state.
+pub(crate) async fn unlisted(conn: &mut PgConnection, names: &[String]) -> sqlx::Result<Vec<String>> {
+    let query = "\
+         select n from unnest($1::text[]) as n where not exists (select from hookgate.archive_objects where name = n)";
+    sql!(query, names).values(conn).await
+}
+
 /// Marks an uploaded object as `copied`. Returns `false` if it was given up meanwhile.
 pub(crate) async fn mark_copied(conn: &mut PgConnection, object: &Object) -> sqlx::Result<bool> {
     let query = "\

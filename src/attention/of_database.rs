@@ -5,7 +5,7 @@ use sqlx::PgConnection;
 
 use super::{Finding, Receiving};
 use crate::database::ownership::missing_privilege;
-use crate::store::failing_steps::{self, FailingStep};
+use crate::store::failing_steps::{self, FailingStep, OF_OTHERS, UNADOPTED};
 use crate::store::{archived, partitions};
 
 pub(super) async fn privileges(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
@@ -31,6 +31,15 @@ pub(super) async fn partitions(conn: &mut PgConnection, _: &Receiving) -> sqlx::
 pub(super) async fn maintenance(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
     let finding = |FailingStep { step, error, .. }| {
         let effect = match step.as_str() {
+            UNADOPTED => {
+                let advice = "Restores and erasures miss such objects until you run `hookgate archive adopt`";
+                return Finding::new("archive.unadopted", "archive", error, advice).notice();
+            }
+            // Two databases may share the archive's prefix.
+            OF_OTHERS => {
+                let advice = "If that database was lost, run `hookgate archive adopt`: until then, restores and erasures miss its objects";
+                return Finding::new("archive.unadopted", "other databases", error, advice).event_if(false).info();
+            }
             "partitions" => "New partitions can't be made, and webhooks will be refused when the existing ones run out",
             "days" => "Expired deliveries can't be deleted",
             "archive" => "The archive fails",

@@ -73,6 +73,7 @@ pub(crate) async fn run(
         following_clock,
         round::run_forever(pool, &data_keys, &retention_changed, (archive.is_some(), &archiving_due)),
         archiving::run_forever(pool, archive.as_ref(), &data_keys, lease, &archiving_due),
+        archiving::unadopted::watch(pool, archive.as_ref()),
         every(EXPIRE, "held", || crate::operations::approval::expire(pool)),
     );
 }

@@ -4,6 +4,10 @@ use sqlx::{FromRow, PgConnection};
 
 use super::statement::sql;
 
+/// The steps that find objects in the archive which the catalog lacks: this database's, and those of other databases.
+pub(crate) const UNADOPTED: &str = "adoption";
+pub(crate) const OF_OTHERS: &str = "adoption_of_others";
+
 /// A maintenance step whose last run failed.
 #[derive(Debug, Clone, FromRow)]
 pub(crate) struct FailingStep {

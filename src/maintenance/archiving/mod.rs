@@ -12,6 +12,7 @@
 mod lease;
 mod ledger;
 mod rows;
+pub(super) mod unadopted;
 mod writing;
 
 use std::sync::Arc;

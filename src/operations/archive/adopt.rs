@@ -18,6 +18,7 @@ use crate::archive::{Archive, ArchiveError, MANIFEST_SUFFIX, Manifest, OBJECT_SU
 use crate::database::{begin, query, single};
 use crate::sealing::DataKey;
 use crate::store::audit::audit;
+use crate::store::failing_steps::{self, OF_OTHERS, UNADOPTED};
 use crate::store::partitions::{CLASSES, stamped_at};
 use crate::store::restored::{self, rows};
 
@@ -131,6 +132,8 @@ impl Adoption<'_> {
         // This database has never had these deliveries' guards, or has lost them.
         restored::advance_horizon(&mut tx, Uuid::from_u128(object.contents.last_id.as_u128().saturating_add(1)))
             .await?;
+        // The next survey, which this brings forward, finds whatever is left.
+        failing_steps::store(&mut tx, &[UNADOPTED, OF_OTHERS], &[]).await?;
         let detail = json!({ "deployment": manifest.deployment, "trust_bucket": self.asked.trust_bucket });
         audit(&mut tx, self.actor, "archive.adopt", &object.name, &detail).await?;
         Ok(tx.commit().await?)

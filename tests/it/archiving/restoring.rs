@@ -287,6 +287,10 @@ async fn a_new_database_adopts_what_the_sealing_key_vouches_for_and_opens_it() {
     let new = database().await;
     let third = gateway(&new, &s3, &sealed(), Vec::new()).await;
     let flag = format!("--deployment {}", forged["deployment"].as_str().unwrap());
+    let noted = async || {
+        command(&third, "status").await.1.contains("Note: The archive has 2 objects that another database wrote")
+    };
+    eventually("the status has a note", true, noted).await;
     let (_, said) = command(&third, "archive adopt").await;
     assert!(said.starts_with("Adopted 0 objects") && said.contains(&flag), "{said}");
     let (_, said) = command(&third, &format!("archive adopt {flag}")).await;
@@ -296,4 +300,44 @@ async fn a_new_database_adopts_what_the_sealing_key_vouches_for_and_opens_it() {
     let (_, said) = command(&third, "deliveries export").await;
     assert_eq!(serde_json::from_str::<Value>(&said).unwrap()["attempts"][0]["handler"], "gone");
     third.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_status_names_objects_that_a_backup_does_not_know_until_they_are_adopted() {
+    let (database, pool, s3, first) = archived(2).await;
+    stop(first, &pool).await;
+    execute(&pool, "delete from hookgate.archive_objects where day = '2025-01-02'").await;
+    let second = gateway(&database, &s3, ARCHIVE, Vec::new()).await;
+    let status = async || {
+        let (code, said) = command(&second, "status").await;
+        (code, said.contains("1 object that this database wrote") && said.contains("`hookgate archive adopt`"))
+    };
+    eventually("it needs attention", (Some(1), true), status).await;
+    let (_, said) = command(&second, "archive adopt --trust-bucket").await;
+    assert!(said.starts_with("Adopted 1 object "), "{said}");
+    assert!(!command(&second, "status").await.1.contains("adopt"));
+    second.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commands_that_select_deliveries_mention_the_archived_days_of_their_range() {
+    let (_database, _pool, _s3, gateway) = archived(2).await;
+    let mention = async |words: &str| {
+        let (code, said) = command(&gateway, words).await;
+        assert_eq!(code, Some(0), "{said}");
+        let (_, rest) = said.split_once("This leaves out what is in the archive: ")?;
+        Some(rest.split_once('.')?.0.to_owned())
+    };
+    let both = Some("6 deliveries of 2025-01-01 to 2025-01-02");
+    for words in ["deliveries list", "deliveries export", "replay --source github --plan", "replay --source github"] {
+        assert_eq!(mention(words).await.as_deref(), both, "{words}");
+    }
+    let first = Some("3 deliveries of 2025-01-01");
+    assert_eq!(mention("replay --before 2025-01-02T00:00:00Z --plan").await.as_deref(), first);
+    for words in ["deliveries list --since 1h", "deliveries list --source stripe", "replay --since 1h --plan"] {
+        assert_eq!(mention(words).await, None, "{words}");
+    }
+    restore(&gateway, "github", day(2)).await;
+    assert_eq!(mention("deliveries list").await.as_deref(), first);
+    gateway.shutdown().await;
 }
