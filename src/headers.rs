@@ -6,7 +6,7 @@
 mod of_proxies;
 mod pattern;
 
-use hookgate_providers::Headers;
+use hookgate_providers::{Headers, Provider, Scheme};
 use http::{HeaderMap, HeaderName, HeaderValue};
 
 pub(crate) use of_proxies::is_of_a_proxy;
@@ -29,6 +29,23 @@ const SENSITIVE: [&str; 10] =
 pub(crate) fn is_sensitive(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
     name == "sig" || name.ends_with("-sig") || SENSITIVE.iter().any(|part| name.contains(part))
+}
+
+/// Whether a received header holds a credential or a signature, by its name or by what its provider says. Such a value
+/// is not shown, and not passed to anything that stores it.
+pub(crate) fn is_credential(name: &str, provider: Option<&Provider>) -> bool {
+    is_sensitive(name) || provider.is_some_and(|provider| provider.vouches_in_header(&name.to_ascii_lowercase()))
+}
+
+/// Whether a received header, named in lower case, may hold the source's secret itself, and not just a signature.
+pub(crate) fn is_secret(name: &str, provider: &Provider) -> bool {
+    fn sends_secret(scheme: &Scheme) -> bool {
+        match scheme {
+            Scheme::FirstCarried(schemes) | Scheme::OnlyCarried(schemes) => schemes.iter().any(sends_secret),
+            scheme => matches!(scheme, Scheme::Token(_) | Scheme::Basic),
+        }
+    }
+    name == "authorization" || sends_secret(&provider.scheme) && provider.vouches_in_header(name)
 }
 
 /// Writes each name and value after its length (u32, little endian).

@@ -10,7 +10,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::config::{is_of_a_hop, is_ours};
-use crate::headers::{is_of_a_proxy, is_sensitive};
+use crate::headers::{is_credential, is_of_a_proxy, is_sensitive};
 
 const MASK: &str = "***";
 
@@ -51,8 +51,7 @@ pub(crate) fn for_workers(received: &HeaderMap, provider: Option<&Provider>) -> 
 }
 
 fn header(name: &str, value: &[u8], provider: Option<&Provider>) -> HeaderLine {
-    let vouches = || provider.is_some_and(|provider| provider.vouches_in_header(&name.to_ascii_lowercase()));
-    let (value, value_base64) = if is_sensitive(name) || vouches() {
+    let (value, value_base64) = if is_credential(name, provider) {
         (Some(MASK.to_owned()), None)
     } else {
         match std::str::from_utf8(value) {

@@ -1,10 +1,12 @@
 //! `[[forward]]`: a built-in handler that sends received events to a destination.
 
+mod address;
 mod auth_header;
 mod permanent;
 mod reserved;
 mod retry_safety;
 mod rules;
+mod schemes;
 pub(super) mod script;
 mod shown;
 mod signing;
@@ -21,17 +23,19 @@ use serde::{Serialize, Serializer};
 use super::declare::{Declared, Fault, Group, Read, SecretValues, settings};
 use super::policy::HandlerSettings;
 use super::reader::{Entry, Reader, Stop, Table};
-use super::secret::{Keyring, Reference, SecretLocation, WrittenSecret};
+use super::secret::{Keyring, Reference, Secret, SecretLocation, WrittenSecret};
 use super::value::{Shown, Value, values};
 use super::{HandlerPolicy, Mode, Name, Pattern, SourceSettings};
 use crate::condition::Condition;
 use crate::headers::HeaderPattern;
+use address::Addressed;
+pub(crate) use address::Login;
 pub use permanent::Permanent;
 use reserved::refuse_reserved;
 pub(crate) use reserved::{is_of_a_hop, is_ours};
 pub(crate) use retry_safety::with_key;
 pub use retry_safety::{Method, Repeats};
-pub(crate) use rules::{AllRules, Rules};
+pub(crate) use rules::{AllRules, Form, Rules};
 pub use signing::Signing;
 pub use transport::{Connection, ForwardTls, Http2};
 use written::WrittenForward;
@@ -40,7 +44,7 @@ settings! {
     /// A forward is a built-in handler that sends the received bytes unchanged to a destination. Over HTTP, only 2xx is
     /// success, and redirects are not followed. A forward of commands, from a source with `provider = "api"`, needs one
     /// of `method = "PUT"`, `lookup`, `hold` and `idempotent`, so that a retry does not repeat the command's effect.
-    struct ForwardSettings extends Forward, handler: HandlerSettings {
+    struct ForwardSettings extends Addressed, handler: HandlerSettings {
         /// Received headers that are not passed on, besides those that proxies wrote. A name may end in `*`.
         #[option(default = [], example = ["cookie", "x-internal-*"], check = (|names| refuse_reserved(names)), inherited)]
         drop_headers: Vec<HeaderPattern>,
@@ -58,6 +62,12 @@ settings! {
         /// What `transform` may use for one event. Beyond a limit, the job fails.
         #[option(default = {}, example = { time = "1s", memory = "128MB", output = "25MB" }, inherited)]
         transform_limits: script::ScriptLimits,
+        /// For NATS: a credentials file with a user's JWT and seed, as `nsc` or Synadia Cloud makes it.
+        #[option(example = { file = "/run/secrets/hookgate.creds" }, only = ["nats"], apart = NATS_CREDENTIALS_EXAMPLE)]
+        nats_credentials: Option<Secret>,
+        /// For NATS: the seed of a user's NKey, which begins with `SU`.
+        #[option(example = { env = "NATS_SEED" }, only = ["nats"], apart = NKEY_EXAMPLE)]
+        nkey: Option<Secret>,
         /// Exists only in the tests of options that `Config` lacks.
         #[option(default = "5s", check = (super::rules::above_zero), inherited)]
         #[cfg(test)]
@@ -73,8 +83,12 @@ settings! {
 }
 
 const NATS_EXAMPLE: &str = "[[forward]]\nname = \"stream\"\nfrom = \"@outbox\"\nto = \"nats://nats.internal:4222\"";
+const NATS_CREDENTIALS_EXAMPLE: &str =
+    "[[forward]]\nname = \"cloud\"\nfrom = \"@outbox\"\nto = \"tls://nats.example.com\"\nsubject = \"hooks\"";
+const NKEY_EXAMPLE: &str =
+    "[[forward]]\nname = \"cluster\"\nfrom = \"@outbox\"\nto = \"nats://a.internal,b.internal\"\nsubject = \"hooks\"";
 
-/// The settings of a forward, the built-in handler that posts received events to a URL or publishes them to NATS.
+/// The settings of a forward, the built-in handler that sends received events to a destination.
 #[derive(Clone, Serialize)]
 // `remote = "Self"` derives a plain `serialize` function instead of the trait. `shown.rs` implements the trait: it
 // masks the URL `to` if that is secret, and then calls the derived function.
@@ -86,7 +100,7 @@ pub struct Forward {
     pub from: Pattern,
     /// The event types that the handler subscribes to.
     pub events: Vec<Pattern>,
-    /// The destination's HTTP or HTTPS URL. If `subject` is set, this is the URL of a NATS server instead.
+    /// The destination's URL, without credentials. Its scheme selects the kind of destination.
     #[serde(serialize_with = "as_text")]
     pub to: Url,
     /// Whether the URL `to` was read from an environment variable or a file. If so, its path and query are displayed as
@@ -166,8 +180,12 @@ impl ForwardSettings {
         sources: &BTreeMap<Name, SourceSettings>,
         reader: &mut Reader<'_>,
     ) -> Result<Self, Stop> {
-        let (frozen, rules) =
-            WrittenForward::read(table, reader)?.resolve(table, sources, reader).ok_or(Stop::Refused)?;
+        let written = WrittenForward::read(table, reader)?;
+        if Rules::implied(table).is_none() {
+            // Fails if it is missing.
+            table.get::<address::WrittenTo>("to", reader)?;
+        }
+        let (frozen, rules) = written.resolve(table, sources, reader).ok_or(Stop::Refused)?;
         let forward = Self::extend(frozen, table, reader)?;
         reader.accept((rules.check)(&table.path, &forward)).map(|()| forward)
     }

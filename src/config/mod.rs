@@ -62,7 +62,8 @@ pub use error::ConfigError;
 pub use duration::{parse as parse_duration, show as show_duration};
 pub(crate) use forward::script::{ScriptEnv, ScriptLimits, ScriptSource, URI_COMPONENT};
 pub(crate) use forward::{
-    AllRules, ForwardSettings, Rules, has_credentials, http_url, is_of_a_hop, is_ours, with_key, written_out,
+    AllRules, Form, ForwardSettings, Login, Rules, has_credentials, http_url, is_of_a_hop, is_ours, with_key,
+    written_out,
 };
 pub use forward::{Connection, Forward, ForwardTls, Http2, Method, Permanent, Repeats, Signing, StaticHeader};
 pub use load::{DEFAULT_TOML, LoadOptions};

@@ -104,7 +104,7 @@ macro_rules! sections {
                         .map(|(name, it)| Ok((name, SourceSettings::extend(it, &source, reader)?)))
                         .collect::<Result<_, Stop>>()?,
                     forwards: (config.forwards.into_iter())
-                        .map(|it| ForwardSettings::extend(it, &forward, reader))
+                        .map(|it| ForwardSettings::extend(it.into(), &forward, reader))
                         .collect::<Result<_, _>>()?,
                     pulls: (config.pulls.into_iter())
                         .map(|it| PullSettings::extend(it, &pull, reader))
@@ -117,7 +117,7 @@ macro_rules! sections {
                 Config {
                     $($frozen: self.$frozen.frozen,)*
                     sources: self.sources.into_iter().map(|(name, source)| (name, source.frozen)).collect(),
-                    forwards: self.forwards.into_iter().map(|forward| forward.frozen).collect(),
+                    forwards: self.forwards.into_iter().map(|forward| forward.frozen.forward).collect(),
                     pulls: self.pulls.into_iter().map(|pull| pull.frozen).collect(),
                 }
             }

@@ -4,7 +4,9 @@
 //! server certificate, even if it is explicitly trusted. This verifier accepts such a certificate if it is listed in
 //! `tls.ca` and its name and dates are valid. All other certificates are verified as usual.
 
+use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -13,10 +15,24 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use socket2::{SockRef, TcpKeepalive};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::time::{Instant, timeout, timeout_at};
+use tokio_rustls::TlsConnector;
 
-use super::BoxError;
-use crate::config::ForwardTls;
+use super::{BoxError, left};
+use crate::config::{Connection, ForwardTls};
 use crate::outbound::Resolver;
+
+/// The interval between TCP keepalive probes on an idle connection, so that firewalls keep the connection open and a
+/// dead peer is noticed.
+pub(super) const PROBE: Duration = Duration::from_secs(15);
+pub(super) const PROBES: u32 = 3;
+
+/// A connection's byte stream, with or without TLS.
+pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
+impl<S: AsyncRead + AsyncWrite + Send + Sync + Unpin> Stream for S {}
 
 /// The forwards of one configuration share a dialer. A reload makes a new one, and so reads the system's certificates
 /// again.
@@ -33,6 +49,33 @@ impl Dialer {
         let provider = CryptoProvider::get_default().cloned();
         let provider = provider.unwrap_or_else(|| Arc::new(rustls::crypto::ring::default_provider()));
         Arc::new(Self { resolver, provider, system: OnceLock::new() })
+    }
+
+    /// The addresses of `host` that `outbound` allows: at least one. `host` is a name or an address, as in a URL.
+    pub(super) async fn addresses(&self, host: &str, port: u16) -> Result<Vec<SocketAddr>, BoxError> {
+        Ok(self.resolver.addresses_of(host).await?.into_iter().map(|address| (address, port).into()).collect())
+    }
+
+    /// Connects to a server within the forward's `connect_timeout`.
+    pub(super) async fn connect(
+        &self,
+        host: &str,
+        port: u16,
+        tls: bool,
+        settings: &Connection,
+    ) -> Result<Box<dyn Stream>, BoxError> {
+        let deadline = Instant::now() + settings.connect_timeout;
+        let connecting = async {
+            let tcp = reach(self.addresses(host, port).await?, deadline).await?;
+            if !tls {
+                return Ok::<Box<dyn Stream>, BoxError>(Box::new(tcp));
+            }
+            let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned())?;
+            let connector = TlsConnector::from(Arc::new(self.tls(settings.tls.as_ref())?));
+            let stream = connector.connect(name, tcp).await.map_err(|error| format!("TLS failed: {error}"))?;
+            Ok(Box::new(stream))
+        };
+        timeout_at(deadline, connecting).await.map_err(|_| SILENT)?
     }
 
     /// Builds a forward's TLS configuration. If `ca` is set, it replaces the system's root certificates, so that only
@@ -60,6 +103,26 @@ impl Dialer {
         let system = rustls_platform_verifier::Verifier::new(Arc::clone(&self.provider))?;
         Ok(Arc::clone(self.system.get_or_init(|| Arc::new(system))))
     }
+}
+
+const SILENT: &str = "it did not answer within `connect_timeout`";
+
+/// Connects to the first address that answers. Each gets its share of the time that is left.
+async fn reach(addresses: Vec<SocketAddr>, deadline: Instant) -> Result<TcpStream, BoxError> {
+    let mut why = BoxError::from(SILENT);
+    for (tried, address) in addresses.iter().enumerate() {
+        match timeout(left(deadline) / (addresses.len() - tried) as u32, TcpStream::connect(address)).await {
+            Ok(Ok(tcp)) => {
+                tcp.set_nodelay(true)?;
+                let probes = TcpKeepalive::new().with_time(PROBE).with_interval(PROBE).with_retries(PROBES);
+                SockRef::from(&tcp).set_tcp_keepalive(&probes)?;
+                return Ok(tcp);
+            }
+            Ok(Err(error)) => why = error.into(),
+            Err(_) => why = SILENT.into(),
+        }
+    }
+    Err(why)
 }
 
 #[derive(Debug)]

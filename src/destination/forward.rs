@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::pace::Pace;
 use super::sign::Signer;
-use super::{BoxError, Destination, Dialer, Failure, KINDS, Message, Refusal, Retry, headers, retry_safety};
+use super::{BoxError, Destination, Dialer, Failure, Kind, Message, Refusal, Retry, Route, headers, retry_safety};
 use crate::breaker::names;
 use crate::config::{self, ForwardSettings, Pattern};
 use crate::handler::{Context, Handler, HandlerError, HandlerKind, Named, Run, on};
@@ -66,16 +66,14 @@ pub(super) struct Forwarder {
 
 impl Forwarder {
     pub(super) fn new(forward: &ForwardSettings, dialer: &Arc<Dialer>) -> Result<Self, BoxError> {
-        // A program can change `to` after the configuration was loaded.
-        let kind = KINDS.iter().find(|kind| kind.rules.schemes.contains(&forward.to.scheme()));
-        let kind = kind.ok_or("`to` must begin with http:// or https://")?;
+        let kind = Kind::of(forward)?;
         if config::has_credentials(&forward.to) {
             return Err("`to` must not hold a user name or password: send them as a header".into());
         }
         let settings = Arc::new(forward.clone());
         Ok(Self {
             signer: Signer::of(&settings)?,
-            destination: (kind.open)(&settings, dialer)?,
+            destination: kind.open(&settings, dialer)?,
             key_ttl: forward.repeats.remembers(kind.key_ttl),
             headers: headers::configured(forward, kind.auth_is_header),
             schemes: OwnSchemes::default(),
@@ -140,7 +138,18 @@ impl Forwarder {
         // The caller of a command fetches the answer as the command's result.
         let wants_answer = self.settings.respond || delivery.provider.takes_commands();
         let deadline = Instant::now() + self.time_limit(cx);
-        Ok(Message { delivery, key, headers, body: delivery.body.clone(), wants_answer, deadline })
+        let (id, route) = (Message::id_of(key, cx.job().run), Route::default());
+        Ok(Message {
+            delivery,
+            key,
+            id,
+            headers,
+            body: delivery.body.clone(),
+            route,
+            wants_answer,
+            printed: &cx.printed,
+            deadline,
+        })
     }
 
     /// Notes for the attempt's record what is known of a failure. Returns the error that decides the job's next state.

@@ -9,7 +9,7 @@ use super::sign::Signer;
 use crate::config::{ForwardSettings, Signing, is_of_a_hop, is_ours};
 use crate::handler::Delivery;
 use crate::handler::envelope::percent_encoded;
-use crate::headers::{is_kept, is_of_a_proxy};
+use crate::headers::{is_credential, is_kept, is_of_a_proxy, is_secret};
 use crate::hops;
 use crate::telemetry::traces::TRACEPARENT;
 
@@ -46,10 +46,12 @@ pub(super) fn configured(forward: &ForwardSettings, with_auth: bool) -> HeaderMa
 /// every retry uses the same stored request.
 pub(super) fn outgoing(delivery: &Delivery, facts: Facts<'_>) -> Result<HeaderMap, SignError> {
     let is_command = delivery.provider.takes_commands();
+    let is_stored = !facts.forward.is_http();
     let mut out = end_to_end(&delivery.headers, |name| {
         is_ours(name.as_str()) && !facts.signer.is_of_provider(name)
             || is_command && is_for_the_gateway(name)
             || facts.traceparent.is_some() && is_of_trace(name)
+            || is_stored && is_unfit_to_store(name.as_str(), &facts)
             || is_unwanted(name.as_str(), &delivery.headers, &facts)
     });
     out.extend(facts.configured.clone());
@@ -126,6 +128,13 @@ fn is_unwanted(name: &str, received: &HeaderMap, Facts { forward, provider, .. }
         Some(false) => !(matches!(forward.signing, Signing::Provider { .. }) && provider.signature_needs(name, lines)),
         None => is_of_a_proxy(name, provider, lines),
     }
+}
+
+/// Whether a received header must not reach a queue, a table or a program's environment, where many can read it for
+/// long. `keep_headers` brings back a signature or a name that only looks like a credential, but never a secret.
+fn is_unfit_to_store(name: &str, Facts { forward, provider, .. }: &Facts<'_>) -> bool {
+    is_credential(name, Some(provider))
+        && (is_secret(name, provider) || is_kept(name, &forward.keep_headers, &forward.drop_headers) != Some(true))
 }
 
 /// Whether a header of an API command is meant only for hookgate. `Authorization` holds the caller's token, and

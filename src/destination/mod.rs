@@ -7,6 +7,7 @@
 //! Guarantees, which `tests/it/destinations/` checks for every kind:
 //!
 //! - The body and the end-to-end headers arrive unchanged. If tracing is enabled, hookgate replaces the trace headers.
+//! - Only an HTTP endpoint gets the sender's credentials. The other kinds store what they get.
 //! - An attempt sends the event at most once. Every retry is a new attempt of the job, with the same key.
 //! - An event is done only when the destination has confirmed it.
 
@@ -15,7 +16,9 @@ pub(crate) mod forward;
 mod headers;
 mod http;
 mod indexes;
+mod kept;
 mod masking;
+mod message;
 mod nats;
 mod pace;
 mod retry_safety;
@@ -26,15 +29,14 @@ mod testing;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ::http::HeaderMap;
-use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 
 use crate::answers::Answer;
-use crate::config::{AllRules, ForwardSettings, Rules};
-use crate::handler::Delivery;
+use crate::config::{AllRules, ForwardSettings, Permanent, Rules};
 pub(crate) use dialer::Dialer;
+use kept::Kept;
+use message::{Message, Route};
 
 /// Every kind of destination.
 const KINDS: &[&Kind] = &[&http::KIND, &nats::KIND];
@@ -47,7 +49,34 @@ struct Kind {
     key_ttl: Duration,
     /// Whether `auth` is a header of each message. Otherwise the destination logs in with it.
     auth_is_header: bool,
-    open: Open,
+    /// The fields of [`Route`] that a script may set.
+    routes: &'static [&'static str],
+    /// The cargo feature that builds its client. Empty if every build has it.
+    feature: &'static str,
+    /// `None` in a build without the feature.
+    open: Option<Open>,
+}
+
+impl Kind {
+    /// A forward's kind. A program can change `to` after the configuration was loaded, so there may be none.
+    fn of(forward: &ForwardSettings) -> Result<&'static Self, BoxError> {
+        let kind = KINDS.iter().find(|kind| kind.rules.schemes.contains(&forward.to.scheme()));
+        kind.copied().ok_or_else(|| format!("`to` must have one of the schemes {}", schemes().join(", ")).into())
+    }
+
+    fn open(&self, forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Result<Box<dyn Destination>, BoxError> {
+        let Self { rules: Rules { noun, .. }, feature, .. } = self;
+        let missing = || format!("this build can't deliver to {noun}: build hookgate with the feature `{feature}`");
+        self.open.ok_or_else(missing)?(forward, dialer)
+    }
+
+    /// Refuses a script's choice that means nothing to this kind.
+    fn permit(&self, route: &Route) -> Result<(), Failure> {
+        let Some(field) = route.chosen().find(|field| !self.routes.contains(field)) else { return Ok(()) };
+        let taken: Vec<String> = ["body", "headers"].iter().chain(self.routes).map(|it| format!("`{it}`")).collect();
+        let (noun, taken) = (self.rules.noun, taken.join(", "));
+        Err(Failure::Unsendable(format!("the script returned `{field}`, but {noun} takes only {taken}: leave it out")))
+    }
 }
 
 /// Prepares a forward's destination. `hookgate check` calls this too, so it neither connects nor starts a task.
@@ -66,19 +95,6 @@ trait Destination: Send + Sync {
     fn look_up<'a>(&'a self, _key: &'a str, _deadline: Instant) -> BoxFuture<'a, Result<Option<Accepted>, Failure>> {
         Box::pin(async { Err(Failure::Unsendable("this kind of destination has no `lookup`".to_owned())) })
     }
-}
-
-/// An event, ready to be sent. This type has no `Debug`, because it contains the payload.
-struct Message<'a> {
-    delivery: &'a Delivery,
-    /// The downstream key, which is the same in every attempt.
-    key: &'a str,
-    /// The sender's headers, the configured ones and hookgate's own, with the signature.
-    headers: HeaderMap,
-    body: Bytes,
-    /// Whether somebody waits for the destination's answer: see [`Accepted::answer`].
-    wants_answer: bool,
-    deadline: Instant,
 }
 
 /// The destination has the message.
@@ -102,6 +118,26 @@ enum Failure {
     TimedOut(String),
     /// The destination answered that it does not accept it.
     Refused(Refusal),
+}
+
+impl Failure {
+    /// The server answered that it did not take the message. `status` is the nearest code of HTTP.
+    fn refused(status: u16, why: String, permanent: &Permanent) -> Self {
+        let retry = if permanent.holds(status) { Retry::Never } else { Retry::Later(None) };
+        Self::Refused(Refusal { status, why, retry, proves_no_effect: true })
+    }
+
+    /// The message has `size` bytes, and `whose` limit, such as "the server's `max_payload`", is lower.
+    fn too_large(size: usize, limit: usize, whose: &str) -> Self {
+        Self::above(&format!("it has {size} bytes, and {whose} is {limit} bytes"))
+    }
+
+    /// The message is too large, as `how` explains. No retry would change that, so the job is dead at once.
+    fn above(how: &str) -> Self {
+        let why =
+            format!("the message is too large: {how}. Raise the limit or shorten it with `transform`, and replay it");
+        Self::Refused(Refusal { status: 413, why, retry: Retry::Never, proves_no_effect: true })
+    }
 }
 
 #[derive(Debug, PartialEq, Eq)]

@@ -102,6 +102,17 @@ impl Resolver {
         }
     }
 
+    /// Like [`Self::right_addresses`], for the host of a URL, which may be an address itself.
+    pub(crate) async fn addresses_of(
+        &self,
+        host: &str,
+    ) -> Result<Vec<IpAddr>, Box<dyn std::error::Error + Send + Sync>> {
+        match host.trim_matches(['[', ']']).parse() {
+            Ok(address) => Ok(judge(Controller::Operator, address, &self.allow).map(|()| vec![address])?),
+            Err(_) => Ok(self.right_addresses(host).await?.iter().map(SocketAddr::ip).collect()),
+        }
+    }
+
     /// Resolves a name and returns its allowed addresses. If all are refused, the error describes the last refused
     /// address.
     pub(crate) async fn right_addresses(

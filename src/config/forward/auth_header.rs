@@ -5,9 +5,9 @@ use base64::prelude::BASE64_STANDARD;
 use http::{HeaderName, HeaderValue, header};
 use serde::Deserialize;
 
-use super::StaticHeader;
+use super::{Login, StaticHeader};
 use crate::config::reader::{Entry, Reader, Stop};
-use crate::config::secret::{Keyring, WrittenSecret};
+use crate::config::secret::{Keyring, Reference, WrittenSecret};
 use crate::config::value::{Value, values};
 
 /// How hookgate authenticates to a destination.
@@ -56,20 +56,38 @@ impl Auth {
 }
 
 impl Basic {
-    /// Builds the Basic authentication header (RFC 7617). A colon separates the user name from the password, so the
-    /// user name can't contain a colon.
     pub(super) fn resolve(self, key: &str, name: HeaderName, keyring: &Keyring<'_>) -> Result<StaticHeader, String> {
-        if self.user.contains(':') {
-            return Err(format!(
-                "`{key}.user` has a colon in it, which Basic authentication uses as a separator: choose another user \
-                 name"
-            ));
-        }
+        refuse_colon(&format!("`{key}.user`"), &self.user)?;
         let password = keyring.fetch(&format!("{key}.password"), self.password)?;
-        let pair = BASE64_STANDARD.encode(format!("{}:{}", self.user, password.expose()));
-        let value = sensitive(key, &format!("Basic {pair}"))?;
+        let value = sensitive(key, &basic(&self.user, password.expose()))?;
         Ok(StaticHeader { name, value, reference: password.reference().clone() })
     }
+}
+
+/// The credentials from the URL in the option `key`, as if they were written in `auth`.
+pub(super) fn of_login(key: &str, login: &Login, reference: &Reference) -> Result<StaticHeader, String> {
+    let text = match login {
+        Login::Token(token) => format!("Bearer {token}"),
+        Login::Password { user, password } => {
+            refuse_colon(&format!("the user in `{key}`"), user)?;
+            basic(user, password)
+        }
+    };
+    Ok(StaticHeader { name: header::AUTHORIZATION, value: sensitive(key, &text)?, reference: reference.clone() })
+}
+
+/// The value for Basic authentication (RFC 7617).
+fn basic(user: &str, password: &str) -> String {
+    format!("Basic {}", BASE64_STANDARD.encode(format!("{user}:{password}")))
+}
+
+fn refuse_colon(whose: &str, user: &str) -> Result<(), String> {
+    if user.contains(':') {
+        return Err(format!(
+            "{whose} has a colon in it, which Basic authentication uses as a separator: choose another user name"
+        ));
+    }
+    Ok(())
 }
 
 fn sensitive(key: &str, text: &str) -> Result<HeaderValue, String> {

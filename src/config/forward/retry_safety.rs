@@ -17,11 +17,11 @@ options! {
     #[non_exhaustive]
     pub struct Repeats {
         /// `"POST"`, or `"PUT"` with `{key}` (the idempotency key) in `to`, so that a retry replaces what the first
-        /// request created. Not for NATS.
+        /// request created. Only for HTTP.
         #[option(default = "POST", only = ["http"])]
         pub method: Method,
         /// A URL with `{key}` that hookgate queries before each retry, with the same scheme, host and port as `to`. 2xx
-        /// means done, and 404 means not done. Not for NATS.
+        /// means done, and 404 means not done. Only for HTTP.
         #[option(example = "https://billing.internal/charges/{key}", only = ["http"])]
         #[serde(serialize_with = "as_written", skip_serializing_if = "Option::is_none")]
         pub lookup: Option<Url>,
@@ -32,20 +32,20 @@ options! {
         pub lookup_wait: Option<Duration>,
         /// Whether each job waits until a person approves it (`hookgate held`). Commands from a source with
         /// `provider = "api"` are sent without approval. They need it only for a retry, if the earlier attempt may have
-        /// taken effect. Not for NATS.
-        #[option(default = false, example = true, only = ["http"])]
+        /// taken effect.
+        #[option(default = false, example = true)]
         pub hold: bool,
         /// How long a held job waits for approval before it is rejected. It needs `hold`. If it is not set, the job
         /// waits for ever.
         #[option(example = "7d", require = allows_approval)]
         #[serde(with = "duration::optional", skip_serializing_if = "Option::is_none")]
         pub hold_for: Option<Duration>,
-        /// Whether the destination honours the header Idempotency-Key itself.
+        /// Whether the destination drops a repeat itself: by the header Idempotency-Key, or by the id of a message.
         #[option(default = false, example = true)]
         pub idempotent: bool,
         /// How long a destination that is `idempotent` remembers a key. After this time, a call that may have taken
         /// effect is not repeated: hookgate asks `lookup` if that is set too, and otherwise waits for a person. If it
-        /// is not set, it is 24h, or 2m for NATS.
+        /// is not set, it is 24h for HTTP, and [the usual time](destinations.md) for other kinds.
         #[option(example = "24h")]
         #[serde(with = "duration::optional", skip_serializing_if = "Option::is_none")]
         pub key_ttl: Option<Duration>,

@@ -7,17 +7,32 @@ use std::fmt;
 use reqwest::Url;
 use serde::{Serialize, Serializer};
 
-use super::{Forward, Name};
+use super::{Addressed, Form, Forward, Name, Rules};
 
 impl Forward {
-    /// Returns the destination URL for display. A secret path and query are hidden.
+    /// Returns the destination URL for display. A secret path and query are hidden, if the path can be a credential.
     pub(crate) fn shown_to(&self) -> Url {
         let mut url = self.to.clone();
         if self.to_is_secret {
-            url.set_path("/***");
+            if Rules::of(url.scheme()).form == Form::Url {
+                url.set_path("/***");
+            }
             url.set_query(None);
         }
         url
+    }
+
+    /// Whether the destination is an HTTP endpoint.
+    pub(crate) fn is_http(&self) -> bool {
+        Rules::of(self.to.scheme()).is_http()
+    }
+}
+
+impl Addressed {
+    /// Like [`Forward::shown_to`], with every server of a list.
+    pub(crate) fn shown_servers(&self) -> String {
+        let others = self.servers().iter().skip(1).map(|server| format!(",{server}"));
+        self.shown_to().to_string() + &others.collect::<String>()
     }
 }
 

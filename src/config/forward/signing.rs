@@ -58,24 +58,35 @@ enum Sign {
 values!(hidden Sign => "word");
 
 options! {
-    /// The signature settings of a forward. Only the kinds of destination that take `secret` get signed messages. A NATS
-    /// server authenticates its clients, so it needs none.
+    /// The signature settings of a forward.
     pub(super) struct WrittenSigning {
         /// `"standard-webhooks"` signs with the forward's `secret`. `"provider"` signs as the source's provider would,
         /// with a fresh time and the destination's own `secret`; `from` must then match sources of one provider.
-        /// `"none"` forwards unsigned. Messages to NATS are never signed.
+        /// `"none"` forwards unsigned. Other kinds of destination than HTTP get a signature only if `secret` is set, and
+        /// only `"standard-webhooks"`.
         #[option(default = "standard-webhooks", inherited)]
         sign: Sign,
         /// The secret with which the destination verifies requests. For `"standard-webhooks"`, it is `whsec_` and the
         /// base64 of 24 to 64 bytes: `echo whsec_$(openssl rand -base64 32)` makes one. For `"provider"`, it has the
         /// form of that provider's secrets.
-        #[option(example = { env = "BILLING_SECRET" }, only = ["http"])]
+        #[option(example = { env = "BILLING_SECRET" })]
         secret: Option<WrittenSecret>,
     }
 }
 
 impl WrittenSigning {
-    pub(super) const NONE: Self = Self { sign: Sign::None, secret: None };
+    /// The settings for a destination that is not HTTP. Its server authenticates hookgate, so a signature is optional.
+    /// A provider's may cover a URL, or be the secret itself.
+    pub(super) fn optional(self, prefix: &str, errors: &mut Errors) -> Self {
+        if self.secret.is_some() && self.sign == Sign::Provider {
+            errors.push(format!(
+                "`{prefix}.sign` is \"provider\", which is for HTTP: write \"standard-webhooks\", or remove `{prefix}.secret`"
+            ));
+        } else if self.secret.is_some() {
+            return self;
+        }
+        Self { sign: Sign::None, secret: None }
+    }
 
     pub(super) fn resolve(
         self,

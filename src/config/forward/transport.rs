@@ -38,7 +38,7 @@ declare! {
         })]
         #[serde(skip_serializing_if = "Option::is_none")]
         pub tls: Option<ForwardTls>,
-        /// An http or https proxy. `HTTP_PROXY`, `NO_PROXY` and the like are never read. Not for NATS.
+        /// An http or https proxy. `HTTP_PROXY`, `NO_PROXY` and the like are never read. Only for HTTP.
         #[option(example = "http://proxy.internal:3128", only = ["http"])]
         #[serde(serialize_with = "super::as_optional_text", skip_serializing_if = "Option::is_none")]
         pub proxy: Option<Url>,

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use secrecy::ExposeSecret;
-
+use super::address::{Address, Addressed, WrittenTo};
 use super::signing::WrittenSigning;
-use super::{Connection, Forward, NATS_EXAMPLE, Permanent, Repeats, Rules, StaticHeader, header, shown};
+use super::{AllRules, Connection, Forward, NATS_EXAMPLE, Permanent, Repeats, Rules, StaticHeader, header, shown};
 use crate::condition::{Filter, When};
 use crate::config::declare::options;
 use crate::config::reader::{Reader, Table};
@@ -27,11 +26,13 @@ options! {
         /// matches all types that begin with it.
         #[option(default = ["*"], example = ["invoice.*", "customer.subscription.*"], require = some_event, inherited)]
         events: Vec<Pattern>,
-        /// An http or https URL, or the `nats://` or `tls://` URL of a NATS server, whose default port is 4222. Put
-        /// credentials in `auth` or `headers`. If the URL itself is a secret, write it as one. Its path and query are
-        /// then shown as `***`.
-        #[option(example = "https://billing.internal/hooks/stripe", kind = "URL or secret")]
-        to: WrittenSecret,
+        /// The destination's URL. Its scheme selects the [kind](destinations.md): `http`, `https`, `postgres`, `sqs`,
+        /// `amqp`, `amqps`, `kafka`, `kafka+tls`, `redis`, `rediss`, `nats`, or `tls` for NATS. Kafka and NATS take
+        /// several servers, with commas or as a list. Required, unless the forward has a `command`. The URL can be
+        /// written as a secret. For HTTP, its path and query are then shown as `***`. For a broker or a database, it
+        /// may then hold the credentials.
+        #[option(example = "https://billing.internal/hooks/stripe")]
+        to: Option<WrittenTo>,
         /// For NATS, and required there: the subject, which a JetStream stream must store. `{event}` and `{source}` are
         /// replaced with the event's type and the name of its source.
         #[option(example = "hooks.{event}", only = ["nats"], apart = NATS_EXAMPLE)]
@@ -40,7 +41,7 @@ options! {
         #[option(default = {}, example = { "x-team" = "billing", "x-api-key" = { env = "BILLING_KEY" } })]
         headers: BTreeMap<String, WrittenSecret>,
         /// Credentials for the destination: `{ bearer = SECRET }` or `{ basic = { user = "…", password = SECRET } }`.
-        /// They replace the sender's `authorization` header. For NATS, they are the token or the login.
+        /// For HTTP, they replace the sender's `authorization` header. For a broker, they are the login.
         #[option(example = { bearer = { env = "BILLING_TOKEN" } })]
         auth: Option<StaticHeader>,
         /// Whether the destination has a circuit breaker: see `[breaker]`.
@@ -60,7 +61,7 @@ options! {
         when: Option<When>,
         /// Whether to relay the destination's 2xx response (status, content type and body, up to 256 kB) to the sender.
         /// The response must come within the source's `respond_within`. This option can't be combined with `order`. At
-        /// most one handler may answer an event. Not for NATS.
+        /// most one handler may answer an event. Only for HTTP.
         #[option(default = false, only = ["http"])]
         respond: bool,
     }
@@ -83,24 +84,41 @@ impl WrittenForward {
         self,
         table: &Table<'_>,
         sources: &BTreeMap<Name, SourceSettings>,
-        Reader { keyring, errors, .. }: &mut Reader<'_>,
-    ) -> Option<(Forward, &'static Rules)> {
+        Reader { keyring, errors, newer, .. }: &mut Reader<'_>,
+    ) -> Option<(Addressed, &'static Rules)> {
         let prefix = &table.path;
-        let to_is_secret =
-            !matches!(self.to.place, SecretLocation::Literal(_)) || shown::is_overridden(&self.name, keyring.env);
-        let to = match &self.to.place {
-            SecretLocation::Literal(text) => text.expose_secret().to_owned(),
-            _ => errors.take(keyring.fetch_any(&table.key("to"), self.to))?.expose().to_owned(),
+        let (written, implied) = match (self.to, Rules::implied(table)) {
+            (Some(_), Some((_, option))) => {
+                errors.push(format!(
+                    "`{prefix}.to` and `{prefix}.{option}` both name a destination: remove one of the two"
+                ));
+                return None;
+            }
+            (None, Some((rules, _))) => {
+                let place = SecretLocation::Literal(format!("{}://local", rules.schemes.first()?).into());
+                (vec![WrittenSecret { name: None, place }], Some(rules))
+            }
+            (to, None) => (to?.0, None),
         };
-        let rules = Rules::of(&to);
-        let to = errors.take((rules.address)(prefix, &to));
-        if to.as_ref().and_then(|to| to.host_str()).is_some_and(|host| host.contains("${")) {
-            errors.push(format!("`{prefix}.to` does not name a host"));
+        let is_overridden = shown::is_overridden(&self.name, keyring.env);
+        let to_is_secret = is_overridden || written.iter().any(|it| !matches!(it.place, SecretLocation::Literal(_)));
+        let texts = written.into_iter().map(|it| keyring.fetch_any(&table.key("to"), it));
+        let texts = errors.take(texts.collect::<Result<Vec<_>, _>>())?;
+        let rules = match (implied, texts.first()) {
+            (None, Some(first)) => errors.take(Rules::of_written(prefix, first.expose()))?,
+            (implied, _) => implied.unwrap_or(Rules::DEFAULT),
+        };
+        let mut address = errors.take(Address::read(prefix, &texts, is_overridden, rules, keyring));
+        if address.as_ref().is_some_and(|address| address.servers.len() > 1) {
+            newer.push(table.key("to"));
+        }
+        let login = address.as_mut().and_then(|address| address.login.take());
+        if login.is_some() && self.auth.is_some() {
+            errors.push(format!("`{prefix}.auth` and `{prefix}.to` both hold credentials: remove one of the two"));
         }
         errors.take(table.set_options().try_for_each(|option| rules.permit(prefix, option)));
         errors.take(self.repeats.check(table));
-        let is_signed = table.declared("secret").is_some_and(|secret| rules.takes(secret));
-        let signing = if is_signed { self.signing } else { WrittenSigning::NONE };
+        let signing = if rules.is_http() { self.signing } else { self.signing.optional(prefix, errors) };
         let signing = signing.resolve(prefix, &self.from, sources, keyring, errors);
         let headers: Vec<StaticHeader> = self
             .headers
@@ -112,10 +130,8 @@ impl WrittenForward {
                 "`{prefix}.auth` and `{prefix}.headers.authorization` both set the credentials: remove one of the two"
             ));
         }
-        if table.entry("tls").is_some() && to.as_ref().is_some_and(|to| !rules.tls_schemes.contains(&to.scheme())) {
-            errors.push(format!(
-                "`{prefix}.tls` needs an https:// address in `{prefix}.to`: without TLS it does nothing"
-            ));
+        if let (Some(_), Some(address)) = (table.entry("tls"), &address) {
+            errors.take(rules.permit_tls(prefix, address.first.scheme()));
         }
         if signing.iter().any(|signing| !signing.written_by_it(self.auth.as_slice()).is_empty()) {
             errors.push(format!(
@@ -132,17 +148,18 @@ impl WrittenForward {
         if let Some(conditions) = &when {
             errors.take(Filter::of(&table.key("when"), conditions));
         }
+        let address = address?;
         let forward = Forward {
             name: self.name,
             from: self.from,
             events: self.events,
-            to: to?,
+            to: address.first.clone(),
             to_is_secret,
             subject: self.subject,
             signing: signing?,
             headers,
             breaker: self.breaker,
-            auth: self.auth,
+            auth: self.auth.or(login),
             connection: self.connection,
             permanent: self.permanent,
             when: when.unwrap_or_default(),
@@ -150,6 +167,6 @@ impl WrittenForward {
             repeats: self.repeats,
             policy: self.policy,
         };
-        Some((forward, rules))
+        Some((Addressed::new(forward, address), rules))
     }
 }

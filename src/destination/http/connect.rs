@@ -21,13 +21,9 @@ use tower::{Service, ServiceExt as _};
 
 use super::wire::{Speaks, Wire};
 use crate::destination::BoxError;
+use crate::destination::dialer::{PROBE, PROBES};
 use crate::lock::locked;
 use crate::outbound::{Resolver, is_address};
-
-/// The interval between TCP keepalive probes on an idle connection, so that firewalls keep the connection open and a
-/// dead peer is noticed.
-const PROBE: Duration = Duration::from_secs(15);
-const PROBES: u32 = 3;
 
 /// A connection's byte stream, with or without TLS.
 pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}

@@ -39,7 +39,9 @@ pub(super) const KIND: Kind = Kind {
     // Stripe, for example, keeps keys for at least 24 hours: <https://docs.stripe.com/api/idempotent_requests>.
     key_ttl: Duration::from_secs(24 * 3600),
     auth_is_header: true,
-    open,
+    routes: &["method", "path", "query"],
+    feature: "",
+    open: Some(open),
 };
 
 /// The time limit for draining a 2xx response's body in the background, so that the connection can be reused. A failure
@@ -125,7 +127,7 @@ impl Http {
         if !status.is_success() {
             let (head, body) = response.into_parts();
             let excerpt = excerpt(body, EXPLAIN.min(limit)).await.without(&MaskedSecrets::of(&self.forward, sent));
-            let config::Forward { to, permanent, .. } = &self.forward.frozen;
+            let (to, permanent) = (&self.forward.to, &self.forward.permanent);
             let refusal = response::refusal(status, &head.headers, to, &excerpt, permanent, Utc::now());
             return Err(Failure::Refused(refusal));
         }

@@ -2,7 +2,7 @@
 
 use reqwest::Url;
 
-use crate::config::{ForwardSettings, Method, Rules, http_url, with_key};
+use crate::config::{Form, ForwardSettings, Method, Rules, http_url, with_key};
 
 pub(super) const RULES: Rules = Rules {
     name: "HTTP",
@@ -10,6 +10,7 @@ pub(super) const RULES: Rules = Rules {
     example: "https://host/path",
     schemes: &["http", "https"],
     tls_schemes: &["https"],
+    form: Form::Url,
     address: |prefix, text| http_url(prefix, "to", text),
     check,
 };

@@ -3,31 +3,27 @@
 //! Guarantees:
 //!
 //! - An event is done when the stream has stored it.
-//! - Every attempt sends the same `Nats-Msg-Id`, so the stream discards repeats within its duplicate window.
-//! - The server's name may resolve only to addresses that `outbound` allows. Advertised cluster peers are ignored.
+//! - Every attempt sends the same `Nats-Msg-Id`, so the stream discards repeats within its duplicate window. A forced
+//!   replay has another.
+//! - Only the servers in `to` are used, at addresses that `outbound` allows. Advertised cluster peers are ignored.
 
+mod connect;
 mod settings;
 
-use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_nats::connection::State;
-use async_nats::{Client, ConnectOptions, Request, RequestErrorKind, ServerAddr};
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
+use async_nats::{Client, Request, RequestErrorKind};
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use http::HeaderName;
-use http::header::{CONTENT_LENGTH, USER_AGENT};
 use serde::Deserialize;
-use tokio::sync::Mutex;
-use tokio_util::task::AbortOnDropHandle;
+use serde_json::Value;
 
-use super::{Accepted, BoxError, Destination, Dialer, Failure, Kind, Message, Refusal, Retry, left};
-use crate::config::{ForwardSettings, Permanent, StaticHeader};
+use super::{Accepted, BoxError, Destination, Dialer, Failure, Kept, Kind, Message, left};
+use crate::config::{ForwardSettings, StaticHeader};
 use crate::error::with_causes;
-use crate::handler::Delivery;
-use crate::outbound::Resolver;
+use connect::Servers;
 
 pub(super) const KIND: Kind = Kind {
     rules: settings::RULES,
@@ -35,47 +31,48 @@ pub(super) const KIND: Kind = Kind {
     // <https://github.com/nats-io/nats.docs/blob/master/using-nats/jetstream/model_deep_dive.md>.
     key_ttl: Duration::from_secs(120),
     auth_is_header: false,
-    open,
+    routes: &["subject"],
+    feature: "",
+    open: Some(open),
 };
 
 /// The header that JetStream uses to detect duplicate messages.
 const MESSAGE_ID: &str = "Nats-Msg-Id";
 
-/// The timeout for the server's reply, as a fraction of the attempt's remaining time. The rest is left for reporting
-/// the failure.
-const PART: f64 = 0.9;
+/// A server ends the connection after a line above its `max_control_line`, by default 4096 bytes. This leaves room for
+/// the rest of the line.
+const LONGEST_SUBJECT: usize = 3900;
 
-/// The size of the client's read buffer. Acknowledgements are short, and with small reads the client soon yields to
-/// other tasks if a server sends without end.
-const READ: u16 = 4096;
+/// JetStream's codes for a message above the stream's `max_msg_size`, and for headers above 64 kB:
+/// <https://github.com/nats-io/nats-server/blob/main/server/errors.json>.
+const MESSAGE_TOO_LARGE: u32 = 10054;
+const HEADERS_TOO_LARGE: u32 = 10097;
+
+/// How long to wait for a stream's settings. A user who may not read them gets no answer.
+const ASK: Duration = Duration::from_secs(2);
 
 struct Nats {
     forward: Arc<ForwardSettings>,
-    dialer: Arc<Dialer>,
-    /// The connection, which is opened when the first event is published.
-    client: Mutex<Option<Connection>>,
-}
-
-struct Connection {
-    client: Client,
-    /// Ends when the server's name has moved. Messages in flight keep the old connection open until they are confirmed.
-    watch: AbortOnDropHandle<()>,
+    servers: Servers,
+    client: Kept<Client>,
 }
 
 fn open(forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Result<Box<dyn Destination>, BoxError> {
-    Ok(Box::new(Nats { forward: Arc::clone(forward), dialer: Arc::clone(dialer), client: Mutex::default() }))
+    let client = Kept::new(forward, dialer, |client: &Client| client.connection_state() == State::Connected);
+    Ok(Box::new(Nats { forward: Arc::clone(forward), servers: Servers::new(forward, dialer)?, client }))
 }
 
 impl Destination for Nats {
     fn send<'a>(&'a self, message: Message<'a>) -> BoxFuture<'a, Result<Accepted, Failure>> {
         Box::pin(async move {
-            let limit = left(message.deadline).mul_f64(PART);
-            if let Ok(published) = tokio::time::timeout(limit, self.publish(message)).await {
-                return published.map(|()| Accepted { status: 200, answer: None });
-            }
-            // Drop the connection, which may be dead although it looks open. The next attempt reconnects.
-            self.client.lock().await.take();
-            Err(Failure::TimedOut("the server did not confirm in time that the stream has the event".to_owned()))
+            let template = self.forward.subject.as_deref().unwrap_or_default();
+            let subject = message.place(template)?;
+            check_subject(&subject, template).map_err(Failure::Unsendable)?;
+            let deadline = message.deadline;
+            self.client
+                .using(deadline, self.servers.connect(), |client| self.publish(client, subject, message))
+                .await?;
+            Ok(Accepted { status: 200, answer: None })
         })
     }
 }
@@ -83,205 +80,157 @@ impl Destination for Nats {
 impl Nats {
     /// Publishes a message, and waits until a stream has stored it. In JetStream, publishing is a NATS request, and the
     /// reply is the stream's acknowledgement (<https://docs.nats.io/reference/reference-protocols/nats_api_reference>).
-    async fn publish(&self, message: Message<'_>) -> Result<(), Failure> {
-        let forward = &self.forward;
-        let subject =
-            subject(forward.subject.as_deref().unwrap_or_default(), message.delivery).map_err(Failure::Unsendable)?;
-        let mut headers = async_nats::HeaderMap::new();
-        for (name, value) in message.headers.iter().filter(|(name, _)| is_published(name, &forward.headers)) {
-            if let Ok(value) = std::str::from_utf8(value.as_bytes()) {
-                headers.append(name.as_str(), value);
-            }
-        }
-        headers.insert(MESSAGE_ID, message.key);
-        let client = self.client().await.map_err(|error| {
-            Failure::Unreachable(format!("no connection to {}: {}", forward.to, with_causes(&*error)))
-        })?;
+    async fn publish(&self, client: Arc<Client>, subject: String, message: Message<'_>) -> Result<(), Failure> {
+        let permanent = &self.forward.permanent;
+        let (headers, size) = self.headers(&message);
         // The caller enforces the timeout.
         let request = Request::new().headers(headers).payload(message.body).timeout(None);
-        match client.send_request(subject.clone(), request).await {
-            Ok(reply) => judge(&subject, &reply.payload, &forward.permanent),
-            Err(error) if error.kind() == RequestErrorKind::NoResponders => {
+        let reply = client.send_request(subject.clone(), request).await.map_err(|error| match error.kind() {
+            RequestErrorKind::NoResponders => {
                 let why = format!("no stream takes `{subject}`: create one on the server, with this subject");
-                Err(refused(503, why, &forward.permanent))
+                Failure::refused(503, why, permanent)
             }
-            Err(error) if error.kind() == RequestErrorKind::MaxPayloadExceeded => {
-                let why = format!("the event is larger than the server's max_payload: {error}");
-                Err(refused(413, why, &forward.permanent))
+            RequestErrorKind::MaxPayloadExceeded => {
+                Failure::too_large(size, client.max_payload(), "the server's `max_payload`")
             }
-            Err(error) => {
-                self.client.lock().await.take();
-                let why = format!("the server did not confirm that the stream has the event: {}", with_causes(&error));
-                Err(Failure::Unanswered(why))
+            _ => Failure::Unanswered(format!(
+                "the server did not confirm that the stream has the event: {}",
+                with_causes(&error)
+            )),
+        })?;
+        match Reply::read(&reply.payload) {
+            Reply::Stored => Ok(()),
+            Reply::TooLarge { stream } => {
+                let whose = format!("the `max_msg_size` of the stream {stream}");
+                Err(match max_msg_size(&client, &stream, ASK.min(left(message.deadline) / 2)).await {
+                    Some(limit) => Failure::too_large(size, limit, &whose),
+                    None => Failure::above(&format!("it has {size} bytes, which is more than {whose}")),
+                })
             }
+            Reply::HeadersTooLarge => Err(Failure::above("a stream stores at most 64 kB of headers")),
+            Reply::Refused { status, why } => {
+                Err(Failure::refused(status, format!("the stream refused the event: {why}"), permanent))
+            }
+            Reply::Foreign => Err(Failure::Unanswered(format!(
+                "the reply on `{subject}` did not come from a JetStream stream: choose another subject"
+            ))),
         }
     }
 
-    /// Returns the open connection, or connects if there is none or the server's name has moved.
-    async fn client(&self) -> Result<Client, BoxError> {
-        let mut kept = self.client.lock().await;
-        let is_good = |it: &&Connection| it.client.connection_state() == State::Connected && !it.watch.is_finished();
-        if let Some(connection) = kept.as_ref().filter(is_good) {
-            return Ok(connection.client.clone());
+    /// The message's headers, and its size with them, which is what the limits count.
+    fn headers(&self, message: &Message<'_>) -> (async_nats::HeaderMap, usize) {
+        let mut headers = async_nats::HeaderMap::new();
+        let mut size = message.body.len() + "NATS/1.0\r\n\r\n".len();
+        let published = message.attributes().filter(|(name, _)| is_published(name, &self.forward.headers));
+        for (name, value) in published.chain([(MESSAGE_ID, message.id.as_str())]) {
+            headers.append(name, value);
+            size += name.len() + value.len() + ": \r\n".len();
         }
-        *kept = None;
-        let connection = self.connect().await?;
-        Ok(kept.insert(connection).client.clone())
-    }
-
-    async fn connect(&self) -> Result<Connection, BoxError> {
-        let forward = &self.forward;
-        let host = forward.to.host_str().unwrap_or_default().trim_start_matches('[').trim_end_matches(']');
-        let port = forward.to.port().unwrap_or(settings::PORT);
-        let addresses = match host.parse::<IpAddr>() {
-            Ok(address) => vec![SocketAddr::new(address, port)],
-            Err(_) => self.dialer.resolver.right_addresses(host).await?,
-        };
-        let servers = addresses.iter().map(|address| format!("nats://{}", SocketAddr::new(address.ip(), port)).parse());
-        let servers: Vec<ServerAddr> = servers.collect::<Result<_, _>>()?;
-        let mut options = ConnectOptions::new()
-            .name("hookgate")
-            .connection_timeout(forward.connection.connect_timeout)
-            .read_buffer_capacity(READ)
-            // Limit the NATS client's automatic reconnects, because they reuse the IP addresses in `servers`, which may
-            // be outdated by then. Once the client gives up, hookgate opens a new connection and resolves the server's
-            // name again.
-            .max_reconnects(1)
-            .ignore_discovered_servers();
-        if forward.to.scheme() == "tls" {
-            let tls = self.dialer.tls(forward.connection.tls.as_ref())?;
-            options = options.require_tls(true).tls_client_config(tls).tls_server_name(host);
-        }
-        if let Some(auth) = &forward.auth {
-            options = authenticated(options, auth.value.to_str()?)?;
-        }
-        let client = options.connect(servers).await?;
-        let used = addresses.iter().map(SocketAddr::ip).collect();
-        let watch = tokio::spawn(until_moved(self.dialer.resolver.clone(), host.to_owned(), used));
-        Ok(Connection { client, watch: AbortOnDropHandle::new(watch) })
+        (headers, size)
     }
 }
 
-/// Waits until `host` has lost one of the addresses among which the client chose.
-async fn until_moved(resolver: Resolver, host: String, used: Vec<IpAddr>) {
-    loop {
-        tokio::time::sleep(resolver.recheck()).await;
-        if resolver.has_moved(&host, &used).await {
-            return;
-        }
-    }
+/// Asks for a stream's limit.
+async fn max_msg_size(client: &Client, stream: &str, within: Duration) -> Option<usize> {
+    let request = Request::new().payload(Bytes::new()).timeout(Some(within));
+    let reply = client.send_request(format!("$JS.API.STREAM.INFO.{stream}"), request).await.ok()?;
+    serde_json::from_slice::<Value>(&reply.payload).ok()?["config"]["max_msg_size"].as_u64()?.try_into().ok()
 }
 
 /// Whether to include a header in the NATS message. Headers with the prefix `Nats-`, such as `Nats-Rollup`, control the
 /// NATS server, so a webhook's sender must not set them. Such a header is included only if the forward's `headers`
 /// setting lists it. In that case the configured value has already replaced any received value.
-fn is_published(name: &HeaderName, configured: &[StaticHeader]) -> bool {
-    if name.as_str().starts_with("nats-") {
-        return configured.iter().any(|header| header.name == name);
-    }
-    ![CONTENT_LENGTH, USER_AGENT].contains(name)
+fn is_published(name: &str, configured: &[StaticHeader]) -> bool {
+    !name.starts_with("nats-")
+        || !name.eq_ignore_ascii_case(MESSAGE_ID) && configured.iter().any(|header| header.name == name)
 }
 
-/// Converts the `auth` setting, which is stored as an HTTP `authorization` header, into NATS credentials.
-fn authenticated(options: ConnectOptions, header: &str) -> Result<ConnectOptions, BoxError> {
-    match header.split_once(' ') {
-        Some(("Basic", pair)) => {
-            let pair = String::from_utf8(BASE64_STANDARD.decode(pair)?)?;
-            let (user, password) = pair.split_once(':').unwrap_or((&pair, ""));
-            Ok(options.user_and_password(user.to_owned(), password.to_owned()))
+/// Checks a subject that an event or a script has a part in. Subjects that begin with `$` give orders to the server,
+/// such as to purge a stream, so only the settings may choose one.
+fn check_subject(subject: &str, template: &str) -> Result<(), String> {
+    let shown = subject.escape_debug();
+    if subject.len() > LONGEST_SUBJECT {
+        Err(format!("the subject has {} bytes, and at most {LONGEST_SUBJECT} can be sent", subject.len()))
+    } else if !settings::is_subject(subject) {
+        Err(format!("`{shown}` is not a valid subject: it needs parts between dots, without spaces, * and >"))
+    } else if subject.starts_with('$') && subject.split('.').next() != template.split('.').next() {
+        Err(format!("`{shown}` is a subject of the server itself: begin subjects with a word such as `hooks`"))
+    } else {
+        Ok(())
+    }
+}
+
+/// The reply to a published message.
+#[derive(Debug, PartialEq, Eq)]
+enum Reply {
+    Stored,
+    TooLarge {
+        stream: String,
+    },
+    HeadersTooLarge,
+    Refused {
+        status: u16,
+        why: String,
+    },
+    /// It did not come from a stream.
+    Foreign,
+}
+
+impl Reply {
+    fn read(reply: &[u8]) -> Self {
+        #[derive(Deserialize)]
+        struct Acknowledgement {
+            stream: Option<String>,
+            seq: Option<u64>,
+            error: Option<StreamError>,
         }
-        Some((_, token)) => Ok(options.token(token.to_owned())),
-        None => Err("there are no credentials".into()),
-    }
-}
-
-/// Fills in the subject template for an event. In the inserted values, whitespace, control characters and the wildcards
-/// `*` and `>` become `_`.
-fn subject(configured: &str, delivery: &Delivery) -> Result<String, String> {
-    let written =
-        |text: &str| text.replace(|c: char| c.is_whitespace() || c.is_control() || ['*', '>'].contains(&c), "_");
-    let event = delivery.event_type.as_deref().map(written);
-    if event.is_none() && configured.contains("{event}") {
-        return Err(format!("the event has no type to put into `{configured}`: choose a subject without {{event}}"));
-    }
-    let subject =
-        configured.replace("{event}", &event.unwrap_or_default()).replace("{source}", &written(&delivery.source));
-    if subject.split('.').any(str::is_empty) {
-        return Err(format!(
-            "`{}` is not a valid subject: its dot-separated parts must not be empty",
-            subject.escape_debug()
-        ));
-    }
-    Ok(subject)
-}
-
-/// Parses JetStream's reply to a published message.
-fn judge(subject: &str, reply: &[u8], permanent: &Permanent) -> Result<(), Failure> {
-    #[derive(Deserialize)]
-    struct Stored {
-        stream: Option<String>,
-        seq: Option<u64>,
-        error: Option<StreamError>,
-    }
-    #[derive(Deserialize)]
-    struct StreamError {
+        #[derive(Deserialize, Default)]
         #[serde(default)]
-        code: u16,
-        #[serde(default)]
-        description: String,
-    }
-    match serde_json::from_slice(reply) {
-        Ok(Stored { error: Some(StreamError { code, description }), .. }) => {
-            let status = if (400..600).contains(&code) { code } else { 500 };
-            Err(refused(status, format!("the stream refused the event: {description}"), permanent))
+        struct StreamError {
+            code: u16,
+            err_code: u32,
+            description: String,
         }
-        Ok(Stored { stream: Some(_), seq: Some(_), .. }) => Ok(()),
-        _ => Err(Failure::Unanswered(format!(
-            "the reply on `{subject}` did not come from a JetStream stream: choose another subject"
-        ))),
+        match serde_json::from_slice(reply) {
+            Ok(Acknowledgement { error: Some(error), stream, .. }) => match error.err_code {
+                MESSAGE_TOO_LARGE => Self::TooLarge { stream: stream.unwrap_or_default() },
+                HEADERS_TOO_LARGE => Self::HeadersTooLarge,
+                _ => {
+                    let status = if (400..600).contains(&error.code) { error.code } else { 500 };
+                    Self::Refused { status, why: error.description }
+                }
+            },
+            Ok(Acknowledgement { stream: Some(_), seq: Some(_), .. }) => Self::Stored,
+            _ => Self::Foreign,
+        }
     }
-}
-
-/// The server's answer that it did not store a message.
-fn refused(status: u16, why: String, permanent: &Permanent) -> Failure {
-    let retry = if permanent.holds(status) { Retry::Never } else { Retry::Later(None) };
-    Failure::Refused(Refusal { status, why, retry, proves_no_effect: true })
 }
 
 #[cfg(test)]
 mod tests {
+    use http::HeaderName;
+
     use super::*;
     use crate::config::Reference;
-    use crate::handler::sample;
 
     #[test]
-    fn an_events_type_is_put_into_its_subject() {
-        let of = |configured: &str, event: Option<&str>| {
-            subject(configured, &Delivery { event_type: event.map(str::to_owned), ..sample() })
-        };
-        assert_eq!(of("hooks.{source}.{event}", Some("invoice.paid")).as_deref(), Ok("hooks.stripe.invoice.paid"));
-        assert_eq!(of("{event}", Some("a b.*.>")).as_deref(), Ok("a_b._._"));
-        assert_eq!(of("hooks", None).as_deref(), Ok("hooks"));
-        for (configured, event) in [("{event}", None), ("{event}", Some("a..b")), ("hooks.{event}", Some(""))] {
-            assert!(of(configured, event).is_err(), "{configured} {event:?}");
+    fn an_event_or_a_script_chooses_no_subject_that_is_invalid_or_the_servers_own() {
+        assert!(check_subject("hooks.a", "{event}").is_ok() && check_subject("$KV.a.b", "$KV.a.{event}").is_ok());
+        for subject in ["", "a..b", "hooks.", "a b", "a.>", "$JS.API.STREAM.PURGE.EVENTS", &"a".repeat(4000)] {
+            assert!(check_subject(subject, "{event}").is_err(), "{subject}");
         }
     }
 
     #[test]
     fn only_a_streams_confirmation_counts() {
-        let status = |reply: &str| match judge("a", reply.as_bytes(), &Permanent::default()) {
-            Ok(()) => Some((200, true)),
-            Err(Failure::Refused(refusal)) => Some((refusal.status, false)),
-            Err(_) => None,
-        };
-        assert_eq!(status(r#"{"stream":"S","seq":7}"#), Some((200, true)));
-        assert_eq!(status(r#"{"stream":"S","seq":7,"duplicate":true}"#), Some((200, true)));
-        let full =
-            r#"{"stream":"S","seq":0,"error":{"code":503,"err_code":10077,"description":"maximum messages exceeded"}}"#;
-        assert_eq!(status(full), Some((503, false)));
-        assert_eq!(status(r#"{"error":{"code":1}}"#), Some((500, false)));
+        let read = |reply: &str| Reply::read(reply.as_bytes());
+        assert_eq!(read(r#"{"stream":"S","seq":7}"#), Reply::Stored);
+        assert_eq!(read(r#"{"stream":"S","seq":7,"duplicate":true}"#), Reply::Stored);
+        let full = r#"{"stream":"S","seq":0,"error":{"code":503,"err_code":10077,"description":"full"}}"#;
+        assert_eq!(read(full), Reply::Refused { status: 503, why: "full".into() });
+        assert_eq!(read(r#"{"error":{"code":1}}"#), Reply::Refused { status: 500, why: String::new() });
         for other in ["", "ok", "{}", r#"{"stream":"S"}"#] {
-            assert_eq!(status(other), None, "{other}");
+            assert_eq!(read(other), Reply::Foreign, "{other}");
         }
     }
 
@@ -289,10 +238,9 @@ mod tests {
     fn a_senders_nats_headers_are_not_published() {
         let name = HeaderName::from_static("nats-ttl");
         let configured = [StaticHeader { name, value: "1h".parse().unwrap(), reference: Reference::Literal }];
-        let passes = |name: &str| is_published(&name.parse::<HeaderName>().unwrap(), &configured);
-        for name in ["Nats-Rollup", "nats-msg-id", "nats-expected-stream", "content-length", "user-agent"] {
-            assert!(!passes(name), "{name}");
+        for name in ["nats-rollup", "nats-msg-id", "nats-expected-stream"] {
+            assert!(!is_published(name, &configured), "{name}");
         }
-        assert!(passes("nats-ttl") && passes("content-type"));
+        assert!(is_published("nats-ttl", &configured) && is_published("content-type", &configured));
     }
 }

@@ -117,7 +117,7 @@ impl Context {
         !self.published.is_empty()
     }
 
-    pub(super) fn job(&self) -> JobKey {
+    pub(crate) fn job(&self) -> JobKey {
         self.parts.job
     }
 

@@ -28,7 +28,7 @@ fn what_cannot_work_is_refused_with_what_to_change() {
             forward("auth = { bearer = { env = \"T\" } }\nheaders = { Authorization = { env = \"T\" } }"),
             "`forward.billing.auth` and `forward.billing.headers.authorization`",
         ),
-        (forward("tls = { ca = { env = \"CA\" } }"), "`forward.billing.tls` needs an https:// address"),
+        (forward("tls = { ca = { env = \"CA\" } }"), "`forward.billing.tls` needs https:// in"),
         (secure("tls = { ca = { env = \"T\" } }"), "`forward.billing.tls.ca` is not a PEM certificate"),
         (secure("tls = { ca = \"t0ken\" }"), "`forward.billing.tls.ca` contains a plaintext secret"),
         (secure("tls = { client_cert = { env = \"T\" } }"), "has no `forward.billing.tls.client_key`"),

@@ -102,13 +102,13 @@ fn each_refusal_says_where_and_what_to_write() {
         (source("on_conflict = \"drop\""), &[], "unknown value `drop`; known here: park, process"),
         (source("retention = \"forever\""), &[], "unknown value `forever`; known here: short, standard, long"),
         // Invalid forward settings.
-        (
-            to("localhost:3000/x"),
-            &[],
-            "`forward.billing.to` has the scheme `localhost`: only http and https are supported",
-        ),
+        (to("localhost:3000/x"), &[], "`forward.billing.to` is not a URL: for HTTP, begin it with http://"),
         (to("/hooks"), &[], "`forward.billing.to` is not a URL"),
-        (to("ftp://h/x"), &[], "has the scheme `ftp`"),
+        (
+            to("ftp://h/x"),
+            &[],
+            "has the unknown scheme `ftp`: write one such as https://host/path. The schemes are http, ",
+        ),
         (to("https://u:hunter2@h/x"), &[], "`forward.billing.to` has credentials in it"),
         (to("https://h/x#y"), &[], "has a fragment"),
         (

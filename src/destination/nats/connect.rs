@@ -1,0 +1,82 @@
+//! Connects to one of a forward's NATS servers, and logs in.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use async_nats::{Client, ConnectOptions, ServerAddr};
+use reqwest::Url;
+use rustls::ClientConfig;
+
+use super::settings;
+use crate::config::{ForwardSettings, Login};
+use crate::destination::{BoxError, Dialer};
+use crate::error::with_causes;
+
+/// The size of the client's read buffer. Acknowledgements are short, and with small reads the client soon yields to
+/// other tasks if a server sends without end.
+const READ: u16 = 4096;
+
+pub(super) struct Servers {
+    forward: Arc<ForwardSettings>,
+    dialer: Arc<Dialer>,
+    tls: Option<ClientConfig>,
+    /// Whose turn it is. A new connection begins with the next server, because the last one has just failed.
+    turn: AtomicUsize,
+}
+
+impl Servers {
+    pub(super) fn new(forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Result<Self, BoxError> {
+        let tls = (forward.to.scheme() == "tls").then(|| dialer.tls(forward.connection.tls.as_ref())).transpose()?;
+        Ok(Self { forward: Arc::clone(forward), dialer: Arc::clone(dialer), tls, turn: AtomicUsize::new(0) })
+    }
+
+    /// Tries each server once. If all fail, the error has the reason for each.
+    pub(super) async fn connect(&self) -> Result<Client, BoxError> {
+        let servers = self.forward.servers();
+        let mut reasons = Vec::new();
+        for _ in servers {
+            let server = &servers[self.turn.fetch_add(1, Ordering::Relaxed) % servers.len()];
+            match self.connect_to(server).await {
+                Ok(client) => return Ok(client),
+                Err(error) if servers.len() == 1 => return Err(error),
+                Err(error) => reasons.push(format!("{}: {}", server.authority(), with_causes(&*error))),
+            }
+        }
+        Err(reasons.join("; ").into())
+    }
+
+    async fn connect_to(&self, server: &Url) -> Result<Client, BoxError> {
+        let host = server.host_str().unwrap_or_default();
+        let addresses = self.dialer.addresses(host, server.port().unwrap_or(settings::PORT)).await?;
+        let addresses = addresses.iter().map(|address| format!("nats://{address}").parse());
+        let addresses: Vec<ServerAddr> = addresses.collect::<Result<_, _>>()?;
+        let mut options = self
+            .logged_in()?
+            .name("hookgate")
+            .connection_timeout(self.forward.connection.connect_timeout)
+            .read_buffer_capacity(READ)
+            // The client's own reconnects reuse these addresses, which may be outdated by then. Once it gives up,
+            // hookgate opens a new connection and resolves the name again.
+            .max_reconnects(1)
+            .ignore_discovered_servers();
+        if let Some(tls) = &self.tls {
+            let name = host.trim_matches(['[', ']']);
+            options = options.require_tls(true).tls_client_config(tls.clone()).tls_server_name(name);
+        }
+        Ok(options.connect(addresses).await?)
+    }
+
+    fn logged_in(&self) -> Result<ConnectOptions, BoxError> {
+        if let Some(credentials) = &self.forward.nats_credentials {
+            return Ok(settings::credentials(credentials)?);
+        }
+        if let Some(seed) = self.forward.nkey.as_ref().and_then(|nkey| settings::seed(nkey.expose())) {
+            return Ok(ConnectOptions::with_nkey(seed.to_owned()));
+        }
+        Ok(match self.forward.login() {
+            Some(Login::Password { user, password }) => ConnectOptions::with_user_and_password(user, password),
+            Some(Login::Token(token)) => ConnectOptions::with_token(token),
+            None => ConnectOptions::new(),
+        })
+    }
+}
