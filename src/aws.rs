@@ -1,10 +1,12 @@
-//! What every client of an AWS service needs: connections, and credentials that are renewed in time. `config::aws`
-//! chooses where they come from.
+//! What every client of an AWS service needs: connections, signatures, and credentials that are renewed in time.
+//! `config::aws` chooses where they come from.
 
 mod credentials;
+mod signer;
 mod transport;
 
 pub(crate) use credentials::{NoCredentials, provider};
+pub(crate) use signer::{Rejection, Signer};
 pub(crate) use transport::{Failure, Transport, element};
 
 /// The first error of this type among an error and its causes.

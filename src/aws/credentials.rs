@@ -34,8 +34,13 @@ pub(crate) struct NoCredentials {
     pub(crate) is_passing: bool,
 }
 
-/// Asks nobody until the first request is signed.
+/// Credentials for a client of `object_store`.
 pub(crate) fn provider(access: &Access) -> Result<AwsCredentialProvider, String> {
+    Ok(Arc::new(Provider(renewing(access)?)))
+}
+
+/// Asks nobody until the first request is signed.
+pub(super) fn renewing(access: &Access) -> Result<Arc<Renewing>, String> {
     let transport = |url: &Url, timeout| Transport::new(url.as_str(), access.authorities.as_deref(), timeout);
     let from = access.credentials.clone();
     let asker = match &from {
@@ -57,7 +62,7 @@ pub(crate) fn provider(access: &Access) -> Result<AwsCredentialProvider, String>
             Asker::of_library(builder, transport(url, INSTANCE_TIMEOUT)?)?
         }
     };
-    Ok(Arc::new(Provider(Arc::new(Renewing { from, asker, held: Mutex::new(None) }))))
+    Ok(Arc::new(Renewing { from, asker, held: Mutex::new(None) }))
 }
 
 #[derive(Debug)]
@@ -86,8 +91,8 @@ struct Held {
 }
 
 #[derive(Debug)]
-struct Renewing {
-    from: Credentials,
+pub(super) struct Renewing {
+    pub(super) from: Credentials,
     asker: Asker,
     held: Mutex<Option<Held>>,
 }
@@ -96,7 +101,7 @@ type Cause = Box<dyn std::error::Error + Send + Sync>;
 
 impl Renewing {
     /// While credentials are valid, new ones are fetched in the background, so that no request waits for their source.
-    async fn current(self: &Arc<Self>) -> Result<Arc<AwsCredential>, NoCredentials> {
+    pub(super) async fn current(self: &Arc<Self>) -> Result<Arc<AwsCredential>, NoCredentials> {
         let now = Utc::now();
         if let Some(held) = locked(&self.held).as_mut().filter(|held| now < held.expires) {
             if held.renew_at <= now {
@@ -111,6 +116,11 @@ impl Renewing {
         let renewing = Arc::clone(self);
         let renewed = tokio::spawn(async move { renewing.renew().await }).await;
         renewed.unwrap_or_else(|error| Err(NoCredentials { text: error.to_string(), is_passing: true }))
+    }
+
+    /// Makes the next request ask the source again.
+    pub(super) fn forget(&self) {
+        *locked(&self.held) = None;
     }
 
     async fn renew(&self) -> Result<Arc<AwsCredential>, NoCredentials> {

@@ -4,6 +4,7 @@
 //! This module only chooses, and reads files. `crate::aws` asks the services that hand out credentials.
 
 mod chain;
+pub(super) mod hosts;
 mod profile;
 mod variables;
 
@@ -23,12 +24,13 @@ pub(crate) use variables::Variables;
 /// What a service's section of the configuration sets.
 #[derive(Default)]
 pub(super) struct Written<'a> {
-    /// The name of the service and of its section, such as `s3`.
-    pub(super) service: &'static str,
+    /// The name of the table, such as `s3`. Without an `endpoint`, it must be the service's name too.
+    pub(super) section: &'a str,
     pub(super) endpoint: Option<&'a Url>,
     pub(super) region: Option<&'a str>,
     pub(super) access_key_id: Option<&'a KeyId>,
     pub(super) secret_access_key: Option<&'a Secret>,
+    pub(super) session_token: Option<&'a Secret>,
     pub(super) ca: Option<&'a Secret>,
 }
 
@@ -54,21 +56,21 @@ struct Surroundings<'a> {
 
 impl Access {
     pub(super) fn choose(written: &Written<'_>, variables: &Variables) -> Result<Self, String> {
-        let service = written.service;
+        let section = written.section;
         // A profile belongs to its keys. Its endpoint must not get requests that are signed with others.
         let has_keys = written.access_key_id.is_some() || written.secret_access_key.is_some();
         let around = Surroundings { variables, profile: if has_keys { None } else { Profile::find(variables)? } };
         let region = match written.region {
-            Some(region) => Some((region.to_owned(), format!("`{service}.region`"))),
+            Some(region) => Some((region.to_owned(), format!("`{section}.region`"))),
             None => around.find(&["AWS_REGION", "AWS_DEFAULT_REGION"], "region")?,
         };
         let region = region.map_or_else(|| Ok("us-east-1".to_owned()), checked_region)?;
         let pem = match written.ca {
-            Some(ca) => Some((ca.expose().to_owned(), format!("`{service}.ca`"))),
+            Some(ca) => Some((ca.expose().to_owned(), format!("`{section}.ca`"))),
             None => around.find(&["AWS_CA_BUNDLE"], "ca_bundle")?.map(content).transpose()?,
         };
         Ok(Self {
-            endpoint: written.endpoint.map_or_else(|| around.endpoint(service), |url| Ok(Some(url.clone())))?,
+            endpoint: written.endpoint.map_or_else(|| around.endpoint(section), |url| Ok(Some(url.clone())))?,
             credentials: Credentials::choose(written, &around, &region)?,
             authorities: pem.map(certificates).transpose()?,
             region,
@@ -145,10 +147,16 @@ fn certificates((pem, place): Found) -> Result<Vec<CertificateDer<'static>>, Str
         .ok_or_else(|| format!("{place} is not a PEM certificate: it must begin with -----BEGIN CERTIFICATE-----"))
 }
 
-/// The id of an access key. It is no secret, so it may be written in the file. It is hidden like one all the same,
-/// because the two halves of a key are easily swapped.
+/// The id of an access key, or of an OAuth2 client. It is no secret, so it may be written in the file. It is hidden
+/// like one all the same, because the two halves of a key are easily swapped.
 #[derive(Debug, Clone)]
 pub(crate) struct KeyId(Secret);
+
+impl KeyId {
+    pub(crate) fn expose(&self) -> &str {
+        self.0.expose()
+    }
+}
 
 impl Value for KeyId {
     const KIND: &'static str = "string or secret";

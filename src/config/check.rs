@@ -4,6 +4,7 @@ mod api_sources;
 mod buckets;
 mod capacity;
 mod coverage;
+mod credentials;
 mod destinations;
 mod handlers;
 mod providers;
@@ -79,6 +80,7 @@ impl Settings {
         wiring::check(self, &mut found);
         buckets::check(self, &mut found);
         destinations::check(self, &mut found);
+        credentials::check(self, &mut found);
         unmatched_patterns::check(self, &mut found);
         handlers::check(self, &mut found);
         providers::check(self, &mut found);

@@ -2,6 +2,8 @@
 
 mod address;
 mod auth_header;
+mod aws;
+pub(super) mod oauth2;
 mod permanent;
 mod reserved;
 mod retry_safety;
@@ -62,6 +64,13 @@ settings! {
         /// What `transform` may use for one event. Beyond a limit, the job fails.
         #[option(default = {}, example = { time = "1s", memory = "128MB", output = "25MB" }, inherited)]
         transform_limits: script::ScriptLimits,
+        /// For HTTP: gets a token by OAuth2 client credentials, and sends it in the header `authorization`.
+        #[option(only = ["http"], apart = OAUTH2_EXAMPLE)]
+        oauth2: Option<oauth2::OAuth2Settings>,
+        /// Signs HTTP requests for AWS, even if the table is empty. For SQS it is optional. Without keys here, they come
+        /// from AWS's variables and shared files, or from the role of the pod, container or instance.
+        #[option(only = ["http", "sqs"], apart = AWS_EXAMPLE)]
+        aws: aws::ForwardAws,
         /// For NATS: a credentials file with a user's JWT and seed, as `nsc` or Synadia Cloud makes it.
         #[option(example = { file = "/run/secrets/hookgate.creds" }, only = ["nats"], apart = NATS_CREDENTIALS_EXAMPLE)]
         nats_credentials: Option<Secret>,
@@ -82,6 +91,10 @@ settings! {
     }
 }
 
+const OAUTH2_EXAMPLE: &str =
+    "[[forward]]\nname = \"crm\"\nfrom = \"stripe\"\nto = \"https://crm.example.com/hooks\"\nsign = \"none\"";
+const AWS_EXAMPLE: &str =
+    "[[forward]]\nname = \"orders\"\nfrom = \"stripe\"\nto = \"https://orders.example.com/hooks\"\nsign = \"none\"";
 const NATS_EXAMPLE: &str = "[[forward]]\nname = \"stream\"\nfrom = \"@outbox\"\nto = \"nats://nats.internal:4222\"";
 const NATS_CREDENTIALS_EXAMPLE: &str =
     "[[forward]]\nname = \"cloud\"\nfrom = \"@outbox\"\nto = \"tls://nats.example.com\"\nsubject = \"hooks\"";

@@ -60,6 +60,7 @@ pub(crate) use encoding::{is_utf16, read_utf8};
 pub use error::ConfigError;
 
 pub use duration::{parse as parse_duration, show as show_duration};
+pub(crate) use forward::oauth2::{ClientAuth, OAuth2Settings};
 pub(crate) use forward::script::{ScriptEnv, ScriptLimits, ScriptSource, URI_COMPONENT};
 pub(crate) use forward::{
     AllRules, Form, ForwardSettings, Login, Rules, has_credentials, http_url, is_of_a_hop, is_ours, with_key,

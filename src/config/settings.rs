@@ -181,6 +181,7 @@ impl Settings {
         if self.buckets().next().is_some() {
             self.s3.variables = aws::Variables::of(env);
         }
+        self.forwards.iter_mut().for_each(|forward| forward.keep_aws_variables(env));
         self
     }
 

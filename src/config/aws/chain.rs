@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use reqwest::Url;
 use secrecy::SecretString;
 
-use super::{Profile, Surroundings, Written, endpoint, host};
+use super::{KeyId, Profile, Surroundings, Written, endpoint, host};
 use crate::config::Secret;
 
 /// An access key.
@@ -41,7 +41,7 @@ impl Keys {
 #[derive(Debug, Clone)]
 pub(crate) enum Credentials {
     Options {
-        service: &'static str,
+        section: String,
         keys: Keys,
     },
     Variables(Keys),
@@ -72,7 +72,7 @@ pub(crate) enum Authorization {
 impl fmt::Display for Credentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Options { service, .. } => write!(f, "`{service}.access_key_id` and `{service}.secret_access_key`"),
+            Self::Options { section, .. } => write!(f, "`{section}.access_key_id` and `{section}.secret_access_key`"),
             Self::Variables(_) => f.write_str("AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"),
             Self::WebIdentity { role, .. } => write!(f, "the web identity for the role {role}"),
             Self::Profile(profile) => write!(f, "{profile}"),
@@ -88,17 +88,17 @@ const UNSUPPORTED: [&str; 5] = ["role_arn", "sso_session", "sso_start_url", "log
 
 impl Credentials {
     pub(super) fn choose(written: &Written<'_>, around: &Surroundings<'_>, region: &str) -> Result<Self, String> {
-        let (service, variables) = (written.service, around.variables);
+        let (section, variables) = (written.section, around.variables);
         let advice = format!(
-            "set `{service}.access_key_id` and `{service}.secret_access_key`, or AWS_ACCESS_KEY_ID and \
+            "set `{section}.access_key_id` and `{section}.secret_access_key`, or AWS_ACCESS_KEY_ID and \
              AWS_SECRET_ACCESS_KEY"
         );
         if let Some(keys) = Keys::of([
-            (written.access_key_id.map(|id| id.0.expose()), format!("`{service}.access_key_id`")),
-            (written.secret_access_key.map(Secret::expose), format!("`{service}.secret_access_key`")),
-            (None, String::new()),
+            (written.access_key_id.map(KeyId::expose), format!("`{section}.access_key_id`")),
+            (written.secret_access_key.map(Secret::expose), format!("`{section}.secret_access_key`")),
+            (written.session_token.map(Secret::expose), format!("`{section}.session_token`")),
         ])? {
-            return Ok(Self::Options { service, keys });
+            return Ok(Self::Options { section: section.to_owned(), keys });
         }
         let named = |name: &str| variables.get(name).map(|value| (value, name.to_owned()));
         let keys = [named("AWS_ACCESS_KEY_ID")?, named("AWS_SECRET_ACCESS_KEY")?, named("AWS_SESSION_TOKEN")?];
@@ -124,7 +124,7 @@ impl Credentials {
             return Ok(container);
         }
         if around.is_on("AWS_EC2_METADATA_DISABLED", "")? {
-            return Err(format!("`[{service}]` has no credentials, and AWS_EC2_METADATA_DISABLED is on: {advice}"));
+            return Err(format!("`[{section}]` has no credentials, and AWS_EC2_METADATA_DISABLED is on: {advice}"));
         }
         let found = around.find(&["AWS_EC2_METADATA_SERVICE_ENDPOINT"], "ec2_metadata_service_endpoint")?;
         let (text, place) = found.unwrap_or_else(|| ("http://169.254.169.254".to_owned(), String::new()));

@@ -53,7 +53,7 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
 
 /// Says why the outbound rules forbid connecting to `url`. Only IP addresses are checked here. A host name is checked
 /// each time it is resolved for a connection.
-fn forbidden(url: &Url, config: &Settings) -> Option<Unexpected> {
+pub(super) fn forbidden(url: &Url, config: &Settings) -> Option<Unexpected> {
     judge(Controller::Operator, address(url)?, &config.outbound.allow).err()
 }
 
@@ -64,7 +64,7 @@ fn is_usually_private(host: &str) -> bool {
     host.trim_end_matches('.').rsplit_once('.').is_some_and(|(_, last)| ENDINGS.contains(&last))
 }
 
-fn address(url: &Url) -> Option<IpAddr> {
+pub(super) fn address(url: &Url) -> Option<IpAddr> {
     // In a URL, an IPv6 address is in brackets.
     url.host_str()?.trim_start_matches('[').trim_end_matches(']').parse().ok()
 }

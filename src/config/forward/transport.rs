@@ -38,8 +38,8 @@ declare! {
         })]
         #[serde(skip_serializing_if = "Option::is_none")]
         pub tls: Option<ForwardTls>,
-        /// An http or https proxy. `HTTP_PROXY`, `NO_PROXY` and the like are never read. Only for HTTP.
-        #[option(example = "http://proxy.internal:3128", only = ["http"])]
+        /// An http or https proxy. `HTTP_PROXY`, `NO_PROXY` and the like are never read. For HTTP and SQS.
+        #[option(example = "http://proxy.internal:3128", only = ["http", "sqs"])]
         #[serde(serialize_with = "super::as_optional_text", skip_serializing_if = "Option::is_none")]
         pub proxy: Option<Url>,
         /// Credentials for `proxy`.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::address::{Address, Addressed, WrittenTo};
+use super::aws::or_queue;
 use super::signing::WrittenSigning;
 use super::{AllRules, Connection, Forward, NATS_EXAMPLE, Permanent, Repeats, Rules, StaticHeader, header, shown};
 use crate::condition::{Filter, When};
@@ -102,7 +103,7 @@ impl WrittenForward {
         };
         let is_overridden = shown::is_overridden(&self.name, keyring.env);
         let to_is_secret = is_overridden || written.iter().any(|it| !matches!(it.place, SecretLocation::Literal(_)));
-        let texts = written.into_iter().map(|it| keyring.fetch_any(&table.key("to"), it));
+        let texts = written.into_iter().map(|it| keyring.fetch_any(&table.key("to"), it).map(|to| or_queue(to, table)));
         let texts = errors.take(texts.collect::<Result<Vec<_>, _>>())?;
         let rules = match (implied, texts.first()) {
             (None, Some(first)) => errors.take(Rules::of_written(prefix, first.expose()))?,

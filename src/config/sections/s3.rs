@@ -47,11 +47,12 @@ impl S3Settings {
     /// Completes the options from AWS's variables and shared files.
     pub(crate) fn access(&self) -> Result<Access, String> {
         let written = Written {
-            service: "s3",
+            section: "s3",
             endpoint: self.endpoint.as_ref().map(|endpoint| &endpoint.0),
             region: self.region.as_deref(),
             access_key_id: self.access_key_id.as_ref(),
             secret_access_key: self.secret_access_key.as_ref(),
+            session_token: None,
             ca: self.ca.as_ref(),
         };
         Access::choose(&written, &self.variables)

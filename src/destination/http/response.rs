@@ -16,7 +16,7 @@ use crate::telemetry::misleads;
 
 /// The maximum number of bytes to read from a response body. Reading the whole body allows the connection to be reused.
 /// If the body is longer, the connection is closed instead.
-const LONGEST_READ: usize = 64 * 1024;
+pub(super) const LONGEST_READ: usize = 64 * 1024;
 
 /// The maximum number of bytes of a response's body that are kept for the operator.
 pub(super) const LONGEST_KEPT: usize = 1024;

@@ -1,8 +1,9 @@
 //! Validates the settings of a `[[forward]]` to an HTTP endpoint.
 
+use http::header::AUTHORIZATION;
 use reqwest::Url;
 
-use crate::config::{Form, ForwardSettings, Method, Rules, http_url, with_key};
+use crate::config::{Form, ForwardSettings, Method, Rules, Signing, http_url, with_key};
 
 pub(super) const RULES: Rules = Rules {
     name: "HTTP",
@@ -16,7 +17,28 @@ pub(super) const RULES: Rules = Rules {
 };
 
 fn check(prefix: &str, forward: &ForwardSettings) -> Result<(), String> {
-    places_of_key(prefix, &forward.to, forward.repeats.method, forward.repeats.lookup.as_ref())
+    places_of_key(prefix, &forward.to, forward.repeats.method, forward.repeats.lookup.as_ref())?;
+    one_kind_of_credentials(prefix, forward)
+}
+
+/// All of these options write the header `authorization`. Reading the forward has compared those that are fixed.
+fn one_kind_of_credentials(prefix: &str, forward: &ForwardSettings) -> Result<(), String> {
+    let is_of_provider =
+        matches!(&forward.signing, Signing::Provider { provider, .. } if provider.vouches_in_header("authorization"));
+    let options = [
+        ("oauth2", forward.oauth2.is_some()),
+        ("aws", forward.aws.is_written()),
+        ("auth", forward.auth.is_some()),
+        ("headers.authorization", forward.headers.iter().any(|header| header.name == AUTHORIZATION)),
+        ("sign", is_of_provider),
+    ];
+    let mut set = options.into_iter().filter(|(_, is_set)| *is_set).map(|(option, _)| option);
+    match (set.next(), set.next()) {
+        (Some(first @ ("oauth2" | "aws")), Some(second)) => {
+            Err(format!("`{prefix}.{first}` and `{prefix}.{second}` both set the credentials: remove one of the two"))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Checks that `{key}` is in the URLs that need it, and in no other.
