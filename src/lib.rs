@@ -67,6 +67,7 @@ mod plural;
 mod receive;
 mod registry;
 mod retry_after;
+mod scram;
 mod sealing;
 mod serve;
 mod sqlstate;

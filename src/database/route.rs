@@ -10,7 +10,6 @@ mod failure;
 mod login;
 mod primary;
 mod relay;
-mod scram;
 mod search;
 mod tls;
 mod transport;

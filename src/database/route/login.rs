@@ -6,11 +6,11 @@ use secrecy::{ExposeSecret, SecretString};
 
 use super::certificate::end_point;
 use super::failure::Failure;
-use super::scram::{self, Binding, Scram};
 use super::transport::Channel;
 use super::wire::{self, Stream};
 use crate::config::protection::{Protection, Wish};
 use crate::config::target::{Host, Target};
+use crate::scram::{Binding, Hash, Scram};
 
 /// Version 3.0 of the protocol.
 const VERSION: &str = "\0\x03\0\0";
@@ -22,6 +22,9 @@ const MD5: u32 = 5;
 const SASL: u32 = 10;
 const SASL_CONTINUE: u32 = 11;
 const SASL_FINAL: u32 = 12;
+
+const SCRAM: &str = "SCRAM-SHA-256";
+const SCRAM_BOUND: &str = "SCRAM-SHA-256-PLUS";
 
 const UNBOUND: &str = "`channel_binding=require` needs TLS and a SCRAM password with channel binding, which this server \
                        or pooler does not offer: change that, or use `sslmode=verify-full` instead";
@@ -74,7 +77,7 @@ async fn authenticate(target: &Target, host: &Host, channel: &mut Channel) -> Re
         OK => "none",
         CLEARTEXT => "password",
         MD5 => "md5",
-        SASL if mechanisms.iter().any(|name| name.starts_with(scram::PLAIN)) => "scram-sha-256",
+        SASL if mechanisms.iter().any(|name| name.starts_with(SCRAM)) => "scram-sha-256",
         _ => {
             return Err(Failure::lasting(
                 "the server asks for GSSAPI, SSPI or OAuth: let this user in by password or certificate in pg_hba.conf",
@@ -118,18 +121,24 @@ async fn prove(
 ) -> Result<(), Failure> {
     let tls = channel.tls.as_ref().filter(|_| protection.channel_binding != Wish::Disable);
     let binding = match tls.and_then(|tls| end_point(&tls.certificate)) {
-        Some(hash) if offered.iter().any(|name| name == scram::BOUND) => Binding::EndPoint(hash),
+        Some(hash) if offered.iter().any(|name| name == SCRAM_BOUND) => Binding::EndPoint(hash),
         _ if protection.channel_binding == Wish::Require => return Err(Failure::lasting(UNBOUND)),
         Some(_) => Binding::NotOffered,
         None => Binding::Unable,
     };
-    let (stream, scram) = (&mut *channel.stream, Scram::new(binding, rand::random()));
-    let (mechanism, first) = scram.first();
+    let mechanism = if matches!(binding, Binding::EndPoint(_)) { SCRAM_BOUND } else { SCRAM };
+    // Postgres takes the user from the startup message, and ignores this one.
+    let (stream, scram) = (&mut *channel.stream, Scram::new(Hash::sha256(), binding, "", rand::random()));
+    let first = scram.first();
     let body = [mechanism.as_bytes(), b"\0", &wire::length(first.len()), first.as_bytes()].concat();
     wire::send(stream, &wire::message(b'p', &body)).await?;
     let challenge = expect(stream, SASL_CONTINUE).await?;
     // Thousands of hashes would hold up other tasks.
-    let hashing = tokio::task::spawn_blocking(move || scram.answer(password.expose_secret(), &challenge));
+    let hashing = tokio::task::spawn_blocking(move || {
+        // Postgres takes a password that can't be normalised as it is.
+        let password = password.expose_secret();
+        scram.answer(&stringprep::saslprep(password).unwrap_or(password.into()), &challenge)
+    });
     let (answer, expected) = hashing.await.map_err(Failure::lasting)?.ok_or_else(out_of_turn)?;
     wire::send(stream, &wire::message(b'p', answer.as_bytes())).await?;
     if !expected.is_met_by(&expect(stream, SASL_FINAL).await?) {

@@ -1,4 +1,4 @@
-//! The client's side of SCRAM-SHA-256, with channel binding, which sqlx lacks. This module does no I/O.
+//! The client's side of SCRAM, for Postgres and Kafka, with the channel binding that sqlx lacks. This module does no I/O.
 //! <https://www.rfc-editor.org/rfc/rfc5802#section-3>, <https://www.postgresql.org/docs/current/sasl-authentication.html>
 //!
 //! The crate `postgres-protocol` has one too, but refuses servers whose `scram_iterations` is above 100,000.
@@ -9,13 +9,10 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ring::{digest, hmac, pbkdf2};
 
-pub(super) const PLAIN: &str = "SCRAM-SHA-256";
-pub(super) const BOUND: &str = "SCRAM-SHA-256-PLUS";
-
 /// Hashing can't be interrupted, so a server must not ask for minutes of it. Postgres' default is 4,096.
 const MOST_ITERATIONS: u32 = 10_000_000;
 
-pub(super) enum Binding {
+pub(crate) enum Binding {
     /// The client can't bind the login to the connection.
     Unable,
     /// It could, but the server does not offer it. This lets the server notice if somebody removed its offer.
@@ -24,30 +21,46 @@ pub(super) enum Binding {
     EndPoint(Vec<u8>),
 }
 
-pub(super) struct Scram {
+/// The hash function that a mechanism is named after.
+#[derive(Clone, Copy)]
+pub(crate) struct Hash(hmac::Algorithm, pbkdf2::Algorithm);
+
+impl Hash {
+    pub(crate) fn sha256() -> Self {
+        Self(hmac::HMAC_SHA256, pbkdf2::PBKDF2_HMAC_SHA256)
+    }
+
+    #[cfg(feature = "kafka")]
+    pub(crate) fn sha512() -> Self {
+        Self(hmac::HMAC_SHA512, pbkdf2::PBKDF2_HMAC_SHA512)
+    }
+}
+
+pub(crate) struct Scram {
+    hash: Hash,
     binding: Binding,
-    /// Postgres takes the user from the startup message, and ignores this one.
-    user: &'static str,
+    user: String,
     nonce: String,
 }
 
 /// What the server must sign to prove that it knows the password too.
-pub(super) struct Expected {
+pub(crate) struct Expected {
     key: hmac::Key,
     exchange: String,
 }
 
 impl Scram {
-    pub(super) fn new(binding: Binding, random: [u8; 18]) -> Self {
-        Self { binding, user: "", nonce: STANDARD.encode(random) }
+    pub(crate) fn new(hash: Hash, binding: Binding, user: &str, random: [u8; 18]) -> Self {
+        let user = user.replace('=', "=3D").replace(',', "=2C");
+        Self { hash, binding, user, nonce: STANDARD.encode(random) }
     }
 
-    /// The mechanism's name, the header of the first message, and the data of the binding.
-    fn terms(&self) -> (&'static str, &'static str, &[u8]) {
+    /// The header of the first message, and the data of the binding.
+    fn terms(&self) -> (&'static str, &[u8]) {
         match &self.binding {
-            Binding::Unable => (PLAIN, "n,,", &[]),
-            Binding::NotOffered => (PLAIN, "y,,", &[]),
-            Binding::EndPoint(hash) => (BOUND, "p=tls-server-end-point,,", hash),
+            Binding::Unable => ("n,,", &[]),
+            Binding::NotOffered => ("y,,", &[]),
+            Binding::EndPoint(hash) => ("p=tls-server-end-point,,", hash),
         }
     }
 
@@ -55,31 +68,31 @@ impl Scram {
         format!("n={},r={}", self.user, self.nonce)
     }
 
-    /// The mechanism's name, and the client's first message.
-    pub(super) fn first(&self) -> (&'static str, String) {
-        let (mechanism, header, _) = self.terms();
-        (mechanism, format!("{header}{}", self.introduction()))
+    /// The client's first message.
+    pub(crate) fn first(&self) -> String {
+        let (header, _) = self.terms();
+        format!("{header}{}", self.introduction())
     }
 
-    /// The client's last message. `None` if the server's challenge is not valid.
-    pub(super) fn answer(&self, password: &str, challenge: &[u8]) -> Option<(String, Expected)> {
+    /// The client's last message. `None` if the server's challenge is not valid. Servers differ in whether they
+    /// normalise passwords, so that is left to the caller.
+    pub(crate) fn answer(&self, password: &str, challenge: &[u8]) -> Option<(String, Expected)> {
         let challenge = str::from_utf8(challenge).ok()?;
         let mut parts = challenge.split(',');
         let mut part = |name| parts.next()?.strip_prefix(name);
         let nonce = part("r=").filter(|nonce| nonce.starts_with(&self.nonce))?;
         let salt = STANDARD.decode(part("s=")?).ok()?;
         let iterations = part("i=")?.parse::<NonZeroU32>().ok().filter(|count| count.get() <= MOST_ITERATIONS)?;
-        // Postgres takes a password that can't be normalised as it is.
-        let password = stringprep::saslprep(password).unwrap_or(password.into());
-        let mut salted = [0; 32];
-        pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, iterations, &salt, password.as_bytes(), &mut salted);
+        let Hash(signing, stretching) = self.hash;
+        let mut salted = vec![0; signing.digest_algorithm().output_len()];
+        pbkdf2::derive(stretching, iterations, &salt, password.as_bytes(), &mut salted);
 
-        let key = |bytes: &[u8]| hmac::Key::new(hmac::HMAC_SHA256, bytes);
-        let (_, header, data) = self.terms();
+        let key = |bytes: &[u8]| hmac::Key::new(signing, bytes);
+        let (header, data) = self.terms();
         let answer = format!("c={},r={nonce}", STANDARD.encode([header.as_bytes(), data].concat()));
         let exchange = format!("{},{challenge},{answer}", self.introduction());
         let client_key = hmac::sign(&key(&salted), b"Client Key");
-        let stored_key = digest::digest(&digest::SHA256, client_key.as_ref());
+        let stored_key = digest::digest(signing.digest_algorithm(), client_key.as_ref());
         let signature = hmac::sign(&key(stored_key.as_ref()), exchange.as_bytes());
         let proof: Vec<u8> = client_key.as_ref().iter().zip(signature.as_ref()).map(|(a, b)| a ^ b).collect();
         let server_key = key(hmac::sign(&key(&salted), b"Server Key").as_ref());
@@ -88,7 +101,7 @@ impl Scram {
 }
 
 impl Expected {
-    pub(super) fn is_met_by(&self, last: &[u8]) -> bool {
+    pub(crate) fn is_met_by(&self, last: &[u8]) -> bool {
         let signature = last.strip_prefix(b"v=").and_then(|signature| STANDARD.decode(signature).ok());
         signature.is_some_and(|signature| hmac::verify(&self.key, self.exchange.as_bytes(), &signature).is_ok())
     }
@@ -101,7 +114,10 @@ mod tests {
     /// <https://www.rfc-editor.org/rfc/rfc7677#section-3>
     #[test]
     fn the_example_of_the_standard_is_answered_and_a_false_server_is_noticed() {
-        let scram = Scram { binding: Binding::Unable, user: "user", nonce: "rOprNGfwEbeRWgbNEkqO".into() };
+        let scram = Scram {
+            nonce: "rOprNGfwEbeRWgbNEkqO".into(),
+            ..Scram::new(Hash::sha256(), Binding::Unable, "user", [0; 18])
+        };
         let challenge = "r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096";
         let (answer, expected) = scram.answer("pencil", challenge.as_bytes()).unwrap();
         assert!(answer.ends_with(",p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ="), "{answer}");
