@@ -8,6 +8,7 @@ mod permanent;
 mod reserved;
 mod retry_safety;
 mod rules;
+pub(super) mod sasl;
 mod schemes;
 pub(super) mod script;
 mod shown;
@@ -71,6 +72,14 @@ settings! {
         /// from AWS's variables and shared files, or from the role of the pod, container or instance.
         #[option(only = ["http", "sqs"], apart = AWS_EXAMPLE)]
         aws: aws::ForwardAws,
+        /// For Kafka, and required there: the topic. `{event}` and `{source}` are replaced with the event's type and the
+        /// name of its source, in which characters that a topic can't have become `_`.
+        #[option(example = "hooks.{source}", only = ["kafka"], apart = KAFKA_EXAMPLE)]
+        topic: Option<String>,
+        /// For Kafka: how to log in with the user and password in `auth`. One of `"plain"`, `"scram-sha-256"` and
+        /// `"scram-sha-512"`.
+        #[option(example = "scram-sha-512", only = ["kafka"], apart = SASL_EXAMPLE)]
+        sasl: Option<sasl::Sasl>,
         /// For NATS: a credentials file with a user's JWT and seed, as `nsc` or Synadia Cloud makes it.
         #[option(example = { file = "/run/secrets/hookgate.creds" }, only = ["nats"], apart = NATS_CREDENTIALS_EXAMPLE)]
         nats_credentials: Option<Secret>,
@@ -96,6 +105,9 @@ const OAUTH2_EXAMPLE: &str =
 const AWS_EXAMPLE: &str =
     "[[forward]]\nname = \"orders\"\nfrom = \"stripe\"\nto = \"https://orders.example.com/hooks\"\nsign = \"none\"";
 const NATS_EXAMPLE: &str = "[[forward]]\nname = \"stream\"\nfrom = \"@outbox\"\nto = \"nats://nats.internal:4222\"";
+const KAFKA_EXAMPLE: &str = "[[forward]]\nname = \"kafka\"\nfrom = \"@outbox\"\nto = \"kafka://a:9092,b:9092\"";
+const SASL_EXAMPLE: &str = "[[forward]]\nname = \"kafka-login\"\nfrom = \"@outbox\"\nto = \"kafka+tls://a:9093\"\n\
+    topic = \"hooks\"\nauth = { basic = { user = \"hookgate\", password = { env = \"KAFKA_PASSWORD\" } } }";
 const NATS_CREDENTIALS_EXAMPLE: &str =
     "[[forward]]\nname = \"cloud\"\nfrom = \"@outbox\"\nto = \"tls://nats.example.com\"\nsubject = \"hooks\"";
 const NKEY_EXAMPLE: &str =

@@ -13,7 +13,7 @@ use crate::lock::locked;
 use crate::outbound::Resolver;
 
 /// The time for a message, as a fraction of what is left of its attempt. The rest is for reporting a failure.
-const PART: f64 = 0.9;
+pub(super) const PART: f64 = 0.9;
 
 /// Holds a connection of type `T`, which must close when it is dropped. A connection that is replaced stays open until
 /// the messages in flight on it have ended.
@@ -99,7 +99,7 @@ impl<T: Send + Sync> Kept<T> {
 }
 
 /// Waits until one of the names has lost an address that it has now.
-async fn until_moved(resolver: Resolver, hosts: Vec<String>) {
+pub(super) async fn until_moved(resolver: Resolver, hosts: Vec<String>) {
     let mut known = Vec::new();
     for host in hosts {
         let addresses = resolver.addresses_of(&host).await.unwrap_or_default();

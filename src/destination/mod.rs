@@ -16,6 +16,7 @@ pub(crate) mod forward;
 mod headers;
 mod http;
 mod indexes;
+mod kafka;
 mod kept;
 mod masking;
 mod message;
@@ -39,7 +40,7 @@ use kept::Kept;
 use message::{Message, Route};
 
 /// Every kind of destination.
-const KINDS: &[&Kind] = &[&http::KIND, &nats::KIND];
+const KINDS: &[&Kind] = &[&http::KIND, &nats::KIND, &kafka::KIND];
 
 /// A kind of destination, such as HTTP.
 struct Kind {
