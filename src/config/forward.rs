@@ -86,6 +86,21 @@ settings! {
         /// For NATS: the seed of a user's NKey, which begins with `SU`.
         #[option(example = { env = "NATS_SEED" }, only = ["nats"], apart = NKEY_EXAMPLE)]
         nkey: Option<Secret>,
+        /// For RabbitMQ: the exchange, which must exist. Without it, `routing_key` is the name of a queue.
+        #[option(example = "hooks", only = ["amqp"], apart = EXCHANGE_EXAMPLE)]
+        exchange: Option<String>,
+        /// For RabbitMQ: the routing key. `{event}` and `{source}` are replaced with the event's type and the name of
+        /// its source. If it is not set, it is the event's type.
+        #[option(example = "hooks.{source}", only = ["amqp"], apart = QUEUE_EXAMPLE)]
+        routing_key: Option<String>,
+        /// For Redis, and required there: the stream's key. `{event}` and `{source}` are replaced with the event's type
+        /// and the name of its source.
+        #[option(example = "hooks:{source}", only = ["redis"], apart = REDIS_EXAMPLE)]
+        stream: Option<String>,
+        /// For Redis: how many entries the stream keeps. Older ones are deleted, even if nobody has read them. If it is
+        /// not set, the stream grows until its consumers trim it.
+        #[option(example = 100000, check = (super::rules::at_least_one), only = ["redis"], apart = TRIMMED_EXAMPLE)]
+        stream_max_length: Option<u32>,
         /// Exists only in the tests of options that `Config` lacks.
         #[option(default = "5s", check = (super::rules::above_zero), inherited)]
         #[cfg(test)]
@@ -104,6 +119,11 @@ const OAUTH2_EXAMPLE: &str =
     "[[forward]]\nname = \"crm\"\nfrom = \"stripe\"\nto = \"https://crm.example.com/hooks\"\nsign = \"none\"";
 const AWS_EXAMPLE: &str =
     "[[forward]]\nname = \"orders\"\nfrom = \"stripe\"\nto = \"https://orders.example.com/hooks\"\nsign = \"none\"";
+const EXCHANGE_EXAMPLE: &str = "[[forward]]\nname = \"exchange\"\nfrom = \"@outbox\"\nto = \"amqp://mq.internal\"";
+const QUEUE_EXAMPLE: &str = "[[forward]]\nname = \"rabbitmq\"\nfrom = \"@outbox\"\nto = \"amqps://mq.internal/shop\"";
+const REDIS_EXAMPLE: &str = "[[forward]]\nname = \"redis\"\nfrom = \"@outbox\"\nto = \"redis://redis.internal\"";
+const TRIMMED_EXAMPLE: &str =
+    "[[forward]]\nname = \"recent\"\nfrom = \"@outbox\"\nto = \"rediss://redis.internal/1\"\nstream = \"hooks\"";
 const NATS_EXAMPLE: &str = "[[forward]]\nname = \"stream\"\nfrom = \"@outbox\"\nto = \"nats://nats.internal:4222\"";
 const KAFKA_EXAMPLE: &str = "[[forward]]\nname = \"kafka\"\nfrom = \"@outbox\"\nto = \"kafka://a:9092,b:9092\"";
 const SASL_EXAMPLE: &str = "[[forward]]\nname = \"kafka-login\"\nfrom = \"@outbox\"\nto = \"kafka+tls://a:9093\"\n\

@@ -1,5 +1,7 @@
 //! An event on its way to a destination, and what kinds of destination read from it.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use http::header::{CONTENT_LENGTH, USER_AGENT};
 use http::{HeaderMap, HeaderName, HeaderValue};
@@ -103,6 +105,15 @@ impl Message<'_> {
         stored
             .into_iter()
             .filter_map(|(_, name, value)| Some((name.as_str(), std::str::from_utf8(value.as_bytes()).ok()?)))
+    }
+
+    /// The attributes for a destination that takes each name once. Repeated ones are joined with commas, as in HTTP.
+    pub(super) fn joined_attributes(&self) -> BTreeMap<&str, String> {
+        let mut joined = BTreeMap::<&str, String>::new();
+        for (name, value) in self.attributes() {
+            joined.entry(name).and_modify(|all| all.extend([", ", value])).or_insert_with(|| value.to_owned());
+        }
+        joined
     }
 
     fn rank(&self, name: &HeaderName, value: &HeaderValue) -> (u8, usize) {

@@ -22,7 +22,11 @@ mod masking;
 mod message;
 mod nats;
 mod pace;
+mod rabbitmq;
+mod redis;
 mod retry_safety;
+#[cfg(any(feature = "rabbitmq", feature = "redis"))]
+mod rotation;
 mod sign;
 #[cfg(test)]
 mod testing;
@@ -40,7 +44,7 @@ use kept::Kept;
 use message::{Message, Route};
 
 /// Every kind of destination.
-const KINDS: &[&Kind] = &[&http::KIND, &nats::KIND, &kafka::KIND];
+const KINDS: &[&Kind] = &[&http::KIND, &nats::KIND, &kafka::KIND, &rabbitmq::KIND, &redis::KIND];
 
 /// A kind of destination, such as HTTP.
 struct Kind {
