@@ -1,47 +1,20 @@
 //! Tests that each line that a handler logs identifies the attempt that wrote it.
 
-use std::io;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use hookgate::{Context, HandlerError, Raw, on};
 use serde_json::{Value, json};
-use tracing::subscriber::{DefaultGuard, NoSubscriber, set_default};
-use tracing::{Dispatch, Level};
+use tracing::Level;
 
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
+use crate::support::log::Log;
 use crate::support::work::{database_with_effects, unfinished};
 
-/// The log of one test, as JSON lines.
-#[derive(Clone, Default)]
-struct Log(Arc<Mutex<Vec<u8>>>);
-
-impl io::Write for Log {
-    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        self.0.lock().unwrap().write(line)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
 impl Log {
-    /// Captures this thread's log output until the guard is dropped. All tasks of the test's gateway run on this
-    /// thread.
-    fn listen(&self, level: Level) -> (DefaultGuard, Dispatch) {
-        let writer = self.clone();
-        let subscriber = tracing_subscriber::fmt().json().with_max_level(level).with_writer(move || writer.clone());
-        // Register a second subscriber. With only one, `tracing` decides whether to record a span by asking the
-        // subscriber of the first thread that reaches it. If that thread belongs to another test, it has no subscriber,
-        // and the span is disabled for this test too.
-        (set_default(subscriber.finish()), Dispatch::new(NoSubscriber::default()))
-    }
-
     /// The spans around each line with this message.
     fn spans_of(&self, message: &str) -> Vec<Value> {
-        let written = String::from_utf8(self.0.lock().unwrap().clone()).unwrap();
+        let written = self.text();
         let lines = written.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
         lines.filter(|line| line["fields"]["message"] == message).map(|mut line| line["spans"].take()).collect()
     }

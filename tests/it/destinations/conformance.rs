@@ -1,32 +1,32 @@
-//! What every kind of destination must do.
+//! What every kind of destination must do. Each kind runs every case, so a case checks all that one gateway can show.
 
-use hookgate::Running;
-use serde_json::json;
-use sqlx::PgPool;
+use std::time::Duration;
 
-use super::{Fault, SECRET, Server};
+use hookgate_providers::{Headers, Secret, Unsigned, find, sign};
+use serde_json::{Value, json};
+use tracing::Level;
+
+use super::stage::{Stage, containing, forward};
+use super::{Fault, Received, SECRET, Server};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, client, start};
-use crate::support::postgres::{TestDatabase, database};
-use crate::support::work::{attempts, execute, last_error, let_time_pass, number, tried, unfinished};
+use crate::support::gateway::{STANDARD_SECRET, Signed, client};
+use crate::support::log::Log;
+use crate::support::postgres::database;
+use crate::support::work::{attempts, deaths, execute, last_error, number, tried};
 
-/// Makes a test of each case for this implementation of [`Server`].
+/// Makes a test of each case for this implementation of [`Server`]. Each runs on one thread, whose log it can read.
 macro_rules! conformance {
     ($server:ty) => {
         super::conformance::conformance!(
             $server,
-            an_event_arrives_once_with_its_bytes_and_headers,
-            a_command_arrives_with_its_query_caller_and_tenant,
+            events_commands_and_replays_arrive_and_what_is_too_large_is_dead,
             a_refusal_is_a_failure_and_the_retry_delivers,
-            an_unreachable_destination_is_named_without_its_secrets_and_the_retry_delivers,
-            a_lost_confirmation_ends_the_attempt_in_time_and_the_retry_has_the_same_key,
-            an_outage_opens_the_breaker_and_its_end_delivers_all_in_order,
-            the_breaker_of_a_former_address_is_forgotten,
-            a_replay_after_the_key_is_forgotten_waits_for_a_person
+            a_lost_confirmation_is_retried_with_the_same_key,
+            an_outage_shows_no_secret_and_its_end_delivers_each_key_in_order
         );
     };
     ($server:ty, $($case:ident),+) => {
-        $(#[tokio::test(flavor = "multi_thread")]
+        $(#[tokio::test]
         async fn $case() {
             super::conformance::$case::<$server>().await;
         })+
@@ -43,164 +43,182 @@ const HASTY: &str = "order = 'lane'\nattempts = 50\nretry = ['1ms']\n\
 
 const OPEN_BREAKERS: &str = "select count(*) from hookgate.breakers where state = 'open' and name like '%#app'";
 
-/// A gateway with one forward, and its destination.
-struct Stage<S> {
-    server: S,
-    gateway: Running,
-    pool: PgPool,
-    database: TestDatabase,
+/// The secret of a source that sends it as it is, and of a caller.
+const TOKEN: &str = "token-of-the-sender-01";
+
+/// Whether the kind has a `key_ttl` that can run out.
+fn forgets<S: Server>() -> bool {
+    !S::KEY_TTL.is_zero() && S::KEY_TTL < Duration::from_secs(365 * 24 * 3600)
 }
 
-fn forward(server: &impl Server, more: &str) -> String {
-    format!("[[forward]]\nname = 'app'\nfrom = '*'\n{}\n{more}\n", server.settings())
-}
+pub(super) async fn events_commands_and_replays_arrive_and_what_is_too_large_is_dead<S: Server>() {
+    let Some(server) = S::with(Fault::None).await else { return };
+    let signed =
+        format!("secret = '{STANDARD_SECRET}'\nheaders = {{ x-ours = 'configured' }}\nkeep_headers = ['x-gitlab-*']");
+    let script = "transform = 'event => ({ body: { shaped: event.body.id } })'";
+    let script = if cfg!(feature = "transform") { script } else { "" };
+    let forwards = [
+        forward(&server, "app", "git*", &signed).replace("sign = 'none'\n", ""),
+        forward(&server, "pay", "pay", "hold = true"),
+        forward(&server, "shaped", "stripe", &format!("{script}\nidempotent = {}", forgets::<S>())),
+        format!("[source.gitlab]\nprovider = 'gitlab'\nsecrets = ['{TOKEN}']\n"),
+        format!("[source.pay]\nprovider = 'api'\ntenant = 'acme'\nsecrets = [{{ name = 'bot', literal = '{TOKEN}' }}]"),
+    ];
+    let stage = Stage::of(server, database().await, &forwards.concat()).await;
 
-impl<S: Server> Stage<S> {
-    async fn with(fault: Fault, more: &str) -> Option<Self> {
-        let server = S::with(fault).await?;
-        let database = database().await;
-        let gateway = start(&database, &forward(&server, more), vec![]).await;
-        Some(Self { server, gateway, pool: database.pool().await, database })
-    }
-
-    /// Sends an event, and returns the id of its delivery.
-    async fn send(&self, id: &str) -> String {
-        let answer = Signed::stripe_event(id, "a.b", "in_1").send(self.gateway.ingest_addr().unwrap()).await;
-        answer.id().to_owned()
-    }
-
-    /// Waits for the end of the first attempt, and returns its outcome and status.
-    async fn first_attempt(&self) -> (String, Option<i32>) {
-        eventually("an attempt", false, async || attempts(&self.pool).await.is_empty()).await;
-        let first = "select outcome, status::int from hookgate.attempts where attempt = 1";
-        sqlx::query_as(first).fetch_one(&self.pool).await.unwrap()
-    }
-
-    /// Ends the fault, and waits until all jobs are done.
-    async fn recover(&mut self) {
-        self.server.recover().await;
-        execute(&self.pool, "update hookgate.breakers set open_until = now() where state <> 'closed'").await;
-        eventually("all is done", 0, async || {
-            let_time_pass(&self.pool).await;
-            unfinished(&self.pool).await
-        })
-        .await;
-    }
-
-    /// The value of this header in each message that the destination has taken.
-    async fn received(&self, header: &str) -> Vec<String> {
-        self.server.received().await.iter().map(|message| message.headers[header].clone()).collect()
-    }
-}
-
-pub(super) async fn an_event_arrives_once_with_its_bytes_and_headers<S: Server>() {
-    let Some(stage) = Stage::<S>::with(Fault::None, "headers = { x-ours = 'configured' }").await else { return };
-    let event = Signed::github("evt_1", "push", "{ \"ref\" :\r\n\"é\" }");
+    let event = Signed::github("evt_1", "push", "{ \"plain\" :\r\n\"é\" }");
     let event = event.with("x-ours", "theirs").with("x-theirs", "kept").with("hookgate-source", "forged");
-    let answer = event.clone().with("x-forwarded-host", "hooks.test").send(stage.gateway.ingest_addr().unwrap()).await;
-    assert_eq!(stage.first_attempt().await, ("ok".to_owned(), Some(200)));
-    let [message] = &stage.server.received().await[..] else { panic!("not exactly one message") };
-    assert_eq!(message.body, event.body);
-    assert!(!message.headers.contains_key("x-forwarded-host"));
-    for (name, value) in [
-        ("x-ours", "configured"),
-        ("x-theirs", "kept"),
+    let delivery = stage.post(&event.clone().with("x-forwarded-host", "hooks.test")).await;
+    let mut headers = Headers::new();
+    headers.push("x-gitlab-event", "Push Hook");
+    let with_token = Signed::new("gitlab", "gitlab", TOKEN, headers, "evt_2", br#"{"object_kind":"push"}"#.to_vec());
+    stage.post(&with_token.with("x-api-key", TOKEN)).await;
+    let shaped = stage.send("evt_3").await;
+    let to = format!("http://{}/in/pay/refund?dry_run=true", stage.gateway.ingest_addr().unwrap());
+    let command =
+        client().post(to).bearer_auth(TOKEN).header("idempotency-key", "k").header("hookgate-caller", "forged");
+    assert!(command.json(&json!({ "command": 1 })).send().await.unwrap().status().is_success());
+    stage.settle().await;
+    assert_eq!(attempts(&stage.pool).await, vec![(1, "ok".to_owned()); 4], "{}", last_error(&stage.pool).await);
+    stage.force_replay(&delivery).await;
+    stage.settle().await;
+
+    let received = stage.server.received().await;
+    let plain = containing(&received, "plain");
+    assert_eq!(plain.len(), if S::REPLAY_REPLACES { 1 } else { 2 }, "the event and its forced replay");
+    for message in &plain {
+        assert_eq!(message.body, event.body);
+        assert_eq!(message.headers["webhook-id"], plain[0].headers["webhook-id"]);
+        has_the_facts_and_a_signature::<S>(message, &delivery);
+    }
+    if S::HAS_ALL_HEADERS {
+        assert!(plain.iter().any(|message| message.headers["hookgate-replay"] == "true"));
+    }
+    let [command] = containing(&received, "command")[..] else { panic!("not one command: {received:?}") };
+    let envelope = [("path", "/refund"), ("query", "dry_run=true"), ("caller", "bot"), ("tenant", "acme")];
+    for (name, value) in envelope.into_iter().take(if S::HAS_ALL_HEADERS { 4 } else { 2 }) {
+        assert_eq!(command.headers[&format!("hookgate-{name}")], value);
+    }
+    let [with_token] = containing(&received, "object_kind")[..] else { panic!("not one push: {received:?}") };
+    assert!(!format!("{command:?}").contains(TOKEN) && !format!("{received:?}").contains(SECRET), "{received:?}");
+    assert_eq!(format!("{with_token:?}").contains(TOKEN), !S::STORES, "{with_token:?}");
+    let [message] = containing(&received, "evt_3")[..] else { panic!("not one shaped event: {received:?}") };
+    if cfg!(feature = "transform") {
+        assert_eq!(serde_json::from_slice::<Value>(&message.body).unwrap(), json!({ "shaped": "evt_3" }));
+    }
+
+    if let Some((size, limit)) = S::TOO_LARGE {
+        stage.post(&Signed::github("evt_4", "push", format!("{{\"filler\":\"{}\"}}", "x".repeat(size)))).await;
+        eventually("it is dead", 1, async || deaths(&stage.pool).await.len()).await;
+        let error = last_error(&stage.pool).await;
+        assert!(error.contains("too large") && error.contains(limit), "{error}");
+        stage.post(&Signed::github("evt_5", "push", "{}")).await;
+        stage.settle().await;
+        assert_eq!(attempts(&stage.pool).await.len(), 7, "neither it nor the next event is retried");
+    }
+    if forgets::<S>() {
+        let age =
+            format!("update hookgate.attempts set started_at = started_at - interval '{} s'", S::KEY_TTL.as_secs());
+        execute(&stage.pool, &age).await;
+        stage.force_replay(&shaped).await;
+        let held = "select count(*) from hookgate.jobs where state = 'held'";
+        eventually("after `key_ttl`, a replay waits for a person", 1, async || number(&stage.pool, held).await).await;
+    }
+    stage.gateway.shutdown().await;
+}
+
+fn has_the_facts_and_a_signature<S: Server>(message: &Received, delivery: &str) {
+    let Received { headers, body } = message;
+    let (id, now) = (&headers["webhook-id"], headers["webhook-timestamp"].parse().unwrap());
+    let unsigned = Unsigned { method: "POST", url: "", headers: &Headers::new(), body, id, now };
+    let signed = sign(find("standard-webhooks").unwrap(), &unsigned, &Secret::new(STANDARD_SECRET).unwrap()).unwrap();
+    assert!(signed.iter().any(|(_, value)| value == headers["webhook-signature"].as_bytes()), "{headers:?}");
+    let expected = [
         ("hookgate-source", "github"),
         ("hookgate-event", "push"),
-        ("hookgate-delivery-id", answer.id()),
+        ("content-type", "application/json"),
+        ("x-ours", "configured"),
+        ("hookgate-delivery-id", delivery),
+        ("x-theirs", "kept"),
         ("hookgate-attempt", "1"),
         ("hookgate-hops", "1"),
-        ("idempotency-key", &message.headers["webhook-id"]),
-    ] {
-        assert_eq!(message.headers[name], value, "{name}");
+        ("idempotency-key", id.as_str()),
+    ];
+    for (name, value) in expected.into_iter().take(if S::HAS_ALL_HEADERS { usize::MAX } else { 5 }) {
+        assert_eq!(headers.get(name).map(String::as_str), Some(value), "{name}");
     }
-    stage.gateway.shutdown().await;
-}
-
-pub(super) async fn a_command_arrives_with_its_query_caller_and_tenant<S: Server>() {
-    let more = "idempotent = true\n[source.pay]\nprovider = 'api'\ntenant = 'acme'\n\
-                secrets = [{ name = 'bot', literal = 'token-of-the-bot-01' }]";
-    let Some(stage) = Stage::<S>::with(Fault::None, more).await else { return };
-    let to = format!("http://{}/in/pay/refund?dry_run=true", stage.gateway.ingest_addr().unwrap());
-    let request = client().post(to).bearer_auth("token-of-the-bot-01").header("idempotency-key", "k");
-    assert!(request.header("hookgate-caller", "forged").json(&json!({})).send().await.unwrap().status().is_success());
-    stage.first_attempt().await;
-    let headers = stage.server.received().await.remove(0).headers;
-    let envelope = ["method", "path", "query", "caller", "tenant"].map(|name| &*headers[&format!("hookgate-{name}")]);
-    assert_eq!(envelope, ["POST", "/refund", "dry_run=true", "bot", "acme"]);
-    assert!(!headers.values().any(|value| value.contains("token-of")), "{headers:?}");
-    stage.gateway.shutdown().await;
+    assert!(!headers.contains_key("x-forwarded-host"));
 }
 
 pub(super) async fn a_refusal_is_a_failure_and_the_retry_delivers<S: Server>() {
     let Some(mut stage) = Stage::<S>::with(Fault::Refusing, PATIENT).await else { return };
     stage.send("evt_1").await;
-    assert_eq!(stage.first_attempt().await, ("failed".to_owned(), Some(503)));
+    assert_eq!(stage.first_attempt().await, ("failed".to_owned(), S::REFUSAL), "{}", last_error(&stage.pool).await);
+    assert!(!last_error(&stage.pool).await.contains(SECRET));
     stage.recover().await;
     assert_eq!(attempts(&stage.pool).await, tried(&["failed", "ok"]));
-    assert_eq!(stage.received("hookgate-attempt").await, ["2"]);
+    assert_eq!(stage.server.received().await.len(), 1);
     stage.gateway.shutdown().await;
 }
 
-pub(super) async fn an_unreachable_destination_is_named_without_its_secrets_and_the_retry_delivers<S: Server>() {
-    let Some(mut stage) = Stage::<S>::with(Fault::Unreachable, PATIENT).await else { return };
-    stage.send("evt_1").await;
-    assert_eq!(stage.first_attempt().await, ("failed".to_owned(), None));
-    let error = last_error(&stage.pool).await;
-    assert!(error.starts_with(S::UNREACHABLE) && !error.contains(SECRET), "{error}");
-    stage.recover().await;
-    assert_eq!(stage.received("hookgate-attempt").await, ["2"]);
-    stage.gateway.shutdown().await;
-}
-
-pub(super) async fn a_lost_confirmation_ends_the_attempt_in_time_and_the_retry_has_the_same_key<S: Server>() {
-    let more = format!("{PATIENT}\ntimeout = '3s'");
+pub(super) async fn a_lost_confirmation_is_retried_with_the_same_key<S: Server>() {
+    let more = format!("{PATIENT}\ntimeout = '{}'", if S::FALLS_SILENT { "3s" } else { "15s" });
     let Some(mut stage) = Stage::<S>::with(Fault::LosesAnswer, &more).await else { return };
     stage.send("evt_1").await;
     let (outcome, status) = stage.first_attempt().await;
     assert!(["timeout", "failed"].contains(&outcome.as_str()) && status.is_none(), "{outcome} {status:?}");
-    let [key] = &stage.received("idempotency-key").await[..] else { panic!("not exactly one message") };
+    let [first] = &stage.server.received().await[..] else { panic!("not exactly one message") };
     stage.recover().await;
     assert_eq!(attempts(&stage.pool).await, tried(&[&outcome, "ok"]));
-    assert_eq!(stage.received("idempotency-key").await, vec![key.as_str(); if S::DEDUPLICATES { 1 } else { 2 }]);
+    let keys: Vec<String> = stage.server.received().await.iter().map(|it| it.headers["webhook-id"].clone()).collect();
+    assert_eq!(keys, vec![first.headers["webhook-id"].as_str(); if S::DEDUPLICATES { 1 } else { 2 }]);
     stage.gateway.shutdown().await;
 }
 
-pub(super) async fn an_outage_opens_the_breaker_and_its_end_delivers_all_in_order<S: Server>() {
+pub(super) async fn an_outage_shows_no_secret_and_its_end_delivers_each_key_in_order<S: Server>() {
+    let log = Log::default();
+    let _listening = log.listen(Level::DEBUG);
     let Some(mut stage) = Stage::<S>::with(Fault::Unreachable, HASTY).await else { return };
-    let mut sent = Vec::new();
-    for n in 0..5 {
-        sent.push(stage.send(&format!("evt_{n}")).await);
+    let event = |n: usize| Signed::stripe_event(&format!("evt_{n:02}"), "a.b", &format!("in_{}", n % 3));
+    let delivery = stage.post(&event(0)).await;
+    assert_eq!(stage.first_attempt().await, ("failed".to_owned(), None));
+    let error = last_error(&stage.pool).await;
+    assert!(error.starts_with(S::UNREACHABLE), "{error}");
+    for n in 1..12 {
+        stage.post(&event(n)).await;
     }
     eventually("it opens", 1, async || number(&stage.pool, OPEN_BREAKERS).await).await;
+    let mut shown = vec![stage.settings.to_toml(), format!("{:?}", stage.settings)];
+    for path in [&format!("deliveries/{delivery}"), "breakers", "handlers", "attention", "configuration"] {
+        shown.push(
+            client().get(stage.api(path)).send().await.unwrap().error_for_status().unwrap().text().await.unwrap(),
+        );
+    }
+
     stage.recover().await;
-    assert_eq!(stage.received("hookgate-delivery-id").await, sent);
+    let received = stage.server.received().await;
+    for key in 0..3 {
+        let of_key: Vec<&[u8]> = containing(&received, &format!("in_{key}")).iter().map(|it| &it.body[..]).collect();
+        let sent: Vec<Vec<u8>> = (key..12).step_by(3).map(|n| event(n).body).collect();
+        assert_eq!(of_key, sent);
+    }
     eventually("it closes", 0, async || number(&stage.pool, OPEN_BREAKERS).await).await;
     stage.gateway.shutdown().await;
+    let log = log.text();
+    assert!(log.contains("breaker"), "the log was not captured");
+    assert_eq!(shown.iter().flat_map(|text| text.lines()).chain(log.lines()).find(|line| line.contains(SECRET)), None);
 }
 
+/// This is the same for every kind, so only one runs it.
 pub(super) async fn the_breaker_of_a_former_address_is_forgotten<S: Server>() {
     let Some(stage) = Stage::<S>::with(Fault::Unreachable, HASTY).await else { return };
     stage.send("evt_1").await;
     eventually("it opens", 1, async || number(&stage.pool, OPEN_BREAKERS).await).await;
     stage.gateway.shutdown().await;
-    let moved = S::with(Fault::None).await.unwrap();
-    let gateway = start(&stage.database, &forward(&moved, HASTY), vec![]).await;
-    assert_eq!(number(&stage.pool, OPEN_BREAKERS).await, 0);
-    eventually("it arrives at the new address", 1, async || moved.received().await.len()).await;
-    gateway.shutdown().await;
-}
-
-pub(super) async fn a_replay_after_the_key_is_forgotten_waits_for_a_person<S: Server>() {
-    let Some(stage) = Stage::<S>::with(Fault::None, "idempotent = true").await else { return };
-    let id = stage.send("evt_1").await;
-    stage.first_attempt().await;
-    let age = format!("update hookgate.attempts set started_at = started_at - interval '{} s'", S::KEY_TTL.as_secs());
-    execute(&stage.pool, &age).await;
-    let to = format!("http://{}/api/v1/deliveries/{id}/replay", stage.gateway.operator_addr().unwrap());
-    assert_eq!(client().post(to).json(&json!({ "force": true })).send().await.unwrap().status(), 202);
-    let held = "select count(*) from hookgate.jobs where state = 'held'";
-    eventually("it waits for a person", 1, async || number(&stage.pool, held).await).await;
-    assert_eq!(stage.server.received().await.len(), 1);
-    stage.gateway.shutdown().await;
+    let server = S::with(Fault::None).await.unwrap();
+    let forward = forward(&server, "app", "*", HASTY);
+    let moved = Stage::of(server, stage.database, &forward).await;
+    assert_eq!(number(&moved.pool, OPEN_BREAKERS).await, 0);
+    eventually("it arrives at the new address", 1, async || moved.server.received().await.len()).await;
+    moved.gateway.shutdown().await;
 }

@@ -8,10 +8,11 @@ use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
 use tokio::net::TcpListener;
 
-use super::line::Line;
+use super::line::{Line, Loss};
 use super::{Fault, Received, SECRET, Server};
 
 super::conformance::conformance!(Endpoint);
+super::conformance::conformance!(Endpoint, the_breaker_of_a_former_address_is_forgotten);
 
 struct Endpoint {
     line: Line,
@@ -32,10 +33,12 @@ impl Server for Endpoint {
     const UNREACHABLE: &str = "nothing listens at 127.0.0.1:";
     const DEDUPLICATES: bool = false;
     const KEY_TTL: Duration = Duration::from_secs(24 * 3600);
+    const STORES: bool = false;
+    const FALLS_SILENT: bool = true;
 
     async fn with(fault: Fault) -> Option<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let line = Line::to(listener.local_addr().unwrap(), fault);
+        let line = Line::losing(listener.local_addr().unwrap(), fault, Loss { is_silent: true, ..Loss::USUAL });
         let taken = Arc::new(Mutex::new((fault != Fault::Refusing).then(Vec::new)));
         let router = axum::Router::new().fallback(take).with_state(Arc::clone(&taken));
         tokio::spawn(async move { axum::serve(listener, router).await });
@@ -48,7 +51,11 @@ impl Server for Endpoint {
     }
 
     fn settings(&self) -> String {
-        format!("to = 'http://{}/{SECRET}?token={SECRET}'\nsign = 'none'", self.line.addr)
+        "to = { env = 'URL' }\nsign = 'none'".to_owned()
+    }
+
+    fn variables(&self) -> Vec<(String, String)> {
+        vec![("URL".to_owned(), format!("http://{}/{SECRET}?token={SECRET}", self.line.addr))]
     }
 
     async fn received(&self) -> Vec<Received> {

@@ -8,7 +8,7 @@ use async_nats::Client;
 use hookgate::{Context, Handler, HandlerError, Order, Running, on};
 use serde_json::{Value, json};
 
-use super::line::Line;
+use super::line::{Line, Loss};
 use super::{Fault, Received, SECRET, Server};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, start};
@@ -29,13 +29,16 @@ impl Server for Stream {
     const UNREACHABLE: &str = "no connection to nats://127.0.0.1:";
     const DEDUPLICATES: bool = true;
     const KEY_TTL: Duration = Duration::from_secs(120);
+    const TOO_LARGE: Option<(usize, &str)> = Some((1 << 20, "the server's `max_payload` is 1048576 bytes"));
+    const FALLS_SILENT: bool = true;
 
     async fn with(fault: Fault) -> Option<Self> {
         let nats = Nats::start().await?;
         if fault != Fault::Refusing {
             nats.stream(Self::KEY_TTL).await;
         }
-        Some(Self { line: Line::to(([127, 0, 0, 1], nats.port).into(), fault), nats })
+        let loss = Loss { is_silent: true, ..Loss::USUAL };
+        Some(Self { line: Line::losing(([127, 0, 0, 1], nats.port).into(), fault, loss), nats })
     }
 
     async fn recover(&mut self) {
