@@ -67,7 +67,7 @@ impl From<io::Error> for Failure {
 }
 
 /// The text of an error that only looks like one of Postgres, because the relay made it.
-pub(super) fn of_relay(error: &sqlx::Error) -> Option<&str> {
+pub(crate) fn of_relay(error: &sqlx::Error) -> Option<&str> {
     let error = error.as_database_error()?.try_downcast_ref::<PgDatabaseError>()?;
     OWN.contains(&error.code()).then(|| error.message())
 }
