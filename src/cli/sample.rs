@@ -5,6 +5,7 @@ use hookgate_providers::{Headers, Locate, Provider, Secret, Unsigned, sign, sign
 use serde_json::{Value, json};
 
 use super::send::unsignable;
+use crate::destination::compose::input::tokens;
 use crate::terminal::exit::Failure;
 
 /// The parameters for building a sample webhook request.
@@ -114,15 +115,6 @@ pub(super) fn token_parameter(scheme: &Scheme) -> Option<&'static str> {
     })
 }
 
-/// The plain tokens that this scheme accepts.
-fn tokens(scheme: &Scheme) -> Vec<Token> {
-    match scheme {
-        Scheme::Token(token) => vec![*token],
-        Scheme::FirstCarried(schemes) | Scheme::OnlyCarried(schemes) => schemes.iter().flat_map(tokens).collect(),
-        _ => Vec::new(),
-    }
-}
-
 /// Encodes name-value pairs as a URL query string.
 pub(super) fn query(pairs: &[(&str, &str)]) -> String {
     let mut url = reqwest::Url::parse("http://a/").ok();
@@ -132,7 +124,8 @@ pub(super) fn query(pairs: &[(&str, &str)]) -> String {
     url.and_then(|url| url.query().map(str::to_owned)).unwrap_or_default()
 }
 
-fn unsigned(wish: &Wish<'_>) -> Result<(Headers, Vec<u8>), Failure> {
+/// The headers and the body of the request, before it is signed.
+pub(super) fn unsigned(wish: &Wish<'_>) -> Result<(Headers, Vec<u8>), Failure> {
     let provider = wish.provider;
     let (headers, body) = match provider.sample(wish.event) {
         Some(sample) => {

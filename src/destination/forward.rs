@@ -1,34 +1,19 @@
 //! The handler of a `[[forward]]`: one attempt from top to bottom, for every kind of destination.
 
-use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use chrono::Utc;
 use futures_util::future::BoxFuture;
-use hookgate_providers::Provider;
-use http::HeaderMap;
 use tokio::time::Instant;
 
+pub(crate) use super::compose::OwnSchemes;
+use super::compose::{Composer, Occasion, Outgoing, Unmade};
 use super::pace::Pace;
-use super::sign::Signer;
-use super::{BoxError, Destination, Dialer, Failure, Kind, Message, Refusal, Retry, Route, headers, retry_safety};
+use super::{BoxError, Destination, Dialer, Failure, Kind, Message, Refusal, Retry, retry_safety};
 use crate::breaker::names;
 use crate::config::{self, ForwardSettings, Pattern};
 use crate::handler::{Context, Handler, HandlerError, HandlerKind, Named, Run, on};
 use crate::lock::locked;
-
-/// The providers of the sources that describe their own signature, by the source's name. A stored delivery names only
-/// a provider of the catalogue.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct OwnSchemes(Arc<HashMap<String, Provider>>);
-
-impl OwnSchemes {
-    pub(crate) fn of(config: &config::Settings) -> Self {
-        let own = config.sources.iter().filter(|(_, source)| hookgate_providers::find(source.provider.name).is_none());
-        Self(Arc::new(own.map(|(name, source)| (name.to_string(), source.provider)).collect()))
-    }
-}
 
 /// Makes the handler for a `[[forward]]` of the configuration. Opens no connection yet.
 pub(crate) fn configured(
@@ -42,8 +27,10 @@ pub(crate) fn configured(
     let named = if forward.respond { named.respond() } else { named };
     let named = if forward.repeats.hold { named.hold_but_commands(forward.repeats.hold_for) } else { named };
     let breaker = breaker(forward).map(Arc::from);
-    let forwarder = Forwarder { schemes: schemes.clone(), ..Forwarder::new(forward, dialer)? };
-    Ok(Handler { breaker, ..named.complete(HandlerKind::Forward, Arc::new(forwarder)) })
+    let mut forwarder = Forwarder::new(forward, dialer)?;
+    forwarder.composer.schemes = schemes.clone();
+    let per_event = forwarder.composer.is_per_event();
+    Ok(Handler { breaker, per_event, ..named.complete(HandlerKind::Forward, Arc::new(forwarder)) })
 }
 
 /// The name of a forward's circuit breaker, if it has one.
@@ -57,10 +44,7 @@ pub(super) struct Forwarder {
     pub(super) destination: Box<dyn Destination>,
     /// How long the destination recognises a repeated key, if the forward relies on that.
     pub(super) key_ttl: Option<Duration>,
-    signer: Signer,
-    /// The headers that the settings add to every message.
-    headers: HeaderMap,
-    schemes: OwnSchemes,
+    composer: Composer,
     pace: Mutex<Pace>,
 }
 
@@ -72,11 +56,9 @@ impl Forwarder {
         }
         let settings = Arc::new(forward.clone());
         Ok(Self {
-            signer: Signer::of(&settings)?,
+            composer: Composer::new(&settings)?,
             destination: kind.open(&settings, dialer)?,
             key_ttl: forward.repeats.remembers(kind.key_ttl),
-            headers: headers::configured(forward, kind.auth_is_header),
-            schemes: OwnSchemes::default(),
             pace: Mutex::default(),
             settings,
         })
@@ -88,7 +70,12 @@ impl Forwarder {
         if self.was_done(cx).await? {
             return Ok(());
         }
-        let sending = self.destination.send(self.message(cx)?);
+        let outgoing = match self.compose(cx).await {
+            Ok(Some(outgoing)) => outgoing,
+            Ok(None) => return Err(unsent(None, cx).await),
+            Err(unmade) => return Err(unsent(Some(unmade), cx).await),
+        };
+        let sending = self.destination.send(self.message(cx, outgoing));
         let sent = if self.holds_repeats(cx) {
             let late = |_| Err(Failure::TimedOut("no answer came in time".to_owned()));
             tokio::time::timeout(self.time_limit(cx), sending).await.unwrap_or_else(late)
@@ -118,44 +105,38 @@ impl Forwarder {
         Err(HandlerError::deferred(left, why))
     }
 
-    fn message<'a>(&self, cx: &'a Context) -> Result<Message<'a>, HandlerError> {
-        let delivery = cx.delivery();
-        let key = cx.idempotency_key();
-        let traceparent = cx.traceparent();
-        let facts = headers::Facts {
-            id: key,
-            attempt: cx.attempt(),
-            timestamp: Utc::now().timestamp(),
-            signer: &self.signer,
-            traceparent: traceparent.as_deref(),
-            configured: &self.headers,
-            forward: &self.settings,
-            provider: self.schemes.0.get(&delivery.source).unwrap_or(delivery.provider),
+    /// Runs the script, and makes the content of the message. The script may take half of the attempt's time, including
+    /// its wait for a thread, so that a slow script never looks like a slow destination.
+    async fn compose(&self, cx: &Context) -> Result<Option<Outgoing>, Unmade> {
+        let (delivery, key) = (cx.delivery(), cx.idempotency_key());
+        let Ok((chosen, lines)) = tokio::time::timeout(cx.left() / 2, self.composer.choose(delivery, key)).await else {
+            let why = "not sent: the script did not end within half of the forward's `timeout`".to_owned();
+            return Err(Unmade { why, is_transient: true });
         };
-        let headers = headers::outgoing(delivery, facts).map_err(|error| {
-            HandlerError::permanently(format!("it cannot be signed as its provider would: {error}"))
-        })?;
+        for line in lines {
+            cx.printed.push((line + "\n").as_bytes());
+        }
+        let traceparent = cx.traceparent();
+        let at = Occasion { key, attempt: cx.attempt(), traceparent: traceparent.as_deref() };
+        chosen?.map(|chosen| self.composer.compose(delivery, chosen, at)).transpose()
+    }
+
+    fn message<'a>(&self, cx: &'a Context, Outgoing { headers, body, route }: Outgoing) -> Message<'a> {
+        let (delivery, key) = (cx.delivery(), cx.idempotency_key());
         // The caller of a command fetches the answer as the command's result.
         let wants_answer = self.settings.respond || delivery.provider.takes_commands();
         let deadline = Instant::now() + self.time_limit(cx);
-        let (id, route) = (Message::id_of(key, cx.job().run), Route::default());
-        Ok(Message {
-            delivery,
-            key,
-            id,
-            headers,
-            body: delivery.body.clone(),
-            route,
-            wants_answer,
-            printed: &cx.printed,
-            deadline,
-        })
+        let id = Message::id_of(key, cx.job().run);
+        Message { delivery, key, id, headers, body, route, wants_answer, printed: &cx.printed, deadline }
     }
 
     /// Notes for the attempt's record what is known of a failure. Returns the error that decides the job's next state.
     pub(super) fn record(&self, failure: Failure, cx: &mut Context) -> HandlerError {
-        match failure {
-            Failure::Unsendable(why) => HandlerError::permanently(why),
+        match self.without_secrets(failure) {
+            Failure::Unsendable(why) => {
+                cx.sent = Some(false);
+                HandlerError::permanently(why)
+            }
             Failure::Unreachable(why) => {
                 cx.sent = Some(false);
                 HandlerError::because(why)
@@ -180,6 +161,17 @@ impl Forwarder {
         }
     }
 
+    /// Masks the secrets of `transform_env`, which a destination may quote from the message.
+    fn without_secrets(&self, mut failure: Failure) -> Failure {
+        let (Failure::Unsendable(why)
+        | Failure::Unreachable(why)
+        | Failure::Unanswered(why)
+        | Failure::TimedOut(why)
+        | Failure::Refused(Refusal { why, .. })) = &mut failure;
+        *why = self.settings.transform_env.hide(why);
+        failure
+    }
+
     /// Pauses all requests of this forward after a 429 response. The returned error postpones the job without counting
     /// a failure.
     fn pause(&self, why: &str, asked: Option<Duration>) -> HandlerError {
@@ -193,6 +185,20 @@ impl Forwarder {
             );
         }
         HandlerError::deferred(pause.wait, format!("{why} (no failure: this forward pauses for {wait})"))
+    }
+}
+
+/// Ends an attempt that sent nothing, because the script skipped its event (`None`) or there is no message.
+async fn unsent(unmade: Option<Unmade>, cx: &mut Context) -> HandlerError {
+    cx.sent = Some(false);
+    // With another script, or none, an earlier attempt may have sent something.
+    let attempt = cx.attempt();
+    let is_sure = attempt == 1 || cx.earlier().await.is_ok_and(|earlier| !earlier.may_have_acted(attempt));
+    let doubt = if is_sure { "" } else { "; an earlier attempt may have been delivered" };
+    match unmade {
+        None => HandlerError::skipped(format!("the script returned null{doubt}")),
+        Some(Unmade { why, is_transient: true }) => HandlerError::unprepared(why + doubt),
+        Some(Unmade { why, is_transient: false }) => HandlerError::permanently(why + doubt),
     }
 }
 

@@ -4,8 +4,8 @@ use http::header::{self, HeaderMap, HeaderName, HeaderValue};
 
 use hookgate_providers::{Provider, SignError};
 
-use super::indexes;
 use super::sign::Signer;
+use super::{Route, indexes};
 use crate::config::{ForwardSettings, Signing, is_of_a_hop, is_ours};
 use crate::handler::Delivery;
 use crate::handler::envelope::percent_encoded;
@@ -31,6 +31,8 @@ pub(super) struct Facts<'a> {
     pub(super) forward: &'a ForwardSettings,
     /// The source's provider, with the source's own signature scheme if it has one.
     pub(super) provider: &'a Provider,
+    /// What a script chose, since some signatures cover the method and the URL.
+    pub(super) route: &'a Route,
 }
 
 /// The headers that a forward's settings add to every message.
@@ -55,7 +57,7 @@ pub(super) fn outgoing(delivery: &Delivery, facts: Facts<'_>) -> Result<HeaderMa
             || is_unwanted(name.as_str(), &delivery.headers, &facts)
     });
     out.extend(facts.configured.clone());
-    let mut out = facts.signer.sign(out, facts.id, facts.timestamp, &delivery.body)?;
+    let mut out = facts.signer.sign(out, facts.id, facts.timestamp, &delivery.body, facts.route)?;
     let mut set_header = |name: &'static str, text: &str| {
         if let Some(value) = header_value(text) {
             out.insert(HeaderName::from_static(name), value);
@@ -179,6 +181,7 @@ mod tests {
             configured: &HeaderMap::new(),
             forward: &settings("http://127.0.0.1/", UNSIGNED),
             provider: delivery.provider,
+            route: &Route::default(),
         };
         outgoing(delivery, facts).expect("nothing to sign")
     }
@@ -225,6 +228,7 @@ mod tests {
             configured: &received(&[("baggage", "configured=1")]),
             forward: &settings("http://127.0.0.1/", UNSIGNED),
             provider: delivery.provider,
+            route: &Route::default(),
         };
         let out = outgoing(&delivery, facts).expect("nothing to sign");
         let found = sent.map(|(name, _)| text(&out, name));
@@ -307,6 +311,7 @@ mod tests {
             configured: &configured,
             forward: &settings("http://127.0.0.1/", UNSIGNED),
             provider: delivery.provider,
+            route: &Route::default(),
         };
         let out = outgoing(&delivery, facts).expect("signed");
         assert_eq!(out.get_all("authorization").iter().count(), 1);

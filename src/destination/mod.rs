@@ -1,16 +1,17 @@
-//! Forwards: the built-in handler that sends each event's original bytes to another program.
+//! Forwards: the built-in handler that sends each event to another program, as received or as a script shapes it.
 //!
 //! A forward's `to` selects a [`Kind`] from [`KINDS`] by its scheme. The kind's module validates its settings,
 //! and opens a [`Destination`], which sends one [`Message`] and reports what became of it. All else is the same for
-//! every kind, and is in `forward.rs`: headers and signatures, pauses, safe retries and the breaker.
+//! every kind: `compose/` has the script, headers and signatures, and `forward.rs` pauses, safe retries and the breaker.
 //!
 //! Guarantees, which `tests/it/destinations/` checks for every kind:
 //!
-//! - The body and the end-to-end headers arrive unchanged. If tracing is enabled, hookgate replaces the trace headers.
+//! - Without a script, the body and the end-to-end headers arrive unchanged. With tracing, the trace headers are replaced.
 //! - Only an HTTP endpoint gets the sender's credentials. The other kinds store what they get.
 //! - An attempt sends the event at most once. Every retry is a new attempt of the job, with the same key.
 //! - An event is done only when the destination has confirmed it.
 
+pub(crate) mod compose;
 mod dialer;
 pub(crate) mod forward;
 mod headers;

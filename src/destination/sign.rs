@@ -6,7 +6,9 @@ use hookgate_providers::scheme::SharedKey;
 use hookgate_providers::{Headers, SignError, Unsigned, resign};
 use http::header::{HeaderMap, HeaderName, HeaderValue};
 
-use crate::config::{self, ForwardSettings, Signing};
+use super::Route;
+use super::compose::target;
+use crate::config::{ForwardSettings, Signing};
 
 /// Signs the messages of one forward, as its setting `sign` says.
 pub(super) struct Signer {
@@ -36,7 +38,14 @@ impl Signer {
     }
 
     /// Returns `headers` with the signature for the downstream key `id` and the time `now` (Unix seconds).
-    pub(super) fn sign(&self, mut headers: HeaderMap, id: &str, now: i64, body: &[u8]) -> Result<HeaderMap, SignError> {
+    pub(super) fn sign(
+        &self,
+        mut headers: HeaderMap,
+        id: &str,
+        now: i64,
+        body: &[u8],
+        route: &Route,
+    ) -> Result<HeaderMap, SignError> {
         let Signing::Provider { provider, key, .. } = &self.forward.signing else {
             let signature = self.key.iter().map(|key| ("webhook-signature", key.sign(id, now, body)));
             let own =
@@ -47,8 +56,8 @@ impl Signer {
         // Don't set `webhook-id` and `webhook-timestamp` here. The provider's signature may cover headers of the same
         // names, and overwriting them would make the signature invalid.
         let headers: Headers = headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())).collect();
-        let method = self.forward.repeats.method.http();
-        let url = config::with_key(&self.forward.to, id);
+        let method = target::method(&self.forward, route);
+        let url = target::url(&self.forward.to, id, route);
         let unsigned = Unsigned { method: method.as_str(), url: &url, headers: &headers, body, id: "", now };
         Ok(resign(provider, &unsigned, key)?.iter().filter_map(|(name, value)| header(name, value)).collect())
     }
@@ -62,6 +71,7 @@ fn header(name: &str, value: &[u8]) -> Option<(HeaderName, HeaderValue)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config;
     use crate::destination::testing::settings;
 
     #[test]
@@ -71,7 +81,10 @@ mod tests {
             let Signing::Provider { provider, .. } = &mut forward.signing else { panic!("another signature") };
             **provider = *hookgate_providers::find("hubspot").unwrap();
             forward.repeats.method = method;
-            Signer::of(&Arc::new(forward)).unwrap().sign(HeaderMap::new(), "key-1", 1_700_000_000, b"[]").unwrap()
+            Signer::of(&Arc::new(forward))
+                .unwrap()
+                .sign(HeaderMap::new(), "key-1", 1_700_000_000, b"[]", &Route::default())
+                .unwrap()
         };
         assert_eq!(signed(config::Method::Post), signed(config::Method::Post));
         assert_ne!(signed(config::Method::Post), signed(config::Method::Put));

@@ -25,9 +25,9 @@ use futures_util::future::BoxFuture;
 use http::{HeaderMap, HeaderValue, Method, Response, StatusCode};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
-use reqwest::Url;
 use tokio::time::Instant;
 
+use super::compose::target;
 use super::{Accepted, BoxError, Destination, Dialer, Failure, Kind, Message, headers, left};
 use crate::config::{self, ForwardSettings};
 use client::Client;
@@ -71,9 +71,9 @@ fn open(forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Result<Box<dyn 
 impl Destination for Http {
     fn send<'a>(&'a self, message: Message<'a>) -> BoxFuture<'a, Result<Accepted, Failure>> {
         Box::pin(async move {
-            let Message { key, headers, body, wants_answer, deadline, .. } = message;
-            let method = self.forward.repeats.method.http();
-            let response = self.request(method, &self.forward.to, key, &headers, body).await?;
+            let Message { key, headers, body, route, wants_answer, deadline, .. } = message;
+            let (method, url) = (target::method(&self.forward, &route), target::url(&self.forward.to, key, &route));
+            let response = self.request(method, &url, &headers, body).await?;
             self.read(response, &headers, wants_answer, deadline).await
         })
     }
@@ -85,7 +85,7 @@ impl Destination for Http {
             if let Ok(value) = HeaderValue::from_str(key) {
                 headers.insert("idempotency-key", value);
             }
-            let response = self.request(Method::GET, lookup, key, &headers, Bytes::new()).await?;
+            let response = self.request(Method::GET, &config::with_key(lookup, key), &headers, Bytes::new()).await?;
             if response.status() == StatusCode::NOT_FOUND {
                 return Ok(None);
             }
@@ -95,17 +95,18 @@ impl Destination for Http {
 }
 
 impl Http {
-    /// Sends one request to `url`, with `key` in place of `{key}`, and waits for the head of the response.
+    /// Sends one request to `url`, and waits for the head of the response.
     async fn request(
         &self,
         method: Method,
-        url: &Url,
-        key: &str,
+        url: &str,
         headers: &HeaderMap,
         body: Bytes,
     ) -> Result<Response<Incoming>, Failure> {
-        let uri = config::with_key(url, key).parse().map_err(|_| {
-            Failure::Unsendable("`to` is not a valid URL after the idempotency key is inserted".to_owned())
+        let uri = url.parse().map_err(|_| {
+            Failure::Unsendable(
+                "the URL is too long or not valid, with the key and the script's path and query".to_owned(),
+            )
         })?;
         self.client.request(method, uri, headers.clone(), body).await.map_err(|error| {
             let why = diagnosis::attempt_error(&error, &self.forward, &MaskedSecrets::of(&self.forward, headers));

@@ -1,0 +1,174 @@
+//! Makes the message for an event: runs the forward's script, confines its result, and signs what is sent.
+//!
+//! Delivery and `hookgate transform` both come here. The result follows from the settings and the stored request alone,
+//! apart from the signature's time and the attempt's number.
+
+pub(crate) mod input;
+mod preview;
+mod reshape;
+pub(super) mod target;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use chrono::Utc;
+use hookgate_providers::Provider;
+use http::HeaderMap;
+use http::header::CONTENT_LENGTH;
+
+use super::sign::Signer;
+use super::{BoxError, Failure, Kind, Route, headers};
+use crate::config::{self, ForwardSettings};
+use crate::handler::Delivery;
+use crate::transform::{Limits, Output, Script, ScriptError};
+pub(crate) use preview::{Preview, Shown, Verdict};
+use reshape::Reshaped;
+
+/// The providers of the sources that describe their own signature, by the source's name. A stored delivery names only
+/// a provider of the catalogue.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct OwnSchemes(Arc<HashMap<String, Provider>>);
+
+impl OwnSchemes {
+    pub(crate) fn of(config: &config::Settings) -> Self {
+        let own = config.sources.iter().filter(|(_, source)| hookgate_providers::find(source.provider.name).is_none());
+        Self(Arc::new(own.map(|(name, source)| (name.to_string(), source.provider)).collect()))
+    }
+
+    fn provider<'a>(&'a self, delivery: &'a Delivery) -> &'a Provider {
+        self.0.get(&delivery.source).unwrap_or(delivery.provider)
+    }
+}
+
+/// Makes the messages of one forward.
+pub(crate) struct Composer {
+    settings: Arc<ForwardSettings>,
+    /// `None` while a script is tried without a destination.
+    kind: Option<&'static Kind>,
+    pub(super) script: Option<Script>,
+    signer: Signer,
+    /// The headers that the settings add to every message.
+    headers: HeaderMap,
+    pub(super) schemes: OwnSchemes,
+}
+
+/// What a message says about the attempt that sends it.
+#[derive(Clone, Copy)]
+pub(super) struct Occasion<'a> {
+    /// The downstream key.
+    pub(super) key: &'a str,
+    pub(super) attempt: u32,
+    pub(super) traceparent: Option<&'a str>,
+}
+
+/// The content of a message.
+pub(super) struct Outgoing {
+    pub(super) headers: HeaderMap,
+    pub(super) body: Bytes,
+    pub(super) route: Route,
+}
+
+/// Why there is no message. Nothing was sent.
+#[derive(Debug)]
+pub(super) struct Unmade {
+    pub(super) why: String,
+    /// Whether another try may succeed with the same settings.
+    pub(super) is_transient: bool,
+}
+
+impl From<String> for Unmade {
+    fn from(why: String) -> Self {
+        Self { why, is_transient: false }
+    }
+}
+
+impl From<ScriptError> for Unmade {
+    fn from(error: ScriptError) -> Self {
+        Self { why: error.to_string(), is_transient: error.is_transient() }
+    }
+}
+
+impl Composer {
+    /// Compiles the forward's script, if it has one.
+    pub(super) fn new(settings: &Arc<ForwardSettings>) -> Result<Self, BoxError> {
+        let kind = Kind::of(settings)?;
+        let limits = Limits::from(&settings.transform_limits);
+        Ok(Self {
+            settings: Arc::clone(settings),
+            kind: Some(kind),
+            script: settings.transform.as_ref().map(|source| Script::compile(source, limits)).transpose()?,
+            signer: Signer::of(settings)?,
+            headers: headers::configured(settings, kind.auth_is_header),
+            schemes: OwnSchemes::default(),
+        })
+    }
+
+    /// Whether each event of a batch is a message of its own. A script gets one event, and so do a command and a row.
+    pub(super) fn is_per_event(&self) -> bool {
+        self.script.is_some() || matches!(self.settings.to.scheme(), "command" | "postgres" | "postgresql")
+    }
+
+    /// Asks the script what to send, and also returns its lines for the console. `None` skips the event. Without a
+    /// script, nothing is changed.
+    pub(super) async fn choose(&self, delivery: &Delivery, key: &str) -> (Result<Option<Output>, Unmade>, Vec<String>) {
+        let Some(script) = &self.script else { return (Ok(Some(Output::default())), Vec::new()) };
+        match input::of(delivery, key, self.settings.transform_env.clone(), self.schemes.provider(delivery)) {
+            Ok(input) => {
+                let (chosen, lines) = script.run_logged(input).await;
+                (chosen.map_err(Unmade::from), lines)
+            }
+            Err(why) => (Err(why.into()), Vec::new()),
+        }
+    }
+
+    /// Makes and signs the message that [`Self::choose`] asked for.
+    pub(super) fn compose(&self, delivery: &Delivery, chosen: Output, at: Occasion<'_>) -> Result<Outgoing, Unmade> {
+        let provider = self.schemes.provider(delivery);
+        let (route, reshaped) = if self.script.is_some() || self.is_per_event() && delivery.element.is_some() {
+            let route = self.route(&chosen)?;
+            let reshaped = reshape::apply(delivery, chosen, &route, &self.settings, &self.headers, provider)?;
+            (route, Some(reshaped))
+        } else {
+            (Route::default(), None)
+        };
+        let (delivery, configured) = match &reshaped {
+            Some(Reshaped { delivery, added }) => (delivery, added),
+            None => (delivery, &self.headers),
+        };
+        let facts = headers::Facts {
+            id: at.key,
+            attempt: at.attempt,
+            timestamp: Utc::now().timestamp(),
+            signer: &self.signer,
+            traceparent: at.traceparent,
+            configured,
+            forward: &self.settings,
+            provider,
+            route: &route,
+        };
+        let mut headers = headers::outgoing(delivery, facts)
+            .map_err(|error| format!("it cannot be signed as its provider would: {error}"))?;
+        // RFC 9110 section 8.6: no length if there is no content, and the method expects none.
+        if target::expects_no_body(&route) {
+            headers.remove(CONTENT_LENGTH);
+        }
+        Ok(Outgoing { headers, body: delivery.body.clone(), route })
+    }
+
+    /// Where the script sends the message, if the destination and its settings allow that.
+    fn route(&self, chosen: &Output) -> Result<Route, String> {
+        let route = Route {
+            method: chosen.method.clone(),
+            path: chosen.path.clone().filter(|path| !path.is_empty()),
+            query: chosen.query.clone().filter(|query| !query.is_empty()),
+            key: chosen.key.clone(),
+            subject: chosen.subject.clone(),
+            args: chosen.args.clone(),
+        };
+        if let Some(Err(Failure::Unsendable(why))) = self.kind.map(|kind| kind.permit(&route)) {
+            return Err(why);
+        }
+        target::confined(route, &self.settings)
+    }
+}
