@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use async_nats::{Client, ConnectOptions, ServerAddr};
+use async_nats::{Client, ConnectOptions, Event, ServerAddr, ServerError};
 use reqwest::Url;
 use rustls::ClientConfig;
+use tokio::sync::broadcast;
 
 use super::settings;
 use crate::config::{ForwardSettings, Login};
@@ -15,6 +16,12 @@ use crate::error::with_causes;
 /// The size of the client's read buffer. Acknowledgements are short, and with small reads the client soon yields to
 /// other tasks if a server sends without end.
 const READ: u16 = 4096;
+
+pub(super) struct Connection {
+    pub(super) client: Client,
+    /// What the server has not permitted, in its words. It sends these instead of a reply, and names no request.
+    pub(super) violations: broadcast::Sender<String>,
+}
 
 pub(super) struct Servers {
     forward: Arc<ForwardSettings>,
@@ -31,13 +38,13 @@ impl Servers {
     }
 
     /// Tries each server once. If all fail, the error has the reason for each.
-    pub(super) async fn connect(&self) -> Result<Client, BoxError> {
+    pub(super) async fn connect(&self) -> Result<Connection, BoxError> {
         let servers = self.forward.servers();
         let mut reasons = Vec::new();
         for _ in servers {
             let server = &servers[self.turn.fetch_add(1, Ordering::Relaxed) % servers.len()];
             match self.connect_to(server).await {
-                Ok(client) => return Ok(client),
+                Ok(connection) => return Ok(connection),
                 Err(error) if servers.len() == 1 => return Err(error),
                 Err(error) => reasons.push(format!("{}: {}", server.authority(), with_causes(&*error))),
             }
@@ -45,7 +52,7 @@ impl Servers {
         Err(reasons.join("; ").into())
     }
 
-    async fn connect_to(&self, server: &Url) -> Result<Client, BoxError> {
+    async fn connect_to(&self, server: &Url) -> Result<Connection, BoxError> {
         let host = server.host_str().unwrap_or_default();
         let addresses = self.dialer.addresses(host, server.port().unwrap_or(settings::PORT)).await?;
         let addresses = addresses.iter().map(|address| format!("nats://{address}").parse());
@@ -63,7 +70,18 @@ impl Servers {
             let name = host.trim_matches(['[', ']']);
             options = options.require_tls(true).tls_client_config(tls.clone()).tls_server_name(name);
         }
-        Ok(options.connect(addresses).await?)
+        let violations = broadcast::Sender::new(64);
+        let told = violations.clone();
+        let options = options.event_callback(move |event| {
+            if let Event::ServerError(ServerError::Other(error)) = event
+                && error.starts_with("Permissions Violation")
+            {
+                // Fails only if no message waits.
+                let _ = told.send(error);
+            }
+            std::future::ready(())
+        });
+        Ok(Connection { client: options.connect(addresses).await?, violations })
     }
 
     fn logged_in(&self) -> Result<ConnectOptions, BoxError> {

@@ -19,11 +19,13 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use serde::Deserialize;
 use serde_json::Value;
+use tokio::sync::broadcast::Receiver;
+use tokio::sync::broadcast::error::RecvError;
 
 use super::{Accepted, BoxError, Destination, Dialer, Failure, Kept, Kind, Message, left};
-use crate::config::{ForwardSettings, StaticHeader};
+use crate::config::{ForwardSettings, Permanent, StaticHeader};
 use crate::error::with_causes;
-use connect::Servers;
+use connect::{Connection, Servers};
 
 pub(super) const KIND: Kind = Kind {
     rules: settings::RULES,
@@ -54,12 +56,12 @@ const ASK: Duration = Duration::from_secs(2);
 struct Nats {
     forward: Arc<ForwardSettings>,
     servers: Servers,
-    client: Kept<Client>,
+    connection: Kept<Connection>,
 }
 
 fn open(forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Result<Box<dyn Destination>, BoxError> {
-    let client = Kept::new(forward, dialer, |client: &Client| client.connection_state() == State::Connected);
-    Ok(Box::new(Nats { forward: Arc::clone(forward), servers: Servers::new(forward, dialer)?, client }))
+    let connection = Kept::new(forward, dialer, |it: &Connection| it.client.connection_state() == State::Connected);
+    Ok(Box::new(Nats { forward: Arc::clone(forward), servers: Servers::new(forward, dialer)?, connection }))
 }
 
 impl Destination for Nats {
@@ -69,9 +71,8 @@ impl Destination for Nats {
             let subject = message.place(template)?;
             check_subject(&subject, template).map_err(Failure::Unsendable)?;
             let deadline = message.deadline;
-            self.client
-                .using(deadline, self.servers.connect(), |client| self.publish(client, subject, message))
-                .await?;
+            let publish = |connection| self.publish(connection, subject, message);
+            self.connection.using(deadline, self.servers.connect(), publish).await?;
             Ok(Accepted { status: 200, answer: None })
         })
     }
@@ -80,12 +81,17 @@ impl Destination for Nats {
 impl Nats {
     /// Publishes a message, and waits until a stream has stored it. In JetStream, publishing is a NATS request, and the
     /// reply is the stream's acknowledgement (<https://docs.nats.io/reference/reference-protocols/nats_api_reference>).
-    async fn publish(&self, client: Arc<Client>, subject: String, message: Message<'_>) -> Result<(), Failure> {
-        let permanent = &self.forward.permanent;
+    async fn publish(&self, connection: Arc<Connection>, subject: String, message: Message<'_>) -> Result<(), Failure> {
+        let (Connection { client, violations }, permanent) = (&*connection, &self.forward.permanent);
         let (headers, size) = self.headers(&message);
         // The caller enforces the timeout.
         let request = Request::new().headers(headers).payload(message.body).timeout(None);
-        let reply = client.send_request(subject.clone(), request).await.map_err(|error| match error.kind() {
+        let violations = violations.subscribe();
+        let reply = tokio::select! {
+            reply = client.send_request(subject.clone(), request) => reply,
+            failure = denied(violations, &subject, permanent) => return Err(failure),
+        };
+        let reply = reply.map_err(|error| match error.kind() {
             RequestErrorKind::NoResponders => {
                 let why = format!("no stream takes `{subject}`: create one on the server, with this subject");
                 Failure::refused(503, why, permanent)
@@ -102,7 +108,7 @@ impl Nats {
             Reply::Stored => Ok(()),
             Reply::TooLarge { stream } => {
                 let whose = format!("the `max_msg_size` of the stream {stream}");
-                Err(match max_msg_size(&client, &stream, ASK.min(left(message.deadline) / 2)).await {
+                Err(match max_msg_size(client, &stream, ASK.min(left(message.deadline) / 2)).await {
                     Some(limit) => Failure::too_large(size, limit, &whose),
                     None => Failure::above(&format!("it has {size} bytes, which is more than {whose}")),
                 })
@@ -127,6 +133,25 @@ impl Nats {
             size += name.len() + value.len() + ": \r\n".len();
         }
         (headers, size)
+    }
+}
+
+/// Waits until the server says that this user may not publish to `subject`, or not read the reply:
+/// <https://docs.nats.io/reference/reference-protocols/nats-protocol#ok-err>.
+async fn denied(mut violations: Receiver<String>, subject: &str, permanent: &Permanent) -> Failure {
+    loop {
+        match violations.recv().await {
+            Ok(error) if error.contains(&format!("Publish to \"{subject}\"")) => {
+                let why = format!("this user may not publish to `{subject}`: allow that on the server");
+                return Failure::refused(403, why, permanent);
+            }
+            Ok(error) if error.contains("Subscription to") => {
+                let why = "this user may not read the stream's confirmation: allow it to subscribe to `_INBOX.>`";
+                return Failure::Unanswered(why.to_owned());
+            }
+            Ok(_) | Err(RecvError::Lagged(_)) => {}
+            Err(RecvError::Closed) => return std::future::pending().await,
+        }
     }
 }
 

@@ -1,21 +1,23 @@
 //! Forwards to a real `nats-server` with JetStream.
 
-use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+mod identities;
+mod server;
+
 use std::time::Duration;
 
-use async_nats::Client;
 use hookgate::{Context, Handler, HandlerError, Order, Running, on};
 use serde_json::{Value, json};
 
 use super::line::{Line, Loss};
+use super::stage::Stage;
 use super::{Fault, Received, SECRET, Server};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, start};
 use crate::support::moving::{MovingName, NEW, on_both};
-use crate::support::postgres::{database, fresh_folder};
-use crate::support::skipped::skipped;
-use crate::support::work::{attempts, deaths, execute, number, unfinished};
+use crate::support::postgres::database;
+use crate::support::work::{attempts, deaths, execute, last_error, number, unfinished};
+use identities::Identity;
+use server::Nats;
 
 super::conformance::conformance!(Stream);
 
@@ -35,7 +37,7 @@ impl Server for Stream {
     async fn with(fault: Fault) -> Option<Self> {
         let nats = Nats::start().await?;
         if fault != Fault::Refusing {
-            nats.stream(Self::KEY_TTL).await;
+            nats.stream(None).await;
         }
         let loss = Loss { is_silent: true, ..Loss::USUAL };
         Some(Self { line: Line::losing(([127, 0, 0, 1], nats.port).into(), fault, loss), nats })
@@ -44,7 +46,7 @@ impl Server for Stream {
     async fn recover(&mut self) {
         self.line.open();
         // Creating a stream again with the same settings changes nothing.
-        self.nats.stream(Self::KEY_TTL).await;
+        self.nats.stream(None).await;
     }
 
     fn settings(&self) -> String {
@@ -61,88 +63,7 @@ impl Server for Stream {
     }
 }
 
-/// A server of the test's own. Killed when dropped.
-struct Nats {
-    child: Child,
-    folder: PathBuf,
-    port: u16,
-}
-
 impl Nats {
-    /// Returns `None` if `nats-server` is not installed.
-    async fn start() -> Option<Self> {
-        if Command::new("nats-server").arg("--version").output().is_err() {
-            skipped("nats-server is not installed");
-            return None;
-        }
-        let free = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let (port, folder) = (free.local_addr().unwrap().port(), fresh_folder());
-        drop(free);
-        let child = Self::run(port, &folder);
-        let server = Self { child, folder, port };
-        server.client().await;
-        Some(server)
-    }
-
-    fn run(port: u16, folder: &std::path::Path) -> Child {
-        Command::new("nats-server")
-            .args(["-js", "-a", "127.0.0.1", "--user", "hookgate", "--pass", SECRET, "-p", &port.to_string(), "-sd"])
-            .arg(folder)
-            .stderr(Stdio::null())
-            .spawn()
-            .expect("start nats-server")
-    }
-
-    /// Kills the server and restarts it with the same port and data folder.
-    fn restart(&mut self) {
-        self.child.kill().expect("kill it");
-        self.child.wait().expect("its end");
-        self.child = Self::run(self.port, &self.folder);
-    }
-
-    async fn client(&self) -> Client {
-        let options = || async_nats::ConnectOptions::with_user_and_password("hookgate".into(), SECRET.into());
-        for _ in 0..500 {
-            match options().connect(format!("nats://127.0.0.1:{}", self.port)).await {
-                Ok(client) => return client,
-                Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
-            }
-        }
-        panic!("nats-server does not answer");
-    }
-
-    /// A request to JetStream's API.
-    async fn api(&self, what: &str, body: Value) -> Value {
-        let answer = self.client().await.request(format!("$JS.API.{what}"), body.to_string().into()).await;
-        serde_json::from_slice(&answer.expect("an answer").payload).expect("JSON")
-    }
-
-    /// Creates the stream `EVENTS` for `hooks.>`, with this deduplication window.
-    async fn stream(&self, window: Duration) {
-        let stream = json!({ "name": "EVENTS", "subjects": ["hooks.>"], "retention": "limits", "storage": "file",
-                             "num_replicas": 1, "duplicate_window": window.as_nanos() as u64 });
-        let made = self.api("STREAM.CREATE.EVENTS", stream).await;
-        assert!(made["error"].is_null(), "{made}");
-    }
-
-    async fn count(&self) -> u64 {
-        self.api("STREAM.INFO.EVENTS", json!({})).await["state"]["messages"].as_u64().expect("a number")
-    }
-
-    /// A stored message and its subject.
-    async fn message(&self, seq: u64) -> (String, Received) {
-        use base64::Engine as _;
-        let message = self.api("STREAM.MSG.GET.EVENTS", json!({ "seq": seq })).await["message"].clone();
-        let read = |part: &str| {
-            let text = message[part].as_str().unwrap_or_else(|| panic!("{message}"));
-            String::from_utf8(base64::prelude::BASE64_STANDARD.decode(text).unwrap()).unwrap()
-        };
-        let head = read("hdrs");
-        let headers = head.lines().filter_map(|line| line.split_once(": "));
-        let headers = headers.map(|(name, value)| (name.to_lowercase(), value.to_owned())).collect();
-        (message["subject"].as_str().unwrap().to_owned(), Received { headers, body: read("data").into_bytes() })
-    }
-
     /// The configuration of a forward of all messages to this server.
     fn forward(&self) -> String {
         format!(
@@ -159,14 +80,6 @@ retry = {:?}
             self.port,
             [["50ms"; 14], ["1s"; 14]].concat()
         )
-    }
-}
-
-impl Drop for Nats {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-        let _ = std::fs::remove_dir_all(&self.folder);
     }
 }
 
@@ -198,26 +111,6 @@ async fn send_again(gateway: &Running, pool: &sqlx::PgPool) {
     eventually("it is sent again", 0, async || unfinished(pool).await).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_dispatcher_publishes_the_same_event_twice() {
-    let Some(server) = Nats::start().await else { return };
-    server.stream(Duration::from_secs(120)).await;
-    let database = database().await;
-    let pool = database.pool().await;
-    let gateway = start(&database, &server.forward(), announces()).await;
-    deliver(&gateway, "evt_1", "in_1").await;
-    eventually("it is stored", 1, async || server.count().await).await;
-    eventually("it is done", 0, async || unfinished(&pool).await).await;
-    send_again(&gateway, &pool).await;
-    assert_eq!(attempts(&pool).await.len(), 3, "the handler's one, and the forward's two");
-    assert_eq!(server.count().await, 1, "one message");
-    let (subject, Received { headers, body }) = server.message(1).await;
-    let payload: Value = serde_json::from_slice(&body).unwrap();
-    assert_eq!((subject.as_str(), payload), ("hooks.order.paid", json!({ "order": "in_1", "event": "evt_1" })));
-    assert_eq!(headers["nats-msg-id"], headers["webhook-id"]);
-    gateway.shutdown().await;
-}
-
 /// Consumes a message idempotently, like `examples/consumers`: the side effect and the message id are committed in one
 /// transaction.
 async fn consume(pool: &sqlx::PgPool, message: &Received) {
@@ -230,11 +123,9 @@ async fn consume(pool: &sqlx::PgPool, message: &Received) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn it_republishes_after_the_nats_window_one_effect() {
+async fn a_forced_replay_is_stored_again_and_a_consumer_can_skip_it() {
     let Some(server) = Nats::start().await else { return };
-    // This is the shortest deduplication window that the server accepts.
-    let window = Duration::from_millis(100);
-    server.stream(window).await;
+    server.stream(None).await;
     let database = database().await;
     let pool = database.pool().await;
     hookgate_idempotency::migrate(&pool).await.expect("the consumer's tables");
@@ -243,15 +134,14 @@ async fn it_republishes_after_the_nats_window_one_effect() {
     deliver(&gateway, "evt_1", "in_1").await;
     eventually("it is stored", 1, async || server.count().await).await;
     eventually("it is done", 0, async || unfinished(&pool).await).await;
-    // Keep resending, because NATS may remember a message id for a while after the deduplication window ends.
-    eventually("it is stored again", true, async || {
-        tokio::time::sleep(window * 2).await;
-        send_again(&gateway, &pool).await;
-        server.count().await > 1
-    })
-    .await;
-    for seq in 1..=server.count().await {
-        consume(&pool, &server.message(seq).await.1).await;
+    send_again(&gateway, &pool).await;
+    assert_eq!((attempts(&pool).await.len(), server.count().await), (3, 2), "the handler's attempt, and two messages");
+    for seq in [1, 2] {
+        let (subject, message) = server.message(seq).await;
+        let payload: Value = serde_json::from_slice(&message.body).unwrap();
+        assert_eq!((subject.as_str(), payload), ("hooks.order.paid", json!({ "order": "in_1", "event": "evt_1" })));
+        assert_eq!(message.headers["nats-msg-id"] == message.headers["webhook-id"], seq == 1);
+        consume(&pool, &message).await;
     }
     assert_eq!(number(&pool, "select count(*) from effect").await, 1, "one effect");
     gateway.shutdown().await;
@@ -266,7 +156,7 @@ async fn events_of_a_key_are_stored_in_order_though_the_server_restarts() {
     deliver(&gateway, "evt_00", "in_0").await;
     let error = "select count(*) from hookgate.attempts where status = 503 and error like 'no stream takes `hooks.order.paid`%'";
     eventually("nobody takes it", true, async || number(&pool, error).await > 0).await;
-    server.stream(Duration::from_secs(120)).await;
+    server.stream(None).await;
     for n in 1..30 {
         if n == 10 {
             server.restart();
@@ -298,7 +188,7 @@ async fn a_name_that_has_moved_is_followed() {
     let listeners = on_both().await;
     let port = listeners[0].local_addr().unwrap().port();
     for (listener, server) in listeners.into_iter().zip([&old, &new]) {
-        server.stream(Duration::from_secs(120)).await;
+        server.stream(None).await;
         let to = ("127.0.0.1", server.port);
         tokio::spawn(async move {
             while let Ok((mut near, _)) = listener.accept().await {
@@ -327,4 +217,99 @@ async fn a_name_that_has_moved_is_followed() {
     eventually("it has moved", 1, async || counts_after(&uuid::Uuid::new_v4().to_string()).await.1).await;
     assert_eq!(number(&pool, "select count(*) from hookgate.attempts where outcome <> 'ok'").await, 0);
     gateway.shutdown().await;
+}
+
+/// A forward of the events of this type to `hooks.TYPE`.
+fn of_type(name: &str, to: &str, more: &str) -> String {
+    format!(
+        "[[forward]]\nname = '{name}'\nfrom = 'stripe'\nevents = ['{name}']\nto = '{to}'\nsubject = 'hooks.{{event}}'\n\
+         retry = ['1h']\n{more}\n"
+    )
+}
+
+impl Stream {
+    async fn of(nats: Nats, largest: Option<i32>) -> Self {
+        nats.stream(largest).await;
+        Self { line: Line::to(([127, 0, 0, 1], nats.port).into(), Fault::None), nats }
+    }
+}
+
+impl Stage<Stream> {
+    /// Sends an event of this type, and returns the error of its first attempt.
+    async fn error_of(&self, name: &str) -> String {
+        let before = attempts(&self.pool).await.len();
+        self.post(&Signed::stripe_event(&format!("evt_{before}"), name, "in_1")).await;
+        eventually("an attempt", before + 1, async || attempts(&self.pool).await.len()).await;
+        last_error(&self.pool).await
+    }
+}
+
+#[tokio::test]
+async fn a_list_fails_over_an_nkey_logs_in_and_what_is_not_permitted_is_named() {
+    let user = Identity::user();
+    let limited =
+        |name: &str, permissions: &str| format!("{{ user: {name}, password: pw, permissions: {{ {permissions} }} }}");
+    let users = [
+        format!("{{ nkey: {} }}", user.public()),
+        limited("mute", "publish: other"),
+        limited("deaf", "subscribe: other"),
+    ];
+    let Some(nats) = Nats::with_users(&users.join(", ")).await else { return };
+    let server = Stream::of(nats, None).await;
+    let (up, down) = (server.line.addr, Line::to(server.line.addr, Fault::Unreachable));
+    let forwards = [
+        of_type("listed", &format!("nats://hookgate:{SECRET}@{},{up}", down.addr), ""),
+        of_type("nkey", &format!("nats://{up}"), &format!("nkey = '{}'", user.seed())),
+        of_type("wrong", &format!("nats://hookgate:x{SECRET}@{},{up}", down.addr), ""),
+        of_type("mute", &format!("nats://mute:pw@{up}"), ""),
+        of_type("deaf", &format!("nats://deaf:pw@{up}"), ""),
+    ];
+    let stage = Stage::of(server, database().await, &forwards.concat()).await;
+    assert_eq!([stage.error_of("listed").await, stage.error_of("nkey").await], ["", ""]);
+    assert_eq!(stage.server.nats.count().await, 2);
+    let wrong = stage.error_of("wrong").await;
+    let has_both_reasons = wrong.contains("refused") && wrong.contains(&format!("; {up}: authorization violation"));
+    assert!(has_both_reasons && !wrong.contains(SECRET), "{wrong}");
+    assert_eq!(stage.error_of("mute").await, "this user may not publish to `hooks.mute`: allow that on the server");
+    assert!(stage.error_of("deaf").await.ends_with("subscribe to `_INBOX.>`"));
+    let handlers: Value = client().get(stage.api("handlers")).send().await.unwrap().json().await.unwrap();
+    let listed = handlers["items"].as_array().unwrap().iter().find(|handler| handler["name"] == "listed").unwrap();
+    assert_eq!(listed["to"], format!("nats://{},nats://{up}", down.addr));
+    assert_eq!(listed["place"], "subject hooks.{event}");
+    stage.gateway.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_credentials_file_logs_in_and_the_streams_own_limit_is_named() {
+    let login = || async_nats::ConnectOptions::with_credentials(&identities::credentials()).unwrap();
+    let Some(nats) = Nats::configured(&identities::operator_mode(), login).await else { return };
+    let server = Stream::of(nats, Some(2000)).await;
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, identities::credentials().replace('\n', "\r\n")).unwrap();
+    let more = format!("nats_credentials = {{ file = {:?} }}", file.path());
+    let forward = of_type("paid", &format!("nats://{}", server.line.addr), &more);
+    let stage = Stage::of(server, database().await, &forward).await;
+    assert_eq!(stage.error_of("paid").await, "");
+    stage
+        .post(&Signed::stripe(json!({ "id": "evt_large", "type": "paid", "filler": "x".repeat(2000) }).to_string()))
+        .await;
+    eventually("it is dead", 1, async || deaths(&stage.pool).await.len()).await;
+    let error = last_error(&stage.pool).await;
+    assert!(error.contains("the `max_msg_size` of the stream EVENTS is 2000 bytes"), "{error}");
+    stage.gateway.shutdown().await;
+}
+
+#[cfg(feature = "transform")]
+#[tokio::test]
+async fn a_script_chooses_the_subject_but_none_of_the_servers_own() {
+    let Some(server) = Stream::with(Fault::None).await else { return };
+    let script = "transform = 'e => ({ a: { subject: `hooks.of.${e.id}` }, b: { subject: `$JS.API.INFO` }, c: { path: `/c` } })[e.type]'";
+    let forward = super::stage::forward(&server, "app", "stripe", script);
+    let stage = Stage::of(server, database().await, &forward).await;
+    assert_eq!(stage.error_of("a").await, "");
+    assert_eq!(stage.server.nats.message(1).await.0, "hooks.of.evt_0");
+    assert!(stage.error_of("b").await.contains("is a subject of the server itself"));
+    assert!(stage.error_of("c").await.contains("`path`"));
+    assert_eq!(deaths(&stage.pool).await.len(), 2);
+    stage.gateway.shutdown().await;
 }
