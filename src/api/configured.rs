@@ -9,7 +9,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::archive::Archive;
-use crate::config::{self, Settings};
+use crate::config::{self, ForwardSettings, Settings};
 use crate::destination::forward;
 use crate::receive::secret_usage::usage_id_of;
 use crate::sealing::SealingKeys;
@@ -23,8 +23,25 @@ pub struct Configured {
     pub(crate) archive: Option<Archive>,
     /// The names of the circuit breakers that the configured forwards use.
     pub(crate) breakers: BTreeSet<String>,
-    /// Maps each configured forward's name to its destination URL, with credentials and the query string removed.
-    pub(crate) destinations: BTreeMap<String, String>,
+    /// Where each configured forward leads, by its name.
+    pub(crate) destinations: BTreeMap<String, Leads>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Leads {
+    /// The URL, or those of all servers, without credentials and query.
+    pub(crate) to: String,
+    /// Where within the server, such as `topic hooks`.
+    pub(crate) place: Option<String>,
+}
+
+impl Leads {
+    fn of(forward: &ForwardSettings) -> Self {
+        let first = forward.shown_to();
+        let servers: Vec<String> = [&first].into_iter().chain(forward.servers().iter().skip(1)).map(plain).collect();
+        let places: Vec<String> = forward.places().map(|(option, value)| format!("{option} {value}")).collect();
+        Self { to: servers.join(","), place: (!places.is_empty()).then(|| places.join(", ")) }
+    }
 }
 
 #[derive(Debug)]
@@ -69,7 +86,7 @@ impl Configured {
             let kept = config.retention.of(source.retention);
             (name.to_string(), ConfiguredSource { secrets, provider: source.provider, address, kept })
         });
-        let destinations = config.forwards.iter().map(|forward| (forward.name.to_string(), plain(&forward.shown_to())));
+        let destinations = config.forwards.iter().map(|forward| (forward.name.to_string(), Leads::of(forward)));
         let breakers = config.forwards.iter().filter_map(forward::breaker).collect();
         let sealing = config.secrets.keys.clone();
         // A gateway does not start with an archive that can't be opened.

@@ -58,6 +58,8 @@ pub(crate) enum BreakerTarget {
 impl BreakerTarget {
     pub(crate) fn by(written: String) -> Self {
         match http(&written) {
+            // A broker's origin, as it stands in the names of breakers.
+            None if Url::parse(&written).is_ok_and(|url| of_host(&url) == written) => Self::Host(written),
             None => Self::One(written),
             Some(url) => match url.fragment().filter(|forward| !forward.is_empty()) {
                 Some(forward) => Self::One(of_forward(forward, &url)),
@@ -109,6 +111,7 @@ mod tests {
         let table = [
             ("ledger", one("ledger")),
             ("redis://cache", one("redis://cache")),
+            ("redis://cache:6379", host("redis://cache:6379")),
             ("http://app:80#billing", one("http://app:80#billing")),
             ("HTTP://App/hooks#billing", one("http://app:80#billing")),
             ("http://app:80", host("http://app:80")),

@@ -50,11 +50,17 @@ fn repeats(forward: &Forward, commands: Option<&SourceSettings>, found: &mut Fin
         found.error(format!("`forward.{name}` has `{one}` and `{another}`: choose one way to prevent a second effect"));
     }
     if let Some(source) = commands.filter(|_| chosen.is_empty()) {
+        let ways = if forward.is_http() {
+            "`method = \"PUT\"` with {key} in `to`, `lookup` with a URL that answers 404 until {key} is done, or \
+             `hold = true`, so that a person approves such retries. If the destination honours the header \
+             Idempotency-Key itself, write `idempotent = true`"
+        } else {
+            "`hold = true`, so that a person approves such retries. If the destination or its consumer drops repeats \
+             by `webhook-id`, write `idempotent = true`, and in `key_ttl` for how long it does"
+        };
         found.error(format!(
             "`forward.{name}` takes the commands of `source.{}`, and a retry could repeat a command's effect. Choose \
-             how to prevent that: `method = \"PUT\"` with {{key}} in `to`, `lookup` with a URL that answers 404 until \
-             {{key}} is done, or `hold = true`, so that a person approves such retries. If the destination honours \
-             the header Idempotency-Key itself, write `idempotent = true`",
+             how to prevent that: {ways}",
             source.name
         ));
     }

@@ -23,32 +23,39 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
     for forward in &config.forwards {
         let name = &forward.name;
         let proxy = forward.connection.proxy.iter().map(|proxy| ("proxy", proxy));
-        for (setting, url) in [("to", &forward.to)].into_iter().chain(proxy) {
+        for (setting, url) in forward.servers().iter().map(|server| ("to", server)).chain(proxy) {
             if let Some(unexpected) = forbidden(url, config) {
                 found.error(format!("`forward.{name}.{setting}` {unexpected}"));
             }
         }
-        if config.outbound.allow.is_empty() && forward.to.host_str().is_some_and(is_usually_private) {
+        if config.outbound.allow.is_empty()
+            && forward.servers().iter().filter_map(Url::host_str).any(is_usually_private)
+        {
             found.note(format!(
                 "`forward.{name}.to` has a host name that is not reserved for private use, so it may resolve only to \
                  public addresses: if the host is in your network, add that network to `outbound.allow`"
             ));
         }
-        if let Some(subject) = &forward.subject
-            && subject.replace("{event}", "").replace("{source}", "").contains(['{', '}'])
-        {
+        for (option, place) in forward.places().filter(|(_, place)| has_unknown_placeholder(place, forward)) {
             found.warning(format!(
-                "`forward.{name}.subject` is \"{subject}\", and only {{event}} and {{source}} are replaced, so the \
+                "`forward.{name}.{option}` is \"{place}\", and only {{event}} and {{source}} are replaced, so the \
                  other braces are published as they are: check the spelling"
             ));
         }
         for setting in own(forward, config) {
-            found.error(format!(
-                "`forward.{name}.to` is hookgate's own `{setting}`, so deliveries would be forwarded in a loop: \
-                 point it at your application"
-            ));
+            let advice = if forward.is_http() {
+                "so deliveries would be forwarded in a loop: point it at your application"
+            } else {
+                "which speaks only HTTP: write the address of the server that is to get the events"
+            };
+            found.error(format!("`forward.{name}.to` is hookgate's own `{setting}`, {advice}"));
         }
     }
+}
+
+/// In the key of a Redis stream, braces are usual: they choose the slot in a cluster.
+fn has_unknown_placeholder(place: &str, forward: &ForwardSettings) -> bool {
+    forward.stream.is_none() && place.replace("{event}", "").replace("{source}", "").contains(['{', '}'])
 }
 
 /// Says why the outbound rules forbid connecting to `url`. Only IP addresses are checked here. A host name is checked

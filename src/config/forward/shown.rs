@@ -7,7 +7,7 @@ use std::fmt;
 use reqwest::Url;
 use serde::{Serialize, Serializer};
 
-use super::{Addressed, Form, Forward, Name, Rules};
+use super::{Addressed, Form, Forward, ForwardSettings, Name, Rules};
 
 impl Forward {
     /// Returns the destination URL for display. A secret path and query are hidden, if the path can be a credential.
@@ -33,6 +33,20 @@ impl Addressed {
     pub(crate) fn shown_servers(&self) -> String {
         let others = self.servers().iter().skip(1).map(|server| format!(",{server}"));
         self.shown_to().to_string() + &others.collect::<String>()
+    }
+}
+
+impl ForwardSettings {
+    /// The options that say where within its server a forward puts events, each with its value.
+    pub(crate) fn places(&self) -> impl Iterator<Item = (&'static str, &str)> {
+        let options = [
+            ("subject", &self.subject),
+            ("topic", &self.topic),
+            ("exchange", &self.exchange),
+            ("routing_key", &self.routing_key),
+            ("stream", &self.stream),
+        ];
+        options.into_iter().filter_map(|(option, value)| Some((option, value.as_deref()?)))
     }
 }
 

@@ -25,9 +25,12 @@ states! {
 pub(crate) struct Handler {
     #[serde(flatten)]
     pub(crate) row: DeclaredHandler,
-    /// The forward's destination URL, without credentials and query. Null for other kinds of handlers, and for a
-    /// forward that is not in this process's configuration.
+    /// The forward's destination URL, without credentials and query. Several servers are separated by commas. Null for
+    /// other kinds of handlers, and for a forward that is not in this process's configuration.
     pub(crate) to: Option<String>,
+    /// Where within its server a forward puts events, such as `topic hooks.{source}`. Missing if the URL says it all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) place: Option<String>,
 }
 
 /// A handler, and how many workers run it.

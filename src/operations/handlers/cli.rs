@@ -120,6 +120,7 @@ fn table(items: &[ApiResponse<Handler>]) -> Table {
         .column("WORKERS", |handler| text(&handler.row.live_workers))
         .column("STATE", |handler| state(&handler.row))
         .column("SOURCES", |handler| handler.row.sources.join(" "))
+        .column("TO", |handler| format!("{} {}", text(&handler.to), text(&handler.place)).trim().to_owned())
         .table()
 }
 

@@ -50,8 +50,11 @@ async fn redrive(
 async fn handlers(operator: OperatorState) -> JsonResult<Page<Handler>> {
     let rows = sql::handlers(&mut *operator.read().await?, operator.lease).await?;
     let settings = operator.settings();
-    let to = |row: &DeclaredHandler| settings.configured.destinations.get(&row.name).cloned();
-    let items = rows.into_iter().map(|row| Handler { to: to(&row), row }).collect();
+    let handler = |row: DeclaredHandler| {
+        let leads = settings.configured.destinations.get(&row.name);
+        Handler { to: leads.map(|leads| leads.to.clone()), place: leads.and_then(|leads| leads.place.clone()), row }
+    };
+    let items = rows.into_iter().map(handler).collect();
     Ok(Json(Page { items, next: None }))
 }
 

@@ -11,6 +11,25 @@ fn forward(line: &str) -> String {
 }
 
 #[test]
+fn an_address_of_no_known_kind_gets_the_scheme_that_was_meant() {
+    for (to, advice) in [
+        ("rabbitmq://u:t0ken@mq/", "for RabbitMQ, begin it with amqp://"),
+        ("kafka+ssl://a:9093", "for Kafka, begin it with kafka+tls://"),
+        ("Valkey://cache", "for Redis, begin it with redis://"),
+        ("a:9092,b:9092", "is not a URL: for Kafka, begin it with kafka://"),
+        ("redis:6379", "for Redis, begin it with redis://"),
+        ("./deploy.sh", "write command = "),
+        ("u:t0ken@app", "is not a URL: write one such as https://"),
+        ("mqtt://broker", "has the unknown scheme `mqtt`"),
+    ] {
+        let text = format!("{STRIPE}[[forward]]\nname = 'a'\nfrom = 'stripe'\nto = '{to}'");
+        let refused = load(&text, &SECRETS).map(drop).unwrap_err().to_string();
+        assert!(refused.contains(advice) && !refused.contains("t0ken"), "{refused}");
+        assert!(["https, ", "nats, ", "amqps", "kafka+tls"].iter().all(|known| refused.contains(known)), "{refused}");
+    }
+}
+
+#[test]
 fn what_cannot_work_is_refused_with_what_to_change() {
     let secure = |line: &str| forward(line).replace("http://127.0.0.1:3000", "https://app.internal");
     let table = [
