@@ -54,6 +54,7 @@ pub(super) fn outgoing(delivery: &Delivery, facts: Facts<'_>) -> Result<HeaderMa
             || is_command && is_for_the_gateway(name)
             || facts.traceparent.is_some() && is_of_trace(name)
             || is_stored && is_unfit_to_store(name.as_str(), &facts)
+            || !is_stored && facts.forward.signs_for_aws() && is_for_aws(name)
             || is_unwanted(name.as_str(), &delivery.headers, &facts)
     });
     out.extend(facts.configured.clone());
@@ -143,6 +144,12 @@ fn is_unfit_to_store(name: &str, Facts { forward, provider, .. }: &Facts<'_>) ->
 /// `Prefer` says how long the caller wants to wait.
 fn is_for_the_gateway(name: &HeaderName) -> bool {
     *name == header::AUTHORIZATION || name.as_str() == "prefer"
+}
+
+/// Whether a header instructs AWS. In a signed request it would do so in the operator's name.
+fn is_for_aws(name: &HeaderName) -> bool {
+    let mut words = name.as_str().split(['-', '_']);
+    words.next() == Some("x") && matches!(words.next(), Some("amz" | "amzn"))
 }
 
 /// Whether this is a trace header. With tracing enabled, the sender's trace headers are dropped, because a traced

@@ -29,6 +29,7 @@ mod retry_safety;
 #[cfg(any(feature = "rabbitmq", feature = "redis"))]
 mod rotation;
 mod sign;
+mod sqs;
 #[cfg(test)]
 mod testing;
 
@@ -45,7 +46,7 @@ use kept::Kept;
 use message::{Message, Route};
 
 /// Every kind of destination.
-const KINDS: &[&Kind] = &[&http::KIND, &nats::KIND, &kafka::KIND, &rabbitmq::KIND, &redis::KIND];
+const KINDS: &[&Kind] = &[&http::KIND, &nats::KIND, &sqs::KIND, &kafka::KIND, &rabbitmq::KIND, &redis::KIND];
 
 /// A kind of destination, such as HTTP.
 struct Kind {

@@ -5,6 +5,7 @@ use base64::prelude::BASE64_STANDARD;
 use http::{HeaderMap, HeaderValue};
 use reqwest::Url;
 
+use super::oauth2::form_encoded;
 use crate::config::{ForwardSettings, Signing};
 pub(super) use crate::destination::masking::MaskedSecrets;
 use crate::headers::is_sensitive;
@@ -15,20 +16,32 @@ const LONG: usize = 16;
 
 impl MaskedSecrets {
     /// Collects the secrets in a request's URL, its configured headers, and the headers that were actually sent.
-    pub(super) fn of(forward: &ForwardSettings, sent: &HeaderMap) -> Self {
+    pub(in crate::destination) fn of(forward: &ForwardSettings, sent: &HeaderMap) -> Self {
         let is_signature = |name: &str| matches!(&forward.signing, Signing::Provider { provider, .. } if provider.vouches_in_header(name));
         let configured = forward.headers.iter().chain(&forward.auth).map(|header| &header.value);
         let sent = sent.iter().filter(|(name, _)| is_sensitive(name.as_str()) || is_signature(name.as_str()));
         let values = configured.filter(|value| value.is_sensitive()).chain(sent.map(|(_, value)| value));
         let mut secrets: Vec<_> = values.flat_map(in_header).collect();
         secrets.extend(in_url(&forward.to, forward.to_is_secret));
+        Self::escaped_too(secrets)
+    }
+
+    /// Also masks each secret as it is written in JSON, and in a form or a query.
+    pub(super) fn escaped_too(mut secrets: Vec<Vec<u8>>) -> Self {
+        let texts = secrets.iter().filter_map(|secret| std::str::from_utf8(secret).ok());
+        let escaped = texts.flat_map(|text| {
+            let json = text.replace('\\', "\\\\").replace('"', "\\\"");
+            [json.replace('/', "\\/"), json, form_encoded(text)]
+        });
+        let escaped: Vec<_> = escaped.map(String::into_bytes).collect();
+        secrets.extend(escaped);
         Self::new(secrets)
     }
 }
 
 /// The forms in which a destination may echo a secret header: the whole value, or the token without its scheme. For
 /// `Basic`, this also returns the decoded `user:password` and the password alone.
-fn in_header(value: &HeaderValue) -> Vec<Vec<u8>> {
+pub(super) fn in_header(value: &HeaderValue) -> Vec<Vec<u8>> {
     let value = value.as_bytes();
     let token = value.rsplit(u8::is_ascii_whitespace).next().unwrap_or_default();
     let mut found = vec![value.to_vec(), token.to_vec()];
@@ -106,6 +119,12 @@ mod tests {
         let basic = [("authorization", "Basic bWU6cGFzc3cwcmQ="), ("x-gitlab-token", "t0k3n"), ("x-event", "push")];
         let said = "Basic bWU6cGFzc3cwcmQ=, bWU6cGFzc3cwcmQ=, me:passw0rd, passw0rd, t0k3n, push by me";
         assert_eq!(masked("https://a.test/", &basic, said), "***, ***, ***, ***, ***, push by me");
+    }
+
+    #[test]
+    fn a_credential_is_masked_in_json_and_in_a_query() {
+        let token = [("authorization", "Bearer ab/cd+ef=")];
+        assert_eq!(masked("https://a.test/", &token, r"ab\/cd+ef= or ?t=ab%2Fcd%2Bef%3D"), "*** or ?t=***");
     }
 
     #[test]

@@ -8,8 +8,11 @@
 
 mod client;
 mod connect;
+mod credentials;
 mod diagnosis;
 mod echoed_secrets;
+mod endpoint;
+mod oauth2;
 mod pool;
 mod relay;
 mod response;
@@ -29,9 +32,10 @@ use tokio::time::Instant;
 
 use super::compose::target;
 use super::{Accepted, BoxError, Destination, Dialer, Failure, Kind, Message, headers, left};
-use crate::config::{self, ForwardSettings};
-use client::Client;
+use crate::config::{self, ForwardSettings, Permanent};
+pub(super) use credentials::Credentials;
 use echoed_secrets::MaskedSecrets;
+pub(super) use endpoint::{Endpoint, Wording, quoted, short_body};
 use response::Excerpt;
 
 pub(super) const KIND: Kind = Kind {
@@ -53,17 +57,16 @@ const EXPLAIN: Duration = Duration::from_secs(5);
 
 struct Http {
     forward: Arc<ForwardSettings>,
-    client: Client,
+    endpoint: Endpoint,
+    credentials: Credentials,
 }
 
 fn open(forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Result<Box<dyn Destination>, BoxError> {
-    let to =
-        forward.to.as_str().parse().map_err(|_| "`to` is not a URL: use one such as `http://127.0.0.1:3000/hooks`")?;
-    let client = Client::new(&to, &forward.connection, dialer).map_err(|_| {
-        "the HTTP client could not be set up: for https, are CA certificates installed? With `tls`, does the key belong to \
-         the certificate?"
-    })?;
-    Ok(Box::new(Http { forward: Arc::clone(forward), client }))
+    Ok(Box::new(Http {
+        forward: Arc::clone(forward),
+        endpoint: Endpoint::new(forward.to.clone(), forward.connection.clone(), &Wording::DESTINATION, dialer)?,
+        credentials: Credentials::of(forward, dialer)?,
+    }))
 }
 
 /// Reading a body may take at most half of the time that is left, so that the attempt does not time out after its
@@ -71,9 +74,9 @@ fn open(forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Result<Box<dyn 
 impl Destination for Http {
     fn send<'a>(&'a self, message: Message<'a>) -> BoxFuture<'a, Result<Accepted, Failure>> {
         Box::pin(async move {
-            let Message { key, headers, body, route, wants_answer, deadline, .. } = message;
+            let Message { key, mut headers, body, route, wants_answer, deadline, .. } = message;
             let (method, url) = (target::method(&self.forward, &route), target::url(&self.forward.to, key, &route));
-            let response = self.request(method, &url, &headers, body).await?;
+            let response = self.request(method, url, &mut headers, body, deadline).await?;
             self.read(response, &headers, wants_answer, deadline).await
         })
     }
@@ -85,7 +88,8 @@ impl Destination for Http {
             if let Ok(value) = HeaderValue::from_str(key) {
                 headers.insert("idempotency-key", value);
             }
-            let response = self.request(Method::GET, &config::with_key(lookup, key), &headers, Bytes::new()).await?;
+            let url = config::with_key(lookup, key);
+            let response = self.request(Method::GET, url, &mut headers, Bytes::new(), deadline).await?;
             if response.status() == StatusCode::NOT_FOUND {
                 return Ok(None);
             }
@@ -95,23 +99,17 @@ impl Destination for Http {
 }
 
 impl Http {
-    /// Sends one request to `url`, and waits for the head of the response.
+    /// Adds the credentials to `headers`, sends one request to `url`, and waits for the head of the response.
     async fn request(
         &self,
         method: Method,
-        url: &str,
-        headers: &HeaderMap,
+        mut url: String,
+        headers: &mut HeaderMap,
         body: Bytes,
+        deadline: Instant,
     ) -> Result<Response<Incoming>, Failure> {
-        let uri = url.parse().map_err(|_| {
-            Failure::Unsendable(
-                "the URL is too long or not valid, with the key and the script's path and query".to_owned(),
-            )
-        })?;
-        self.client.request(method, uri, headers.clone(), body).await.map_err(|error| {
-            let why = diagnosis::attempt_error(&error, &self.forward, &MaskedSecrets::of(&self.forward, headers));
-            if error.is_connect() { Failure::Unreachable(why) } else { Failure::Unanswered(why) }
-        })
+        self.credentials.add(&method, &mut url, headers, &body, deadline).await?;
+        self.endpoint.request(method, &url, headers.clone(), body, || MaskedSecrets::of(&self.forward, headers)).await
     }
 
     /// Decides the outcome by the response's status. The body of an error response is just quoted, without the secrets
@@ -128,10 +126,14 @@ impl Http {
         if !status.is_success() {
             let (head, body) = response.into_parts();
             let excerpt = excerpt(body, EXPLAIN.min(limit)).await.without(&MaskedSecrets::of(&self.forward, sent));
-            let (to, permanent) = (&self.forward.to, &self.forward.permanent);
-            let refusal = response::refusal(status, &head.headers, to, &excerpt, permanent, Utc::now());
+            let advice = self.credentials.refused(status, &excerpt.text(), sent);
+            let permanent = if advice.is_some() { &Permanent::default() } else { &self.forward.permanent };
+            let mut refusal =
+                response::refusal(status, &head.headers, &self.forward.to, &excerpt, permanent, Utc::now());
+            refusal.why.extend(advice.map(|advice| format!("; {advice}")));
             return Err(Failure::Refused(refusal));
         }
+        self.credentials.accepted();
         let answer = if wants_answer {
             relay::answer(response, limit).await
         } else {

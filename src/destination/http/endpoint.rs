@@ -1,0 +1,99 @@
+//! A server that a forward calls over HTTP: its destination, or the one that hands out its tokens.
+
+use bytes::Bytes;
+use http::{HeaderMap, Method, Response};
+use http_body_util::{BodyExt, Limited};
+use hyper::body::Incoming;
+use reqwest::Url;
+
+use super::client::Client;
+use super::diagnosis;
+use super::echoed_secrets::MaskedSecrets;
+use super::response::{Excerpt, LONGEST_READ};
+use crate::config::Connection;
+use crate::destination::{BoxError, Dialer, Failure};
+
+/// The words in which errors about an endpoint differ.
+pub(in crate::destination) struct Wording {
+    /// The option that holds its URL.
+    pub(in crate::destination) url: &'static str,
+    /// How that URL begins if the endpoint uses TLS.
+    pub(in crate::destination) secure: &'static str,
+    /// The option that holds its certificates.
+    pub(in crate::destination) tls: &'static str,
+    /// More advice about a certificate that is not trusted.
+    pub(in crate::destination) public_authority: &'static str,
+    /// What it means that a request got no answer.
+    pub(in crate::destination) doubt: &'static str,
+}
+
+impl Wording {
+    pub(in crate::destination) const DESTINATION: Self = Self {
+        url: "to",
+        secure: "https://",
+        tls: "tls",
+        public_authority: "",
+        doubt: "; whether the destination handled it is not known",
+    };
+}
+
+pub(in crate::destination) struct Endpoint {
+    pub(in crate::destination) url: Url,
+    pub(super) connection: Connection,
+    pub(super) wording: &'static Wording,
+    client: Client,
+}
+
+impl Endpoint {
+    /// Opens no connection yet.
+    pub(in crate::destination) fn new(
+        url: Url,
+        connection: Connection,
+        wording: &'static Wording,
+        dialer: &Dialer,
+    ) -> Result<Self, BoxError> {
+        let Wording { url: option, tls, .. } = wording;
+        let uri = (url.as_str().parse())
+            .map_err(|_| format!("`{option}` is not a URL: use one such as `http://127.0.0.1:3000/hooks`"))?;
+        let client = Client::new(&uri, &connection, dialer).map_err(|_| {
+            format!(
+                "the HTTP client could not be set up: for https, are CA certificates installed? With `{tls}`, does the \
+                 key belong to the certificate?"
+            )
+        })?;
+        Ok(Self { url, connection, wording, client })
+    }
+
+    /// Sends one request to `url`, which is on this server, and waits for the head of the response.
+    pub(in crate::destination) async fn request(
+        &self,
+        method: Method,
+        url: &str,
+        headers: HeaderMap,
+        body: Bytes,
+        secrets: impl FnOnce() -> MaskedSecrets,
+    ) -> Result<Response<Incoming>, Failure> {
+        let uri = url.parse().map_err(|_| invalid_url())?;
+        self.client.request(method, uri, headers, body).await.map_err(|error| {
+            let why = diagnosis::attempt_error(&error, self, &secrets());
+            if error.is_connect() { Failure::Unreachable(why) } else { Failure::Unanswered(why) }
+        })
+    }
+}
+
+pub(super) fn invalid_url() -> Failure {
+    Failure::Unsendable("the URL is too long or not valid, with the key and the script's path and query".to_owned())
+}
+
+/// Reads a body that should be short. It is empty if it is not, or if it breaks off.
+pub(in crate::destination) async fn short_body(body: Incoming) -> Bytes {
+    Limited::new(body, LONGEST_READ).collect().await.map(|all| all.to_bytes()).unwrap_or_default()
+}
+
+/// What a server said, as one short line without the secrets.
+pub(in crate::destination) fn quoted(said: &[u8], secrets: &MaskedSecrets) -> String {
+    let mut excerpt = Excerpt::default();
+    let _ = excerpt.take(said);
+    excerpt.end();
+    excerpt.without(secrets).text()
+}
