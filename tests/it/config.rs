@@ -3,6 +3,7 @@
 
 mod buckets;
 mod contradictions;
+mod credentials;
 mod default_file;
 mod forwards;
 mod providers;

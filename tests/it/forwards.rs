@@ -1,9 +1,11 @@
 //! Tests the network behaviour of forwards: connecting, resending requests, and handling faulty destinations.
 
 mod authentication;
+mod aws;
 mod early;
 mod many;
 mod moves;
+mod oauth2;
 mod passed_on;
 mod proxies;
 mod resends;

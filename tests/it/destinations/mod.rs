@@ -5,6 +5,8 @@ mod conformance;
 mod http;
 mod line;
 mod nats;
+#[cfg(feature = "sqs")]
+mod sqs;
 mod stage;
 
 use std::collections::BTreeMap;

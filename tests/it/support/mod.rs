@@ -1,5 +1,6 @@
 //! Helpers for all tests.
 
+pub(crate) mod aws;
 pub(crate) mod batch;
 pub(crate) mod destination;
 pub(crate) mod eventually;
@@ -9,6 +10,7 @@ pub(crate) mod log;
 pub(crate) mod lost_answer;
 pub(crate) mod metric;
 pub(crate) mod moving;
+pub(crate) mod one_forward;
 pub(crate) mod pgbouncer;
 pub(crate) mod postgres;
 pub(crate) mod process;
@@ -17,6 +19,7 @@ pub(crate) mod puppet;
 pub(crate) mod rows;
 #[allow(dead_code, unused_imports, reason = "the tests of `src/bucket` use more of it")]
 pub(crate) mod s3;
+pub(crate) mod scripted;
 #[path = "../../chaos/database.rs"]
 #[allow(dead_code, reason = "the soak does more to it")]
 pub(crate) mod server;
