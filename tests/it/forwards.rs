@@ -11,7 +11,7 @@ mod proxies;
 mod resends;
 mod slow;
 mod statuses;
-mod tls;
+pub(crate) mod tls;
 mod troubles;
 mod wire;
 

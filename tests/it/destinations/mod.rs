@@ -3,6 +3,8 @@
 
 mod conformance;
 mod http;
+#[cfg(feature = "kafka")]
+mod kafka;
 mod line;
 mod nats;
 #[cfg(feature = "sqs")]

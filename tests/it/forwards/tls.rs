@@ -20,10 +20,10 @@ use crate::support::gateway::{Signed, start};
 use crate::support::work::{attempts, database_with_effects, number, tried};
 
 /// A certificate authority of the test's own.
-pub(super) struct Authority(CertifiedIssuer<'static, KeyPair>);
+pub(crate) struct Authority(CertifiedIssuer<'static, KeyPair>);
 
 impl Authority {
-    pub(super) fn new(name: &str) -> Self {
+    pub(crate) fn new(name: &str) -> Self {
         let mut params = CertificateParams::new(Vec::new()).expect("parameters");
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -31,12 +31,12 @@ impl Authority {
         Self(CertifiedIssuer::self_signed(params, key).expect("a certificate"))
     }
 
-    pub(super) fn pem(&self) -> String {
+    pub(crate) fn pem(&self) -> String {
         self.0.pem()
     }
 
     /// Issues a certificate for 127.0.0.1, for servers or for clients, and its key.
-    fn issue(&self, usage: ExtendedKeyUsagePurpose) -> (rcgen::Certificate, KeyPair) {
+    pub(crate) fn issue(&self, usage: ExtendedKeyUsagePurpose) -> (rcgen::Certificate, KeyPair) {
         let mut params = CertificateParams::new(vec!["127.0.0.1".to_owned()]).expect("parameters");
         params.extended_key_usages = vec![usage];
         let key = KeyPair::generate().expect("a key");
@@ -86,7 +86,7 @@ async fn destination(authority: &Authority) -> (String, Arc<Mutex<Vec<Version>>>
 
 /// Writes three files to `folder`: the CA certificate of `trusted`, and a client certificate and key issued by
 /// `authority`. Returns TOML for a forward's `tls` settings, as the pair (CA setting, client settings).
-fn write(folder: &Path, authority: &Authority, trusted: &Authority) -> (String, String) {
+pub(crate) fn write(folder: &Path, authority: &Authority, trusted: &Authority) -> (String, String) {
     let (certificate, key) = authority.issue(ExtendedKeyUsagePurpose::ClientAuth);
     let file = |name: &str, pem: String| {
         let path = folder.join(name);

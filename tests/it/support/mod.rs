@@ -5,6 +5,8 @@ pub(crate) mod batch;
 pub(crate) mod destination;
 pub(crate) mod eventually;
 pub(crate) mod gateway;
+#[cfg(feature = "kafka")]
+pub(crate) mod kafka;
 pub(crate) mod key_host;
 pub(crate) mod log;
 pub(crate) mod lost_answer;

@@ -302,3 +302,43 @@ impl Request for Produce<'_> {
 fn milliseconds(count: i64) -> Option<Duration> {
     u64::try_from(count).ok().filter(|count| *count > 0).map(Duration::from_millis)
 }
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn read_in_every_version<R: Request>(bytes: &[u8]) {
+        for version in R::VERSIONS {
+            R::read(&mut Reader(bytes), version);
+        }
+    }
+
+    proptest! {
+        /// Most bytes are 0 or 1, because random lengths would end the reading at once.
+        #[test]
+        fn no_response_panics(bytes in vec(prop_oneof![12 => Just(0_u8), 3 => Just(1_u8), 1 => Just(255_u8), 1 => any::<u8>()], 0..200)) {
+            read_in_every_version::<ApiVersions>(&bytes);
+            read_in_every_version::<SaslHandshake>(&bytes);
+            read_in_every_version::<SaslAuthenticate<'_>>(&bytes);
+            read_in_every_version::<Metadata<'_>>(&bytes);
+            read_in_every_version::<DescribeLimit<'_>>(&bytes);
+            read_in_every_version::<Produce<'_>>(&bytes);
+        }
+    }
+
+    #[test]
+    fn each_version_of_a_confirmation_is_read_and_no_part_of_one() {
+        for (version, middle) in [(3, &[0; 8][..]), (5, &[0; 16]), (8, &[0; 22])] {
+            let start = [0, 0, 0, 9, 0, 0, 0, 1, 0, 1, b't', 0, 0, 0, 1, 0, 0, 0, 2, 0, 6, 0, 0, 0, 0, 0, 0, 0, 0];
+            let whole = [&start[..], middle, &[0, 0, 0, 50]].concat();
+            let Produced { verdicts, throttle } = response::<Produce<'_>>(&whole, version, 9).unwrap();
+            let Verdict { error, is_appended, .. } = verdicts["t"][&2];
+            assert_eq!((error, is_appended, throttle), (6, true, Some(Duration::from_millis(50))));
+            assert!(response::<Produce<'_>>(&whole, version, 10).is_none(), "the answer to another request");
+            assert!((0..whole.len()).all(|end| response::<Produce<'_>>(&whole[..end], version, 9).is_none()));
+        }
+    }
+}
