@@ -63,7 +63,7 @@ pub use duration::{parse as parse_duration, show as show_duration};
 pub(crate) use forward::oauth2::{ClientAuth, OAuth2Settings};
 #[cfg(feature = "kafka")]
 pub(crate) use forward::sasl::Sasl;
-pub(crate) use forward::script::{ScriptEnv, ScriptLimits, ScriptSource, URI_COMPONENT};
+pub(crate) use forward::script::{ScriptEnv, ScriptLimits, ScriptSource};
 pub(crate) use forward::{
     AllRules, Form, ForwardSettings, Login, Rules, has_credentials, http_url, is_of_a_hop, is_ours, with_key,
     written_out,

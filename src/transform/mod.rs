@@ -3,6 +3,13 @@
 //! The same [`Input`] always gives the same [`Output`]. A script has no I/O, sees nothing of earlier runs, and runs
 //! within its [`Limits`] on threads of its own. docs/reference/transformations.md describes what a script sees.
 
+#![cfg_attr(not(feature = "transform"), allow(dead_code, reason = "only the engine reads an event"))]
+
+#[cfg(feature = "transform")]
+mod engine;
+#[cfg(not(feature = "transform"))]
+mod no_engine;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,18 +19,26 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use sha2::{Digest, Sha256};
 
 use crate::config::{ScriptEnv, ScriptLimits, ScriptSource};
+#[cfg(feature = "transform")]
+use engine::Threads;
+#[cfg(not(feature = "transform"))]
+use no_engine::Threads;
 
 /// A compiled script. Its threads start when they are needed, and end when they are idle or the last clone is dropped.
 #[derive(Clone)]
 pub(crate) struct Script {
     digest: [u8; 32],
-    name: Arc<str>,
+    threads: Arc<Threads>,
 }
 
+/// The result of a run, and the lines that it logged.
+type Outcome = (Result<Option<Output>, ScriptError>, Vec<String>);
+
 impl Script {
-    /// Checks the syntax, runs the top level, and finds the function. Blocks for at most the time limit.
-    pub(crate) fn compile(source: &ScriptSource, _limits: Limits) -> Result<Self, ScriptError> {
-        Ok(Self { digest: Sha256::digest(&source.text).into(), name: source.name.as_str().into() })
+    /// Checks the syntax, runs the top level within the limits, and finds the function. It blocks meanwhile.
+    pub(crate) fn compile(source: &ScriptSource, limits: Limits) -> Result<Self, ScriptError> {
+        let threads = Arc::new(Threads::compile(source, limits)?);
+        Ok(Self { digest: Sha256::digest(&source.text).into(), threads })
     }
 
     /// The SHA-256 of the script's text.
@@ -33,15 +48,12 @@ impl Script {
 
     /// Calls the function. `None` if it skips the event.
     pub(crate) async fn run(&self, input: Input) -> Result<Option<Output>, ScriptError> {
-        self.run_logged(input).await.0
+        self.threads.run(input, false).await.0
     }
 
     /// Like [`Self::run`], and returns the first lines that the script wrote to `console`, without secrets.
-    pub(crate) async fn run_logged(&self, _input: Input) -> (Result<Option<Output>, ScriptError>, Vec<String>) {
-        (
-            Err(ScriptError { text: format!("{}: this build runs no scripts", self.name), is_transient: true }),
-            Vec::new(),
-        )
+    pub(crate) async fn run_logged(&self, input: Input) -> Outcome {
+        self.threads.run(input, true).await
     }
 }
 

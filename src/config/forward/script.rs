@@ -108,7 +108,7 @@ impl ScriptEnv {
 }
 
 /// What JavaScript's `encodeURIComponent` encodes.
-pub(crate) const URI_COMPONENT: &percent_encoding::AsciiSet = &NON_ALPHANUMERIC
+const URI_COMPONENT: &percent_encoding::AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')
     .remove(b'_')
     .remove(b'.')

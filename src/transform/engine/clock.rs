@@ -1,0 +1,55 @@
+//! Decides when a script has run for too long.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use rustix::time::{ClockId, clock_gettime};
+
+/// The processor time and the steps of one run. The engine asks it after every 10,000 calls and jumps.
+pub(super) struct Clock {
+    limit: Duration,
+    /// `None` while hookgate's own JavaScript is loaded.
+    deadline: Cell<Option<Duration>>,
+    is_over: Cell<bool>,
+    ticks: Cell<u64>,
+    most_ticks: Cell<u64>,
+}
+
+impl Clock {
+    pub(super) fn new(limit: Duration) -> Self {
+        Self { limit, deadline: None.into(), is_over: false.into(), ticks: 0.into(), most_ticks: u64::MAX.into() }
+    }
+
+    pub(super) fn start(&self) {
+        self.deadline.set(Some(thread_time().saturating_add(self.limit)));
+        self.is_over.set(false);
+        self.ticks.set(0);
+    }
+
+    /// Whether the script must stop.
+    pub(super) fn tick(&self) -> bool {
+        self.ticks.set(self.ticks.get() + 1);
+        if self.deadline.get().is_some_and(|deadline| thread_time() > deadline) {
+            self.is_over.set(true);
+        }
+        self.is_over() || self.ticks.get() > self.most_ticks.get()
+    }
+
+    pub(super) fn is_over(&self) -> bool {
+        self.is_over.get()
+    }
+
+    /// Runs `again`, and stops it once it has taken many times the steps that were taken so far. Unlike time, steps are
+    /// the same in every attempt.
+    pub(super) fn in_proportion<T>(&self, again: impl FnOnce() -> T) -> T {
+        self.most_ticks.set(self.ticks.get() * 10 + 10);
+        let result = again();
+        self.most_ticks.set(u64::MAX);
+        result
+    }
+}
+
+/// The processor time that this thread has used. It stands still while the thread waits for a processor.
+fn thread_time() -> Duration {
+    clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
+}

@@ -1,0 +1,53 @@
+// Freezes all that a script can reach without creating it, so that one context can serve many events.
+
+export function freezeAll() {
+  // These are setters with a state inside the engine, which freezing would not stop.
+  Object.defineProperty(Error, 'stackTraceLimit', { value: Error.stackTraceLimit });
+  Object.defineProperty(Error, 'prepareStackTrace', { value: undefined });
+  const open = [globalThis, ...unnamed()];
+  for (const { prototype } of [Object, Function, Error, TypeError, RangeError, SyntaxError]) {
+    open.push(...allowOverriding(prototype));
+  }
+  const frozen = new Set();
+  while (open.length > 0) {
+    const object = open.pop();
+    if (Object(object) !== object || frozen.has(object)) continue;
+    frozen.add(Object.freeze(object));
+    open.push(Object.getPrototypeOf(object));
+    for (const key of Reflect.ownKeys(object)) {
+      const property = Object.getOwnPropertyDescriptor(object, key);
+      open.push(property?.value, property?.get, property?.set);
+    }
+  }
+}
+
+/**
+ * A value of each kind whose prototype no global leads to.
+ * @returns {any[]}
+ */
+function unnamed() {
+  const { Iterator } = /** @type {any} */ (globalThis);
+  const iterators = [[], '', new Map(), new Set()].map(iterable => iterable[Symbol.iterator]());
+  const helpers = [Iterator.from([]).drop(0), Iterator.from({ next() {} })];
+  const combined = ['concat', 'zip', 'zipKeyed'].map(name => Iterator[name]?.([]));
+  return [...iterators, ...helpers, ...combined, ''.matchAll(/./g), function* () {}, async function* () {}, async () => {}];
+}
+
+/**
+ * If a prototype is frozen, `copy.constructor = …` or `error.name = …` fails in all that inherits from it. With a setter
+ * in the property's place, it works as usual. Returns the properties' values.
+ * @param {object} prototype
+ */
+function allowOverriding(prototype) {
+  const properties = Object.entries(Object.getOwnPropertyDescriptors(prototype)).filter(([, it]) => it.writable);
+  return properties.map(([name, { value }]) => {
+    Object.defineProperty(prototype, name, {
+      get: () => value,
+      set(own) {
+        if (this === prototype) throw new TypeError(`'${name}' is read-only`);
+        Object.defineProperty(this, name, { value: own, writable: true, enumerable: true, configurable: true });
+      },
+    });
+    return value;
+  });
+}

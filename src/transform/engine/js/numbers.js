@@ -1,0 +1,177 @@
+// Keeps the digits of numbers that a script does not touch.
+//
+// An integer beyond 2^53 becomes a BigInt, which keeps its digits by itself. Any other number that JavaScript would write
+// differently, such as 1.10 or 1e400, is *odd*. It must stay a plain number, or `===`, `typeof` and `if` would go wrong.
+// But a plain number does not tell where it came from. So the script runs a second time, with a marker in the place of
+// each odd number. That run's result, the *twin*, only says how the numbers of the first result are spelled.
+
+import { define } from './globals.js';
+
+const { parse, stringify, rawJSON, isRawJSON } = JSON;
+const NUMBER = /-?\d+(?:\.\d+)?(?:e[+-]?\d+)?/gi;
+// Converting a longer one would take too long.
+const INTEGER = /^-?\d{1,1000}$/;
+
+/** Whether big integers are plain numbers too, because the script computes with them. */
+let isRounding = false;
+let isMarking = false;
+/**
+ * The odd numbers, for the parts of a result in which the twin differs. `places` has them by object and key. `values`
+ * has those that no script is likely to make up, with `null` for a value that has two spellings.
+ * @type {{ places: WeakMap<object, Map<string, string>>, values: Map<number, string | null> } | undefined}
+ */
+let odd;
+
+/** @param {import('./host').Host} host */
+export function installNumbers(host) {
+  define(BigInt.prototype, {
+    toJSON() {
+      return rawJSON(String(this));
+    },
+  });
+  /** @type {(text: unknown, reviver?: (key: string, value: unknown, context: unknown) => unknown) => any} */
+  const read = (text, reviver) => {
+    const json = String(text);
+    if (!host.hasOddNumber(json)) return parse(json, /** @type {any} */ (reviver));
+    if (typeof reviver !== 'function') return parse(json, /** @type {any} */ (revive));
+    /** @type {(this: object, key: string, value: unknown, context: { source: string }) => unknown} */
+    const both = function (key, value, context) {
+      return reviver.call(this, key, revive.call(this, key, value, context), context);
+    };
+    return parse(json, /** @type {any} */ (both));
+  };
+  define(JSON, { parse: read });
+  return read;
+}
+
+/** @param {boolean} rounds */
+export function resetNumbers(rounds) {
+  isRounding = rounds;
+  isMarking = false;
+  odd = undefined;
+}
+
+export function startMarking() {
+  isMarking = true;
+}
+
+export function hasOddNumbers() {
+  return odd !== undefined;
+}
+
+/**
+ * @this {object}
+ * @param {string} key
+ * @param {unknown} value
+ * @param {{ source?: string }} context
+ */
+function revive(key, value, context) {
+  if (typeof value !== 'number') return value;
+  const text = context.source ?? String(value);
+  const isWhole = Number.isSafeInteger(value);
+  const isBig = !isWhole && INTEGER.test(text);
+  if (isBig && !isRounding) return BigInt(text);
+  if (!isBig && String(value) === text) return value;
+  if (isMarking) return marker(value, text);
+  odd ??= { places: new WeakMap(), values: new Map() };
+  odd.places.set(this, (odd.places.get(this) ?? new Map()).set(key, text));
+  if (isWhole) return value;
+  const other = odd.values.get(value);
+  const isUnique = other === undefined || other === text;
+  if (!isUnique && (isBig || INTEGER.test(other ?? ''))) {
+    throw new TypeError(
+      'the script mixes a BigInt with a number, and rounding would make two integers of this event equal: ' +
+        'write 1n in place of 1, or Number(value)',
+    );
+  }
+  odd.values.set(value, isUnique ? text : null);
+  return value;
+}
+
+/** @typedef {{ value: number, text: string }} Marker */
+
+/** @type {ThisType<Marker> & Record<string | symbol, (argument: any) => unknown>} */
+const MARKER = {
+  [Symbol.toPrimitive](hint) {
+    return hint === 'string' ? this.text : this.value;
+  },
+  toString(radix) {
+    return radix === undefined ? this.text : this.value.toString(radix);
+  },
+  toJSON() {
+    return rawJSON(this.text);
+  },
+};
+for (const name of /** @type {const} */ (['valueOf', 'toFixed', 'toPrecision', 'toExponential', 'toLocaleString'])) {
+  /** @type {(this: Marker, argument: any) => unknown} */
+  MARKER[name] = function (argument) {
+    return this.value[name](argument);
+  };
+}
+
+/**
+ * A marker is a function, so that a script which walks through all objects copies it as it copies a number.
+ * @param {number} value
+ * @param {string} text
+ */
+function marker(value, text) {
+  return Object.setPrototypeOf(Object.assign(() => {}, { value, text }), MARKER);
+}
+
+/**
+ * Writes a part of a result as JSON.
+ * @param {unknown} root
+ * @param {unknown} rootTwin The same part of the twin.
+ * @param {boolean} [asText] Writes numbers as strings.
+ * @returns {string | undefined}
+ */
+export function write(root, rootTwin, asText) {
+  if (!odd && !asText) return stringify(root);
+  const twins = new Map();
+  return stringify(root, function (key, value) {
+    const twin = twins.size === 0 ? rootTwin : twins.get(this)?.[key];
+    if (typeof value === 'number') {
+      const text = spelling(value, twin, this, key);
+      return asText ? (text ?? String(value)) : text ? rawJSON(text) : value;
+    }
+    if (typeof value === 'string') return respelled(value, twin);
+    if (asText && isRawJSON(value)) return value.rawJSON;
+    if (typeof value === 'object') twins.set(value, twin);
+    return value;
+  });
+}
+
+/**
+ * How the event spelled a number of the result, if it is an odd one.
+ * @param {number} value
+ * @param {any} twin
+ * @param {object} holder
+ * @param {string} key
+ */
+function spelling(value, twin, holder, key) {
+  if (typeof twin === 'function' && Object.is(twin.value, value)) return /** @type {Marker} */ (twin).text;
+  if (Object.is(twin, value)) return undefined;
+  const text = odd?.places.get(holder)?.get(key);
+  return text && Object.is(Number(text), value) ? text : odd?.values.get(value);
+}
+
+/**
+ * A string of the result, with the numbers in it as the event spelled them.
+ * @param {string} text
+ * @param {unknown} twin
+ */
+export function respelled(text, twin) {
+  if (typeof twin === 'string' && twin !== text) {
+    // A number that is too large is `Infinity` in a template, and `null` in JSON.
+    for (const format of [String, stringify]) {
+      const [first, second] = [text, twin].map(it => it.replace(NUMBER, number => format(Number(number))));
+      if (first === second) text = twin;
+    }
+  }
+  if (!isRounding) return text;
+  // `'#' + id` rounds in both runs.
+  return text.replace(/\d{16,}/g, digits => {
+    const value = Number(digits);
+    return (String(value) === digits && (odd?.values.get(value) ?? odd?.values.get(-value)?.slice(1))) || digits;
+  });
+}
