@@ -16,7 +16,7 @@ create table hookgate.scripts (
 -- No foreign key: it would cost every result a lock.
 alter table hookgate.attempts
   add column script uuid,                        -- in `scripts`
-  add column sent uuid,                          -- a digest of the script's result; nil: it skipped the event; null: it gave none
+  add column sent uuid,                          -- a digest of the script's result, if it gave one
   add column output text;                        -- the end of what a command printed, sealed like `error`
 
 -- A day that expiry has detached must fit if it is attached again.

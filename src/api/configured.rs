@@ -33,6 +33,8 @@ pub(crate) struct Leads {
     pub(crate) to: String,
     /// Where within the server, such as `topic hooks`.
     pub(crate) place: Option<String>,
+    /// The name of the forward's script.
+    pub(crate) transform: Option<String>,
 }
 
 impl Leads {
@@ -40,7 +42,8 @@ impl Leads {
         let first = forward.shown_to();
         let servers: Vec<String> = [&first].into_iter().chain(forward.servers().iter().skip(1)).map(plain).collect();
         let places: Vec<String> = forward.places().map(|(option, value)| format!("{option} {value}")).collect();
-        Self { to: servers.join(","), place: (!places.is_empty()).then(|| places.join(", ")) }
+        let transform = forward.transform.as_ref().map(|script| script.name.clone());
+        Self { to: servers.join(","), place: (!places.is_empty()).then(|| places.join(", ")), transform }
     }
 }
 

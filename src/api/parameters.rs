@@ -32,6 +32,7 @@ enum Form {
     Bound,
     Time,
     Limit,
+    Index,
 }
 
 pub(crate) const LIMIT: Parameter =
@@ -61,6 +62,11 @@ impl Parameter {
         Self { name, says, form: Form::Time }
     }
 
+    /// A whole number from 0.
+    pub(crate) const fn index(name: &'static str, says: &'static str) -> Self {
+        Self { name, says, form: Form::Index }
+    }
+
     /// Returns the JSON schema of the parameter's value.
     pub(crate) fn schema(&self) -> Value {
         match self.form {
@@ -68,6 +74,7 @@ impl Parameter {
             Form::Words(words) => json!({"type": "string", "enum": words}),
             Form::Bound => json!({"type": "string", "anyOf": [{"format": "date-time"}, {"format": "uuid"}]}),
             Form::Time => json!({"type": "string", "format": "date-time"}),
+            Form::Index => json!({"type": "integer", "minimum": 0, "maximum": i32::MAX}),
             Form::Limit => json!({"type": "integer", "minimum": 1, "maximum": LONGEST_PAGE, "default": PAGE}),
         }
     }
@@ -123,6 +130,11 @@ impl Parameters {
             Ok(limit) if (1..=LONGEST_PAGE).contains(&limit) => Ok(limit),
             _ => Err(ApiError::Invalid(format!("limit must be a whole number from 1 to {LONGEST_PAGE}"))),
         }
+    }
+
+    pub(crate) fn index(&self, name: &str) -> Result<Option<i32>, ApiError> {
+        let wrong = || ApiError::Invalid(format!("{name} must be a whole number from 0 to {}", i32::MAX));
+        self.get(name).map(|text| i32::from_str(text).ok().filter(|n| *n >= 0).ok_or_else(wrong)).transpose()
     }
 
     /// The value of a parameter that has a fixed list of allowed values. Any other value is an error.

@@ -14,7 +14,6 @@ use uuid::Uuid;
 
 use crate::headers;
 use crate::sealing::{OVERHEAD, sealed_text};
-use crate::store::scripts::SKIPPED;
 use crate::store::search::Stamp;
 
 /// A delivery with its history. The `Debug` output omits the content.
@@ -208,8 +207,7 @@ impl Record {
             event.remove("key");
         }
         for attempt in &mut self.attempts {
-            (attempt.error, attempt.output) = (None, None);
-            attempt.sent.take_if(|sent| *sent != SKIPPED);
+            (attempt.error, attempt.output, attempt.sent) = (None, None, None);
         }
         for job in &mut self.dead {
             (job.error, job.lane_label) = (None, None);

@@ -7,7 +7,7 @@ use super::payload::Payload;
 use crate::handler::envelope::Envelope;
 use crate::handler::{Delivery, Handler, HandlerError, HandlerKind};
 use crate::headers;
-use crate::registry::RequestParts;
+use crate::registry::{Placement, RequestParts};
 use crate::store::batch_events;
 use crate::store::deliveries::Stored;
 use crate::store::jobs::Job;
@@ -26,6 +26,11 @@ pub(super) fn for_handler(payload: Payload, job: &Job, handler: &Handler) -> Res
 }
 
 pub(crate) fn delivery(stored: Stored, job: &Job, handler: &Handler) -> Delivery {
+    placed_delivery(stored, job, handler.placement.as_ref())
+}
+
+/// Like [`delivery`], for a handler of which only the locations of ordering keys and versions are known.
+pub(crate) fn placed_delivery(stored: Stored, job: &Job, placement: Option<&Placement>) -> Delivery {
     let origin = origins::of_job(&stored, job);
     let envelope = Envelope::of(&stored);
     // If the request was a batch, the delivery's columns describe only its first event. In that case, the id, type,
@@ -41,7 +46,7 @@ pub(crate) fn delivery(stored: Stored, job: &Job, handler: &Handler) -> Delivery
         element = event.pointer;
         indexes = job.elements.clone().unwrap_or_else(|| vec![job.event]);
     }
-    if let Some(placement) = &handler.placement {
+    if let Some(placement) = placement {
         let received = RequestParts {
             method: &stored.method,
             target: &stored.target,

@@ -24,6 +24,7 @@ mod message;
 mod nats;
 mod pace;
 mod rabbitmq;
+pub(crate) mod recorded;
 mod redis;
 mod retry_safety;
 #[cfg(any(feature = "rabbitmq", feature = "redis"))]

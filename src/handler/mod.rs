@@ -30,7 +30,7 @@ mod validation;
 pub use crate::config::{OnFailure, Order};
 pub use compensation::{Compensation, compensation};
 pub use context::Context;
-pub(crate) use context::{ContextParts, Printed};
+pub(crate) use context::{ContextParts, Printed, downstream_key};
 pub use definition::Handler;
 pub(crate) use definition::{Approval, HandlerKind};
 pub use delivery::Delivery;

@@ -130,9 +130,8 @@ pub(crate) async fn recorded(
 pub(crate) async fn erase(conn: &mut PgConnection, ids: &[Uuid], lanes: &[LaneKey]) -> sqlx::Result<()> {
     let query = "\
          with attempt as (
-             -- A digest would let anybody test a guess at the content. The nil digest only says that the event was skipped.
-             update hookgate.attempts
-                set error = null, output = null, sent = case when sent = '00000000-0000-0000-0000-000000000000' then sent end
+             -- A digest would let anybody test a guess at the content.
+             update hookgate.attempts set error = null, output = null, sent = null
               where delivery = any($1) and num_nonnulls(error, output, sent) > 0
          ), answer as (
              update hookgate.answers set headers = '', body = '', data_key = null where delivery = any($1)

@@ -26,12 +26,9 @@ pub(crate) struct ScriptRow {
 #[derive(Debug, Clone)]
 pub(crate) struct Transformed {
     pub(crate) script: Arc<ScriptRow>,
-    /// A digest of the script's result, or [`SKIPPED`]. `None` if the script failed or did not run.
+    /// A digest of the script's result. `None` if the script failed, skipped the event or did not run.
     pub(crate) sent: Option<Uuid>,
 }
-
-/// Stands for the result of a script that skipped its event.
-pub(crate) const SKIPPED: Uuid = Uuid::nil();
 
 impl ScriptRow {
     pub(crate) fn new(definition: String) -> Self {

@@ -88,7 +88,7 @@ impl Context {
 }
 
 /// Derives the idempotency key. The run and attempt numbers are left out, so retries and replays get the same key.
-pub(in crate::handler) fn downstream_key(delivery: &Delivery, handler: &str, intent: u32) -> Uuid {
+pub(crate) fn downstream_key(delivery: &Delivery, handler: &str, intent: u32) -> Uuid {
     match delivery.origin {
         Some(origin) => keys::of_work(origin, handler, intent),
         None => keys::of_job(delivery.id, delivery.event, handler, intent),

@@ -24,7 +24,7 @@ use crate::breaker::Breakers;
 use crate::store::scripts::Transformed;
 use crate::store::{JobKey, Token};
 use crate::telemetry::traces::SpanContext;
-pub(super) use calls::downstream_key;
+pub(crate) use calls::downstream_key;
 pub(crate) use printed::Printed;
 pub(crate) use response::result;
 

@@ -29,6 +29,7 @@ states! {
         Dead = "dead",
         Done = "done",
         Filtered = "filtered",
+        Skipped = "skipped",
         // A job that left the queue in another way has the outcome of its last attempt.
         Failed = "failed",
         Permanent = "permanent",
@@ -45,6 +46,7 @@ states! {
 states! {
     enum AttemptOutcome {
         Ok = "ok",
+        Skipped = "skipped",
         Failed = "failed",
         Permanent = "permanent",
         Timeout = "timeout",
@@ -164,7 +166,7 @@ pub(crate) struct Job {
     /// The run number: 0 for the original job, and higher for a rerun by a replay.
     pub(crate) run: i32,
     /// `ready`, `running`, `waiting`, `held` (waiting for approval), `dead`, `done`, `filtered` (the event did not meet
-    /// the handler's conditions), or the outcome of the job's last attempt.
+    /// the handler's conditions), `skipped` (by the forward's script), or the outcome of the job's last attempt.
     pub(crate) state: JobState,
     /// How many times the job has been attempted.
     pub(crate) attempt: i32,
@@ -202,6 +204,10 @@ pub(crate) struct Attempt {
     /// The HTTP status that a forward received.
     pub(crate) status: Option<i16>,
     pub(crate) error: Option<String>,
+    /// The end of what a local command printed, and a script's `console`.
+    pub(crate) output: Option<String>,
+    /// Identifies the forward's script as it was then. `/deliveries/{id}/sent` shows its result.
+    pub(crate) script: Option<Uuid>,
     pub(crate) started_at: Stamp,
     pub(crate) ended_at: Stamp,
     pub(crate) worker: Option<Uuid>,

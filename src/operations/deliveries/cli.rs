@@ -8,6 +8,7 @@ use serde_json::json;
 
 use super::api::{Attempt, Delivery, DeliveryState, DeliverySummary, Job, LaneStop, Moment, Occurrence};
 use super::export::{self, Export};
+use super::sent;
 use crate::config::parse_duration;
 use crate::operations::sources::api::secret_name;
 use crate::terminal::client::refuse_unknown_source;
@@ -26,7 +27,7 @@ pub(super) enum Command {
     List(List),
     /// Write deliveries in full, one JSON value per line
     Export(Export),
-    /// Show a delivery with its jobs, attempts and history
+    /// Show a delivery with its jobs, attempts and history, what forwards sent and what commands printed
     Show {
         /// The delivery's id, or the provider's id of the event
         id: Id,
@@ -236,10 +237,14 @@ async fn show(invocation: &Invocation, client: &Client, id: &Id) -> Result<Exit,
         screen.line(format!("\n{title}"));
         screen.table(&table);
     }
+    let sent = sent::cli::fetch(client, id).await?;
+    sent::cli::print(screen, &delivery, sent.as_deref());
     for advice in delivery.jobs.iter().filter_map(Job::advice).collect::<BTreeSet<_>>() {
         screen.line(format!("\n{advice}"));
     }
-    screen.value(&delivery);
+    let mut whole = json!(delivery);
+    whole["sent"] = json!(sent);
+    screen.value(&whole);
     Ok(Exit::Done)
 }
 

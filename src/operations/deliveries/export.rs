@@ -18,9 +18,11 @@ use crate::terminal::{Api, Client, Exit, Failure, Invocation, archived_days, pri
 const TOGETHER: usize = 4;
 
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Each line is a delivery as `deliveries show --json` prints it, newest first, with its \
+#[command(
+    after_help = "Each line is a delivery as `deliveries show --json` prints it, newest first, without `sent` but with its \
                   whole body as `body.base64`. \
-                  Credentials and signatures are left out. An erased delivery has `erased_at` and no `body.base64`.")]
+                  Credentials and signatures are left out. An erased delivery has `erased_at` and no `body.base64`."
+)]
 pub(super) struct Export {
     #[command(flatten)]
     filters: Filters,

@@ -106,7 +106,10 @@ pub(super) async fn attempts(
 ) -> sqlx::Result<Vec<Attempt>> {
     let query = "\
          select h.name as handler, a.event, a.run, a.attempt, a.outcome, a.status, a.error, a.started_at, a.ended_at,
-                a.worker, a.seq, a.out_of_order, a.ambiguous
+                a.worker, a.seq, a.out_of_order, a.ambiguous, a.script,
+                -- An erasure by a former release leaves the output in its row.
+                case when (select d.erased_at from hookgate.deliveries d where d.id = $1 limit 1) is null
+                     then a.output end as output
            from hookgate.attempts a
            join hookgate.subscriptions u on u.id = a.subscription
            join hookgate.handlers h on h.id = u.handler
@@ -116,6 +119,7 @@ pub(super) async fn attempts(
     let mut attempts: Vec<Attempt> = sql!(query, delivery, limit).all(conn).await?;
     for one in &mut attempts {
         data_keys::open_text(&mut *conn, keys, delivery, &mut one.error).await;
+        data_keys::open_text(&mut *conn, keys, delivery, &mut one.output).await;
     }
     Ok(attempts)
 }

@@ -9,6 +9,7 @@ mod jobs_sql;
 mod routes;
 #[cfg(test)]
 pub(crate) mod samples;
+mod sent;
 pub(crate) mod sql;
 mod timeline;
 

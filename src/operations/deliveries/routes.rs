@@ -6,7 +6,7 @@ use super::api::{Attempt, Delivery, DeliveryState, DeliverySummary, Job};
 use super::body::Download;
 use super::contents::{self, BodyCondition};
 use super::sql::{self, Filter};
-use super::{DeliveryId, EXAMINED, NO_DELIVERY, ROWS, Range, jobs_sql, must_exist, page};
+use super::{DeliveryId, EXAMINED, NO_DELIVERY, ROWS, Range, jobs_sql, must_exist, page, sent};
 use crate::api::parameters::{AFTER, BEFORE, CURSOR, LIMIT, Parameter, Parameters, SOURCE};
 use crate::api::path::Path;
 use crate::api::{ApiError, Json, JsonResult, Operator, OperatorState, Page, Routes, cursor};
@@ -23,6 +23,7 @@ pub(super) fn table(routes: Routes) -> Routes {
         .get("/deliveries/{id}/body", "Sends the body as it was received", &[], body)
         .get("/deliveries/{id}/jobs", "Lists a delivery's jobs, at most 1,000", &[], jobs)
         .get("/deliveries/{id}/attempts", "Lists a delivery's attempts, newest first, at most 1,000", &[], attempts)
+        .get("/deliveries/{id}/sent", "Shows what the attempts of forwards sent, by running their scripts again", sent::PARAMETERS, sent::route)
         .get("/late-deliveries", "Lists deliveries that were recorded long after they were received, newest first", LATE, late)
         .get("/conflicts", "Lists deliveries that reused an id with another body, or were held back because of an earlier one",
              &[SOURCE, AFTER, BEFORE, LIMIT, CURSOR], conflicts)

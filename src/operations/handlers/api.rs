@@ -31,6 +31,9 @@ pub(crate) struct Handler {
     /// Where within its server a forward puts events, such as `topic hooks.{source}`. Missing if the URL says it all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) place: Option<String>,
+    /// The file of a forward's script, or `transform` if the script is in the configuration. Missing if there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) transform: Option<String>,
 }
 
 /// A handler, and how many workers run it.

@@ -52,7 +52,13 @@ async fn handlers(operator: OperatorState) -> JsonResult<Page<Handler>> {
     let settings = operator.settings();
     let handler = |row: DeclaredHandler| {
         let leads = settings.configured.destinations.get(&row.name);
-        Handler { to: leads.map(|leads| leads.to.clone()), place: leads.and_then(|leads| leads.place.clone()), row }
+        let transform = leads.and_then(|leads| leads.transform.clone());
+        Handler {
+            to: leads.map(|leads| leads.to.clone()),
+            place: leads.and_then(|leads| leads.place.clone()),
+            transform,
+            row,
+        }
     };
     let items = rows.into_iter().map(handler).collect();
     Ok(Json(Page { items, next: None }))
