@@ -12,6 +12,7 @@ const PLANS = {
   held: 'waits for a person, and stays so: decide on the page Held',
   done: 'is done, and stays so',
   filtered: 'is excluded by its conditions',
+  skipped: 'was skipped by its script',
 };
 
 export function replayButton(delivery) {
@@ -20,7 +21,7 @@ export function replayButton(delivery) {
 
 function ask({ id, jobs, unguarded }) {
   const latest = [...new Map(jobs.map((job) => [job.handler, job])).values()];
-  const finished = latest.filter(({ state }) => state === 'done' || state === 'filtered');
+  const finished = latest.filter(({ state }) => ['done', 'filtered', 'skipped'].includes(state));
   // If all jobs are finished, a replay without `force` would do nothing. So the dialog then always sends `force`.
   const isOver = latest.length > 0 && finished.length === latest.length;
   const plan = (state) => (isOver ? 'is finished, and runs again' : (PLANS[state] ?? `ended as ${state}`));

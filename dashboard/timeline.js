@@ -19,7 +19,7 @@ const WORDS = {
   replayed: ({ by, handlers }) => [`${by} replayed it for `, h('b', null, handlers.join(', '))],
   attempt_ended: ({ handler, attempt, outcome, status, times }) => [
     h('b', null, handler),
-    outcome === 'ok' ? ' was done' : ` ${outcome}`,
+    outcome === 'ok' ? ' was done' : outcome === 'skipped' ? ' skipped it' : ` ${outcome}`,
     times && ` ${times} times`,
     status && `, the answer was ${status}`,
     attempt > 1 && !times && `, attempt ${attempt}`,
@@ -61,7 +61,7 @@ function folded(moments) {
 
 function row(moment) {
   const { at, what, outcome } = moment;
-  const tone = outcome === 'ok' ? 'good' : outcome || what === 'dead' ? 'bad' : undefined;
+  const tone = outcome === 'ok' ? 'good' : (outcome && outcome !== 'skipped') || what === 'dead' ? 'bad' : undefined;
   const words = WORDS[what]?.(moment) ?? what.replaceAll('_', ' ');
   return h('li', { class: tone }, h('time', { datetime: at, title: exact(at) }, clock(at)), h('span', null, words));
 }

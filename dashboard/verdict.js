@@ -66,6 +66,8 @@ export function verdicts(delivery, { lanes, pauses, breakers }) {
       help: 'The handler’s conditions exclude this event.',
     });
   }
+  const isLatest = (job) => !jobs.some(({ handler, event, run }) => handler === job.handler && event === job.event && run > job.run);
+  const skipped = jobs.filter((job) => job.state === 'skipped' && isLatest(job));
   const done = jobs.filter((job) => job.state === 'done');
   if (found.length === 0 && done.length > 0) {
     found.push({
@@ -73,6 +75,13 @@ export function verdicts(delivery, { lanes, pauses, breakers }) {
       title: ['Handled by ', h('b', null, names(done))],
       help:
         done.some((job) => job.out_of_order) && `It ran late: later events of ${delivery.ordering_key} may have run before it.`,
+    });
+  }
+  if (skipped.length > 0) {
+    found.push({
+      tone: '',
+      title: [h('b', null, names(skipped)), delivery.events > 1 ? ' skipped events of it' : ' skipped it'],
+      help: 'The forward’s script returned null, so that was not sent.',
     });
   }
   return found;

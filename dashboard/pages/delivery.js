@@ -3,12 +3,14 @@ import { get, orMissing, session } from '../api.js';
 import { body } from '../body.js';
 import { breakers as allBreakers } from '../breaker.js';
 import { curl } from '../curl.js';
+import { destination } from '../destination.js';
 import { h } from '../dom.js';
 import { between, clock, count, exact, many, moment, size } from '../format.js';
 import { badge, copier, fact, facts, page, table } from '../parts.js';
 import { headers } from '../headers.js';
 import { replayButton } from '../replay.js';
 import { to } from '../route.js';
+import { loadSent, printed, sent } from '../sent.js';
 import { timeline } from '../timeline.js';
 import { verdicts } from '../verdict.js';
 
@@ -25,18 +27,19 @@ export async function load({ id }, signal) {
   ]);
   const waiting = delivery.jobs.filter(({ state }) => state === 'ready' || state === 'waiting');
   const inLanes = waiting.filter(({ lane }) => lane).slice(0, 10);
-  const [lanes, pauses, breakers] = await Promise.all([
+  const [lanes, pauses, breakers, sentList] = await Promise.all([
     Promise.all(inLanes.map(({ handler, lane }) => get('lanes', { handler, key: lane, source: delivery.source }, signal))),
     waiting.length > 0 ? get('pauses', {}, signal) : { items: [] },
     waiting.length > 0 ? allBreakers(signal) : [],
+    loadSent(delivery, signal),
   ]);
   const holds = { lanes: lanes.flatMap(({ items }) => items), pauses: pauses.items, breakers };
-  return { delivery, handlers: handlers.items, holds };
+  return { delivery, handlers: handlers.items, holds, sentList };
 }
 
-export function view({ delivery, handlers, holds }, { query }) {
+export function view({ delivery, handlers, holds, sentList }, { query }) {
   const { id, event_type: type, source, state, retrying, stopped, received_at: at } = delivery;
-  const known = handlers.filter(({ to: url }) => url && !url.endsWith('/***'));
+  const known = handlers.filter(({ to: url }) => url?.startsWith('http') && !url.endsWith('/***'));
   const target = known.find(({ name }) => delivery.jobs.some(({ handler }) => handler === name))?.to;
   const beside = h(
     'div',
@@ -58,6 +61,8 @@ export function view({ delivery, handlers, holds }, { query }) {
     ),
     outcome(delivery, holds),
     handling(delivery, handlers),
+    sent(delivery, sentList),
+    printed(delivery),
     timeline(delivery),
     body(delivery, query),
     about(delivery, handlers),
@@ -87,7 +92,6 @@ function outcome(delivery, holds) {
 
 function handling({ jobs, attempts }, handlers) {
   if (jobs.length === 0) return undefined;
-  const destination = (name) => handlers.find((handler) => handler.name === name)?.to;
   const hasMany = jobs.some(({ event }) => event > 0);
   return h(
     'section',
@@ -96,10 +100,10 @@ function handling({ jobs, attempts }, handlers) {
     jobs.map((job) => {
       const { handler, event, run, state, lane, out_of_order: late } = job;
       const tries = attempts.filter((one) => one.handler === handler && one.event === event && one.run === run);
-      const url = destination(handler);
+      const forward = handlers.find(({ name, to: url }) => name === handler && url);
       return h(
         'details',
-        { class: 'job', 'data-key': `${handler} ${event} ${run}`, open: state !== 'done' },
+        { class: 'job', 'data-key': `${handler} ${event} ${run}`, open: state !== 'done' && state !== 'skipped' },
         h(
           'summary',
           null,
@@ -115,7 +119,7 @@ function handling({ jobs, attempts }, handlers) {
             late && ', out of order',
           ),
         ),
-        url && h('p', { class: 'faint' }, 'Destination as configured now: ', h('span', { class: 'mono' }, url)),
+        forward && h('div', { class: 'faint' }, 'Destination as configured now: ', destination(forward)),
         tries.length > 0 &&
           table(
             `Attempts of ${handler}`,

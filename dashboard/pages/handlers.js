@@ -2,9 +2,10 @@
 import { act } from '../act.js';
 import { get } from '../api.js';
 import { dead, waiting } from '../backlog.js';
+import { destination } from '../destination.js';
 import { h } from '../dom.js';
 import { count, moment } from '../format.js';
-import { address, badge, empty, page, snippet, table } from '../parts.js';
+import { badge, empty, page, snippet, table } from '../parts.js';
 import { to } from '../route.js';
 
 const ORDERS = { none: 'any order', lane: 'in order', latest: 'newest only' };
@@ -36,8 +37,6 @@ export function view({ handlers, backlog }) {
       current.map((handler) => {
         const {
           name,
-          kind,
-          to: url,
           events,
           from,
           order,
@@ -57,7 +56,7 @@ export function view({ handlers, backlog }) {
             pausedAt && h('div', { class: 'faint' }, `by ${by} `, moment(pausedAt), why && `: ${why}`),
           ],
           [events.join(', '), h('div', { class: 'faint' }, `from ${from}, ${ORDERS[order]}`)],
-          url ? address(url) : kind === 'rust' ? 'a Rust function' : 'a forward of another process',
+          destination(handler),
           count(waiting(row)),
           dead(row),
           pausedAt

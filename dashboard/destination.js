@@ -1,0 +1,17 @@
+// Says where a handler's events go.
+import { h } from './dom.js';
+import { address } from './parts.js';
+
+/** @type {Record<string, string>} */
+const WITHOUT_URL = { rust: 'a Rust function', pull: 'workers that pull', forward: 'a forward of another process' };
+
+/**
+ * @param {{kind: string, to: string | null, place?: string, transform?: string}} handler
+ * @returns {unknown[]}
+ */
+export function destination({ kind, to, place, transform }) {
+  if (!to) return [WITHOUT_URL[kind] ?? kind];
+  const script = transform && (transform === 'transform' ? 'through a script' : `through the script ${transform}`);
+  const [first, ...more] = to.startsWith('command:') ? [`the ${place ?? 'command'}`, script] : [address(to), place, script];
+  return [first, more.map((words) => words && h('div', { class: 'faint error' }, words))];
+}
