@@ -4,7 +4,7 @@ mod erasing;
 mod faults;
 mod keeping;
 mod measure;
-mod restoring;
+pub(crate) mod restoring;
 
 use std::collections::BTreeMap;
 use std::process::{Child, Command, Stdio};
@@ -29,7 +29,7 @@ use crate::support::rows::count;
 use crate::support::s3::{Action, Fault, S3};
 use crate::support::work::{execute, unfinished};
 
-const ARCHIVE: &str = "[archive]\nurl = 's3://hooks/archive'\n";
+pub(crate) const ARCHIVE: &str = "[archive]\nurl = 's3://hooks/archive'\n";
 
 /// Starts a gateway, which makes a pass at once. `more` is TOML, such as [`ARCHIVE`].
 pub(crate) async fn gateway(database: &TestDatabase, s3: &S3, more: &str, handlers: Vec<Handler>) -> Running {
@@ -119,7 +119,7 @@ async fn attempt(pool: &PgPool, delivery: Uuid, run: i32) {
     execute(pool, &insert).await;
 }
 
-async fn is_dropped(pool: &PgPool, day: NaiveDate) {
+pub(crate) async fn is_dropped(pool: &PgPool, day: NaiveDate) {
     eventually("the day is dropped", 0, async || tables(pool, "standard", day).await).await;
     let unsettled = "archive_objects where state in ('writing', 'discarded')";
     eventually("nothing is left to delete", 0, async || count(pool, unsettled).await).await;

@@ -54,6 +54,7 @@ mod replay;
 mod replays;
 mod replicated;
 mod respond;
+mod sent;
 mod service;
 mod several_gateways;
 mod shutdown;

@@ -2,6 +2,8 @@
 
 use std::process::Output;
 
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
 use chacha20poly1305::aead::{Aead as _, Generate as _, KeyInit as _, Payload};
 use chacha20poly1305::{XChaCha20Poly1305, XNonce};
 use hookgate::{HandlerError, Order, Running, on};
@@ -26,7 +28,8 @@ pub(super) fn sealed() -> String {
     format!("{ARCHIVE}[secrets]\nseal_payloads = true\nsealing_key = {{ literal = \"{}=\" }}\n", "A".repeat(43))
 }
 
-/// Seals the stored requests under the key of [`sealed`]. A gateway can't, because it binds them to ids of today.
+/// Seals the stored requests under the key of [`sealed`], and gives their attempts a sealed output. A gateway can't,
+/// because it binds them to ids of today.
 pub(super) async fn seal(pool: &PgPool) {
     let seal = |key: [u8; 32], msg: &[u8], row: &str| {
         let nonce = XNonce::generate();
@@ -48,6 +51,9 @@ pub(super) async fn seal(pool: &PgPool) {
             .execute(pool)
             .await
             .unwrap();
+        let output = BASE64_STANDARD.encode(seal(data_key, b"printed", &format!("{id}/text")));
+        execute(pool, &format!("update hookgate.attempts set output = 'sealed:1:{output}' where delivery = '{id}'"))
+            .await;
     }
 }
 
@@ -75,7 +81,7 @@ pub(super) async fn waits_for(gateway: &Running, path: &str, what: &str) {
     eventually("it says what it waits for", Some(what.to_owned()), said).await;
 }
 
-pub(super) async fn restore(gateway: &Running, source: &str, day: chrono::NaiveDate) -> Value {
+pub(crate) async fn restore(gateway: &Running, source: &str, day: chrono::NaiveDate) -> Value {
     done(gateway, &begin_restore(gateway, json!({"source": source, "from": day})).await).await
 }
 
@@ -93,7 +99,7 @@ pub(super) async fn archived(days: u32) -> (TestDatabase, PgPool, S3, Running) {
     (database, pool, s3, gateway)
 }
 
-pub(super) async fn command(gateway: &Running, words: &str) -> (Option<i32>, String) {
+pub(crate) async fn command(gateway: &Running, words: &str) -> (Option<i32>, String) {
     let api = format!("http://{}", gateway.operator_addr().unwrap());
     let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_hookgate"));
     command.args(words.split(' ')).args(["--api", &api]);
@@ -298,7 +304,8 @@ async fn a_new_database_adopts_what_the_sealing_key_vouches_for_and_opens_it() {
     assert_eq!(restore(&third, "stripe", day(1)).await["restored"], 1);
     assert_eq!(command(&third, "deliveries body evt_1").await, (Some(0), String::from_utf8(sent.body).unwrap()));
     let (_, said) = command(&third, "deliveries export").await;
-    assert_eq!(serde_json::from_str::<Value>(&said).unwrap()["attempts"][0]["handler"], "gone");
+    let attempt = &serde_json::from_str::<Value>(&said).unwrap()["attempts"][0];
+    assert_eq!([&attempt["handler"], &attempt["output"]], ["gone", "printed"]);
     third.shutdown().await;
 }
 
