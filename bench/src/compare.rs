@@ -3,11 +3,13 @@
 
 mod backup;
 mod bucket_log;
+mod destinations;
 mod drains;
 mod failover;
 mod flow;
 mod handlers;
 mod hookgate;
+mod idle;
 mod intake;
 mod node;
 mod outcome;
@@ -28,6 +30,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use crate::postgres::Postgres;
 use crate::runner::TimeLimits;
 use crate::{Failed, processor};
+use destinations::Kind;
 use outcome::Outcome;
 use race::race;
 use stage::Stage;
@@ -51,7 +54,7 @@ pub(crate) struct Options {
     /// The number of rounds. Each system runs once per round [default: 3; smoke: 1].
     #[arg(long)]
     rounds: Option<usize>,
-    /// The number of jobs in each backlog [default: 40000; smoke: 100].
+    /// The number of jobs in each backlog [default: 40000; `destinations`: 20000; smoke: 100].
     #[arg(long)]
     jobs: Option<usize>,
     /// The number of jobs that each system may run concurrently. The default is that of a hookgate handler.
@@ -60,9 +63,12 @@ pub(crate) struct Options {
     /// How long the scenario `backup` keeps a database snapshot open [default: 10; smoke: 2 seconds].
     #[arg(long)]
     minutes: Option<u64>,
-    /// Another hookgate binary, to compare with this build in the scenario `drain-forward`.
+    /// Another hookgate binary, to compare with this build in the scenarios `drain-forward` and `idle`.
     #[arg(long)]
     baseline: Option<PathBuf>,
+    /// The kinds of the scenario `destinations` [default: all; smoke without a scenario: nats, redis, table].
+    #[arg(long, value_enum, value_delimiter = ',')]
+    kinds: Vec<Kind>,
     /// The parent of the temporary data folder. Choose a folder on the disk that you want to measure.
     #[arg(long, default_value_os_t = std::env::temp_dir())]
     folder: PathBuf,
@@ -81,6 +87,9 @@ enum Scenario {
     DrainBlocked,
     DrainTx,
     DrainForward,
+    Transform,
+    Destinations,
+    Idle,
     Both,
     Latency,
     Handlers,
@@ -136,9 +145,9 @@ async fn compare(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
     };
     let mut outcomes = Vec::new();
     for scenario in scenarios {
-        let outcome = scenario.run(&stage, rounds, options).await?;
-        print::text(&outcome);
-        outcomes.push(outcome);
+        let finished = scenario.run(&stage, rounds, options).await?;
+        finished.iter().for_each(print::text);
+        outcomes.extend(finished);
         if let Some(file) = &options.json {
             let settings = json!({
                 "rounds": rounds, "jobs": stage.jobs, "places": stage.places, "smoke": stage.smoke,
@@ -158,8 +167,11 @@ async fn compare(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
 }
 
 impl Scenario {
-    async fn run(self, stage: &Stage<'_>, rounds: usize, options: &Options) -> Result<Outcome, Failed> {
-        match self {
+    async fn run(self, stage: &Stage<'_>, rounds: usize, options: &Options) -> Result<Vec<Outcome>, Failed> {
+        let outcome = match self {
+            Self::Destinations => return to_each_kind(stage, rounds, options).await,
+            Self::Transform => race(stage, rounds, "transform", drains::transform(stage)).await,
+            Self::Idle => idle::run(stage, options.baseline.as_deref()).await,
             Self::Ingest => intake::run(stage, rounds).await,
             Self::Drain => race(stage, rounds, "drain", drains::plain(stage)).await,
             Self::DrainLanes200 => race(stage, rounds, "drain-lanes-200", drains::lanes(stage, 200)).await,
@@ -186,6 +198,22 @@ impl Scenario {
             Self::Failover => {
                 failover::run(&options.failover, &options.folder, stage.smoke, !options.scenarios.is_empty()).await
             }
-        }
+        };
+        Ok(vec![outcome?])
     }
+}
+
+async fn to_each_kind(stage: &Stage<'_>, rounds: usize, options: &Options) -> Result<Vec<Outcome>, Failed> {
+    let kinds = match &options.kinds[..] {
+        [] if stage.smoke && options.scenarios.is_empty() => &destinations::LIGHT[..],
+        [] => <Kind as clap::ValueEnum>::value_variants(),
+        named => named,
+    };
+    // Each kind drains the backlog twice a round, so it is shorter.
+    let stage = Stage { jobs: options.jobs.unwrap_or(stage.jobs.min(20_000)), ..*stage };
+    let mut outcomes = Vec::new();
+    for kind in kinds {
+        outcomes.push(destinations::run(&stage, rounds, *kind).await?);
+    }
+    Ok(outcomes)
 }

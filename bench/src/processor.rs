@@ -33,6 +33,8 @@ pub(crate) struct Memory {
     pub(crate) now: u64,
     /// The peak resident memory so far, in bytes.
     pub(crate) peak: u64,
+    /// The part of `now` that no file backs, and so not the program's code.
+    pub(crate) anonymous: u64,
 }
 
 pub(crate) fn memory_of(pid: u32) -> Memory {
@@ -41,7 +43,12 @@ pub(crate) fn memory_of(pid: u32) -> Memory {
         let line = status.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_default();
         line.split_ascii_whitespace().next().and_then(|kb| kb.parse::<u64>().ok()).unwrap_or_default() << 10
     };
-    Memory { now: bytes("VmRSS:"), peak: bytes("VmHWM:") }
+    Memory { now: bytes("VmRSS:"), peak: bytes("VmHWM:"), anonymous: bytes("RssAnon:") }
+}
+
+/// The number of a process's threads, or zero if the kernel does not report it.
+pub(crate) fn threads_of(pid: u32) -> usize {
+    std::fs::read_dir(format!("/proc/{pid}/task")).map_or(0, Iterator::count)
 }
 
 /// The processor time of the whole machine so far, without idle and I/O waiting time.

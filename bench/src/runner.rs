@@ -62,6 +62,11 @@ impl Runner {
         Ok(Self { child, output, log })
     }
 
+    /// `None` once the process has ended.
+    pub(crate) fn pid(&self) -> Option<u32> {
+        self.child.id()
+    }
+
     /// Reads the next line of the process's output.
     pub(crate) async fn line(&mut self) -> Result<String, Failed> {
         let mut line = String::new();

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hookgate::config::{Config, LoadOptions, Mode};
+use hookgate::config::{LoadOptions, Mode, Settings};
 use hookgate::{Context, Gateway, Handler, HandlerError, Order, Raw, on, telemetry};
 use serde_json::json;
 
@@ -42,10 +42,10 @@ pub(crate) enum Work {
 /// The entry point of the `serve` subprocess. Prints the listening addresses as JSON, then the handler's progress. On
 /// SIGTERM, prints the job statistics.
 pub(crate) async fn run(options: &Options) -> Result<(), Failed> {
-    let config = Config::load(&LoadOptions::of_process(Some(options.config.clone()), Mode::Serve))?;
-    telemetry::init(telemetry::Format::Text, &config.log.level)?;
+    let settings = Settings::load(&LoadOptions::of_process(Some(options.config.clone()), Mode::Serve))?;
+    telemetry::init(telemetry::Format::Text, "warn")?;
     let tally = Arc::new(Tally::new(options.expected));
-    let mut gateway = Gateway::builder().config(config).state(Arc::clone(&tally));
+    let mut gateway = Gateway::builder().settings(settings).state(Arc::clone(&tally));
     if let Some(work) = options.handler {
         gateway = gateway.handler(handler(work, options));
     }

@@ -58,15 +58,30 @@ pub(crate) fn transaction(stage: &Stage<'_>) -> Vec<Entrant> {
     ]
 }
 
-pub(crate) fn forward(stage: &Stage<'_>, baseline: Option<&Path>) -> Vec<Entrant> {
-    let ours = Hookgate {
+/// Hookgate with one HTTP forward, and `events` for it.
+pub(crate) fn plain_forward(stage: &Stage<'_>, events: usize) -> Hookgate {
+    Hookgate {
         program: Program::Ours,
         handlers: Handlers::Forwards { count: 1, ordered: 0, places: Some(stage.places) },
-        expected: Expected { events: stage.jobs, keys: 0, handlers: 1, ordered: 0 },
+        expected: Expected { events, keys: 0, handlers: 1, ordered: 0 },
         blocked: 0,
-    };
+    }
+}
+
+/// Compares a forward whose script picks three fields with one that sends the body as it is.
+pub(crate) fn transform(stage: &Stage<'_>) -> Vec<Entrant> {
+    const SCRIPT: &str =
+        "({ body }) => ({ body: { action: body.action, number: body.issue.number, title: body.issue.title } })";
+    let plain = plain_forward(stage, stage.jobs);
+    let scripted = Hookgate { handlers: Handlers::Scripted(SCRIPT), ..plain.clone() };
+    let entrant = |name, runs| Entrant { name, backlog: format!("forward_{}", stage.jobs), runs: Runs::Hookgate(runs) };
+    vec![entrant("hookgate", scripted), entrant("plain", plain)]
+}
+
+pub(crate) fn forward(stage: &Stage<'_>, baseline: Option<&Path>) -> Vec<Entrant> {
+    let ours = plain_forward(stage, stage.jobs);
     let entrant = |name, backlog: &str, runs| Entrant { name, backlog: backlog.to_owned(), runs: Runs::Hookgate(runs) };
-    let mut entrants = vec![entrant("hookgate", "forward", ours.clone())];
+    let mut entrants = vec![entrant("hookgate", &format!("forward_{}", stage.jobs), ours.clone())];
     if let Some(path) = baseline {
         // The other binary creates its own backlog, because its schema may differ.
         entrants.push(entrant("baseline", "baseline", Hookgate { program: Program::Other(path.to_owned()), ..ours }));

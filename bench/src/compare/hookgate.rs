@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use hookgate::Gateway;
-use hookgate::config::{Config, LoadOptions, Mode};
+use hookgate::config::{LoadOptions, Mode, Settings};
 use tokio::process::Command;
 
 use super::stage::{Stage, emptied};
@@ -37,6 +37,10 @@ pub(crate) enum Handlers {
     /// `count` forward handlers that post to `/0`, `/1`, … on one server. The first `ordered` of them deliver in order.
     /// `places` overrides their concurrency, and all other settings keep their defaults.
     Forwards { count: usize, ordered: usize, places: Option<usize> },
+    /// One forward like the first of those, with this `transform`.
+    Scripted(&'static str),
+    /// One forward of the same name, with these lines for another kind of destination.
+    Elsewhere(String),
 }
 
 /// A gateway with its handlers and the events they should get.
@@ -93,7 +97,7 @@ impl Hookgate {
             Program::Ours => {
                 let mut options = LoadOptions { file: Some(file), mode: Mode::Serve, ..LoadOptions::default() };
                 options.env.insert(SECRET.to_owned(), documents::SECRET.to_owned());
-                Gateway::builder().config(Config::load(&options)?).migrate().await?;
+                Gateway::builder().settings(Settings::load(&options)?).migrate().await?;
             }
             Program::Other(path) => {
                 let made = with_secret(Command::new(path)).arg("migrate").arg("--config").arg(file).output().await?;
@@ -179,7 +183,7 @@ impl Hookgate {
     /// Starts a gateway with these roles, and a destination for its forwards.
     pub(crate) async fn start(&self, stage: &Stage<'_>, database: &str, roles: &str) -> Result<Running, Failed> {
         let sink = match self.handlers {
-            Handlers::Forwards { count: 1.., .. } => Some(sink(stage, &self.expected).await?),
+            Handlers::Forwards { count: 1.., .. } | Handlers::Scripted(_) => Some(sink(stage, &self.expected).await?),
             _ => None,
         };
         let to = sink.as_ref().map(|(_, address)| address.as_str());
@@ -225,7 +229,7 @@ impl Hookgate {
                 }
                 add_expected_args(&mut command, &self.expected);
             }
-            (Program::Ours, Handlers::Forwards { .. }) => {}
+            (Program::Ours, _) => {}
         }
         Ok(command)
     }
@@ -239,19 +243,25 @@ impl Hookgate {
              [source.github]\nprovider = \"github\"\nsecrets = [{{ env = \"{SECRET}\" }}]\n",
             stage.postgres.url_of(database)?
         );
-        if let Handlers::Forwards { count, ordered, places } = self.handlers {
-            let to = to.unwrap_or("127.0.0.1:9");
-            for n in 0..count {
-                toml += &format!(
-                    "[[forward]]\nname = \"bench{n}\"\nfrom = \"github\"\nto = \"http://{to}/{n}\"\nsign = \"none\"\n"
-                );
-                if let Some(places) = places {
-                    toml += &format!("concurrency = {places}\n");
-                }
-                if n < ordered {
-                    toml += "order = \"lane\"\n";
+        let to = to.unwrap_or("127.0.0.1:9");
+        let http = |n: usize| format!("to = \"http://{to}/{n}\"\nsign = \"none\"");
+        let forward = |n: usize, lines: &str| format!("[[forward]]\nname = \"bench{n}\"\nfrom = \"github\"\n{lines}\n");
+        let only = |lines: &str| format!("{}concurrency = {}\n", forward(0, lines), stage.places);
+        match &self.handlers {
+            Handlers::Rust { .. } => {}
+            Handlers::Forwards { count, ordered, places } => {
+                for n in 0..*count {
+                    toml += &forward(n, &http(n));
+                    if let Some(places) = places {
+                        toml += &format!("concurrency = {places}\n");
+                    }
+                    if n < *ordered {
+                        toml += "order = \"lane\"\n";
+                    }
                 }
             }
+            Handlers::Scripted(script) => toml += &only(&format!("{}\ntransform = {script:?}", http(0))),
+            Handlers::Elsewhere(lines) => toml += &only(lines),
         }
         let file = stage.folder().join(format!("{}.toml", uuid::Uuid::new_v4()));
         std::fs::write(&file, toml)?;

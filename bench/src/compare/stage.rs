@@ -16,7 +16,7 @@ use crate::runner::TimeLimits;
 use crate::tally::micros;
 
 /// The Postgres server and the settings that all benchmark runs share.
-#[derive(Debug)]
+#[derive(Debug, Clone, Copy)]
 pub(crate) struct Stage<'a> {
     pub(crate) postgres: &'a Postgres,
     /// The number of jobs in each backlog.
@@ -96,6 +96,17 @@ pub(crate) async fn emptied(
     expected: u64,
     time_limits: TimeLimits,
 ) -> Result<Emptied, Failed> {
+    emptied_with(pool, count, expected, time_limits, Duration::from_millis(2)).await
+}
+
+/// Like [`emptied`], with this pause between two counts.
+pub(crate) async fn emptied_with(
+    pool: &PgPool,
+    count: &str,
+    expected: u64,
+    time_limits: TimeLimits,
+    pause: Duration,
+) -> Result<Emptied, Failed> {
     let (mut least, mut fell) = (u64::MAX, Instant::now());
     let began = Instant::now();
     loop {
@@ -107,6 +118,6 @@ pub(crate) async fn emptied(
         if left <= expected || fell.elapsed() > time_limits.stalled || began.elapsed() > time_limits.longest {
             return Ok(Emptied { at: micros(), left: left.saturating_sub(expected) });
         }
-        tokio::time::sleep(Duration::from_millis(2)).await;
+        tokio::time::sleep(pause).await;
     }
 }

@@ -1,0 +1,50 @@
+//! A stream of Redis in memory, and the crate `redis`.
+
+use std::process::Command;
+use std::time::Duration;
+
+use redis::aio::MultiplexedConnection;
+use redis::{AsyncConnectionConfig, Client, cmd};
+
+use super::daemon::{Daemon, folder, installed, ports};
+use super::{Load, Server};
+use crate::Failed;
+use crate::compare::stage::Stage;
+
+pub(super) struct Redis {
+    url: String,
+    connection: MultiplexedConnection,
+    _daemon: Daemon,
+}
+
+pub(super) async fn start(stage: &Stage<'_>) -> Result<Redis, Failed> {
+    let [port] = ports()?;
+    let mut command = Command::new(installed("redis-server", "/usr/bin")?);
+    command.args(["--bind", "127.0.0.1", "--port", &port.to_string(), "--save", ""]);
+    let (_daemon, _) = Daemon::start(&mut command, &folder(stage, &[])?, "Ready to accept connections").await?;
+    let url = format!("redis://127.0.0.1:{port}");
+    let patient = AsyncConnectionConfig::new().set_connection_timeout(None).set_response_timeout(None);
+    let connection = Client::open(url.as_str())?.get_multiplexed_async_connection_with_config(&patient).await?;
+    Ok(Redis { url, connection, _daemon })
+}
+
+impl Server for Redis {
+    async fn create(&self, queue: &str) -> Result<String, Failed> {
+        Ok(format!("to = {:?}\nstream = {queue:?}", self.url))
+    }
+
+    async fn send(&self, queue: &str, load: &Load) -> Result<Duration, Failed> {
+        load.timed(async |_, body| {
+            let mut connection = self.connection.clone();
+            Ok(cmd("XADD").arg(queue).arg("*").arg("body").arg(&body[..]).exec_async(&mut connection).await?)
+        })
+        .await
+    }
+
+    async fn remove(&self, queue: &str) -> Result<usize, Failed> {
+        let mut connection = self.connection.clone();
+        let count = cmd("XLEN").arg(queue).query_async(&mut connection).await?;
+        cmd("FLUSHALL").exec_async(&mut connection).await?;
+        Ok(count)
+    }
+}

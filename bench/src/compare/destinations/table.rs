@@ -1,0 +1,57 @@
+//! A table in another database of the benchmark's Postgres, and sqlx with one insert and one commit for each event.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use sqlx::postgres::PgPoolOptions;
+use sqlx::{AssertSqlSafe, PgPool};
+
+use super::daemon::folder;
+use super::{Load, Server};
+use crate::Failed;
+use crate::compare::stage::Stage;
+
+pub(super) struct Table {
+    /// The file with the database's URL.
+    url: PathBuf,
+    pool: PgPool,
+}
+
+pub(super) async fn start(stage: &Stage<'_>) -> Result<Table, Failed> {
+    stage.create("application").await?;
+    let url = stage.postgres.url_of("application")?;
+    let pool = PgPoolOptions::new().max_connections(stage.places.try_into()?).test_before_acquire(false);
+    Ok(Table { pool: pool.connect(&url).await?, url: folder(stage, &[("url", url.as_str())])?.join("url") })
+}
+
+impl Server for Table {
+    /// The forward creates its table.
+    async fn create(&self, queue: &str) -> Result<String, Failed> {
+        Ok(format!("to = {{ file = {:?} }}\ntable = {queue:?}", self.url))
+    }
+
+    /// Its table has only the key, and the body as bytes and as JSON.
+    async fn send(&self, queue: &str, load: &Load) -> Result<Duration, Failed> {
+        let create = format!("create table {queue} (id text primary key, body bytea not null, payload jsonb)");
+        sqlx::query(AssertSqlSafe(create)).execute(&self.pool).await?;
+        let places = try_join_all((0..load.places).map(|_| self.pool.acquire())).await?;
+        let places: Vec<_> = places.into_iter().map(tokio::sync::Mutex::new).collect();
+        let insert = format!(
+            "insert into {queue} values (gen_random_uuid(), $1, convert_from($1, 'UTF8')::jsonb) on conflict do nothing"
+        );
+        load.timed(async |place, body| {
+            let mut connection = places[place].lock().await;
+            sqlx::query(AssertSqlSafe(insert.as_str())).bind(&body[..]).execute(&mut **connection).await?;
+            Ok(())
+        })
+        .await
+    }
+
+    async fn remove(&self, queue: &str) -> Result<usize, Failed> {
+        let count: i64 =
+            sqlx::query_scalar(AssertSqlSafe(format!("select count(*) from {queue}"))).fetch_one(&self.pool).await?;
+        sqlx::query(AssertSqlSafe(format!("drop table {queue}"))).execute(&self.pool).await?;
+        Ok(count.try_into()?)
+    }
+}
