@@ -120,6 +120,12 @@ pub(crate) fn is_at_connection_limit(error: &sqlx::Error) -> bool {
     error.as_database_error().is_some_and(|refusal| refusal.code().as_deref() == Some("53300"))
 }
 
+/// Whether no unique index fits the statement's `on conflict` (`invalid_column_reference`).
+#[cfg(feature = "table")]
+pub(crate) fn lacks_unique_key(error: &sqlx::Error) -> bool {
+    error.as_database_error().is_some_and(|refusal| refusal.code().as_deref() == Some("42P10"))
+}
+
 /// Whether the server refused a connection for its user, password or database.
 pub(crate) fn is_login_refused(error: &sqlx::Error) -> bool {
     let code = error.as_database_error().and_then(|refusal| refusal.code());

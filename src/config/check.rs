@@ -3,11 +3,13 @@
 mod api_sources;
 mod buckets;
 mod capacity;
+mod commands;
 mod coverage;
 mod credentials;
 mod destinations;
 mod handlers;
 mod providers;
+mod tables;
 mod times;
 mod unmatched_patterns;
 mod wiring;
@@ -81,6 +83,8 @@ impl Settings {
         buckets::check(self, &mut found);
         destinations::check(self, &mut found);
         credentials::check(self, &mut found);
+        commands::check(self, &mut found);
+        tables::check(self, &mut found);
         unmatched_patterns::check(self, &mut found);
         handlers::check(self, &mut found);
         providers::check(self, &mut found);

@@ -5,6 +5,7 @@ mod auth_header;
 mod aws;
 pub(super) mod oauth2;
 mod permanent;
+pub(super) mod program;
 mod reserved;
 mod retry_safety;
 mod rules;
@@ -13,6 +14,7 @@ mod schemes;
 pub(super) mod script;
 mod shown;
 mod signing;
+pub(super) mod table;
 mod transport;
 mod written;
 
@@ -72,6 +74,33 @@ settings! {
         /// from AWS's variables and shared files, or from the role of the pod, container or instance.
         #[option(only = ["http", "sqs"], apart = AWS_EXAMPLE)]
         aws: aws::ForwardAws,
+        /// Instead of `to`: a program to run on this machine, with its arguments. No shell is involved. It gets the body
+        /// on standard input, and the event's facts in `HOOKGATE_…` variables. A relative path begins at the
+        /// configuration file, and only that file can set this option. With it, `concurrency` defaults to 1, `timeout`
+        /// to 10m and `breaker` to false.
+        #[option(example = ["./deploy.sh", "--prod"], only = ["command"], apart = COMMAND_EXAMPLE)]
+        command: Option<program::Program>,
+        /// More variables for `command`, which gets none of the gateway's but `PATH` and `HOME`. Each value is a string
+        /// or a secret. Secrets are masked in the output that is kept.
+        #[option(
+            example = { STAGE = "prod", DEPLOY_TOKEN = { env = "DEPLOY_TOKEN" } },
+            require = (|env| program::variables(env)), only = ["command"], apart = COMMAND_ENV_EXAMPLE
+        )]
+        command_env: script::ScriptEnv,
+        /// The folder in which `command` runs. If it is not set, it is that of the configuration file.
+        #[option(example = "/srv/app", only = ["command"], apart = COMMAND_DIR_EXAMPLE)]
+        command_dir: Option<std::path::PathBuf>,
+        /// Exit statuses of `command` after which a job is not retried. It is dead at once, and an operator can redrive
+        /// it.
+        #[option(
+            default = [], example = [2, 65], require = (|list| program::exits(list)), only = ["command"],
+            apart = EXITS_EXAMPLE
+        )]
+        permanent_exits: Vec<u16>,
+        /// For Postgres, and required there: the table that gets a row for each event, named as in SQL. It is created if
+        /// it does not exist.
+        #[option(example = "public.webhook_events", only = ["postgres"], apart = TABLE_EXAMPLE)]
+        table: Option<table::TableName>,
         /// For Kafka, and required there: the topic. `{event}` and `{source}` are replaced with the event's type and the
         /// name of its source, in which characters that a topic can't have become `_`.
         #[option(example = "hooks.{source}", only = ["kafka"], apart = KAFKA_EXAMPLE)]
@@ -115,6 +144,11 @@ settings! {
     }
 }
 
+const COMMAND_EXAMPLE: &str = "[[forward]]\nname = \"deploy\"\nfrom = \"@outbox\"";
+const COMMAND_ENV_EXAMPLE: &str = "[[forward]]\nname = \"release\"\nfrom = \"@outbox\"\ncommand = [\"./release.sh\"]";
+const COMMAND_DIR_EXAMPLE: &str = "[[forward]]\nname = \"pull\"\nfrom = \"@outbox\"\ncommand = [\"git\", \"pull\"]";
+const EXITS_EXAMPLE: &str = "[[forward]]\nname = \"import\"\nfrom = \"@outbox\"\ncommand = [\"./import.py\"]";
+const TABLE_EXAMPLE: &str = "[[forward]]\nname = \"rows\"\nfrom = \"@outbox\"\nto = \"postgres://db.internal/app\"";
 const OAUTH2_EXAMPLE: &str =
     "[[forward]]\nname = \"crm\"\nfrom = \"stripe\"\nto = \"https://crm.example.com/hooks\"\nsign = \"none\"";
 const AWS_EXAMPLE: &str =

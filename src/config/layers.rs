@@ -4,6 +4,7 @@
 //! after merging (an unknown key, a bad duration, a missing field) can therefore be traced to a file and line, or to an
 //! environment variable.
 
+mod commands;
 mod slips;
 mod syntax;
 mod written;

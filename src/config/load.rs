@@ -19,7 +19,7 @@ pub const DEFAULT_TOML: &str = include_str!("../../hookgate.default.toml");
 
 const DEFAULT_FILE: &str = "hookgate.toml";
 /// The variable that holds a whole configuration, for hosts without files.
-const DOCUMENT: &str = "HOOKGATE_TOML";
+pub(super) const DOCUMENT: &str = "HOOKGATE_TOML";
 const PREFIX: &str = "HOOKGATE__";
 
 /// Specifies where to load the configuration from.
@@ -249,6 +249,7 @@ fn merged_for<'t>(
     if is_platform {
         platform::add_database(&mut layers, env)?;
     }
+    layers.settle_commands()?;
     layers.inherit("source", "source_defaults");
     layers.inherit("forward", "forward_defaults");
     layers.inherit("forward", "handler_defaults");

@@ -61,9 +61,13 @@ pub use error::ConfigError;
 
 pub use duration::{parse as parse_duration, show as show_duration};
 pub(crate) use forward::oauth2::{ClientAuth, OAuth2Settings};
+#[cfg(feature = "command")]
+pub(crate) use forward::program::Program;
 #[cfg(feature = "kafka")]
 pub(crate) use forward::sasl::Sasl;
 pub(crate) use forward::script::{ScriptEnv, ScriptLimits, ScriptSource};
+#[cfg(feature = "table")]
+pub(crate) use forward::table::TableName;
 pub(crate) use forward::{
     AllRules, Form, ForwardSettings, Login, Rules, has_credentials, http_url, is_of_a_hop, is_ours, with_key,
     written_out,

@@ -78,7 +78,7 @@ impl Forwarder {
         let sending = self.destination.send(self.message(cx, outgoing));
         let sent = if self.holds_repeats(cx) {
             let late = |_| Err(Failure::TimedOut("no answer came in time".to_owned()));
-            tokio::time::timeout(self.time_limit(cx), sending).await.unwrap_or_else(late)
+            tokio::time::timeout(self.time_limit(cx) + self.overtime(), sending).await.unwrap_or_else(late)
         } else {
             sending.await
         };
@@ -145,6 +145,7 @@ impl Forwarder {
                 cx.sent = Some(true);
                 HandlerError::because(why)
             }
+            Failure::TimedOut(why) if cx.left().is_zero() => HandlerError::timed_out(why),
             Failure::TimedOut(why) => HandlerError::because(why),
             Failure::Refused(Refusal { status, why, retry, proves_no_effect }) => {
                 cx.status = Some(status);
@@ -205,5 +206,9 @@ async fn unsent(unmade: Option<Unmade>, cx: &mut Context) -> HandlerError {
 impl Run for Forwarder {
     fn run<'a>(&'a self, cx: &'a mut Context) -> BoxFuture<'a, Result<(), HandlerError>> {
         Box::pin(self.attempt(cx))
+    }
+
+    fn overtime(&self) -> Duration {
+        self.destination.overtime()
     }
 }

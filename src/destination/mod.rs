@@ -11,6 +11,7 @@
 //! - An attempt sends the event at most once. Every retry is a new attempt of the job, with the same key.
 //! - An event is done only when the destination has confirmed it.
 
+mod command;
 pub(crate) mod compose;
 mod dialer;
 pub(crate) mod forward;
@@ -31,6 +32,7 @@ mod retry_safety;
 mod rotation;
 mod sign;
 mod sqs;
+mod table;
 #[cfg(test)]
 mod testing;
 
@@ -47,7 +49,8 @@ use kept::Kept;
 use message::{Message, Route};
 
 /// Every kind of destination.
-const KINDS: &[&Kind] = &[&http::KIND, &nats::KIND, &sqs::KIND, &kafka::KIND, &rabbitmq::KIND, &redis::KIND];
+const KINDS: &[&Kind] =
+    &[&http::KIND, &nats::KIND, &command::KIND, &table::KIND, &sqs::KIND, &kafka::KIND, &rabbitmq::KIND, &redis::KIND];
 
 /// A kind of destination, such as HTTP.
 struct Kind {
@@ -102,6 +105,11 @@ trait Destination: Send + Sync {
     /// that take the setting `lookup` are asked.
     fn look_up<'a>(&'a self, _key: &'a str, _deadline: Instant) -> BoxFuture<'a, Result<Option<Accepted>, Failure>> {
         Box::pin(async { Err(Failure::Unsendable("this kind of destination has no `lookup`".to_owned())) })
+    }
+
+    /// How much later its futures are dropped, if it keeps the deadline itself and then has to stop what it started.
+    fn overtime(&self) -> Duration {
+        Duration::ZERO
     }
 }
 

@@ -40,12 +40,19 @@ fn policy(section: &str, policy: &HandlerPolicy, config: &Settings, found: &mut 
     let grace = config.server.shutdown_grace;
     // A shutdown does not interrupt a pull worker: its claim is stored in the database.
     if policy.timeout > grace && !section.starts_with("pull.") {
-        found.warning(format!(
+        // A command's timeout is longer by default, and no shutdown should wait that long for one that hangs.
+        let is_command = |name: &str| config.forwards.iter().any(|it| it.name.as_str() == name && it.command.is_some());
+        let sentence = format!(
             "`{section}.timeout` ({}) is longer than `server.shutdown_grace` ({}), so a shutdown can interrupt an \
              attempt and the job will run again: raise the grace or lower the timeout",
             show(policy.timeout),
             show(grace)
-        ));
+        );
+        if section.strip_prefix("forward.").is_some_and(is_command) {
+            found.note(sentence);
+        } else {
+            found.warning(sentence);
+        }
     }
     if let (Some(horizon), Some(first)) = (policy.give_up_after, policy.retry.first())
         && !horizon.is_zero()

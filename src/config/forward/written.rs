@@ -62,8 +62,8 @@ options! {
         when: Option<When>,
         /// Whether to relay the destination's 2xx response (status, content type and body, up to 256 kB) to the sender.
         /// The response must come within the source's `respond_within`. This option can't be combined with `order`. At
-        /// most one handler may answer an event. Only for HTTP.
-        #[option(default = false, only = ["http"])]
+        /// most one handler may answer an event. For HTTP, and for a `command`, whose standard output is the response.
+        #[option(default = false, only = ["http", "command"])]
         respond: bool,
     }
     includes {

@@ -1,0 +1,67 @@
+//! The values that an event has in the table. This module does no I/O.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use chrono::{DateTime, Utc};
+use serde::de::IgnoredAny;
+use uuid::Uuid;
+
+use crate::destination::Message;
+
+/// This type has no `Debug`, because it contains the payload.
+pub(super) struct Row {
+    pub(super) webhook_id: String,
+    pub(super) source: String,
+    pub(super) event_type: Option<String>,
+    pub(super) event_id: Option<String>,
+    pub(super) ordering_key: Option<String>,
+    pub(super) tenant: Option<String>,
+    pub(super) delivery_id: Uuid,
+    pub(super) received_at: DateTime<Utc>,
+    /// A JSON object.
+    pub(super) headers: String,
+    pub(super) body: Bytes,
+    /// Whether `payload` gets the body.
+    pub(super) is_json: bool,
+    /// Whether the row replaces one with its id.
+    pub(super) replaces: bool,
+}
+
+impl Row {
+    pub(super) fn of(message: &Message<'_>) -> Self {
+        let delivery = message.delivery;
+        let mut headers = BTreeMap::<&str, String>::new();
+        for (name, value) in message.attributes() {
+            headers.entry(name).and_modify(|all| all.extend([", ", value])).or_insert_with(|| value.to_owned());
+        }
+        let text = |text: Option<&str>| text.map(|text| crate::store::storable(text, usize::MAX));
+        let json = std::str::from_utf8(without_mark(&message.body));
+        Self {
+            webhook_id: message.key.to_owned(),
+            source: delivery.source.clone(),
+            event_type: text(delivery.event_type()),
+            event_id: text(delivery.event_id()),
+            ordering_key: text(message.ordering_key()),
+            tenant: text(delivery.tenant()),
+            delivery_id: delivery.id,
+            received_at: delivery.received_at,
+            headers: serde_json::Value::from_iter(headers).to_string(),
+            body: message.body.clone(),
+            is_json: json.is_ok_and(|json| serde_json::from_str::<IgnoredAny>(json).is_ok()),
+            replaces: delivery.is_replay(),
+        }
+    }
+
+    /// Where the JSON begins in the body, counted from 1. Postgres parses it, so that numbers keep their digits.
+    pub(super) fn json_from(&self) -> Option<i32> {
+        self.is_json.then(|| if self.body.starts_with(MARK) { 4 } else { 1 })
+    }
+}
+
+/// The byte order mark, which Postgres does not take before JSON.
+const MARK: &[u8] = b"\xef\xbb\xbf";
+
+fn without_mark(body: &[u8]) -> &[u8] {
+    body.strip_prefix(MARK).unwrap_or(body)
+}
