@@ -4,7 +4,7 @@ use crate::terminal::exit::Exit;
 
 /// The group without names gets every command that no other group names.
 const GROUPS: [(&str, &[&str]); 5] = [
-    ("Get started", &["dev", "init", "send", "listen"]),
+    ("Get started", &["dev", "init", "send", "transform", "listen"]),
     (
         "Run and configure",
         &["serve", "check", "health", "reload", "config", "migrate", "backup", "restore", "rewrap", "token"],

@@ -29,7 +29,8 @@ use crate::terminal::{Invocation, print_stderr};
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Production handlers are not touched. The body and the headers arrive as received, except for credentials and \
-                  signatures, which the gateway never shows, and for the headers of proxies in front of it. With --secret-env, each request is signed as its provider would."
+                  signatures, which the gateway never shows, and for the headers of proxies in front of it. With --secret-env, each request is signed as its provider would. \
+                  No forward's script runs: `hookgate transform FORWARD --delivery ID` shows its result."
 )]
 pub(super) struct Args {
     /// The source whose deliveries to get
@@ -191,16 +192,20 @@ impl Listener {
     }
 }
 
-/// Adds the headers with the request's method, path, query, caller and tenant, as a forward does. Returns the body to
-/// post instead of `body`, if the event came by GET.
-fn add_envelope(delivery: &Delivery, headers: &mut Headers, body: &[u8]) -> Option<String> {
-    let envelope = Envelope {
+pub(super) fn envelope(delivery: &Delivery) -> Envelope {
+    Envelope {
         method: delivery.method.clone(),
         path: delivery.path.clone(),
         query: delivery.query.clone(),
         caller: delivery.caller.clone(),
         tenant: delivery.summary.tenant.clone(),
-    };
+    }
+}
+
+/// Adds the headers with the request's method, path, query, caller and tenant, as a forward does. Returns the body to
+/// post instead of `body`, if the event came by GET.
+fn add_envelope(delivery: &Delivery, headers: &mut Headers, body: &[u8]) -> Option<String> {
+    let envelope = envelope(delivery);
     headers.extend(envelope.headers());
     let form = envelope.form(find(&delivery.summary.provider).unwrap_or(&Provider::DEFAULT), body)?;
     let others = headers.iter().filter(|(name, _)| !matches!(*name, "content-type" | "content-encoding"));
@@ -210,7 +215,7 @@ fn add_envelope(delivery: &Delivery, headers: &mut Headers, body: &[u8]) -> Opti
 
 /// Returns the delivery's original headers. Leaves out hop-by-hop headers, `hookgate-*` headers, and headers whose
 /// values the API masks. If the request will be signed again, `signer` is the provider whose signature scheme is used.
-fn received(lines: &[HeaderLine], signer: Option<&Provider>) -> Headers {
+pub(super) fn received(lines: &[HeaderLine], signer: Option<&Provider>) -> Headers {
     use base64::Engine as _;
     // If the request will be signed again, keep its signature header, although the API masked the value. `resign`
     // replaces the value. It reads the header's name to decide whether to write `webhook-*` or `svix-*` headers.

@@ -26,6 +26,7 @@ mod serve;
 mod service_manager;
 mod tail;
 mod token;
+mod transform;
 mod watch;
 
 use std::ffi::OsString;
@@ -65,6 +66,8 @@ enum Command {
     Dev(dev::Args),
     /// Post a signed sample event to a source
     Send(send::Args),
+    /// Try a forward's script on an event, and show what would be sent
+    Transform(transform::Args),
     /// Copy a gateway's deliveries to a local program, without affecting its handlers
     Listen(listen::Args),
     /// Run a gateway
@@ -163,6 +166,7 @@ async fn dispatch(cli: Cli, builder: Builder, matches: &ArgMatches) -> Result<Ex
         Command::Init(args) => init::run(invocation, &args, cli.env_file.as_deref()),
         Command::Dev(args) => dev::run(invocation, builder, &args).await,
         Command::Send(args) => send::run(invocation, &args).await,
+        Command::Transform(args) => transform::run(invocation, &args).await,
         Command::Listen(args) => listen::run(invocation, &args).await,
         Command::Serve(args) => serve::run(invocation, builder, &args).await,
         Command::Migrate => migrate::run(invocation, builder).await,

@@ -215,7 +215,7 @@ fn describe_attempt(attempt: &Attempt, delivery: &Delivery) -> String {
     if attempt.outcome == AttemptOutcome::Ok {
         return format!("{handler}: handled (attempt {number})");
     }
-    if attempt.outcome.as_str() == "skipped" {
+    if attempt.outcome == AttemptOutcome::Skipped {
         return format!("{handler}: skipped: {}", text(&attempt.error));
     }
     let same = |job: &&Job| {

@@ -13,6 +13,11 @@ pub(crate) fn derived(kind: &str, parts: &[&[u8]]) -> Uuid {
     as_uuid(hash_parts(Sha256::new().chain_update(kind).chain_update(b"\0"), parts))
 }
 
+/// A job's downstream key. The run and attempt numbers are left out, so retries and replays get the same key.
+pub(crate) fn downstream(origin: Option<Uuid>, delivery: Uuid, event: i32, handler: &str, intent: u32) -> Uuid {
+    origin.map_or_else(|| of_job(delivery, event, handler, intent), |origin| of_work(origin, handler, intent))
+}
+
 /// The downstream key of a job whose event has an origin (see `receipts/origins.rs`).
 pub(crate) fn of_work(origin: Uuid, handler: &str, intent: u32) -> Uuid {
     derived("hookgate downstream key 2", &[origin.as_bytes(), handler.as_bytes(), &intent.to_be_bytes()])

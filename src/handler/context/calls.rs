@@ -87,12 +87,9 @@ impl Context {
     }
 }
 
-/// Derives the idempotency key. The run and attempt numbers are left out, so retries and replays get the same key.
+/// Derives the idempotency key.
 pub(crate) fn downstream_key(delivery: &Delivery, handler: &str, intent: u32) -> Uuid {
-    match delivery.origin {
-        Some(origin) => keys::of_work(origin, handler, intent),
-        None => keys::of_job(delivery.id, delivery.event, handler, intent),
-    }
+    keys::downstream(delivery.origin, delivery.id, delivery.event, handler, intent)
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ pub(crate) mod api;
 mod body;
 mod cli;
 mod contents;
+pub(crate) mod events;
 mod export;
 mod jobs_sql;
 mod routes;

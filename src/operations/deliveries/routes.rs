@@ -5,6 +5,7 @@ use uuid::Uuid;
 use super::api::{Attempt, Delivery, DeliveryState, DeliverySummary, Job};
 use super::body::Download;
 use super::contents::{self, BodyCondition};
+use super::events;
 use super::sql::{self, Filter};
 use super::{DeliveryId, EXAMINED, NO_DELIVERY, ROWS, Range, jobs_sql, must_exist, page, sent};
 use crate::api::parameters::{AFTER, BEFORE, CURSOR, LIMIT, Parameter, Parameters, SOURCE};
@@ -21,6 +22,7 @@ pub(super) fn table(routes: Routes) -> Routes {
         .get("/deliveries", "Searches deliveries, newest first", SEARCH, list)
         .get("/deliveries/{id}", "Shows a delivery with its headers, body, jobs, attempts and history", &[], show)
         .get("/deliveries/{id}/body", "Sends the body as it was received", &[], body)
+        .get("/deliveries/{id}/events", "Lists a delivery's events, of which a batch has many", events::PARAMETERS, events::list)
         .get("/deliveries/{id}/jobs", "Lists a delivery's jobs, at most 1,000", &[], jobs)
         .get("/deliveries/{id}/attempts", "Lists a delivery's attempts, newest first, at most 1,000", &[], attempts)
         .get("/deliveries/{id}/sent", "Shows what the attempts of forwards sent, by running their scripts again", sent::PARAMETERS, sent::route)

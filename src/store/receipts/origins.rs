@@ -45,10 +45,15 @@ pub(crate) fn of_event(source: &str, key: &[u8; 16], content: &[u8]) -> [u8; 16]
 /// A job that takes a whole batch covers the origins of all events in the request, because two batches may begin with
 /// the same event. It does not depend on which of those events the job lists, because a replay may list others.
 pub(crate) fn of_job(stored: &Stored, job: &Job) -> Option<Uuid> {
+    of_work(stored, job.event, job.elements.is_some())
+}
+
+/// Like [`of_job`], for a job that begins with `event`, and takes a whole batch or not.
+pub(crate) fn of_work(stored: &Stored, event: i32, is_whole: bool) -> Option<Uuid> {
     let all = stored.origins.as_deref()?;
-    let own = all.chunks_exact(16).nth(usize::try_from(job.event).ok()?)?;
-    let before = stored.reused.as_ref().and_then(|reused| reused.get(job.event.to_string())?.as_str());
-    let batch = if job.elements.is_some() { all } else { own };
+    let own = all.chunks_exact(16).nth(usize::try_from(event).ok()?)?;
+    let before = stored.reused.as_ref().and_then(|reused| reused.get(event.to_string())?.as_str());
+    let batch = if is_whole { all } else { own };
     Some(derived("hookgate work 1", &[own, batch, before.unwrap_or_default().as_bytes()]))
 }
 

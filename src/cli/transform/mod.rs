@@ -1,0 +1,140 @@
+//! `transform`: runs a script on an event in this process, and shows what a forward would send. It sends nothing.
+
+mod events;
+mod report;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use serde_json::json;
+
+use crate::config::{ForwardSettings, Mode, Reference, ScriptSource, Settings};
+use crate::destination::compose::{Composer, OwnSchemes, Verdict};
+use crate::terminal::exit::{Exit, Failure};
+use crate::terminal::{Api, Id, Invocation};
+
+/// The forward in which a script runs that is tried without one.
+const STAND_IN: &str = "[source.any]\nprovider = 'telegram'\nsecrets = ['unused']\n\
+                        [[forward]]\nname = 'script'\nfrom = 'any'\nto = 'https://example.com/'\nsign = 'none'";
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  hookgate transform slack invoice.payment_failed          a forward's script on a sample
+  hookgate transform slack --delivery ID --script new.js   another script on a stored delivery
+  hookgate transform 'e => ({ body: e.body.id })' --data -
+
+Nothing is sent, and the forward's `events` and `when` are not applied. Only --delivery needs a gateway; the script
+still runs here. Secrets are shown as ***. Exits with 1 if the script fails for any event.")]
+pub(super) struct Args {
+    /// The name of a forward, a script's file, or a function
+    #[arg(value_name = "FORWARD|SCRIPT")]
+    what: String,
+    /// The sample event, as for `send`; with --data, the event's type
+    event: Option<String>,
+    /// The source or provider of the event [default: the forward's, or else the one that has the sample]
+    #[arg(long, alias = "provider", value_name = "NAME")]
+    source: Option<String>,
+    /// Use this file as the body; - is standard input
+    #[arg(long, value_name = "FILE")]
+    data: Option<PathBuf>,
+    /// Give the event this header; may be repeated
+    #[arg(long, value_name = "NAME: VALUE", value_parser = header)]
+    header: Vec<(String, String)>,
+    /// Use this stored delivery: its id, or the provider's id of the event
+    #[arg(long, value_name = "ID", conflicts_with_all = ["event", "source", "data", "header"])]
+    delivery: Option<Id>,
+    /// Run this file or function instead of the forward's own script
+    #[arg(long, value_name = "SCRIPT")]
+    script: Option<String>,
+    /// Add this value to the script's second argument; may be repeated
+    #[arg(long, value_name = "NAME=VALUE", value_parser = variable)]
+    env: Vec<(String, String)>,
+    #[command(flatten)]
+    api: Api,
+}
+
+fn header(text: &str) -> Result<(String, String), &'static str> {
+    let (name, value) = text.split_once(':').ok_or("write a header as \"x-github-event: push\"")?;
+    Ok((name.trim().to_ascii_lowercase(), value.trim().to_owned()))
+}
+
+fn variable(text: &str) -> Result<(String, String), &'static str> {
+    let (name, value) = text.split_once('=').ok_or("write a value as CHANNEL=ops")?;
+    Ok((name.to_owned(), value.to_owned()))
+}
+
+pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Failure> {
+    let is_script = args.what.contains(['{', '(', '>', '/', '.']) || Path::new(&args.what).is_file();
+    // A script by itself needs no configuration, not even one whose secrets are set.
+    let config = match invocation.config(Mode::Dev) {
+        Err(failure) if !is_script => return Err(failure),
+        loaded => loaded.ok(),
+    };
+    let named = config.iter().flat_map(|config| &config.forwards).find(|forward| forward.name.as_str() == args.what);
+    if named.is_none() && !is_script {
+        return Err(unknown(&args.what, config.as_ref()));
+    }
+    let forward = with_script(named, args)?;
+    let schemes = config.as_ref().map(OwnSchemes::of).unwrap_or_default();
+    let composer = Composer::for_preview(forward.clone(), schemes, named.is_none()).map_err(|error| {
+        invocation.screen.value(&json!({"ok": false, "error": error.to_string(), "events": []}));
+        Failure::no(error.to_string())
+    })?;
+    let request = match &args.delivery {
+        Some(id) => events::stored(invocation, &args.api, id, &forward).await?,
+        None => events::made(args, config.as_ref(), named)?,
+    };
+
+    let (mut shown, mut failures) = (Vec::new(), Vec::new());
+    for (event, key) in request.events(&forward) {
+        let preview = composer.preview(&event, &key).await;
+        report::print(invocation.screen, &event, &preview, shown.is_empty());
+        shown.push(report::json(&event, &preview));
+        if let Verdict::Failed(why) = preview.verdict {
+            failures.push(why);
+        }
+    }
+    invocation.screen.value(&json!({"ok": failures.is_empty(), "error": failures.first(), "events": shown}));
+    match failures.first() {
+        None => Ok(Exit::Done),
+        Some(why) if shown.len() == 1 => Err(Failure::no(report::printable(why))),
+        Some(_) => Err(Failure::no(format!("the script failed for {} of {} events", failures.len(), shown.len()))),
+    }
+}
+
+/// The named forward or a stand-in, with the script and the values of the command line.
+fn with_script(named: Option<&ForwardSettings>, args: &Args) -> Result<ForwardSettings, Failure> {
+    let (mut forward, script) = match named {
+        Some(forward) => (forward.clone(), args.script.as_ref()),
+        None if args.script.is_some() => {
+            return Err(Failure::usage("--script replaces a forward's script, but no forward is named")
+                .advise("name a forward first, or leave --script out"));
+        }
+        None => (Settings::from_toml(STAND_IN, &BTreeMap::new(), Mode::Dev)?.forwards.remove(0), Some(&args.what)),
+    };
+    if let Some(script) = script {
+        let source = ScriptSource::written(script, Path::new(""));
+        forward.transform = Some(source.map_err(|why| Failure::usage(format!("the command {why}")))?);
+    }
+    if forward.transform.is_none() {
+        return Err(Failure::usage(format!("the forward {} has no `transform`", forward.name))
+            .advise("add one, or try one with --script FILE"));
+    }
+    let own =
+        forward.transform_env.entries().map(|(name, value, from)| (name.to_owned(), value.to_owned(), from.clone()));
+    let given = args.env.iter().cloned().map(|(name, value)| (name, value, Reference::Literal));
+    let env = own.chain(given).collect();
+    forward.transform_env = env;
+    Ok(forward)
+}
+
+fn unknown(name: &str, config: Option<&Settings>) -> Failure {
+    let names: Vec<_> =
+        config.iter().flat_map(|config| &config.forwards).map(|forward| forward.name.as_str()).collect();
+    let failure = Failure::new(Exit::NotFound, format!("no forward or file is called \"{name}\""));
+    match names.as_slice() {
+        [] => failure.advise("name a script's file, such as slack.js, or write a function in quotes"),
+        names => failure.advise(format!("the configured forwards are: {}", names.join(", "))),
+    }
+}
