@@ -1,6 +1,8 @@
 //! Tests destinations. `conformance.rs` has what every kind must do. A kind joins it with a file that implements
 //! [`Server`] and calls `conformance!`, and may add tests of its own there.
 
+#[cfg(feature = "command")]
+mod command;
 mod conformance;
 mod http;
 #[cfg(feature = "kafka")]
@@ -10,6 +12,8 @@ mod nats;
 #[cfg(feature = "sqs")]
 mod sqs;
 mod stage;
+#[cfg(feature = "table")]
+mod table;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,0 +1,216 @@
+//! Forwards to a Postgres table.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use hookgate::config::{Mode, Settings};
+use hookgate::{Gateway, Running};
+use serde_json::json;
+use sqlx::PgPool;
+use sqlx::types::Json;
+use tokio::net::{TcpListener, UnixStream};
+
+use super::line::{Line, Loss};
+use super::stage::{Stage, forward};
+use super::{Fault, Received, SECRET, Server};
+use crate::support::eventually::eventually;
+use crate::support::gateway::{Signed, toml};
+use crate::support::pgbouncer;
+use crate::support::postgres::{TestDatabase, database};
+use crate::support::work::{attempts, execute, last_error, let_time_pass, number, unfinished};
+
+super::conformance::conformance!(Table);
+
+/// A database of its own, reached by TCP.
+struct Table {
+    line: Line,
+    database: TestDatabase,
+    pool: PgPool,
+    user: String,
+}
+
+const MINIMAL: &str = "create table events (webhook_id text primary key, headers jsonb, body bytea, written_in xid8)";
+
+impl Server for Table {
+    const UNREACHABLE: &str = "no connection to postgres://127.0.0.1:";
+    const DEDUPLICATES: bool = true;
+    const KEY_TTL: Duration = Duration::MAX;
+    const REPLAY_REPLACES: bool = true;
+
+    async fn with(fault: Fault) -> Option<Self> {
+        let database = database().await;
+        let (options, pool) = (database.options(), database.pool().await);
+        let socket = options.get_socket().unwrap().join(format!(".s.PGSQL.{}", options.get_port()));
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let line = Line::losing(listener.local_addr().unwrap(), fault, Loss { after: b"commit\0", is_silent: false });
+        tokio::spawn(async move {
+            while let Ok((mut client, _)) = listener.accept().await {
+                let mut server = UnixStream::connect(&socket).await.unwrap();
+                client.set_nodelay(true).unwrap();
+                tokio::spawn(async move { tokio::io::copy_bidirectional(&mut client, &mut server).await });
+            }
+        });
+        if fault == Fault::Refusing {
+            execute(&pool, MINIMAL).await;
+            execute(&pool, &format!("alter database {} set default_transaction_read_only = on", database.name())).await;
+        }
+        Some(Self { line, database, pool, user: options.get_username().to_owned() })
+    }
+
+    async fn recover(&mut self) {
+        self.line.open();
+        execute(&self.pool, &format!("begin read write; alter database {} reset all; commit", self.database.name()))
+            .await;
+    }
+
+    fn settings(&self) -> String {
+        format!(
+            "to = 'postgres://{}:{SECRET}@{}/{}'\ntable = 'events'",
+            self.user,
+            self.line.addr,
+            self.database.name()
+        )
+    }
+
+    /// The gateway's own, which must not count.
+    fn variables(&self) -> Vec<(String, String)> {
+        vec![("PGSSLMODE".into(), "verify-full".into())]
+    }
+
+    async fn received(&self) -> Vec<Received> {
+        let rows = sqlx::query_as("select headers, body from public.events order by written_in");
+        let rows: Vec<(Json<BTreeMap<String, String>>, Vec<u8>)> = rows.fetch_all(&self.pool).await.unwrap();
+        rows.into_iter().map(|(Json(headers), body)| Received { headers, body }).collect()
+    }
+}
+
+const PATIENT: &str = "retry = ['1h']\nattempts = 20\nbreaker = false";
+
+/// Starts a gateway that writes to `table`, at `to`.
+async fn start(database: &TestDatabase, to: &TestDatabase, table: &str, more: &str) -> Running {
+    let forward = format!("[[forward]]\nname = 'app'\nfrom = '*'\nto = '{}'\ntable = '{table}'\n{more}", to.url());
+    let settings = Settings::from_toml(&toml(database, &forward), &BTreeMap::new(), Mode::Dev).unwrap();
+    Gateway::builder().settings(settings).start().await.unwrap()
+}
+
+async fn texts(pool: &PgPool, query: &'static str) -> Vec<Option<String>> {
+    sqlx::query_scalar(query).fetch_all(pool).await.unwrap()
+}
+
+#[tokio::test]
+async fn bytes_are_kept_and_json_is_queryable_where_postgres_can_hold_it() {
+    let stage = Stage::<Table>::with(Fault::None, PATIENT).await.unwrap();
+    let bodies: [&[u8]; 7] = [
+        br#"{"n":12345678901234567890.123456789}"#,
+        b"\xef\xbb\xbf{\"n\":1}",
+        br#"{"n":2,"text":"\u0000"}"#,
+        br#"{"n":1e999999999}"#,
+        br#"{"n":"\ud800"}"#,
+        b"{\"n\":\"\xff\0\"}",
+        b"n='); drop table events; --",
+    ];
+    let events: Vec<_> = (0..).zip(bodies).map(|(n, body)| Signed::standard(&format!("evt_{n}"), body)).collect();
+    futures_util::future::join_all(events.iter().map(|event| stage.post(event))).await;
+    stage.settle().await;
+    assert_eq!(attempts(&stage.pool).await, vec![(1, "ok".to_owned()); 7]);
+    let rows = sqlx::query_as("select body, payload->>'n' from events order by event_id");
+    let rows: Vec<(Vec<u8>, Option<String>)> = rows.fetch_all(&stage.server.pool).await.unwrap();
+    assert_eq!(rows.iter().map(|(body, _)| &body[..]).collect::<Vec<_>>(), bodies);
+    let numbers: Vec<_> = rows.iter().filter_map(|(_, n)| n.as_deref()).collect();
+    assert_eq!(numbers, ["12345678901234567890.123456789", "1"]);
+    stage.gateway.shutdown().await;
+}
+
+#[tokio::test]
+async fn two_gateways_write_a_row_for_each_event_of_a_batch_into_their_own_database_through_a_pooler() {
+    let database = database().await;
+    let through = pgbouncer::before(&database).unwrap_or_else(|| database.clone());
+    let more = "[source.gocardless]\nprovider = 'gocardless'\nsecrets = ['secret-of-gocardless']";
+    let table = r#"App."Web ""hooks""""#;
+    let gateways = [start(&database, &through, table, more).await, start(&database, &through, table, more).await];
+    for (gateway, ids) in gateways.iter().zip([0..20, 10..30]) {
+        let event = |n| json!({ "id": format!("EV{n}"), "resource_type": "payments", "action": "paid_out" });
+        let body = json!({ "events": ids.map(event).collect::<Vec<_>>() }).to_string().into_bytes();
+        let batch = Signed::new("gocardless", "gocardless", "secret-of-gocardless", Default::default(), "", body);
+        batch.insist(gateway.ingest_addr().unwrap()).await;
+    }
+    let pool = database.pool().await;
+    eventually("all is done", 0, async || unfinished(&pool).await).await;
+    assert_eq!(attempts(&pool).await, vec![(1, "ok".to_owned()); 30], "{}", last_error(&pool).await);
+    let rows = r#"select count(*) from app."Web ""hooks""" where payload->>'id' = event_id"#;
+    assert_eq!(number(&pool, rows).await, 30);
+    for gateway in gateways {
+        gateway.shutdown().await;
+    }
+}
+
+#[tokio::test]
+async fn each_fault_of_a_table_names_the_statements_that_mend_it() {
+    let mut server = Table::with(Fault::None).await.unwrap();
+    server.user = format!("writer_{}", server.database.name());
+    execute(&server.pool, &format!("create role {} login; revoke create on schema public from public", server.user))
+        .await;
+    let forward = forward(&server, "app", "*", PATIENT);
+    let stage = Stage::of(server, database().await, &forward).await;
+    let target = &stage.server.pool;
+    // Sends an event, expects a failure, and runs what the error says after `before`.
+    let mend = async |id: &str, expected: &str, before: &str| {
+        let tried = attempts(&stage.pool).await.len();
+        stage.send(id).await;
+        eventually("an attempt", tried + 1, async || attempts(&stage.pool).await.len()).await;
+        let error = last_error(&stage.pool).await;
+        assert!(error.contains(expected), "{error}");
+        execute(target, error.split_once(before).unwrap().1.trim_matches('`')).await;
+        stage.settle().await;
+    };
+    mend("evt_1", "does not exist, and can't be created", "run: ").await;
+    execute(target, &format!("revoke insert on events from {}", stage.server.user)).await;
+    mend("evt_2", "permission denied", "needs: ").await;
+    execute(target, "alter table events drop constraint events_pkey").await;
+    mend("evt_3", "has no unique key on `webhook_id`", "run ").await;
+    assert_eq!(stage.server.received().await.len(), 3);
+    stage.gateway.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_table_keeps_its_own_columns_and_rules_and_a_replay_rewrites_the_row() {
+    let stage = Stage::<Table>::with(Fault::None, PATIENT).await.unwrap();
+    let own = "create table events (id bigserial primary key, webhook_id uuid unique, payload jsonb, note text, \
+               constraint wanted check (payload->>'id' <> 'evt_private'))";
+    execute(&stage.server.pool, own).await;
+    let sent = futures_util::future::join_all(["evt_1", "evt_private", "evt_2"].map(|id| stage.send(id))).await;
+    eventually("each was tried", 3, async || attempts(&stage.pool).await.len()).await;
+    let errors = texts(&stage.pool, "select status || ' ' || error from hookgate.attempts where outcome <> 'ok'").await;
+    let [Some(error)] = &errors[..] else { panic!("{errors:?}") };
+    assert!(error.starts_with("422") && error.contains("wanted") && !error.contains("evt_private"), "{error}");
+
+    execute(
+        &stage.server.pool,
+        "update events set payload = '{}', note = 'read'; alter table events drop constraint wanted",
+    )
+    .await;
+    stage.force_replay(&sent[0]).await;
+    let_time_pass(&stage.pool).await;
+    stage.settle().await;
+    let rows = texts(&stage.server.pool, "select concat(payload->>'id', '/', note) from events").await;
+    let mut rows: Vec<String> = rows.into_iter().flatten().collect();
+    rows.sort();
+    assert_eq!(rows, ["/read", "evt_1/read", "evt_private/"]);
+    stage.gateway.shutdown().await;
+}
+
+#[test]
+fn a_forward_that_cannot_work_is_refused_without_its_password() {
+    for (lines, expected) in [
+        ("to = 'postgres://me:hunter2@db/app'", "`forward.app.table` is missing"),
+        ("to = 'postgres://me:hunter2@db/app'\ntable = 'web-hooks'", "double quotes"),
+        ("to = 'postgres://me:hunter2@db/app'\ntable = 'hookgate.jobs'", "the gateway's own tables"),
+        ("to = 'postgres://me:hunter2@db/app?sslmod=require'\ntable = 'a'", "`sslmod`"),
+        ("to = 'postgres://me:1/hunter2@db/app'\ntable = 'a'", "%2F"),
+        ("to = 'http://app'\nsign = 'none'\ntable = 'a'", "is for a Postgres table"),
+    ] {
+        let text = format!("[[forward]]\nname = 'app'\nfrom = '@outbox'\n{lines}");
+        let refused = Settings::from_toml(&text, &BTreeMap::new(), Mode::Serve).unwrap_err().to_string();
+        assert!(refused.contains(expected) && !refused.contains("hunter2"), "{refused}");
+    }
+}
