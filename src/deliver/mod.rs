@@ -61,7 +61,8 @@ use update_batches::UpdateBatches;
 
 pub(crate) use attempt::AttemptResult;
 #[cfg(any(test, fuzzing))]
-pub(crate) use event::{delivery, placed_delivery};
+pub(crate) use event::delivery;
+pub(crate) use event::placed_delivery;
 pub(crate) use heartbeat::{beat, introduce};
 pub use pull_workers::Pulls;
 pub(crate) use pull_workers::{PullError, Ticket};

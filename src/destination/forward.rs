@@ -5,15 +5,18 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use tokio::time::Instant;
+use uuid::Uuid;
 
 pub(crate) use super::compose::OwnSchemes;
 use super::compose::{Composer, Occasion, Outgoing, Unmade};
 use super::pace::Pace;
+use super::recorded::{self, Definition};
 use super::{BoxError, Destination, Dialer, Failure, Kind, Message, Refusal, Retry, retry_safety};
 use crate::breaker::names;
 use crate::config::{self, ForwardSettings, Pattern};
 use crate::handler::{Context, Handler, HandlerError, HandlerKind, Named, Run, on};
 use crate::lock::locked;
+use crate::store::scripts::{ScriptRow, Transformed};
 
 /// Makes the handler for a `[[forward]]` of the configuration. Opens no connection yet.
 pub(crate) fn configured(
@@ -45,6 +48,8 @@ pub(super) struct Forwarder {
     /// How long the destination recognises a repeated key, if the forward relies on that.
     pub(super) key_ttl: Option<Duration>,
     composer: Composer,
+    /// The script as attempts name it.
+    script: Option<Arc<ScriptRow>>,
     pace: Mutex<Pace>,
 }
 
@@ -59,22 +64,27 @@ impl Forwarder {
             composer: Composer::new(&settings)?,
             destination: kind.open(&settings, dialer)?,
             key_ttl: forward.repeats.remembers(kind.key_ttl),
+            script: Definition::row(forward)?,
             pace: Mutex::default(),
             settings,
         })
     }
 
     async fn attempt(&self, cx: &mut Context) -> Result<(), HandlerError> {
+        cx.transformed = self.script.clone().map(|script| Transformed { script, sent: None });
         self.wait_for_approval(cx).await?;
         self.wait_for_pause()?;
         if self.was_done(cx).await? {
             return Ok(());
         }
-        let outgoing = match self.compose(cx).await {
-            Ok(Some(outgoing)) => outgoing,
+        let (outgoing, digest) = match self.compose(cx).await {
+            Ok(Some(composed)) => composed,
             Ok(None) => return Err(unsent(None, cx).await),
             Err(unmade) => return Err(unsent(Some(unmade), cx).await),
         };
+        if let Some(transformed) = &mut cx.transformed {
+            transformed.sent = digest;
+        }
         let sending = self.destination.send(self.message(cx, outgoing));
         let sent = if self.holds_repeats(cx) {
             let late = |_| Err(Failure::TimedOut("no answer came in time".to_owned()));
@@ -106,8 +116,9 @@ impl Forwarder {
     }
 
     /// Runs the script, and makes the content of the message. The script may take half of the attempt's time, including
-    /// its wait for a thread, so that a slow script never looks like a slow destination.
-    async fn compose(&self, cx: &Context) -> Result<Option<Outgoing>, Unmade> {
+    /// its wait for a thread, so that a slow script never looks like a slow destination. Also returns a digest of the
+    /// script's result.
+    async fn compose(&self, cx: &Context) -> Result<Option<(Outgoing, Option<Uuid>)>, Unmade> {
         let (delivery, key) = (cx.delivery(), cx.idempotency_key());
         let Ok((chosen, lines)) = tokio::time::timeout(cx.left() / 2, self.composer.choose(delivery, key)).await else {
             let why = "not sent: the script did not end within half of the forward's `timeout`".to_owned();
@@ -118,7 +129,9 @@ impl Forwarder {
         }
         let traceparent = cx.traceparent();
         let at = Occasion { key, attempt: cx.attempt(), traceparent: traceparent.as_deref() };
-        chosen?.map(|chosen| self.composer.compose(delivery, chosen, at)).transpose()
+        let Some(chosen) = chosen? else { return Ok(None) };
+        let digest = self.script.as_ref().map(|_| recorded::digest(&chosen, &self.settings.transform_env));
+        Ok(Some((self.composer.compose(delivery, chosen, at)?, digest)))
     }
 
     fn message<'a>(&self, cx: &'a Context, Outgoing { headers, body, route }: Outgoing) -> Message<'a> {
