@@ -4,11 +4,19 @@
 #[cfg(feature = "command")]
 mod command;
 mod conformance;
+#[cfg(any(feature = "rabbitmq", feature = "redis"))]
+mod daemon;
 mod http;
 #[cfg(feature = "kafka")]
 mod kafka;
 mod line;
 mod nats;
+#[cfg(feature = "rabbitmq")]
+mod rabbitmq;
+#[cfg(feature = "redis")]
+mod redis;
+#[cfg(any(feature = "rabbitmq", feature = "redis"))]
+mod refusals;
 #[cfg(feature = "sqs")]
 mod sqs;
 mod stage;

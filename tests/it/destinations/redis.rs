@@ -1,0 +1,237 @@
+//! Forwards to a real `redis-server`.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use redis::{AsyncConnectionConfig, FromRedisValue};
+use tracing::Level;
+
+use super::daemon::{Daemon, installed};
+use super::line::Line;
+use super::refusals::{DELIVERS, results, try_each};
+use super::stage::{Stage, forward};
+use super::{Fault, Received, SECRET, Server};
+use crate::support::eventually::eventually;
+use crate::support::gateway::Signed;
+use crate::support::log::Log;
+use crate::support::postgres::database;
+use crate::support::skipped::skipped;
+use crate::support::work::{deaths, last_error};
+
+super::conformance::conformance!(Redis);
+
+/// The rights that the guide lists.
+const LEAST: &str = "~hooks* ~hookgate:* +xadd +eval +get +set +select";
+
+/// A server of the test's own, behind a line that can fail.
+struct Redis {
+    port: u16,
+    tls_port: u16,
+    /// The setting with which a forward trusts the server's certificate.
+    trust: String,
+    line: Line,
+    _daemon: Daemon,
+}
+
+impl Server for Redis {
+    const UNREACHABLE: &str = "no connection to redis://127.0.0.1:";
+    const DEDUPLICATES: bool = true;
+    const KEY_TTL: Duration = Duration::from_secs(60 * 60);
+    const TOO_LARGE: Option<(usize, &str)> = Some((1 << 20, "`proto-max-bulk-len` is 1048576 bytes"));
+
+    async fn with(fault: Fault) -> Option<Self> {
+        let redis = Self::start(fault, false)?;
+        redis.allow("hookgate", &format!("{LEAST} +config|get")).await;
+        if fault == Fault::Refusing {
+            redis.run("CONFIG SET maxmemory 1").await;
+        }
+        Some(redis)
+    }
+
+    async fn recover(&mut self) {
+        self.line.open();
+        self.run("CONFIG SET maxmemory 0").await;
+    }
+
+    fn settings(&self) -> String {
+        to(&format!("redis://{}", self.line.addr), "hookgate", "hooks")
+    }
+
+    async fn received(&self) -> Vec<Received> {
+        self.entries(0, "hooks").await
+    }
+}
+
+fn to(url: &str, user: &str, stream: &str) -> String {
+    format!("to = '{url}'\nstream = '{stream}'\nauth.basic = {{ user = '{user}', password = '{SECRET}' }}")
+}
+
+impl Redis {
+    fn start(fault: Fault, is_clustered: bool) -> Option<Self> {
+        let Some(program) = installed("redis-server", &[]) else {
+            skipped("redis-server is not installed");
+            return None;
+        };
+        let mut daemon = Daemon::new();
+        let [port, tls_port, bus_port] = [(); 3].map(|()| daemon.port());
+        let trust = daemon.certify();
+        let cluster = if is_clustered { "yes" } else { "no" };
+        let script = format!(
+            "exec {program:?} --bind 127.0.0.1 --port {port} --save '' --requirepass {SECRET} --proto-max-bulk-len 1mb \
+             --tls-port {tls_port} --tls-cert-file certificate.pem --tls-key-file key.pem --tls-auth-clients no \
+             --cluster-enabled {cluster} --cluster-port {bus_port} --bind-source-addr 127.0.0.1"
+        );
+        daemon.start(&script, "Ready to accept connections");
+        Some(Self { port, tls_port, trust, line: Line::to(([127, 0, 0, 1], port).into(), fault), _daemon: daemon })
+    }
+
+    fn url(&self) -> String {
+        format!("redis://127.0.0.1:{}", self.port)
+    }
+
+    async fn ask<T: FromRedisValue>(&self, database: u8, command: &str) -> T {
+        let client = redis::Client::open(format!("redis://:{SECRET}@127.0.0.1:{}/{database}", self.port)).unwrap();
+        let patient = AsyncConnectionConfig::new().set_connection_timeout(None).set_response_timeout(None);
+        let mut connection = client.get_multiplexed_async_connection_with_config(&patient).await.unwrap();
+        let words: Vec<&str> = command.split(' ').collect();
+        redis::Cmd::new().arg(words).query_async(&mut connection).await.unwrap()
+    }
+
+    async fn run(&self, command: &str) {
+        self.ask::<redis::Value>(0, command).await;
+    }
+
+    async fn allow(&self, user: &str, rights: &str) {
+        self.run(&format!("ACL SETUSER {user} on >{SECRET} {rights}")).await;
+    }
+
+    async fn entries(&self, database: u8, stream: &str) -> Vec<Received> {
+        let entries: Vec<redis::Value> = self.ask(database, &format!("XRANGE {stream} - +")).await;
+        let read = |entry| {
+            let (_, mut headers): (String, BTreeMap<String, String>) = redis::from_redis_value(entry).unwrap();
+            Received { body: headers.remove("body").unwrap().into_bytes(), headers }
+        };
+        entries.into_iter().map(read).collect()
+    }
+}
+
+#[tokio::test]
+async fn each_form_of_address_delivers_and_each_refusal_names_its_remedy() {
+    let log = Log::default();
+    let _listening = log.listen(Level::WARN);
+    let Some(redis) = Redis::with(Fault::None).await else { return };
+    redis.allow("no-scripts", "~hooks +xadd").await;
+    redis.allow("no-markers", "~hooks +@all").await;
+    redis.allow("no-set", &format!("{LEAST} -set")).await;
+    redis.run("SET hooks:text 1").await;
+    let (url, port) = (redis.url(), redis.port);
+    let down = Line::to(redis.line.addr, Fault::Unreachable);
+    let in_url = |login: &str| format!("to = 'redis://{login}127.0.0.1:{port}'\nstream = 'hooks'");
+    let cases = [
+        (to(&format!("{url}/3"), "hookgate", "hooks:{source}:{event}"), DELIVERS),
+        (to(&format!("rediss://127.0.0.1:{}", redis.tls_port), "hookgate", "hooks") + "\n" + &redis.trust, DELIVERS),
+        (to(&format!("redis://{},{url}", down.addr), "hookgate", "hooks"), DELIVERS),
+        (in_url(&format!(":{SECRET}@")), DELIVERS),
+        (format!("{}\nauth.bearer = '{SECRET}'", in_url("")), DELIVERS),
+        (to(&url, "no-scripts", "hooks"), DELIVERS),
+        (to(&url, "no-markers", "hooks"), DELIVERS),
+        (to(&url, "no-set", "hooks"), DELIVERS),
+        (
+            to(&url, "no-scripts", "hooks") + "\nidempotent = true",
+            (Some(403), "with `idempotent`, the user needs EVAL"),
+        ),
+        (to(&url, "hookgate", "other"), (Some(403), "let the user run XADD on this key")),
+        (to(&url, "hookgate", "hooks:text"), (Some(409), "something else than a stream")),
+        (to(&format!("{url}/99"), "hookgate", "hooks"), (None, "does not select database 99")),
+        (in_url(""), (None, "wants a login (NOAUTH)")),
+        (in_url("hookgate:s3cret-but-wrong@"), (None, "refused the login (WRONGPASS)")),
+    ];
+    let stage = try_each(redis, &cases).await;
+    let redis = &stage.server;
+    assert_eq!((redis.received().await.len(), redis.entries(3, "hooks:stripe:a.b").await.len()), (7, 1));
+    assert_eq!(log.text().matches("forward.not_deduplicated").count(), 3, "{}", log.text());
+    let markers: Vec<String> = redis.ask(0, "KEYS hookgate:*").await;
+    assert_eq!(markers.len(), 4, "an entry that was not added has no marker: {markers:?}");
+    stage.gateway.shutdown().await;
+}
+
+#[tokio::test]
+async fn the_stream_keeps_its_newest_entries_and_markers_last_for_key_ttl() {
+    let more = "stream_max_length = 2\norder = 'lane'\nidempotent = true\nkey_ttl = '10h'";
+    let Some(stage) = Stage::<Redis>::with(Fault::None, more).await else { return };
+    let events = ["evt_1", "evt_2", "evt_3"].map(|id| Signed::stripe_event(id, "a.b", "in_1").with("body", "forged"));
+    for event in &events {
+        stage.post(event).await;
+    }
+    stage.settle().await;
+    let received = stage.server.received().await;
+    assert!(received.iter().map(|entry| &entry.body).eq(events[1..].iter().map(|event| &event.body)), "{received:?}");
+    let marker = format!("hookgate:{{hooks}}:{}", received[0].headers["webhook-id"]);
+    let hours = stage.server.ask::<i64>(0, &format!("TTL {marker}")).await / 3600;
+    assert!((9..=10).contains(&hours), "{hours}");
+    stage.gateway.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_server_that_withholds_its_limit_refuses_only_the_large_entry() {
+    let Some(stage) = Stage::<Redis>::with(Fault::None, "retry = ['1h']").await else { return };
+    stage.server.allow("hookgate", "-config").await;
+    let sizes = [0, 1, 8_000_000, 2, 1_000_000, 3];
+    let events = sizes.map(|size| Signed::github(&format!("evt_{size}"), "push", format!("\"{}\"", "x".repeat(size))));
+    join_all(events.iter().map(|event| stage.post(event))).await;
+    eventually("an attempt of each", 6, async || results(&stage).await.len()).await;
+    let failed: Vec<_> = results(&stage).await.into_iter().filter(|(status, _)| *status != Some(200)).collect();
+    let [(Some(413), error)] = &failed[..] else { panic!("{failed:?}") };
+    assert!(error.contains("`proto-max-bulk-len`"), "{error}");
+    assert_eq!((deaths(&stage.pool).await.len(), stage.server.received().await.len()), (1, 5));
+    stage.gateway.shutdown().await;
+}
+
+#[tokio::test]
+async fn after_a_failover_the_same_attempt_finds_the_new_primary() {
+    let (Some(old), Some(new)) = (Redis::with(Fault::None).await, Redis::with(Fault::None).await) else { return };
+    let nowhere = Line::to(old.line.addr, Fault::Unreachable);
+    let demote = format!("REPLICAOF 127.0.0.1 {}", nowhere.addr.port());
+    let both = forward(&old, "app", "*", "retry = ['1h']");
+    let both = both.replace(&old.line.addr.to_string(), &format!("{},{}", old.line.addr, new.line.addr));
+    let stage = Stage::of(old, database().await, &both).await;
+    stage.send("evt_1").await;
+    stage.settle().await;
+    stage.server.run(&demote).await;
+    stage.send("evt_2").await;
+    stage.settle().await;
+    assert_eq!(
+        (results(&stage).await.len(), stage.server.received().await.len(), new.received().await.len()),
+        (2, 1, 1)
+    );
+    new.run(&demote).await;
+    stage.send("evt_3").await;
+    eventually("it fails", 3, async || results(&stage).await.len()).await;
+    assert!(last_error(&stage.pool).await.contains("name the primary"));
+    stage.gateway.shutdown().await;
+}
+
+#[tokio::test]
+async fn in_a_cluster_the_marker_shares_the_streams_slot_and_only_listed_nodes_are_used() {
+    let (Some(empty), Some(owner)) = (Redis::start(Fault::None, true), Redis::start(Fault::None, true)) else { return };
+    owner.run("CLUSTER ADDSLOTSRANGE 0 16383").await;
+    let (_, bus): (String, u16) = owner.ask(0, "CONFIG GET cluster-port").await;
+    empty.run(&format!("CLUSTER MEET 127.0.0.1 {} {bus}", owner.port)).await;
+    for node in [&empty, &owner] {
+        eventually("the cluster is up", true, async || {
+            node.ask::<String>(0, "CLUSTER INFO").await.contains("state:ok")
+        })
+        .await;
+    }
+    let both = format!("{},{}", empty.url(), owner.url());
+    let cases = [
+        (to(&both, "default", "hooks") + "\nidempotent = true", DELIVERS),
+        (to(&both, "default", "{hooks}:{source}") + "\nidempotent = true", DELIVERS),
+        (to(&both, "default", "stray}brace"), DELIVERS),
+        (to(&empty.url(), "default", "hooks"), (Some(503), "list all nodes in `to`")),
+    ];
+    let stage = try_each(owner, &cases).await;
+    assert_eq!(stage.server.received().await.len(), 1);
+    stage.gateway.shutdown().await;
+}
