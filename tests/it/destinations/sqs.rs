@@ -155,7 +155,7 @@ async fn any_body_and_header_reaches_a_standard_queue_intact_within_the_queues_o
     ];
     let odd = [("x-empty", ""), ("x..dots", "1"), ("x+plus", "1"), ("x-no-character", "\u{fffe}")];
     for (n, (body, _)) in bodies.iter().enumerate() {
-        let event = Signed::github(&format!("evt_{n}"), "push", *body).with("x-twice", "a").with("x-twice", "b");
+        let event = Signed::standard(&format!("evt_{n}"), *body).with("x-twice", "a").with("x-twice", "b");
         let attempt = gateway.attempt(odd.iter().fold(event, |event, (name, value)| event.with(name, value))).await;
         assert_eq!(attempt.outcome, "ok", "{attempt:?}");
     }
@@ -199,8 +199,9 @@ async fn a_group_is_the_ordering_key_or_its_hash_and_events_without_a_key_share_
 
 #[tokio::test]
 async fn requests_are_signed_and_each_answer_has_its_outcome_and_remedy() {
-    // What SQS answers, and the attempt's outcome, status and error.
-    const CASES: [(u16, &str, &str, &str, Option<i32>, &str); 9] = [
+    /// What SQS answers, and the attempt's outcome, status and error.
+    type Case<'a> = (u16, &'a str, &'a str, &'a str, Option<i32>, &'a str);
+    const CASES: [Case<'_>; 9] = [
         (200, "", "", "failed", None, "another MD5"),
         (400, "QueueDoesNotExist", "No queue.", "failed", Some(503), "create the queue"),
         (403, "AccessDenied", "Not authorized.", "permanent", Some(403), "allow sqs:SendMessage"),

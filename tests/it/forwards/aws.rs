@@ -20,7 +20,7 @@ const VARIABLES: [(&str, &str); 4] = [
 async fn a_request_and_its_lookup_are_signed_as_botocore_signs_them_and_the_sender_adds_nothing() {
     let destination = Scripted::start(async |asked: Asked| match asked.method.as_str() {
         "GET" => StatusCode::NOT_FOUND,
-        _ if asked.index % 3 == 0 => StatusCode::BAD_REQUEST,
+        _ if asked.index.is_multiple_of(3) => StatusCode::BAD_REQUEST,
         _ => StatusCode::OK,
     })
     .await;

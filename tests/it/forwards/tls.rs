@@ -17,6 +17,7 @@ use tokio_rustls::TlsAcceptor;
 use super::{first_error, forward};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
+use crate::support::one_forward::{OneForward, event};
 use crate::support::work::{attempts, database_with_effects, number, tried};
 
 /// A certificate authority of the test's own.
@@ -201,4 +202,23 @@ async fn serve(certificate: CertificateDer<'static>, key: &KeyPair) -> String {
         }
     });
     format!("https://{addr}/hooks?token=s3cret")
+}
+
+#[tokio::test]
+async fn a_token_endpoint_is_called_with_the_forwards_certificates_unless_it_has_its_own() {
+    let (authority, other) = (Authority::new("ours"), Authority::new("another"));
+    let (folder, other_folder) = (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
+    let (ca, caller) = write(folder.path(), &authority, &authority);
+    let (other_ca, _) = write(other_folder.path(), &other, &other);
+    let (url, _) = destination(&authority).await;
+    let both = format!(
+        "to = '{url}'\nsign = 'none'\ntls = {{ {ca}, {caller} }}\n\
+         oauth2.token_url = '{url}'\noauth2.client_id = 'a'\noauth2.client_secret = 'b'"
+    );
+    for (own, cause) in [(String::new(), "answered 200"), (format!("oauth2.tls.{other_ca}"), "in `oauth2.tls.ca`")] {
+        let gateway = OneForward::start(&format!("{both}\n{own}"), &[]).await;
+        let error = gateway.attempt(event(0)).await.error;
+        assert!(error.contains(cause), "{error}");
+        gateway.running.shutdown().await;
+    }
 }
