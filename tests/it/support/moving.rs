@@ -1,13 +1,15 @@
 //! A host name that a test points at another address of loopback.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use hookgate::config::{Mode, Settings};
 use hookgate::{Gateway, Running, testing};
 use tokio::net::TcpListener;
 
-use super::gateway::config;
+use super::gateway::toml;
 use super::postgres::TestDatabase;
 
 pub(crate) const OLD: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
@@ -49,7 +51,8 @@ impl MovingName {
             name.1 += 1;
             name.0.clone()
         };
-        let builder = Gateway::builder().config(config(database, more));
+        let settings = Settings::from_toml(&toml(database, more), &BTreeMap::new(), Mode::Dev).expect("valid settings");
+        let builder = Gateway::builder().settings(settings);
         testing::with_moving_names(builder, Duration::from_millis(20), lead).start().await.expect("start the gateway")
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use rand::seq::SliceRandom as _;
 use tokio::time::{Instant, timeout};
 
 use super::broker::Broker;
@@ -33,7 +34,7 @@ pub(super) struct Cluster {
 struct Known {
     /// Each topic, with the time when a broker described it.
     topics: HashMap<String, (Instant, Arc<Topic>)>,
-    /// The brokers that the cluster has advertised. The one that last answered is first, even if it is only in `to`.
+    /// The broker that last answered, and those that it advertised. The first is asked first.
     advertised: Vec<Address>,
     brokers: BTreeMap<Address, Arc<Broker>>,
 }
@@ -82,11 +83,13 @@ impl Cluster {
         }
     }
 
-    /// Forgets a description that has proved outdated, unless a newer one has replaced it.
+    /// Forgets a description that has proved outdated, unless a newer one has replaced it. The broker that gave it may
+    /// be cut off from the others, so any broker is asked next.
     pub(super) fn forget(&self, name: &str, outdated: &Arc<Topic>) {
         let mut known = locked(&self.known);
         if known.topics.get(name).is_some_and(|(_, topic)| Arc::ptr_eq(topic, outdated)) {
             known.topics.remove(name);
+            known.advertised.shuffle(&mut rand::rng());
         }
     }
 
@@ -125,7 +128,7 @@ impl Cluster {
         }
     }
 
-    /// The broker that last answered, then those in `to`, then the other advertised ones.
+    /// The brokers in `to` come early, because the advertised ones may all be gone.
     fn candidates(&self) -> Vec<Address> {
         let known = locked(&self.known);
         let mut candidates = Vec::new();
