@@ -65,17 +65,8 @@ impl Broker {
             ]}}]."#
         );
         daemon.write("rabbitmq.config", &config);
-        // Erlang would start a port mapper that outlives the node, unless one runs already.
-        let script = format!(
-            r#"export HOME="$PWD" ERL_EPMD_ADDRESS=127.0.0.1 ERL_EPMD_PORT={epmd_port} RABBITMQ_DIST_PORT={node_port}
-            export RABBITMQ_NODENAME=rabbit@localhost RABBITMQ_LOGS=- RABBITMQ_LOG_BASE="$PWD" RABBITMQ_MNESIA_BASE="$PWD"
-            export RABBITMQ_CONFIG_FILE="$PWD/rabbitmq.config" RABBITMQ_ADVANCED_CONFIG_FILE="$PWD/none.config"
-            export RABBITMQ_CONF_ENV_FILE="$PWD/none" RABBITMQ_ENABLED_PLUGINS_FILE="$PWD/plugins"
-            export RABBITMQ_SERVER_ERL_ARGS='+S 1:1 +SDcpu 1:1 +SDio 2 +sbwt none +sbwtdcpu none +sbwtdio none'
-            export RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS='-kernel inet_dist_use_interface {{127,0,0,1}}'
-            epmd &
-            exec {program:?}"#
-        );
+        daemon.write("rabbitmq.sh", include_str!("../../support/rabbitmq.sh"));
+        let script = format!("exec sh rabbitmq.sh {program:?} {epmd_port} {node_port}");
         daemon.start(&script, "Server startup complete");
         Some(Self { port, tls_port, trust, _daemon: daemon })
     }
