@@ -28,7 +28,6 @@ mod rabbitmq;
 pub(crate) mod recorded;
 mod redis;
 mod retry_safety;
-#[cfg(any(feature = "rabbitmq", feature = "redis"))]
 mod rotation;
 mod sign;
 mod sqs;

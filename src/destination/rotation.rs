@@ -43,7 +43,6 @@ impl Rotation {
     }
 
     /// Makes the next connection begin with the following server.
-    #[cfg(feature = "redis")]
     pub(super) fn move_on(&self) {
         self.0.fetch_add(1, Ordering::Relaxed);
     }

@@ -153,7 +153,7 @@ impl Address {
                 _ => vec![text.expose().to_owned()],
             };
             for mut part in parts {
-                if matches!(rules.form, Form::Server | Form::Servers)
+                if rules.form == Form::Servers
                     && let Some(found) = take_login(prefix, &mut part, may_log_in)?
                 {
                     let found = auth_header::of_login(&format!("{prefix}.to"), &found, text.reference())?;

@@ -31,9 +31,7 @@ pub(crate) struct Rules {
 pub(crate) enum Form {
     /// One URL, whose path may be a secret. `address` refuses credentials.
     Url,
-    /// One server. If `to` is a secret, it may hold credentials, which become `auth` before `address` sees it.
-    Server,
-    /// Like `Server`, or several of them.
+    /// One server or several. If `to` is a secret, it may hold credentials, which become `auth` before `address` sees it.
     Servers,
     /// `address` gets the whole text, credentials included. The client reads it from `written_to`.
     Own,

@@ -60,7 +60,7 @@ pub(super) fn unknown(prefix: &str, to: &str) -> String {
 
 /// Guesses the scheme of an address that has none.
 fn by_shape(to: &str) -> Option<&'static str> {
-    if to.starts_with("arn:aws:sqs:") || to.starts_with("sqs.") {
+    if to.starts_with("sqs.") {
         return Some("sqs");
     }
     let (_, port) = to.split([',', '/']).next()?.rsplit_once(':')?;

@@ -1,7 +1,6 @@
 //! Connects to one of a forward's NATS servers, and logs in.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use async_nats::{Client, ConnectOptions, Event, ServerAddr, ServerError};
 use reqwest::Url;
@@ -10,8 +9,8 @@ use tokio::sync::broadcast;
 
 use super::settings;
 use crate::config::{ForwardSettings, Login};
+use crate::destination::rotation::Rotation;
 use crate::destination::{BoxError, Dialer};
-use crate::error::with_causes;
 
 /// The size of the client's read buffer. Acknowledgements are short, and with small reads the client soon yields to
 /// other tasks if a server sends without end.
@@ -27,29 +26,20 @@ pub(super) struct Servers {
     forward: Arc<ForwardSettings>,
     dialer: Arc<Dialer>,
     tls: Option<ClientConfig>,
-    /// Whose turn it is. A new connection begins with the next server, because the last one has just failed.
-    turn: AtomicUsize,
+    rotation: Rotation,
 }
 
 impl Servers {
     pub(super) fn new(forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Result<Self, BoxError> {
         let tls = (forward.to.scheme() == "tls").then(|| dialer.tls(forward.connection.tls.as_ref())).transpose()?;
-        Ok(Self { forward: Arc::clone(forward), dialer: Arc::clone(dialer), tls, turn: AtomicUsize::new(0) })
+        Ok(Self { forward: Arc::clone(forward), dialer: Arc::clone(dialer), tls, rotation: Rotation::default() })
     }
 
-    /// Tries each server once. If all fail, the error has the reason for each.
     pub(super) async fn connect(&self) -> Result<Connection, BoxError> {
-        let servers = self.forward.servers();
-        let mut reasons = Vec::new();
-        for _ in servers {
-            let server = &servers[self.turn.fetch_add(1, Ordering::Relaxed) % servers.len()];
-            match self.connect_to(server).await {
-                Ok(connection) => return Ok(connection),
-                Err(error) if servers.len() == 1 => return Err(error),
-                Err(error) => reasons.push(format!("{}: {}", server.authority(), with_causes(&*error))),
-            }
-        }
-        Err(reasons.join("; ").into())
+        let connection = self.rotation.connect(&self.forward, |server| self.connect_to(server)).await?;
+        // If this connection fails, its server may still accept clients although it has lost its cluster.
+        self.rotation.move_on();
+        Ok(connection)
     }
 
     async fn connect_to(&self, server: &Url) -> Result<Connection, BoxError> {
@@ -60,7 +50,7 @@ impl Servers {
         let mut options = self
             .logged_in()?
             .name("hookgate")
-            .connection_timeout(self.forward.connection.connect_timeout)
+            .connection_timeout(self.forward.connection.connect_timeout / addresses.len().max(1) as u32)
             .read_buffer_capacity(READ)
             // The client's own reconnects reuse these addresses, which may be outdated by then. Once it gives up,
             // hookgate opens a new connection and resolves the name again.
