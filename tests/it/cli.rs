@@ -8,6 +8,7 @@ mod paging;
 mod probing;
 mod proxied;
 mod setting_up;
+mod transforming;
 
 use std::net::SocketAddr;
 use std::path::Path;

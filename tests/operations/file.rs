@@ -7,6 +7,9 @@ use crate::bucket::Bucket;
 /// How long receipts are kept. No history gets older, so a duplicate is always one.
 pub(crate) const RECEIPT_DAYS: u64 = 400;
 
+/// The key of the events that the picky script skips.
+pub(crate) const SKIPPED_KEY: &str = "cus_2";
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct File {
     pub(crate) release: u32,
@@ -14,6 +17,8 @@ pub(crate) struct File {
     pub(crate) shop: &'static str,
     /// Whether the handler `app` takes only `invoice.paid`.
     pub(crate) is_narrow: bool,
+    /// The script of the handler `digest`: `good`, `picky` or `broken`.
+    pub(crate) script: &'static str,
     /// `retention.standard` in days. `None` leaves the whole section out.
     pub(crate) retention: Option<u64>,
     /// Whether the file has no sources, handlers and buckets, which is enough for the role `operator`.
@@ -22,7 +27,7 @@ pub(crate) struct File {
 
 impl Default for File {
     fn default() -> Self {
-        Self { release: 7, shop: "shop", is_narrow: false, retention: Some(365), is_bare: false }
+        Self { release: 7, shop: "shop", is_narrow: false, script: "good", retention: Some(365), is_bare: false }
     }
 }
 
@@ -33,6 +38,14 @@ impl File {
 
     pub(crate) fn app_events(&self) -> &'static str {
         if self.is_narrow { "invoice.paid" } else { "invoice.*" }
+    }
+
+    fn first_line(&self) -> String {
+        match self.script {
+            "picky" => format!("if (event.orderingKey == '{SKIPPED_KEY}') return null"),
+            "broken" => "event.body.nothing.id".to_owned(),
+            _ => String::new(),
+        }
     }
 
     pub(crate) fn text(&self, database: &str, destination: SocketAddr, bucket: Option<&Bucket>) -> String {
@@ -52,6 +65,7 @@ impl File {
             text += &include_str!("hookgate.toml")
                 .replace("SHOP", self.shop)
                 .replace("APP_EVENTS", self.app_events())
+                .replace("FIRST_LINE", &self.first_line())
                 .replace("DESTINATION", &format!("http://{destination}"));
         }
         text

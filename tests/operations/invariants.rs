@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 
 use crate::destination::{Call, Fate};
 use crate::fault::{Checked, Rule, eventually};
+use crate::file::SKIPPED_KEY;
 use crate::ledger::{Place, Source};
 use crate::wire::{command_state, content, query_content};
 use crate::world::World;
@@ -53,6 +54,8 @@ fn is_expected(world: &World, call: &Call, event: usize) -> Checked<&'static str
     Rule::Plan.forbid(ledger.request_of(event).place == Place::Erased, "erased content is passed on", &about)?;
     let lacks_query = world.events[event].has_query && !call.text.contains(&query_content(event));
     Rule::Reached.forbid(lacks_query, "a handler gets an event without its query", &call.text)?;
+    let is_shaped = call.events.len() == 1 && !call.text.contains(world.events[event].key);
+    Rule::Said.forbid(*handler == "digest" && !is_shaped, "more is sent than a script returned", &call.text)?;
     Ok(handler)
 }
 
@@ -191,12 +194,18 @@ pub(crate) fn is_unfinished(job: &Value) -> bool {
 }
 
 /// An event that has not reached a handler must have a job that waits or is dead, and `status` must name the handler.
+/// What a script skips on purpose need only be shown as skipped.
 fn reached_or_named(world: &mut World) -> Checked {
-    let mut to_name = Vec::new();
+    let (mut to_name, mut has_skips) = (Vec::new(), false);
     for (event, handler) in world.ledger.open(&world.events) {
         let request = world.ledger.request_of(event);
         let jobs = world.gateway.get(&format!("deliveries/{}/jobs", request.id));
         let is_open = |job: &Value| job["handler"] == handler && (is_unfinished(job) || job["state"] == "dead");
+        let is_skipped = |job: &Value| job["handler"] == handler && job["state"] == "skipped";
+        if world.events[event].key == SKIPPED_KEY && jobs.items().iter().any(is_skipped) {
+            has_skips = true;
+            continue;
+        }
         if !jobs.items().iter().any(is_open) {
             kept(world)?;
             return Err(
@@ -207,6 +216,9 @@ fn reached_or_named(world: &mut World) -> Checked {
         if world.worker().is_some() || request.hours_old > 0 {
             to_name.push(handler);
         }
+    }
+    if has_skips {
+        world.note("skipped by a script");
     }
     if !to_name.is_empty() {
         let status = world.gateway.cli(&["status"]);

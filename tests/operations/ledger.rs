@@ -47,7 +47,7 @@ impl Event {
         match self.source {
             Source::Shop if file.is_narrow && self.kind != "invoice.paid" => &["books", "mirror"],
             Source::Shop => &["app", "books", "mirror"],
-            Source::Bank | Source::Sms => &["feeds", "agent"],
+            Source::Bank | Source::Sms => &["feeds", "digest", "agent"],
             Source::Pay => &["charge", "receipt"],
         }
     }

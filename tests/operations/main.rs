@@ -97,6 +97,11 @@ const WRITTEN: &[(&str, &str, &[&str])] = &[
         &["approved", "status was red"],
     ),
     (
+        "what a script skipped or failed arrives once it is mended",
+        "script picky; batch cus_1 cus_2 flaky; script broken; text; batch cus_2 cus_10 ok overlapping; rollback",
+        &["skipped by a script", "status was red", "rolled back"],
+    ),
+    (
         "the bucket log outlives a gateway and its disk",
         "failover cus_1 replaced; bucket-away stopped both",
         &["spooled", "started during an outage", "sent without the bucket", "refused with both away"],

@@ -21,6 +21,8 @@ const TIME_LIMIT: Duration = Duration::from_secs(20);
 pub(crate) struct Arrived {
     pub(crate) method: String,
     pub(crate) path: String,
+    /// Empty if there is none.
+    pub(crate) query: String,
     pub(crate) headers: Headers,
     pub(crate) body: Bytes,
 }
@@ -87,7 +89,8 @@ async fn answer(
     body: Bytes,
 ) -> (StatusCode, [(header::HeaderName, &'static str); 1]) {
     let headers = headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())).collect();
-    let arrived = Arrived { method: method.to_string(), path: uri.path().to_owned(), headers, body };
+    let (path, query) = (uri.path().to_owned(), uri.query().unwrap_or_default().to_owned());
+    let arrived = Arrived { method: method.to_string(), path, query, headers, body };
     let _ = script.arrived.send(arrived);
     let status = script.statuses.lock().expect("no panic").pop_front().unwrap_or(StatusCode::NO_CONTENT);
     (status, [(header::LOCATION, "/elsewhere")])

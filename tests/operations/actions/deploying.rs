@@ -98,6 +98,12 @@ pub(super) fn widen(world: &mut World) -> Checked {
     change(world, "raised", |file| file.is_narrow = false)
 }
 
+/// Gives the handler `digest` another script.
+pub(super) fn script(world: &mut World, values: Values) -> Checked {
+    world.note("script changed");
+    change(world, values[1], |file| file.script = values[0])
+}
+
 pub(super) fn retention(world: &mut World, values: Values) -> Checked {
     change(world, values[1], |file| file.retention = values[0].trim_end_matches('d').parse().ok())
 }

@@ -49,6 +49,7 @@ pub(crate) static ACTIONS: &[Action] = &[
     action("outage", 2, &[KEYS, &["calm", "crash", "restart"]], sending::outage),
     action("listen", 1, &[], sending::listen),
     action("reload", 3, &[&["unchanged", "events", "broken"], &["raised", "equal"]], deploying::reload),
+    action("script", 3, &[&["good", "picky", "broken"], &["raised", "equal"]], deploying::script),
     action("retention", 2, &[&["7d", "30d", "365d"], &["raised", "equal"]], deploying::retention),
     action("confirm", 2, &[], deploying::confirm),
     action("rename", 2, &[&["raised", "equal"]], deploying::rename),
@@ -88,6 +89,9 @@ pub(crate) fn mend(world: &mut World, _: Values) -> Checked {
     deploying::second(world, &["none"])?;
     deploying::worker(world, &["on"])?;
     deploying::insist(world, &[])?;
+    if world.gateway.file.script != "good" {
+        deploying::script(world, &["good", "raised"])?;
+    }
     steering::resume(world, &[])?;
     retry_all(world)?;
     // A handler that no longer takes an event's type does not get it by a replay, so the operator first brings back the

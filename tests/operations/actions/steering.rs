@@ -37,8 +37,10 @@ pub(super) fn replay(world: &mut World, values: Values) -> Checked {
 /// Replays each delivery that a handler still lacks.
 pub(super) fn replay_missing(world: &mut World) -> Checked {
     world.settle()?;
-    for (event, _) in world.ledger.open(&world.events) {
-        world.gateway.post(&format!("deliveries/{}/replay", world.ledger.request_of(event).id), &json!({}));
+    for (event, handler) in world.ledger.open(&world.events) {
+        // What a script skipped runs again only by name.
+        let request = if handler == "digest" { json!({"handlers": [handler]}) } else { json!({}) };
+        world.gateway.post(&format!("deliveries/{}/replay", world.ledger.request_of(event).id), &request);
         allow(world, world.ledger.recorded[&event], false);
     }
     Ok(())
