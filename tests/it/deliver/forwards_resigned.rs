@@ -110,6 +110,7 @@ async fn a_replay_of_what_was_signed_long_ago_is_fresh() {
         let received = Arrived {
             method: "POST".to_owned(),
             path: String::new(),
+            query: String::new(),
             headers: request.headers.clone(),
             body: request.body.clone().into(),
         };
