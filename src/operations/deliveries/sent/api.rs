@@ -38,7 +38,7 @@ pub(crate) struct Sent {
     pub(crate) attempts: Vec<i32>,
     /// `original`: there was no script. `transformed`: `message` is what the script made, apart from secrets.
     /// `inexact`: the script now makes `message`, which differs from that. `skipped`: the script skipped the event.
-    /// `nothing`: it failed or did not run. `erased` and `unavailable`: its result can't be shown.
+    /// `nothing`: no message was made or sent. `erased` and `unavailable`: the message can't be shown.
     pub(crate) state: SentState,
     /// The state in words, with its cause.
     pub(crate) note: String,

@@ -9,6 +9,7 @@ mod sql;
 use std::time::{Duration, Instant};
 
 use tokio::sync::Semaphore;
+use uuid::Uuid;
 
 use super::{DeliveryId, NO_DELIVERY};
 use crate::api::parameters::{HANDLER, Parameter, Parameters};
@@ -18,7 +19,6 @@ use crate::operations::archive::or_archived;
 use crate::store::deliveries;
 use api::{Sent, SentList, SentMessage, SentState};
 use sql::{Alike, Selection};
-use uuid::Uuid;
 
 pub(super) const PARAMETERS: &[Parameter] = &[
     HANDLER,
@@ -67,6 +67,7 @@ async fn explain(operator: &Operator, id: Uuid, alike: &Alike, is_erased: bool) 
     let (state, note) = match (alike.script, alike.sent) {
         _ if alike.is_lost => (SentState::Unavailable, "The worker stopped before it recorded what it sent."),
         _ if alike.is_skipped => (SentState::Skipped, "The script skipped this event, so nothing was sent."),
+        (None, _) if alike.is_unsent => (SentState::Nothing, "Nothing was sent: the attempt ended before that."),
         (None, _) => (SentState::Original, "There was no script: the forward passed the original on unchanged."),
         _ if is_erased => (SentState::Erased, "The payload was erased, so what the script made of it can't be shown."),
         (_, None) => (SentState::Nothing, "Nothing was sent: the script failed, or the attempt ended before it ran."),
