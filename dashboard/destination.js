@@ -12,6 +12,6 @@ const WITHOUT_URL = { rust: 'a Rust function', pull: 'workers that pull', forwar
 export function destination({ kind, to, place, transform }) {
   if (!to) return [WITHOUT_URL[kind] ?? kind];
   const script = transform && (transform === 'transform' ? 'through a script' : `through the script ${transform}`);
-  const [first, ...more] = to.startsWith('command:') ? [`the ${place ?? 'command'}`, script] : [address(to), place, script];
+  const [first, ...more] = to.startsWith('command:') ? [`the ${place?.replaceAll('`', '') ?? 'command'}`, script] : [address(to), place, script];
   return [first, more.map((words) => words && h('div', { class: 'faint error' }, words))];
 }

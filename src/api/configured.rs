@@ -41,7 +41,9 @@ impl Leads {
     fn of(forward: &ForwardSettings) -> Self {
         let first = forward.shown_to();
         let servers: Vec<String> = [&first].into_iter().chain(forward.servers().iter().skip(1)).map(plain).collect();
-        let places: Vec<String> = forward.places().map(|(option, value)| format!("{option} {value}")).collect();
+        let mut places: Vec<String> = forward.places().map(|(option, value)| format!("{option} {value}")).collect();
+        places.extend(forward.table.as_ref().map(|table| format!("table {table}")));
+        places.extend(forward.command.as_ref().map(|program| format!("command {program}")));
         let transform = forward.transform.as_ref().map(|script| script.name.clone());
         Self { to: servers.join(","), place: (!places.is_empty()).then(|| places.join(", ")), transform }
     }
