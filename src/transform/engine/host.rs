@@ -46,6 +46,12 @@ impl Host {
         offer!("text", host, move |ctx: Ctx<'js>| string(ctx, &String::from_utf8_lossy(&host.input().body)));
         offer!("bytes", host, move |ctx: Ctx<'js>| TypedArray::<u8>::new_copy(ctx, &host.input().body));
         offer!("document", host, move |ctx: Ctx<'js>| string(ctx, &document(&host.input())));
+        offer!("parsePlain", host, move |ctx: Ctx<'js>| {
+            let input = host.input();
+            let document = document(&input);
+            let is_plain = !json::has_odd_number(document.as_bytes()) && !document.as_bytes().contains(&0);
+            is_plain.then(|| ctx.json_parse(document.into_owned())).transpose()
+        });
         offer!("pairs", host, move |part: String| pairs(&host.input(), &part).to_string());
         offer!("now", host, move || host.input().now.timestamp_millis() as f64);
         offer!("random", host, move || host.random());

@@ -36,11 +36,14 @@ impl<'j> Iterator for Tokens<'j> {
         let rest = self.0.trim_ascii_start();
         let mut end = 1;
         if *rest.first()? == b'"' {
-            while let Some(byte) = rest.get(end) {
-                end += if *byte == b'\\' { 2 } else { 1 };
-                if *byte == b'"' {
+            loop {
+                let tail = rest.get(end..).unwrap_or_default();
+                let found = tail.iter().position(|byte| matches!(byte, b'"' | b'\\'));
+                end += found.map_or(tail.len(), |at| at + 1);
+                if found.is_none_or(|at| tail[at] == b'"') {
                     break;
                 }
+                end += 1;
             }
         } else if is_number(rest) {
             end = rest.iter().take_while(|byte| matches!(byte, b'0'..=b'9' | b'-' | b'+' | b'.' | b'e' | b'E')).count();

@@ -1,6 +1,8 @@
 // The event that a script gets. Its larger parts are read when the script asks for them.
 
 const { parse } = JSON;
+const { defineProperty, defineProperties } = Object;
+const OWNER = Symbol('owner');
 
 /** Marks the event's headers. Spreading copies it, so it tells a changed copy of them from a list of changes. */
 export const RECEIVED = Symbol('received');
@@ -12,16 +14,18 @@ export class Received {
   /** The parts that the script has asked for, and may have changed since. @type {Map<string, any>} */
   given = new Map();
   isForm = false;
+  /** @type {Record<string, string | null> | undefined} */
+  #facts;
 
   /**
    * @param {import('./host').Host} host
    * @param {(json: string) => unknown} readJson
-   * @param {Record<string, string | null>} facts
+   * @param {string} json The event's small fields, and `env`.
    */
-  constructor(host, readJson, facts) {
+  constructor(host, readJson, json) {
     this.host = host;
     this.readJson = readJson;
-    this.facts = facts;
+    this.json = json;
   }
 
   /**
@@ -34,7 +38,7 @@ export class Received {
     if (part === 'query') return this.#fields('query');
     if (part === 'headers') return { ...this.#fields('headers'), [RECEIVED]: true };
     try {
-      return this.readJson(this.host.document());
+      return this.host.parsePlain() ?? this.readJson(this.host.document());
     } catch (error) {
       if (!(error instanceof SyntaxError)) throw error;
     }
@@ -49,36 +53,51 @@ export class Received {
     return pairs ? Object.fromEntries(pairs) : undefined;
   }
 
+  /**
+   * The small fields, which a script can only read.
+   * @returns {Record<string, any>}
+   */
+  get facts() {
+    return (this.#facts ??= parse(this.json)[0]);
+  }
+
   /** @param {Part} part */
-  #give(part) {
+  give(part) {
     if (!this.given.has(part)) this.given.set(part, this.read(part));
     return this.given.get(part);
   }
 
-  /** The script's first argument. */
-  event() {
-    const give = this.#give.bind(this);
-    const event = {
-      get body() { return give('body'); },
-      set body(value) { replace(this, 'body', value); },
-      get text() { return give('text'); },
-      set text(value) { replace(this, 'text', value); },
-      get headers() { return give('headers'); },
-      set headers(value) { replace(this, 'headers', value); },
-      get query() { return give('query'); },
-      set query(value) { replace(this, 'query', value); },
-      ...this.facts,
-    };
-    // Not enumerable, so that `{ ...event }` does not copy the body once more.
-    return Object.defineProperty(event, 'bytes', { get: () => give('bytes') });
+  /** The script's arguments: the event and `env`. */
+  arguments() {
+    const [event, env] = parse(this.json);
+    defineProperty(event, OWNER, { value: this });
+    return [defineProperties(event, PARTS), env];
   }
 }
 
 /**
- * @param {object} event
  * @param {Part} part
- * @param {unknown} value
+ * @returns {PropertyDescriptor & ThisType<{ [OWNER]: Received }>}
  */
-function replace(event, part, value) {
-  Object.defineProperty(event, part, { value, writable: true });
+function lazy(part) {
+  return {
+    get() {
+      return this[OWNER].give(part);
+    },
+    set(value) {
+      defineProperty(this, part, { value, writable: true });
+    },
+    enumerable: true,
+    configurable: true,
+  };
 }
+
+// All events share these functions, because making them anew would take longer than a simple script does.
+export const PARTS = {
+  body: lazy('body'),
+  text: lazy('text'),
+  headers: lazy('headers'),
+  query: lazy('query'),
+  // Not enumerable, so that `{ ...event }` does not copy the body once more.
+  bytes: { get: lazy('bytes').get },
+};

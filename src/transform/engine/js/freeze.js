@@ -1,10 +1,11 @@
 // Freezes all that a script can reach without creating it, so that one context can serve many events.
 
-export function freezeAll() {
+/** @param {object[]} ours What an event leads to. */
+export function freezeAll(...ours) {
   // These are setters with a state inside the engine, which freezing would not stop.
   Object.defineProperty(Error, 'stackTraceLimit', { value: Error.stackTraceLimit });
   Object.defineProperty(Error, 'prepareStackTrace', { value: undefined });
-  const open = [globalThis, ...unnamed()];
+  const open = [globalThis, ...ours, ...unnamed()];
   for (const { prototype } of [Object, Function, Error, TypeError, RangeError, SyntaxError]) {
     open.push(...allowOverriding(prototype));
   }

@@ -5,6 +5,8 @@ export interface Host {
   bytes(): Uint8Array;
   /** The text that may be the event's JSON. */
   document(): string;
+  /** Parses that text without making a string of it. `undefined` if its numbers need care. */
+  parsePlain(): unknown;
   /** The names and values of a part, as JSON. `null` for the form of a body that is none. */
   pairs(part: 'form' | 'query' | 'headers'): string;
   /** False if JavaScript surely writes each number of this JSON as it stands there. */

@@ -1,12 +1,10 @@
 // What ../realm.rs calls. For each event: `reset`, `call`, perhaps `call` again for the twin, and `finish`.
 
-import { Received } from './event.js';
+import { PARTS, Received } from './event.js';
 import { freezeAll } from './freeze.js';
 import { installGlobals } from './globals.js';
 import { hasOddNumbers, installNumbers, resetNumbers, startMarking } from './numbers.js';
 import { Misfit, written } from './result.js';
-
-const { parse } = JSON;
 
 /**
  * @param {import('./host').Host} host
@@ -17,7 +15,7 @@ export default function install(host, topLevel, isShared) {
   installGlobals(host);
   const readJson = installNumbers(host);
   const setStackHook = Object.getOwnPropertyDescriptor(Error, 'prepareStackTrace')?.set?.bind(Error);
-  if (isShared) freezeAll();
+  if (isShared) freezeAll(PARTS, Received);
   /** @type {Received | undefined} */
   let received;
   let lastThrow = '';
@@ -28,7 +26,8 @@ export default function install(host, topLevel, isShared) {
     const module = { exports: {} };
     const declared = topLevel(module, module.exports);
     const { exports } = module;
-    return [exports, exports?.default, exports?.transform, declared].find(it => typeof it === 'function');
+    const found = typeof exports === 'function' ? exports : (exports?.default ?? exports?.transform ?? declared);
+    return typeof found === 'function' ? found : undefined;
   }
 
   return {
@@ -42,11 +41,11 @@ export default function install(host, topLevel, isShared) {
 
     /** @param {string} json The event's small fields, and `env`. */
     call(json) {
-      const [facts, env] = parse(json);
       if (received) startMarking();
-      const now = new Received(host, readJson, facts);
+      const now = new Received(host, readJson, json);
       received ??= now;
-      return load()(now.event(), env);
+      const [event, env] = now.arguments();
+      return load()(event, env);
     },
 
     // Without freezing, a second run could change the first one's result through a global.

@@ -37,7 +37,7 @@ export function written(result, twin, received) {
     );
   }
   if (!isObject(result)) throw new Misfit(`the function returned ${kind(result)}: return { body: … }, or null to skip the event`);
-  const isEvent = result.deliveryId === received.facts.deliveryId && Object.hasOwn(result, 'receivedAt');
+  const isEvent = 'receivedAt' in result && result.deliveryId === received.facts.deliveryId;
   /** @type {Written & Record<string, any>} */
   const out = { __proto__: null };
   let hasBody = false;
