@@ -83,6 +83,9 @@ mod wake;
 #[cfg(fuzzing)]
 #[doc(hidden)]
 pub use receive::fuzzed::receive_any;
+#[cfg(all(fuzzing, feature = "transform"))]
+#[doc(hidden)]
+pub use transform::fuzzed::transform_any;
 
 /// The database crate behind [`Context::tx`], re-exported so that your program can use the same version.
 pub use sqlx;

@@ -7,8 +7,12 @@
 
 #[cfg(feature = "transform")]
 mod engine;
+#[cfg(all(feature = "transform", any(test, fuzzing)))]
+pub(crate) mod fuzzed;
 #[cfg(not(feature = "transform"))]
 mod no_engine;
+#[cfg(all(feature = "transform", test))]
+mod tests;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -67,7 +67,8 @@ impl Failure {
                 line,
                 is_exact: stack.lines().next().is_some_and(|frame| !frame.contains(FILE)) && line.is_some(),
             },
-            Some("InternalError: string too long") => Self::Memory { line },
+            // The first is an error whose message did not fit.
+            Some("InternalError" | "InternalError: string too long") => Self::Memory { line },
             Some("RangeError: Maximum call stack size exceeded") => Self::Stack { line },
             Some(message) if thrown.is_error() => Self::Thrown { message: message.to_owned(), line },
             Some(message) => Self::Thrown { message: format!("the script threw {message}"), line },

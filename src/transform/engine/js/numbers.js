@@ -40,7 +40,10 @@ export function installNumbers(host) {
     };
     return parse(json, /** @type {any} */ (both));
   };
-  define(JSON, { parse: read });
+  /** @type {(value: unknown, replacer?: any, space?: string | number) => string | undefined} */
+  const exact = (value, replacer, space) =>
+    odd && !isMarking && !replacer ? stringify(value, speller(), space) : stringify(value, replacer, space);
+  define(JSON, { parse: read, stringify: exact });
   return read;
 }
 
@@ -126,9 +129,18 @@ function marker(value, text) {
  * @returns {string | undefined}
  */
 export function write(root, rootTwin, asText) {
-  if (!odd && !asText) return stringify(root);
+  return odd || asText ? stringify(root, speller(rootTwin, asText)) : stringify(root);
+}
+
+/**
+ * A replacer for one call of `stringify`.
+ * @param {unknown} [rootTwin]
+ * @param {boolean} [asText]
+ * @returns {(this: object, key: string, value: unknown) => unknown}
+ */
+function speller(rootTwin, asText) {
   const twins = new Map();
-  return stringify(root, function (key, value) {
+  return function (key, value) {
     const twin = twins.size === 0 ? rootTwin : twins.get(this)?.[key];
     if (typeof value === 'number') {
       const text = spelling(value, twin, this, key);
@@ -138,7 +150,7 @@ export function write(root, rootTwin, asText) {
     if (asText && isRawJSON(value)) return value.rawJSON;
     if (typeof value === 'object') twins.set(value, twin);
     return value;
-  });
+  };
 }
 
 /**

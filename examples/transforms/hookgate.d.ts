@@ -1,0 +1,55 @@
+// The types of a forward's `transform`, for editors. Copy this file beside a script, and write above the function:
+//
+//   /** @type {import('./hookgate').Transform} */
+//
+// docs/reference/transformations.md has the details.
+
+/** Returns what to send, or `null` to skip the event. `env` has the values of `transform_env`. */
+export type Transform<Body = any> = (
+  event: Event<Body>,
+  env: Record<string, string>,
+) => Result | null | Promise<Result | null>;
+
+export interface Event<Body = any> {
+  /** The parsed JSON or form, and `undefined` for any other body. An integer beyond 2^53 is a BigInt. */
+  body: Body;
+  readonly text: string;
+  readonly bytes: Uint8Array;
+  /** Names are in lower case. */
+  headers: Record<string, string>;
+  /** A repeated name has a list. */
+  query: Record<string, string | string[]>;
+  method: string;
+  /** The path below the source. */
+  path: string | null;
+  readonly type: string | null;
+  /** The provider's id of the event. */
+  readonly id: string | null;
+  readonly deliveryId: string;
+  /** The downstream key, which is the same in every attempt. */
+  key: string;
+  readonly orderingKey: string | null;
+  readonly source: string;
+  readonly tenant: string | null;
+  /** Such as `2026-01-15T10:00:00.000Z`. */
+  readonly receivedAt: string;
+}
+
+export type Scalar = string | number | bigint | boolean | Date;
+
+/** What is left out stays as it was. */
+export interface Result {
+  /** A string or a Uint8Array is sent as it is, `null` as no body, and anything else as JSON. */
+  body?: unknown;
+  /** `null` removes a header. */
+  headers?: Record<string, Scalar | Scalar[] | null | undefined>;
+  method?: string;
+  path?: string | null;
+  query?: string | Record<string, Scalar | Scalar[] | null | undefined> | null;
+  /** For a queue: the key by which it keeps order. */
+  key?: Scalar | null;
+  /** For a queue: the subject, routing key, topic or stream. */
+  subject?: string | null;
+  /** For a command: its arguments. */
+  args?: Scalar[];
+}
