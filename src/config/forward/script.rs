@@ -177,10 +177,14 @@ settings! {
         #[option(default = "1s", check = above_zero)]
         time: Duration,
         /// Memory, including the parsed event.
-        #[option(default = "128MB", check = (|size| refuse_if(size.0 < 1 << 20, "is too small for any script: make it at least 1MB")))]
+        #[option(default = "128MB", check = holds_the_engine)]
         memory: Size,
         /// The size of the result.
         #[option(default = "25MB", check = at_least_one)]
         output: Size,
     }
+}
+
+fn holds_the_engine(memory: &Size) -> Result<(), String> {
+    refuse_if(memory.0 < 1 << 20, "is too small for any script: make it at least 1MB")
 }

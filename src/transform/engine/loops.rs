@@ -1,7 +1,7 @@
 //! Finds the loop in which a script was stopped.
 //!
-//! The engine knows the lines of calls and operators, but not of jumps. For `while (true) {}` it names the last such line
-//! before the loop. This reads on from there. It only affects a message, so it does not tell strings from code.
+//! The engine knows the lines of calls and operators, but not of jumps. For `while (true) {}` it names the last such
+//! line before the loop. This reads on from there. It only affects a message, so it does not tell strings from code.
 
 /// The line of the loop that follows the line `stopped` in the same function and loop, or else `stopped`. Without
 /// `stopped`, the line of the script's only loop.

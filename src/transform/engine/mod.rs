@@ -1,8 +1,8 @@
 //! Scripts in QuickJS.
 //!
 //! A new instance of the engine costs many times what a forward does. So each thread keeps one, in which all built-in
-//! objects are frozen and the script's top level runs anew for each event. A run has no effects and always takes the same
-//! course, so it can be repeated in another way if it fails in this one.
+//! objects are frozen and the script's top level runs anew for each event. A run has no effects and always takes the
+//! same course, so it can be repeated in another way if it fails in this one.
 
 mod clock;
 mod failure;

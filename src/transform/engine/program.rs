@@ -1,7 +1,7 @@
 //! Finds the function in a script, however it is written.
 //!
-//! The script becomes the body of a function, so that it is parsed once and yet has new variables for each event. No edit
-//! adds a line. What is code and what is a string or a comment is left to the engine's parser.
+//! The script becomes the body of a function, so that it is parsed once and yet has new variables for each event. No
+//! edit adds a line. What is code and what is a string or a comment is left to the engine's parser.
 
 use super::failure::Failure;
 use super::realm::Realm;
@@ -45,7 +45,8 @@ pub(super) fn compile(text: &str, limits: Limits) -> Result<String, Failure> {
     for code in alone.chain([format!("exports.default = ({code}\n)")]) {
         match checked(&code, &declared, limits) {
             Ok(program) => return Ok(program),
-            // A function without a name is no statement, so the script's own mistake is the one that stands furthest down.
+            // A function without a name is no statement, so the script's own mistake is the one that stands furthest
+            // down.
             Err(other @ Failure::Syntax { .. }) if is_nameless(&failure) && other.line() >= failure.line() => {
                 failure = other
             }

@@ -118,8 +118,9 @@ impl Shared {
         }
     }
 
-    /// Goes on with a low priority for as long as the script keeps running out of time, so that it leaves the processors
-    /// to the rest of the gateway. That takes another thread, because a thread can't raise its priority again.
+    /// Goes on with a low priority for as long as the script keeps running out of time, so that it leaves the
+    /// processors to the rest of the gateway. That takes another thread, because a thread can't raise its priority
+    /// again.
     fn work_in_background(&self) -> Turn {
         let work = || {
             // Elsewhere, this would lower the priority of the whole process.

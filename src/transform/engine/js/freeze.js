@@ -31,12 +31,13 @@ function unnamed() {
   const iterators = [[], '', new Map(), new Set()].map(iterable => iterable[Symbol.iterator]());
   const helpers = [Iterator.from([]).drop(0), Iterator.from({ next() {} })];
   const combined = ['concat', 'zip', 'zipKeyed'].map(name => Iterator[name]?.([]));
-  return [...iterators, ...helpers, ...combined, ''.matchAll(/./g), function* () {}, async function* () {}, async () => {}];
+  const functions = [function* () {}, async function* () {}, async () => {}];
+  return [...iterators, ...helpers, ...combined, ...functions, ''.matchAll(/./g)];
 }
 
 /**
- * If a prototype is frozen, `copy.constructor = …` or `error.name = …` fails in all that inherits from it. With a setter
- * in the property's place, it works as usual. Returns the properties' values.
+ * If a prototype is frozen, `copy.constructor = …` or `error.name = …` fails in all that inherits from it. With a
+ * setter in the property's place, it works as usual. Returns the properties' values.
  * @param {object} prototype
  */
 function allowOverriding(prototype) {

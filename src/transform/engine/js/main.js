@@ -68,7 +68,8 @@ export default function install(host, topLevel, isShared) {
     /** A thrown value that is no `Error` has no stack, but the engine shows one to this hook. */
     watchThrows() {
       /** @type {(error: unknown, frames: NodeJS.CallSite[]) => string} */
-      const hook = (_, frames) => (lastThrow = frames.map(it => `(${it.getFileName()}:${it.getLineNumber()}:`).join('\n'));
+      const hook = (_, frames) =>
+        (lastThrow = frames.map(it => `(${it.getFileName()}:${it.getLineNumber()}:`).join('\n'));
       setStackHook?.(hook);
     },
 

@@ -1,9 +1,9 @@
 // Keeps the digits of numbers that a script does not touch.
 //
-// An integer beyond 2^53 becomes a BigInt, which keeps its digits by itself. Any other number that JavaScript would write
-// differently, such as 1.10 or 1e400, is *odd*. It must stay a plain number, or `===`, `typeof` and `if` would go wrong.
-// But a plain number does not tell where it came from. So the script runs a second time, with a marker in the place of
-// each odd number. That run's result, the *twin*, only says how the numbers of the first result are spelled.
+// An integer beyond 2^53 becomes a BigInt, which keeps its digits by itself. Any other number that JavaScript would
+// write differently, such as 1.10 or 1e400, is *odd*. It must stay a plain number, or `===`, `typeof` and `if` would go
+// wrong. But a plain number does not tell where it came from. So the script runs a second time, with a marker in the
+// place of each odd number. That run's result, the *twin*, only says how the numbers of the first result are spelled.
 
 import { define } from './globals.js';
 
@@ -91,13 +91,14 @@ function revive(key, value, context) {
   return value;
 }
 
-/** @typedef {{ value: number, text: string }} Marker */
-
-/** @type {ThisType<Marker> & Record<string | symbol, (argument: any) => unknown>} */
 const MARKER = {
+  value: 0,
+  text: '0',
+  /** @param {string} hint */
   [Symbol.toPrimitive](hint) {
     return hint === 'string' ? this.text : this.value;
   },
+  /** @param {number} [radix] */
   toString(radix) {
     return radix === undefined ? this.text : this.value.toString(radix);
   },
@@ -105,11 +106,12 @@ const MARKER = {
     return rawJSON(this.text);
   },
 };
-for (const name of /** @type {const} */ (['valueOf', 'toFixed', 'toPrecision', 'toExponential', 'toLocaleString'])) {
-  /** @type {(this: Marker, argument: any) => unknown} */
-  MARKER[name] = function (argument) {
+for (const name of ['valueOf', 'toFixed', 'toPrecision', 'toExponential', 'toLocaleString']) {
+  /** @type {(this: { value: any }, argument: unknown) => unknown} */
+  const method = function (argument) {
     return this.value[name](argument);
   };
+  define(MARKER, { [name]: method });
 }
 
 /**
@@ -161,7 +163,7 @@ function speller(rootTwin, asText) {
  * @param {string} key
  */
 function spelling(value, twin, holder, key) {
-  if (typeof twin === 'function' && Object.is(twin.value, value)) return /** @type {Marker} */ (twin).text;
+  if (typeof twin === 'function' && Object.is(twin.value, value)) return String(twin.text);
   if (Object.is(twin, value)) return undefined;
   const text = odd?.places.get(holder)?.get(key);
   return text && Object.is(Number(text), value) ? text : odd?.values.get(value);

@@ -36,7 +36,9 @@ export function written(result, twin, received) {
         '(an arrow function needs parentheses around it: event => ({ body: … }))',
     );
   }
-  if (!isObject(result)) throw new Misfit(`the function returned ${kind(result)}: return { body: … }, or null to skip the event`);
+  if (!isObject(result)) {
+    throw new Misfit(`the function returned ${kind(result)}: return { body: … }, or null to skip the event`);
+  }
   const isEvent = 'receivedAt' in result && result.deliveryId === received.facts.deliveryId;
   /** @type {Written & Record<string, any>} */
   const out = { __proto__: null };
@@ -85,11 +87,18 @@ function isUnchanged(event, name, received) {
  * @param {boolean} isOfEvent
  */
 function unknown(name, isOfEvent) {
-  if (isOfEvent) return new Misfit(`the function changed event.${name}, which can only be read: put what is sent into \`body\``);
-  if (['url', 'host', 'to'].includes(name)) {
-    return new Misfit(`the result has \`${name}\`, but a script can't change the host: return \`path\` or \`query\`, or { body: { ${name}: … } }`);
+  if (isOfEvent) {
+    return new Misfit(`the function changed event.${name}, which can only be read: put what is sent into \`body\``);
   }
-  if (name === 'cancel' || name === 'skip') return new Misfit(`the result has \`${name}\`: return null to skip the event`);
+  if (['url', 'host', 'to'].includes(name)) {
+    return new Misfit(
+      `the result has \`${name}\`, but a script can't change the host: ` +
+        `return \`path\` or \`query\`, or { body: { ${name}: … } }`,
+    );
+  }
+  if (name === 'cancel' || name === 'skip') {
+    return new Misfit(`the result has \`${name}\`: return null to skip the event`);
+  }
   return new Misfit(
     `the result has the unknown field \`${name}\`: put what is sent into \`body\`, as in { body: { … } }; ` +
       `the other fields are ${FIELDS.slice(1).join(', ')}`,
@@ -173,7 +182,9 @@ function body(value, twin, received, isEvent, headers) {
   const isOwn = received.given.has('body') && value === received.given.get('body');
   if (value === undefined) {
     // Usually a misspelled field. Sending the whole event in its place could disclose what the script is to remove.
-    if (!isOwn) throw new Misfit('`body` is undefined: leave it out to send the received body, or give null to send none');
+    if (!isOwn) {
+      throw new Misfit('`body` is undefined: leave it out to send the received body, or give null to send none');
+    }
     return {};
   }
   // An event whose JSON is `null` or a string stays that JSON.
@@ -188,7 +199,11 @@ function body(value, twin, received, isEvent, headers) {
   if (isObject(value) && (type ? type.toLowerCase().startsWith(FORM) : isEvent && isOwn && received.isForm)) {
     return { format: 'form', body: form(withTexts(value, twin), 'body') };
   }
-  const json = value instanceof Map || value instanceof Set || value instanceof Promise ? undefined : write(value, twin);
-  if (json === undefined) throw new Misfit(`\`body\` is ${kind(value)}: give an object, a list, a string or a Uint8Array`);
+  // JSON would make `{}` of these.
+  const isOpaque = value instanceof Map || value instanceof Set || value instanceof Promise;
+  const json = isOpaque ? undefined : write(value, twin);
+  if (json === undefined) {
+    throw new Misfit(`\`body\` is ${kind(value)}: give an object, a list, a string or a Uint8Array`);
+  }
   return { format: 'json', body: json, isOwnJson: isEvent && !received.isForm };
 }
