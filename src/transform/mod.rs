@@ -20,7 +20,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use chrono::{DateTime, Utc};
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
-use sha2::{Digest, Sha256};
 
 use crate::config::{ScriptEnv, ScriptLimits, ScriptSource};
 #[cfg(feature = "transform")]
@@ -31,7 +30,6 @@ use no_engine::Threads;
 /// A compiled script. Its threads start when they are needed, and end when they are idle or the last clone is dropped.
 #[derive(Clone)]
 pub(crate) struct Script {
-    digest: [u8; 32],
     threads: Arc<Threads>,
 }
 
@@ -41,13 +39,7 @@ type Outcome = (Result<Option<Output>, ScriptError>, Vec<String>);
 impl Script {
     /// Checks the syntax, runs the top level within the limits, and finds the function. It blocks meanwhile.
     pub(crate) fn compile(source: &ScriptSource, limits: Limits) -> Result<Self, ScriptError> {
-        let threads = Arc::new(Threads::compile(source, limits)?);
-        Ok(Self { digest: Sha256::digest(&source.text).into(), threads })
-    }
-
-    /// The SHA-256 of the script's text.
-    pub(crate) fn digest(&self) -> [u8; 32] {
-        self.digest
+        Ok(Self { threads: Arc::new(Threads::compile(source, limits)?) })
     }
 
     /// Calls the function. `None` if it skips the event.

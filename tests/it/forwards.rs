@@ -9,6 +9,7 @@ mod oauth2;
 mod passed_on;
 mod proxies;
 mod resends;
+mod script_files;
 mod scripts;
 mod slow;
 mod statuses;

@@ -22,6 +22,12 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
     config.traces.standard.notes.iter().for_each(|sentence| found.note(sentence));
     for forward in &config.forwards {
         let name = &forward.name;
+        if forward.transform.is_none() && forward.transform_env.entries().next().is_some() {
+            found.warning(format!(
+                "`forward.{name}.transform_env` is set and `forward.{name}.transform` is not, so events are sent as \
+                 they were received: name the script"
+            ));
+        }
         let proxy = forward.connection.proxy.iter().map(|proxy| ("proxy", proxy));
         for (setting, url) in forward.servers().iter().map(|server| ("to", server)).chain(proxy) {
             if let Some(unexpected) = forbidden(url, config) {

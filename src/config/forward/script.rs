@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
+use sha2::{Digest, Sha256};
 
 use crate::config::declare::settings;
 use crate::config::reader::{Entry, Reader, Stop, unless_refused};
@@ -17,7 +18,7 @@ use crate::config::{Reference, read_utf8};
 /// The text of a script.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ScriptSource {
-    /// What messages call the script: its file, or else [`Self::INLINE`].
+    /// What messages call the script: its file as it is written, or else [`Self::INLINE`].
     pub(crate) name: String,
     pub(crate) text: String,
 }
@@ -30,16 +31,16 @@ impl ScriptSource {
     /// continues a sentence that begins with the option's name.
     pub(crate) fn written(text: &str, folder: &Path) -> Result<Self, String> {
         if is_file_name(text) {
-            return Self::of_file(&folder.join(text));
+            return Self::of_file(Path::new(text), folder);
         }
         Ok(Self { name: Self::INLINE.to_owned(), text: text.to_owned() })
     }
 
-    /// The error is like that of [`Self::written`].
-    pub(crate) fn of_file(path: &Path) -> Result<Self, String> {
-        let name = path.display().to_string();
-        let text = read_utf8(path).map_err(|error| format!("names the file {name}, which cannot be read: {error}"))?;
-        Ok(Self { name, text })
+    fn of_file(file: &Path, folder: &Path) -> Result<Self, String> {
+        let path = folder.join(file);
+        let text = read_utf8(&path)
+            .map_err(|error| format!("names the file {}, which cannot be read: {error}", path.display()))?;
+        Ok(Self { name: file.display().to_string(), text })
     }
 }
 
@@ -63,23 +64,20 @@ impl Value for ScriptSource {
         let folder = &reader.written.folder;
         let source = match entry.value.get_ref().as_str() {
             Some(text) => Self::written(text, folder),
-            None => Self::of_file(&folder.join(entry.deserialize::<InFile>()?.file)),
+            None => Self::of_file(&entry.deserialize::<InFile>()?.file, folder),
         };
         reader.accept(source.map_err(|why| format!("`{}` {why}", entry.key)))
     }
-
-    /// No secret, but a file's text can change under the same name too.
-    fn secrets(&self) -> Vec<Vec<u8>> {
-        vec![self.text.clone().into()]
-    }
 }
 
+/// A file is shown with a hash of its text, so that a change of it counts as a change of the configuration.
 impl Shown for ScriptSource {
     fn shown(&self) -> Option<toml::Value> {
-        Some(match self.name.as_str() {
-            Self::INLINE => self.text.as_str().into(),
-            file => toml::Table::from_iter([("file".to_owned(), file.into())]).into(),
-        })
+        if self.name == Self::INLINE {
+            return Some(self.text.as_str().into());
+        }
+        let fields = [("file", self.name.clone()), ("sha256", hex::encode(Sha256::digest(&self.text)))];
+        Some(BTreeMap::from(fields).into())
     }
 }
 

@@ -130,6 +130,7 @@ impl Written {
         let Some(holder) = holder else { return format!("# {key} is set, but nothing inherits it\n") };
         let mut value = holder.table(all).and_then(|table| printed(table, key)).unwrap_or_else(|| "(set)".into());
         if let Some(table) = value.as_table_mut()
+            && !option.inner.is_empty()
             && option.inner.iter().all(|key| table.contains_key(key))
         {
             table.retain(|key, _| option.inner.iter().any(|set| set == key));

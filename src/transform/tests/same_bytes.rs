@@ -43,7 +43,8 @@ fn nothing_that_a_run_leaves_behind_reaches_the_next() {
         assert_eq!([sent(&script, json("{}")), sent(&script, json("{}"))], ["1"; 2], "{holder}");
     }
     let late = script(
-        "event => { Promise.resolve().then(() => Math.random()); if (event.body) throw 1; return { body: Math.random() } }",
+        "event => { Promise.resolve().then(() => Math.random()); if (event.body) throw 1;
+        return { body: Math.random() } }",
     );
     let first = sent(&late, json("false"));
     wait(late.run(json("true"))).unwrap_err();
