@@ -6,10 +6,10 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use amqprs::channel::{
-    BasicGetArguments, Channel, ExchangeDeclareArguments, GetMessage, QueueBindArguments, QueueDeclareArguments,
+    BasicGetArguments, Channel, ExchangeDeclareArguments, QueueBindArguments, QueueDeclareArguments,
 };
 use amqprs::connection::Connection;
-use amqprs::{FieldTable, FieldValue};
+use amqprs::{BasicProperties, FieldTable, FieldValue};
 use futures_util::future::join_all;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
@@ -27,6 +27,9 @@ use broker::{Broker, FRAME_MAX, MAX_MESSAGE_SIZE};
 
 super::conformance::conformance!(Queue);
 
+/// A message's routing key, properties and body.
+type Taken = (String, BasicProperties, Vec<u8>);
+
 /// A queue, and a topic exchange of the same name, behind a line that can fail.
 struct Queue {
     broker: &'static Broker,
@@ -35,7 +38,7 @@ struct Queue {
     channel: Channel,
     _connection: Connection,
     /// What has been fetched from the queue.
-    taken: Mutex<Vec<GetMessage>>,
+    taken: Mutex<Vec<Taken>>,
 }
 
 impl Server for Queue {
@@ -62,7 +65,7 @@ impl Server for Queue {
     }
 
     async fn received(&self) -> Vec<Received> {
-        let read = |(_, properties, body): GetMessage| {
+        let read = |(_, properties, body): Taken| {
             let headers = properties.headers().unwrap().as_ref().iter();
             let headers = headers.filter_map(|(name, value)| Some((name.to_string(), value.clone().try_into().ok()?)));
             Received { headers: headers.collect(), body }
@@ -101,11 +104,11 @@ impl Queue {
     }
 
     /// All that the queue has ever had.
-    async fn messages(&self) -> Vec<GetMessage> {
+    async fn messages(&self) -> Vec<Taken> {
         let mut taken = self.taken.lock().await;
         let get = || self.channel.basic_get(BasicGetArguments::new(&self.name).no_ack(true).finish());
-        while let Some(message) = get().await.unwrap() {
-            taken.push(message);
+        while let Some((got, properties, body)) = get().await.unwrap() {
+            taken.push((got.routing_key().clone(), properties, body));
         }
         taken.clone()
     }
@@ -157,9 +160,9 @@ async fn a_message_has_its_properties_and_its_sender_does_not_steer_the_broker()
     stage.post(&Signed::github("evt_2", &long_type, "{ }")).await;
     stage.settle().await;
 
-    let [(got, properties, _), (_, without_type, _)] = &stage.server.messages().await[..] else { panic!("not two") };
+    let [(key, properties, _), (_, without_type, _)] = &stage.server.messages().await[..] else { panic!("not two") };
     let [Received { headers, .. }, second] = &stage.server.received().await[..] else { panic!("not two") };
-    assert_eq!((got.routing_key().as_str(), properties.delivery_mode()), ("github", Some(2)));
+    assert_eq!((key.as_str(), properties.delivery_mode()), ("github", Some(2)));
     assert_eq!(properties.message_id(), Some(&headers["webhook-id"]));
     let texts = [properties.content_type(), properties.message_type(), properties.app_id()];
     assert_eq!(texts.map(|text| text.unwrap().as_str()), ["application/json", "push", "hookgate"]);
