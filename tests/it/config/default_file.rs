@@ -8,6 +8,7 @@ use hookgate::config::{Config, HandlerPolicy, Mode, OnFailure, Order, Settings, 
 use serde_json::Value;
 
 use super::{WHSEC, env, load};
+use crate::support::nats_identities::{Identity, credentials};
 
 /// Returns the default file with its examples uncommented. An example is a line that starts with `#` and no space.
 fn with_examples() -> String {
@@ -58,6 +59,7 @@ fn the_default_file_shows_every_key_there_is() {
     for (name, pem) in [("ledger.crt", &certificate), ("ledger.key", &key), ("ledger_ca.crt", &certificate)] {
         std::fs::write(folder.path().join(name), pem).unwrap();
     }
+    std::fs::write(folder.path().join("hookgate.creds"), credentials()).unwrap();
     let text = with_examples()
         .replace("/run/secrets/stripe_old", old.to_str().unwrap())
         .replace("/run/secrets/", &format!("{}/", folder.path().display()));
@@ -66,6 +68,7 @@ fn the_default_file_shows_every_key_there_is() {
         ("STRIPE_SECRET", "whsec_new_example_0123456789abcdefgh"),
         ("HOOKGATE_SEALING_KEY", "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY="),
         ("BILLING_SECRET", WHSEC),
+        ("NATS_SEED", Identity::user().seed().as_str()),
     ]);
     // Any other variable of an example takes a secret of any form.
     for name in text.split("env = \"").skip(1).filter_map(|rest| rest.split('"').next()) {

@@ -1,6 +1,5 @@
 //! Forwards to a real `nats-server` with JetStream.
 
-mod identities;
 mod server;
 
 use std::time::Duration;
@@ -14,9 +13,9 @@ use super::{Fault, Received, SECRET, Server};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, start};
 use crate::support::moving::{MovingName, NEW, on_both};
+use crate::support::nats_identities::{self, Identity};
 use crate::support::postgres::database;
 use crate::support::work::{attempts, deaths, execute, last_error, number, unfinished};
-use identities::Identity;
 use server::Nats;
 
 super::conformance::conformance!(Stream);
@@ -281,11 +280,11 @@ async fn a_list_fails_over_an_nkey_logs_in_and_what_is_not_permitted_is_named() 
 
 #[tokio::test]
 async fn a_credentials_file_logs_in_and_the_streams_own_limit_is_named() {
-    let login = || async_nats::ConnectOptions::with_credentials(&identities::credentials()).unwrap();
-    let Some(nats) = Nats::configured(&identities::operator_mode(), login).await else { return };
+    let login = || async_nats::ConnectOptions::with_credentials(&nats_identities::credentials()).unwrap();
+    let Some(nats) = Nats::configured(&nats_identities::operator_mode(), login).await else { return };
     let server = Stream::of(nats, Some(2000)).await;
     let file = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(&file, identities::credentials().replace('\n', "\r\n")).unwrap();
+    std::fs::write(&file, nats_identities::credentials().replace('\n', "\r\n")).unwrap();
     let more = format!("nats_credentials = {{ file = {:?} }}", file.path());
     let forward = of_type("paid", &format!("nats://{}", server.line.addr), &more);
     let stage = Stage::of(server, database().await, &forward).await;

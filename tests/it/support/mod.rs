@@ -12,6 +12,7 @@ pub(crate) mod log;
 pub(crate) mod lost_answer;
 pub(crate) mod metric;
 pub(crate) mod moving;
+pub(crate) mod nats_identities;
 pub(crate) mod one_forward;
 pub(crate) mod pgbouncer;
 pub(crate) mod postgres;

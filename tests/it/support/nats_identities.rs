@@ -7,7 +7,7 @@ use ring::signature::{Ed25519KeyPair, KeyPair};
 use serde_json::{Value, json};
 
 /// An Ed25519 key, and the letter that tells its role.
-pub(super) struct Identity {
+pub(crate) struct Identity {
     role: u8,
     seed: [u8; 32],
 }
@@ -17,7 +17,7 @@ const SYSTEM: Identity = Identity { role: b'A', seed: [2; 32] };
 const ACCOUNT: Identity = Identity { role: b'A', seed: [3; 32] };
 
 impl Identity {
-    pub(super) fn user() -> Self {
+    pub(crate) fn user() -> Self {
         Self { role: b'U', seed: [4; 32] }
     }
 
@@ -25,11 +25,11 @@ impl Identity {
         Ed25519KeyPair::from_seed_unchecked(&self.seed).unwrap()
     }
 
-    pub(super) fn public(&self) -> String {
+    pub(crate) fn public(&self) -> String {
         encoded(&[&[(self.role - b'A') << 3][..], self.pair().public_key().as_ref()].concat())
     }
 
-    pub(super) fn seed(&self) -> String {
+    pub(crate) fn seed(&self) -> String {
         let role = self.role - b'A';
         encoded(&[&[((b'S' - b'A') << 3) | (role >> 2), role << 6][..], &self.seed[..]].concat())
     }
@@ -56,7 +56,7 @@ fn encoded(bytes: &[u8]) -> String {
 }
 
 /// The settings of a server that trusts the operator, and knows an account with JetStream.
-pub(super) fn operator_mode() -> String {
+pub(crate) fn operator_mode() -> String {
     let limits = json!({ "subs": -1, "data": -1, "payload": -1, "imports": -1, "exports": -1, "wildcards": true,
                          "conn": -1, "leaf": -1, "mem_storage": -1, "disk_storage": -1, "streams": -1, "consumer": -1 });
     let operator = OPERATOR.issue(&OPERATOR, json!({ "type": "operator" }));
@@ -70,7 +70,7 @@ pub(super) fn operator_mode() -> String {
 }
 
 /// The credentials file of the account's user.
-pub(super) fn credentials() -> String {
+pub(crate) fn credentials() -> String {
     let user = Identity::user();
     let jwt = ACCOUNT.issue(&user, json!({ "type": "user", "subs": -1, "data": -1, "payload": -1 }));
     format!(
