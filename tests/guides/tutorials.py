@@ -6,7 +6,10 @@
 """
 
 import contextlib
+import json
 import re
+import threading
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 from pages import ROOT, blocks
@@ -83,14 +86,14 @@ class Reader:
         self.compared = len(self.log.read_text())
 
 
-def follow(page: str, hookgate: Path, folder: Path, without: str | None = None) -> int:
-    """Skips the blocks that mention `without`, and returns the number of the others."""
+def follow(page: str, hookgate: Path, folder: Path, without: str | None = None, slack: str = "") -> int:
+    """Skips the blocks that mention `without`, and returns the number of the others. `slack` stands in for Slack."""
     steps = [block for block in blocks(ROOT / "docs/tutorials" / page) if not (without and without in block.text)]
     with contextlib.ExitStack() as servers:
         reader = Reader(hookgate, folder, servers)
         for block in steps:
             with at(block.place):
-                reader.follow(block.language, block.text)
+                reader.follow(block.language, block.text.replace("https://hooks.slack.com", slack))
     return len(steps)
 
 
@@ -113,3 +116,31 @@ def with_python(hookgate: Path, folder: Path) -> int:
 def with_rust(hookgate: Path, folder: Path) -> int:
     """The page's program is examples/quickstart.rs, so the built example stands in for `cargo run`."""
     return follow("rust.md", hookgate, folder)
+
+
+def with_slack(hookgate: Path, folder: Path) -> int:
+    """The page's script is the recipe, and an event that is sent twice makes one message."""
+    messages = []
+
+    class Slack(BaseHTTPRequestHandler):
+        def do_POST(self) -> None:
+            messages.append((self.path, json.loads(self.rfile.read(int(self.headers["content-length"])))["text"]))
+            self.send_response(200)
+            self.end_headers()
+
+        def log_message(self, format: str, *args: object) -> None:
+            pass
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), Slack) as slack:
+        threading.Thread(target=slack.serve_forever, daemon=True).start()
+        steps = follow("slack.md", hookgate, folder, slack=f"http://127.0.0.1:{slack.server_port}")
+        slack.shutdown()
+    if messages != [("/services/YOUR/OWN/URL", "Payment failed: 49.00 EUR from Ada Example, invoice HG-0042")]:
+        raise Failure(f"Slack should get one message, but got {messages}")
+    copy, recipe = (
+        [line for line in file.read_text().splitlines()[1:] if line and "@type" not in line]
+        for file in (folder / "slack.js", ROOT / "examples/transforms/slack.js")
+    )
+    if copy != recipe:
+        raise Failure("the script in docs/tutorials/slack.md differs from examples/transforms/slack.js")
+    return steps

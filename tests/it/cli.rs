@@ -7,6 +7,7 @@ mod own_database;
 mod paging;
 mod probing;
 mod proxied;
+mod recipes;
 mod setting_up;
 mod transforming;
 

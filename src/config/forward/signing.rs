@@ -62,8 +62,9 @@ options! {
     pub(super) struct WrittenSigning {
         /// `"standard-webhooks"` signs with the forward's `secret`. `"provider"` signs as the source's provider would,
         /// with a fresh time and the destination's own `secret`; `from` must then match sources of one provider.
-        /// `"none"` forwards unsigned. Other kinds of destination than HTTP get a signature only if `secret` is set, and
-        /// only `"standard-webhooks"`.
+        /// `"none"` forwards unsigned. A forward with `transform` needs neither this option nor `secret`, and is then
+        /// unsigned. Other kinds of destination than HTTP get a signature only if `secret` is set, and only
+        /// `"standard-webhooks"`.
         #[option(default = "standard-webhooks", inherited)]
         sign: Sign,
         /// The secret with which the destination verifies requests. For `"standard-webhooks"`, it is `whsec_` and the
@@ -86,6 +87,12 @@ impl WrittenSigning {
             return self;
         }
         Self { sign: Sign::None, secret: None }
+    }
+
+    /// The settings for a forward with a script and without `sign`. It usually posts to a service such as Slack, which
+    /// verifies no signature.
+    pub(super) fn for_a_script(self) -> Self {
+        if self.secret.is_none() { Self { sign: Sign::None, secret: None } } else { self }
     }
 
     pub(super) fn resolve(

@@ -119,7 +119,11 @@ impl WrittenForward {
         }
         errors.take(table.set_options().try_for_each(|option| rules.permit(prefix, option)));
         errors.take(self.repeats.check(table));
-        let signing = if rules.is_http() { self.signing } else { self.signing.optional(prefix, errors) };
+        let signing = match rules.is_http() {
+            false => self.signing.optional(prefix, errors),
+            true if table.entry("transform").is_some() && table.entry("sign").is_none() => self.signing.for_a_script(),
+            true => self.signing,
+        };
         let signing = signing.resolve(prefix, &self.from, sources, keyring, errors);
         let headers: Vec<StaticHeader> = self
             .headers
