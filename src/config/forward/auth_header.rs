@@ -33,6 +33,11 @@ impl Value for StaticHeader {
     const KIND: &'static str = "table";
 
     fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+        let has = |key: &str| entry.value.get_ref().get(key).is_some();
+        if ["creds", "credentials", "nkey"].into_iter().any(has) {
+            let why = "takes `bearer` or `basic`: for NATS, write the option `nats_credentials` or `nkey` instead";
+            return reader.accept(Err(format!("`{}` {why}", entry.key)));
+        }
         reader.accept(entry.deserialize::<Auth>()?.resolve(&entry.key, &reader.keyring))
     }
 

@@ -34,6 +34,9 @@ const PROGRAMS: [&str; 6] = ["command", "cmd", "exec", "shell", "script", "file"
 
 /// The error for such a `to`. It quotes the scheme at most, because the rest may hold credentials.
 pub(super) fn unknown(prefix: &str, to: &str) -> String {
+    if to.starts_with(['"', '\'']) {
+        return format!("`{prefix}.to` is in quotes, which would be part of the URL: remove them");
+    }
     let with_url = Rules::all().filter(|rules| !matches!(rules.form, Form::Implied(_)));
     let known: Vec<&str> = with_url.flat_map(|rules| rules.schemes).copied().collect();
     let is_scheme =

@@ -52,7 +52,12 @@ impl ForwardSettings {
 
 impl Serialize for Forward {
     fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
-        Self::serialize(&Self { to: self.shown_to(), ..self.clone() }, out)
+        let mut to = self.shown_to();
+        // A file's digest follows from this, and must stay what it is in releases that mask the path for NATS too.
+        if self.to_is_secret && self.subject.is_some() {
+            to.set_path("/***");
+        }
+        Self::serialize(&Self { to, ..self.clone() }, out)
     }
 }
 

@@ -79,7 +79,7 @@ fn login(prefix: &str, forward: &ForwardSettings) -> Result<(), String> {
     match nkey.as_ref().filter(|nkey| seed(nkey.expose()).is_none()) {
         Some(nkey) => Err(format!(
             "`{prefix}.nkey` ({}) is not a user's seed: that has 58 characters and begins with SU. The public key, \
-             which begins with U, belongs into the server's configuration",
+             which begins with U, belongs in the server's configuration",
             nkey.reference()
         )),
         None => Ok(()),
