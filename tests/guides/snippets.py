@@ -46,6 +46,9 @@ def check_toml(hookgate: Path, folder: Path) -> int:
                 check_dependencies(settings["dependencies"])
                 continue
             text = re.sub(r'file = "([^"]+)"', stand_in, block.text).replace("sha256:…", "sha256:" + "ab" * 32)
+            for program in re.findall(r'command = \["(\./[^"]+)"', text):
+                (folder / program).write_text("#!/bin/sh\n")
+                (folder / program).chmod(0o755)
             used = {handler["from"] for handler in settings.get("forward", []) + settings.get("pull", [])}
             for name in sorted(used & SOURCES.keys() - settings.get("source", {}).keys()):
                 text += f'[source.{name}]\nprovider = "{SOURCES[name]}"\nsecrets = [{{ env = "SOURCE_SECRET" }}]\n'
