@@ -53,3 +53,17 @@ impl Clock {
 fn thread_time() -> Duration {
     clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_work_counts_and_waiting_does_not() {
+        let clock = Clock::new(Duration::from_millis(20));
+        clock.start();
+        std::thread::sleep(Duration::from_millis(40));
+        assert!(!clock.tick());
+        assert!((0..1_000_000_000).any(|_| clock.tick()));
+    }
+}

@@ -11,13 +11,16 @@ use super::failure::Failure;
 use super::{host, json};
 use crate::transform::{Input, Output};
 
+/// A name, and its value unless it is removed.
+type Header = List<(String, Option<String>)>;
+
 const JSON: &str = "application/json";
 
 /// Fails if the result has more than `limit` bytes.
 pub(super) fn read(written: &Object<'_>, input: &Input, limit: usize) -> Result<Output, Failure> {
     let caught = |error| Failure::caught(written.ctx(), &error);
     let text = |name: &str| written.get::<_, Option<String>>(name).map_err(caught);
-    let headers: Option<Vec<List<(String, Option<String>)>>> = written.get("headers").map_err(caught)?;
+    let headers: Option<Vec<Header>> = written.get("headers").map_err(caught)?;
     let headers = headers.into_iter().flatten().map(|List((name, value))| header(&name, value, input));
     let mut output = Output {
         headers: headers.collect::<Result<_, _>>()?,

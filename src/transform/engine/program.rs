@@ -9,7 +9,7 @@ use crate::transform::Limits;
 
 /// The script's name in the engine's stack traces.
 pub(super) const FILE: &str = "<script>";
-/// How many places are tried as the start of a function that stands alone.
+/// How many places are tried as the start of a function that stands alone, from each end of the script.
 const MOST_TRIES: usize = 20;
 /// The inner function lets a script declare a `module` of its own.
 const OPENING: &str = "(module, exports) => (function () {";
@@ -39,7 +39,7 @@ pub(super) fn compile(text: &str, limits: Limits) -> Result<String, Failure> {
             _ => return Err(failure),
         }
     };
-    let alone = function_starts(&code).rev().take(MOST_TRIES);
+    let alone = function_starts(&code).rev().take(MOST_TRIES).chain(function_starts(&code).take(MOST_TRIES));
     let alone = alone.map(|at| format!("{};exports.default = {}", &code[..at], &code[at..]));
     // The last finds a single function with a name of its own.
     for code in alone.chain([format!("exports.default = ({code}\n)")]) {

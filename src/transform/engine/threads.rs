@@ -179,3 +179,28 @@ fn crashed(source: &ScriptSource) -> ScriptError {
     let text = format!("{}: the engine failed, which is a bug in hookgate: please report it", source.name);
     ScriptError { text, is_transient: true }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_thread_starts_with_the_first_event_and_ends_with_the_script() {
+        let source = ScriptSource { name: "a.js".to_owned(), text: "event => null".to_owned() };
+        let threads = Threads::compile(&source, Limits { time: IDLE, memory: 8 << 20, output: 1 }).unwrap();
+        let shared = threads.0.clone();
+        let count = || locked(&shared.state).threads;
+        assert_eq!(count(), 0);
+        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        assert_eq!(runtime.block_on(threads.run(Input::default(), false)).0, Ok(None));
+        assert_eq!(count(), 1);
+
+        drop(threads);
+        // Before it would end for being idle.
+        let deadline = Instant::now() + IDLE * 9 / 10;
+        while count() > 0 {
+            assert!(Instant::now() < deadline, "the thread is still there");
+            thread::sleep(Duration::from_millis(1));
+        }
+    }
+}
