@@ -12,7 +12,7 @@ from programs import Failure, at, environment, run
 
 KEY = base64.b64encode(bytes(range(32))).decode()
 # The providers of the sources that blocks refer to without defining them.
-SOURCES = {"stripe": "stripe", "twilio": "twilio", "shop": "standard-webhooks"}
+SOURCES = {"github": "github", "stripe": "stripe", "twilio": "twilio", "shop": "standard-webhooks"}
 
 
 def value_of(variable: str) -> str:
@@ -53,6 +53,9 @@ def check_toml(hookgate: Path, folder: Path) -> int:
             for name in sorted(used & SOURCES.keys() - settings.get("source", {}).keys()):
                 text += f'[source.{name}]\nprovider = "{SOURCES[name]}"\nsecrets = [{{ env = "SOURCE_SECRET" }}]\n'
                 text += 'public_url = "https://hooks.example.com"\n'
+                if name == "github":
+                    # Without it, `check` warns that GitHub does not retry.
+                    text += '[intake]\nlog = "local"\n'
             (folder / "hookgate.toml").write_text(text)
             variables = {name: value_of(name) for name in re.findall(r'env = "(\w+)"', text)}
             run([hookgate, "check", "--strict"], folder, environment(**variables))
