@@ -33,6 +33,10 @@ def check_toml(hookgate: Path, folder: Path) -> int:
 
     def stand_in(reference: re.Match[str]) -> str:
         name = Path(reference[1]).name
+        if name.endswith(".js"):
+            recipe = ROOT / "examples/transforms" / name
+            (folder / name).write_text(recipe.read_text() if recipe.exists() else "event => event")
+            return f'file = "{name}"'
         if "." in name:
             return 'file = "key"' if "key" in name else 'file = "certificate"'
         (folder / name).write_text(f"whsec_{name}_0123456789abcdef")
