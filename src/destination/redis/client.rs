@@ -8,7 +8,7 @@ use redis::{Cmd, Value};
 
 use super::KIND;
 use super::entry::Entry;
-use super::link::{Complaint, Link};
+use super::link::{Complaint, Link, TOO_LONG, refuses_size};
 use crate::config::ForwardSettings;
 use crate::destination::kept::Kept;
 use crate::destination::rotation::Rotation;
@@ -90,10 +90,18 @@ impl Redis {
                 return Err(Failure::too_large(size, limit, &format!("the server's `{name}`")));
             }
         }
-        let link = Link::for_large(&shared.server, &self.forward, &self.dialer).await.map_err(|error| {
+        let link = Link::to(&shared.server, &self.forward, &self.dialer).await.map_err(|error| {
             Failure::Unreachable(format!("no second connection for a large event: {}", with_causes(&*error)))
         })?;
-        self.add(&link, entry).await
+        let (added, size) = (self.add(&link, entry).await, entry.body.len());
+        let is_too_large = match &added {
+            Ok(added) => added.as_ref().is_err_and(|complaint| complaint.text.contains(TOO_LONG)),
+            Err(_) => refuses_size(size, &link.server, &self.forward, &self.dialer).await,
+        };
+        if is_too_large {
+            return Err(Failure::above(&format!("it has {size} bytes, and the server's `{BULK_LIMIT}` is lower")));
+        }
+        added
     }
 
     /// Adds the entry with the script that discards repeats. If the server does not run that, a plain `XADD` follows,
@@ -133,10 +141,6 @@ impl Redis {
     fn judge(&self, complaint: Complaint, entry: &Entry<'_>) -> Failure {
         let Complaint { code, text } = &complaint;
         let (status, remedy) = match code.as_str() {
-            "ERR" if text.contains("invalid bulk length") => {
-                let size = entry.body.len();
-                return Failure::above(&format!("it has {size} bytes, and the server's `{BULK_LIMIT}` is lower"));
-            }
             "WRONGTYPE" => (409, "the key holds something else than a stream: delete it, or choose another `stream`"),
             "NOAUTH" => (401, "set `auth`"),
             _ if is_against_script(&complaint) && self.forward.repeats.idempotent => {

@@ -5,13 +5,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use redis::aio::MultiplexedConnection;
 use redis::{AsyncConnectionConfig, Cmd, RedisConnectionInfo, RedisError, Value, cmd};
 use reqwest::Url;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::settings;
 use crate::config::{ForwardSettings, Login};
 use crate::destination::dialer::Stream;
 use crate::destination::{BoxError, Dialer};
+
+/// What the server says of an argument above `proto-max-bulk-len`.
+pub(super) const TOO_LONG: &str = "invalid bulk length";
 
 /// The server's answer that a command failed.
 pub(super) struct Complaint {
@@ -33,41 +36,12 @@ pub(super) struct Link {
 
 impl Link {
     pub(super) async fn to(server: &Url, forward: &ForwardSettings, dialer: &Dialer) -> Result<Self, BoxError> {
-        Self::over(dial(server, forward, dialer).await?, async {}, server, forward).await
-    }
-
-    /// Opens a link for a command that may be too large. The server answers such a command early and hangs up, and the
-    /// client would report only that it can't write the rest. So a relay in between reads on when writing fails.
-    pub(super) async fn for_large(server: &Url, forward: &ForwardSettings, dialer: &Dialer) -> Result<Self, BoxError> {
-        let (mut from_server, mut to_server) = tokio::io::split(dial(server, forward, dialer).await?);
-        let (near, far) = tokio::io::duplex(64 * 1024);
-        let (mut from_client, mut to_client) = tokio::io::split(far);
-        let relay = async move {
-            let up = async {
-                let _ = tokio::io::copy(&mut from_client, &mut to_server).await;
-                std::future::pending().await
-            };
-            tokio::select! {
-                () = up => {}
-                _ = tokio::io::copy(&mut from_server, &mut to_client) => {}
-            }
-        };
-        Self::over(near, relay, server, forward).await
-    }
-
-    async fn over(
-        stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-        relay: impl Future<Output = ()> + Send + 'static,
-        server: &Url,
-        forward: &ForwardSettings,
-    ) -> Result<Self, BoxError> {
+        let stream = dial(server, forward, dialer).await?;
         // The client sends nothing by itself with these, and leaves the time limits to the attempt.
         let info = RedisConnectionInfo::default().set_skip_set_lib_name();
         let config = AsyncConnectionConfig::new().set_response_timeout(None);
         let (commands, driver) = MultiplexedConnection::new_with_config(&info, stream, config).await?;
-        let driver = AbortOnDropHandle::new(tokio::spawn(async move {
-            tokio::join!(driver, relay);
-        }));
+        let driver = AbortOnDropHandle::new(tokio::spawn(driver));
         let link = Self { server: server.clone(), lacks_script: false.into(), is_left: false.into(), commands, driver };
         link.log_in(forward.login()).await?;
         if let Some(number) = forward.servers().iter().find_map(settings::database).filter(|number| *number != 0) {
@@ -79,17 +53,7 @@ impl Link {
     }
 
     async fn log_in(&self, login: Option<Login>) -> Result<(), BoxError> {
-        let mut command = cmd(if login.is_some() { "AUTH" } else { "PING" });
-        match &login {
-            Some(Login::Password { user, password }) if !["", "default"].contains(&user.as_str()) => {
-                command.arg(user).arg(password);
-            }
-            Some(Login::Password { password, .. } | Login::Token(password)) => {
-                command.arg(password);
-            }
-            None => {}
-        }
-        let answer = self.ask(&command).await.map_err(|error| {
+        let answer = self.ask(&greeting(login.as_ref())).await.map_err(|error| {
             // What another kind of server answers may quote the password.
             let what = if error.is_io_error() { error.to_string() } else { "it is not Redis' protocol".to_owned() };
             format!("no usable answer ({what}): check the port, and whether it needs redis:// or rediss://")
@@ -135,6 +99,38 @@ impl Link {
     pub(super) fn leave(&self) -> bool {
         !self.is_left.swap(true, Ordering::Relaxed)
     }
+}
+
+/// The first command of a connection.
+fn greeting(login: Option<&Login>) -> Cmd {
+    let mut command = cmd(if login.is_some() { "AUTH" } else { "PING" });
+    match login {
+        Some(Login::Password { user, password }) if !["", "default"].contains(&user.as_str()) => {
+            command.arg(user).arg(password);
+        }
+        Some(Login::Password { password, .. } | Login::Token(password)) => {
+            command.arg(password);
+        }
+        None => {}
+    }
+    command
+}
+
+/// Whether the server refuses arguments of this size. It says so and hangs up as soon as it reads the size, and that
+/// answer is often lost while the argument is still being sent. So this announces an argument and never sends it.
+pub(super) async fn refuses_size(size: usize, server: &Url, forward: &ForwardSettings, dialer: &Dialer) -> bool {
+    let mut request = greeting(forward.login().as_ref()).get_packed_command();
+    request.extend_from_slice(format!("*2\r\n$4\r\nECHO\r\n${size}\r\n").as_bytes());
+    let mut answer = Vec::new();
+    let asking = async {
+        let mut stream = dial(server, forward, dialer).await?;
+        stream.write_all(&request).await?;
+        stream.flush().await?;
+        Ok::<_, BoxError>(stream.take(1024).read_to_end(&mut answer).await?)
+    };
+    // A server that takes the size waits for the argument.
+    let _ = tokio::time::timeout(forward.connection.connect_timeout, asking).await;
+    String::from_utf8_lossy(&answer).contains(TOO_LONG)
 }
 
 async fn dial(server: &Url, forward: &ForwardSettings, dialer: &Dialer) -> Result<Box<dyn Stream>, BoxError> {
