@@ -178,6 +178,24 @@ async fn a_message_has_its_properties_and_its_sender_does_not_steer_the_broker()
     stage.gateway.shutdown().await;
 }
 
+#[cfg(feature = "transform")]
+#[tokio::test]
+async fn a_script_chooses_the_routing_key_and_may_steer_the_broker() {
+    let Some(queue) = Queue::with(Fault::None).await else { return };
+    let script = "transform = 'e => ({ [e.type]: `by.${e.type}`, headers: { ...e.headers, \"x-delay\": \"7\" } })'";
+    let stage = queue.stage(script).await;
+    for field in ["subject", "key"] {
+        let event = Signed::github(&format!("evt_{field}"), field, format!("[\"{field}\"]"));
+        stage.post(&event.with("x-delay", "theirs").with("x-death", "theirs")).await;
+        stage.settle().await;
+    }
+    let keys: Vec<String> = stage.server.messages().await.into_iter().map(|(key, ..)| key).collect();
+    assert_eq!(keys, ["by.subject", "by.key"], "{}", last_error(&stage.pool).await);
+    let headers = stage.server.received().await.remove(0).headers;
+    assert_eq!((headers["x-delay"].as_str(), headers.get("x-death")), ("7", None));
+    stage.gateway.shutdown().await;
+}
+
 #[tokio::test]
 async fn of_many_messages_in_flight_each_gets_its_own_answer() {
     let Some(queue) = Queue::new(Fault::None, &[("x-queue-type", "quorum".into())]).await else { return };
