@@ -11,6 +11,18 @@
 //! - An attempt sends the event at most once. Every retry is a new attempt of the job, with the same key.
 //! - An event is done only when the destination has confirmed it.
 
+#![cfg_attr(
+    not(all(
+        feature = "command",
+        feature = "table",
+        feature = "sqs",
+        feature = "rabbitmq",
+        feature = "kafka",
+        feature = "redis"
+    )),
+    allow(dead_code, reason = "some of what the kinds share is used only by those that are not built")
+)]
+
 mod command;
 pub(crate) mod compose;
 mod dialer;

@@ -125,8 +125,8 @@ mod tests {
             Some("`f.subject` is for NATS: write nats://host:4222 in `f.to`, or remove it")
         );
         assert_eq!(
-            permit("nats", "proxy").as_deref(),
-            Some("`f.proxy` is for HTTP, and `f.to` is a NATS server: remove one of the two")
+            permit("nats", "lookup").as_deref(),
+            Some("`f.lookup` is for HTTP, and `f.to` is a NATS server: remove one of the two")
         );
     }
 
