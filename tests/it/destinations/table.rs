@@ -29,8 +29,6 @@ struct Table {
     user: String,
 }
 
-const MINIMAL: &str = "create table events (webhook_id text primary key, headers jsonb, body bytea, written_in xid8)";
-
 impl Server for Table {
     const UNREACHABLE: &str = "no connection to postgres://127.0.0.1:";
     const DEDUPLICATES: bool = true;
@@ -51,7 +49,6 @@ impl Server for Table {
             }
         });
         if fault == Fault::Refusing {
-            execute(&pool, MINIMAL).await;
             execute(&pool, &format!("alter database {} set default_transaction_read_only = on", database.name())).await;
         }
         Some(Self { line, database, pool, user: options.get_username().to_owned() })
@@ -175,7 +172,7 @@ async fn each_fault_of_a_table_names_the_statements_that_mend_it() {
 #[tokio::test]
 async fn a_table_keeps_its_own_columns_and_rules_and_a_replay_rewrites_the_row() {
     let stage = Stage::<Table>::with(Fault::None, PATIENT).await.unwrap();
-    let own = "create table events (id bigserial primary key, webhook_id uuid unique, payload jsonb, note text, \
+    let own = "create table public.events (id bigserial primary key, webhook_id uuid unique, payload jsonb, note text, \
                constraint wanted check (payload->>'id' <> 'evt_private'))";
     execute(&stage.server.pool, own).await;
     let sent = futures_util::future::join_all(["evt_1", "evt_private", "evt_2"].map(|id| stage.send(id))).await;
