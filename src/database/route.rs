@@ -27,6 +27,7 @@ use tokio_util::task::TaskTracker;
 #[cfg(feature = "table")]
 pub(crate) use self::failure::of_relay as failure_of_relay;
 use self::relay::Relay;
+#[cfg(feature = "table")]
 pub(crate) use self::search::Addresses;
 use self::search::Search;
 use super::connections::OPERATOR;
