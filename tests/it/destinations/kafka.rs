@@ -92,8 +92,9 @@ impl Topic {
     }
 }
 
+/// The time for connecting includes the login, whose hashing is slow on a busy machine.
 fn login(sasl: &str, password: &str) -> String {
-    format!("sasl = '{sasl}'\nauth.basic = {{ user = '{USER}', password = '{password}' }}")
+    format!("connect_timeout = '20s'\nsasl = '{sasl}'\nauth.basic = {{ user = '{USER}', password = '{password}' }}")
 }
 
 async fn created(partitions: usize) -> String {
