@@ -144,10 +144,9 @@ async fn compare(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
         named => named,
     };
     let mut outcomes = Vec::new();
-    for scenario in scenarios {
-        let finished = scenario.run(&stage, rounds, options).await?;
-        finished.iter().for_each(print::text);
-        outcomes.extend(finished);
+    let mut finish = |outcome: Outcome| -> Result<(), Failed> {
+        print::text(&outcome);
+        outcomes.push(outcome);
         if let Some(file) = &options.json {
             let settings = json!({
                 "rounds": rounds, "jobs": stage.jobs, "places": stage.places, "smoke": stage.smoke,
@@ -157,6 +156,10 @@ async fn compare(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
             let report = json!({"machine": machine, "settings": settings, "scenarios": outcomes});
             std::fs::write(file, format!("{report:#}\n"))?;
         }
+        Ok(())
+    };
+    for scenario in scenarios {
+        scenario.run(&stage, rounds, options, &mut finish).await?;
     }
     if options.markdown {
         print::markdown(&machine, &outcomes);
@@ -166,10 +169,13 @@ async fn compare(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
     if failed.is_empty() { Ok(()) } else { Err(format!("checks failed in {}", failed.join(", ")).into()) }
 }
 
+/// Takes each outcome as soon as it is known.
+type Finish<'a> = &'a mut dyn FnMut(Outcome) -> Result<(), Failed>;
+
 impl Scenario {
-    async fn run(self, stage: &Stage<'_>, rounds: usize, options: &Options) -> Result<Vec<Outcome>, Failed> {
+    async fn run(self, stage: &Stage<'_>, rounds: usize, options: &Options, finish: Finish<'_>) -> Result<(), Failed> {
         let outcome = match self {
-            Self::Destinations => return to_each_kind(stage, rounds, options).await,
+            Self::Destinations => return to_each_kind(stage, rounds, options, finish).await,
             Self::Transform => race(stage, rounds, "transform", drains::transform(stage)).await,
             Self::Idle => idle::run(stage, options.baseline.as_deref()).await,
             Self::Ingest => intake::run(stage, rounds).await,
@@ -199,11 +205,11 @@ impl Scenario {
                 failover::run(&options.failover, &options.folder, stage.smoke, !options.scenarios.is_empty()).await
             }
         };
-        Ok(vec![outcome?])
+        finish(outcome?)
     }
 }
 
-async fn to_each_kind(stage: &Stage<'_>, rounds: usize, options: &Options) -> Result<Vec<Outcome>, Failed> {
+async fn to_each_kind(stage: &Stage<'_>, rounds: usize, options: &Options, finish: Finish<'_>) -> Result<(), Failed> {
     let kinds = match &options.kinds[..] {
         [] if stage.smoke && options.scenarios.is_empty() => &destinations::LIGHT[..],
         [] => <Kind as clap::ValueEnum>::value_variants(),
@@ -211,9 +217,8 @@ async fn to_each_kind(stage: &Stage<'_>, rounds: usize, options: &Options) -> Re
     };
     // Each kind drains the backlog twice a round, so it is shorter.
     let stage = Stage { jobs: options.jobs.unwrap_or(stage.jobs.min(20_000)), ..*stage };
-    let mut outcomes = Vec::new();
     for kind in kinds {
-        outcomes.push(destinations::run(&stage, rounds, *kind).await?);
+        finish(destinations::run(&stage, rounds, *kind).await?)?;
     }
-    Ok(outcomes)
+    Ok(())
 }

@@ -260,7 +260,10 @@ impl Hookgate {
                     }
                 }
             }
-            Handlers::Scripted(script) => toml += &only(&format!("{}\ntransform = {script:?}", http(0))),
+            Handlers::Scripted(script) => {
+                // A new body goes without the sender's headers, by which the destination tells the events apart.
+                toml += &only(&format!("{}\ntransform = {script:?}\nkeep_headers = [\"x-bench-*\"]", http(0)));
+            }
             Handlers::Elsewhere(lines) => toml += &only(lines),
         }
         let file = stage.folder().join(format!("{}.toml", uuid::Uuid::new_v4()));
