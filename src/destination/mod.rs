@@ -83,7 +83,7 @@ impl Kind {
     /// A forward's kind. A program can change `to` after the configuration was loaded, so there may be none.
     fn of(forward: &ForwardSettings) -> Result<&'static Self, BoxError> {
         let kind = KINDS.iter().find(|kind| kind.rules.schemes.contains(&forward.to.scheme()));
-        kind.copied().ok_or_else(|| format!("`to` must have one of the schemes {}", schemes().join(", ")).into())
+        kind.copied().ok_or_else(|| format!("`to` must begin with one of {}://", schemes().join("://, ")).into())
     }
 
     fn open(&self, forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Result<Box<dyn Destination>, BoxError> {
