@@ -28,7 +28,8 @@ impl Daemon {
             let has_ended = daemon.0.try_wait()?.is_some();
             let log = String::from_utf8_lossy(&std::fs::read(&path)?).into_owned();
             if has_ended || began.elapsed() > TIME_LIMIT {
-                return Err(format!("{program} does not start: {}", log.lines().last().unwrap_or_default()).into());
+                let what = if has_ended { "has ended" } else { "is not ready after two minutes" };
+                return Err(format!("the server {what}: {}", log.lines().last().unwrap_or_default()).into());
             }
             if let Some(line) = log.split_inclusive('\n').find(|line| line.contains(ready) && line.ends_with('\n')) {
                 return Ok((daemon, line.trim().to_owned()));
