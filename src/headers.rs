@@ -32,9 +32,15 @@ pub(crate) fn is_sensitive(name: &str) -> bool {
 }
 
 /// Whether a received header holds a credential or a signature, by its name or by what its provider says. Such a value
-/// is not shown, and not passed to anything that stores it.
+/// is not shown.
 pub(crate) fn is_credential(name: &str, provider: Option<&Provider>) -> bool {
     is_sensitive(name) || provider.is_some_and(|provider| provider.vouches_in_header(&name.to_ascii_lowercase()))
+}
+
+/// Whether the name of a received header, in lower case, suggests a credential that is no mere signature.
+pub(crate) fn is_login(name: &str, provider: &Provider) -> bool {
+    const HARMLESS: [&str; 4] = ["signature", "hmac", "event-key", "idempotency-key"];
+    is_sensitive(name) && !provider.vouches_in_header(name) && !HARMLESS.iter().any(|part| name.contains(part))
 }
 
 /// Whether a received header, named in lower case, may hold the source's secret itself, and not just a signature.

@@ -9,7 +9,7 @@ use super::{Route, indexes};
 use crate::config::{ForwardSettings, Signing, is_of_a_hop, is_ours};
 use crate::handler::Delivery;
 use crate::handler::envelope::percent_encoded;
-use crate::headers::{is_credential, is_kept, is_of_a_proxy, is_secret};
+use crate::headers::{is_kept, is_login, is_of_a_proxy, is_secret};
 use crate::hops;
 use crate::telemetry::traces::TRACEPARENT;
 
@@ -134,10 +134,11 @@ fn is_unwanted(name: &str, received: &HeaderMap, Facts { forward, provider, .. }
 }
 
 /// Whether a received header must not reach a queue, a table or a program's environment, where many can read it for
-/// long. `keep_headers` brings back a signature or a name that only looks like a credential, but never a secret.
+/// long. A signature passes, because consumers may verify it. `keep_headers` brings back a name that only looks like
+/// a credential, but never a secret.
 fn is_unfit_to_store(name: &str, Facts { forward, provider, .. }: &Facts<'_>) -> bool {
-    is_credential(name, Some(provider))
-        && (is_secret(name, provider) || is_kept(name, &forward.keep_headers, &forward.drop_headers) != Some(true))
+    is_secret(name, provider)
+        || is_login(name, provider) && is_kept(name, &forward.keep_headers, &forward.drop_headers) != Some(true)
 }
 
 /// Whether a header of an API command is meant only for hookgate. `Authorization` holds the caller's token, and

@@ -93,6 +93,7 @@ pub(super) async fn events_commands_and_replays_arrive_and_what_is_too_large_is_
     }
     if S::HAS_ALL_HEADERS {
         assert!(plain.iter().any(|message| message.headers["hookgate-replay"] == "true"));
+        assert!(plain[0].headers["x-hub-signature-256"].starts_with("sha256="), "a consumer may verify it");
     }
     let [command] = containing(&received, "command")[..] else { panic!("not one command: {received:?}") };
     let envelope = [("path", "/refund"), ("query", "dry_run=true"), ("caller", "bot"), ("tenant", "acme")];
