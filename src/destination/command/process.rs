@@ -19,13 +19,17 @@ pub(super) const DYING: Duration = Duration::from_secs(1);
 /// Nothing tells a process that a group has become empty.
 const POLL: Duration = Duration::from_millis(20);
 
-/// Reads the id of a group. If its input then closes without a second line, as it does when the gateway exits or is
-/// killed, it ends that group. `$1` is [`GRACE`] in seconds.
+/// Reads the id of a group. If its input then closes without an empty line, as it does when the gateway exits or is
+/// killed, it ends that group. Any other line says that the group has had its TERM. `$1` is [`GRACE`] in seconds.
 const WATCHDOG: &str = r#"
     trap '' HUP INT TERM
     read -r group || exit
-    read -r dismissed && exit
-    kill -s TERM -- "-$group" || exit
+    signal=TERM
+    while read -r line; do
+        [ -n "$line" ] || exit
+        signal=0
+    done
+    kill -s "$signal" -- "-$group" || exit
     kill -s CONT -- "-$group"
     left=$1
     while [ "$left" -gt 0 ]; do
@@ -50,6 +54,7 @@ struct Group {
     leader: Child,
     /// `None` where there is no `/bin/sh`, as in the container image. The end of a container ends all its processes.
     watchdog: Option<Child>,
+    is_terminated: bool,
     is_settled: bool,
     /// Keeps the next run from starting beside one that is still being ended.
     _turn: OwnedSemaphorePermit,
@@ -65,7 +70,7 @@ impl Process {
         drop(command);
         let id = leader.id().and_then(|id| Pid::from_raw(id.try_into().ok()?));
         let (id, input) = id.zip(leader.stdin.take()).ok_or_else(|| io::Error::other("it has no id or no input"))?;
-        let mut group = Group { id, leader, watchdog, is_settled: false, _turn: turn };
+        let mut group = Group { id, leader, watchdog, is_terminated: false, is_settled: false, _turn: turn };
         group.tell_watchdog(&format!("{}\n", id.as_raw_nonzero())).await;
         Ok((Self(Some(group)), Pipes { input, output, errors }))
     }
@@ -78,7 +83,7 @@ impl Process {
     /// Ends all that is left of the group.
     pub(super) async fn end(mut self) {
         if let Some(group) = &mut self.0 {
-            group.signal(Signal::TERM);
+            group.terminate();
             group.finish().await;
         }
     }
@@ -94,7 +99,7 @@ impl Process {
 impl Drop for Process {
     fn drop(&mut self) {
         let Some(mut group) = self.0.take().filter(|group| !group.is_settled) else { return };
-        group.signal(Signal::TERM);
+        group.terminate();
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
             runtime.spawn(async move { group.finish().await });
         }
@@ -107,6 +112,18 @@ impl Group {
         let _ = kill_process_group(self.id, signal);
         // A program that asked the terminal for a password is stopped, and would not act on TERM.
         let _ = kill_process_group(self.id, Signal::CONT);
+    }
+
+    /// Sends TERM only once: a second one would end the commands by which a script cleans up.
+    fn terminate(&mut self) {
+        if std::mem::replace(&mut self.is_terminated, true) {
+            return;
+        }
+        self.signal(Signal::TERM);
+        if let Some(input) = self.watchdog.as_ref().and_then(|watchdog| watchdog.stdin.as_ref()) {
+            // The runtime may be ending, so this does without it. The pipe has room.
+            let _ = rustix::io::write(input, b"terminated\n");
+        }
     }
 
     /// Waits for the effect of TERM, and kills what outlasts it.

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt, BufReader};
@@ -16,7 +17,7 @@ use super::stage::{Stage, forward};
 use super::{Fault, Received, SECRET, Server};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, toml};
-use crate::support::postgres::database;
+use crate::support::postgres::{TestDatabase, database};
 use crate::support::work::{attempts, deaths, last_error, number, tried};
 
 super::conformance::conformance!(Script);
@@ -247,20 +248,38 @@ async fn a_shutdown_ends_the_group() {
     eventually("the child has ended", false, async || script.runs("child")).await;
 }
 
-#[tokio::test]
-async fn the_group_ends_when_the_gateway_is_killed_and_paths_begin_at_the_file() {
-    let script = Script::of(&format!("#!/bin/sh\n{ENDLESS}"), Fault::None);
+/// Starts the gateway's program in another folder than the script's, and returns it while the script runs.
+async fn program_running(script: &Script, database: &TestDatabase) -> tokio::process::Child {
     let forward = "[[forward]]\nname = 'app'\nfrom = '*'\ncommand = ['./program']";
-    std::fs::write(script.file("hookgate.toml"), toml(&database().await, forward)).unwrap();
-    let elsewhere = tempfile::tempdir().unwrap();
+    let text = toml(database, forward).replace("shutdown_grace = \"5s\"", "shutdown_grace = \"100ms\"");
+    std::fs::write(script.file("hookgate.toml"), text).unwrap();
     let mut gateway = tokio::process::Command::new(env!("CARGO_BIN_EXE_hookgate"));
-    gateway.arg("dev").arg("--config").arg(script.file("hookgate.toml")).current_dir(elsewhere.path()).env_clear();
+    gateway.arg("dev").arg("--config").arg(script.file("hookgate.toml")).current_dir("/").env_clear();
     let mut gateway = gateway.stdout(Stdio::piped()).stderr(Stdio::null()).kill_on_drop(true).spawn().unwrap();
     let mut lines = BufReader::new(gateway.stdout.take().unwrap()).lines();
     let line = lines.next_line().await.unwrap().expect("the gateway starts");
     Signed::stripe_event("evt_1", "a.b", "in_1").insist(line.split('/').nth(2).unwrap().parse().unwrap()).await;
+    tokio::spawn(async move { while let Ok(Some(_)) = lines.next_line().await {} });
     script.wrote("child").await;
-    gateway.kill().await.unwrap();
+    gateway
+}
+
+#[tokio::test]
+async fn the_group_ends_when_the_gateway_is_killed_and_paths_begin_at_the_file() {
+    let (script, database) = (Script::of(&format!("#!/bin/sh\n{ENDLESS}"), Fault::None), database().await);
+    program_running(&script, &database).await.kill().await.unwrap();
     script.wrote("cleaned").await;
     eventually("the child has ended", false, async || script.runs("child")).await;
+}
+
+#[tokio::test]
+async fn a_program_that_outlasts_the_gateway_gets_one_term_and_then_kill() {
+    let lines = "#!/bin/sh\ntrap 'echo TERM >>signals' TERM; echo $$ >child\n\
+                 for _ in 1 2 3; do sleep 600 & wait; done";
+    let (script, database) = (Script::of(lines, Fault::None), database().await);
+    let mut gateway = program_running(&script, &database).await;
+    kill_process(Pid::from_raw(gateway.id().unwrap().try_into().unwrap()).unwrap(), Signal::TERM).unwrap();
+    gateway.wait().await.unwrap();
+    eventually("the program has ended", false, async || script.runs("child")).await;
+    assert_eq!(script.read("signals"), "TERM\n");
 }
