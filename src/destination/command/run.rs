@@ -18,7 +18,7 @@ use super::process::{DYING, GRACE, Pipes, Process};
 use super::variables;
 use crate::config::{ForwardSettings, Program, Reference, show_duration};
 use crate::destination::masking::MaskedSecrets;
-use crate::destination::{Accepted, BoxError, Destination, Dialer, Failure, Message};
+use crate::destination::{Accepted, BoxError, Destination, Dialer, Failure, Message, Refusal, Retry};
 
 /// How long output may still come after the program has ended, as from a `tee` that it started.
 const LINGER: Duration = Duration::from_secs(1);
@@ -129,7 +129,7 @@ impl Runner {
         })
     }
 
-    /// A program that fails may have done a part of its work, so neither failure says that nothing happened.
+    /// A program that fails may have done a part of its work, so only a status in `permanent_exits` counts as a refusal.
     fn failure(&self, status: ExitStatus, stderr: &[u8]) -> Failure {
         let how = match (status.code(), status.signal()) {
             (Some(code), _) => format!("exited with status {code}"),
@@ -139,7 +139,11 @@ impl Runner {
         let said = output::last_line(stderr).map(|line| format!(": {line}")).unwrap_or_default();
         let why = format!("{} {how}{said}", self.program);
         let is_permanent = self.forward.permanent_exits.iter().any(|code| Some(i32::from(*code)) == status.code());
-        if is_permanent { Failure::Unsendable(why) } else { Failure::Unanswered(why) }
+        if is_permanent {
+            Failure::Refused(Refusal { status: 422, why, retry: Retry::Never, proves_no_effect: true })
+        } else {
+            Failure::Unanswered(why)
+        }
     }
 }
 

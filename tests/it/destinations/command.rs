@@ -164,7 +164,7 @@ async fn a_failure_is_named_without_secrets_and_only_a_listed_status_is_final() 
     let lines = "echo \"with $TOKEN\"; printf 'first\\nno luck with %s\\n\\n' $TOKEN >&2; exit $(cat status)";
     let mut stage = running(lines, "permanent_exits = [65]").await;
     std::fs::write(stage.server.file("status"), "3").unwrap();
-    stage.send("evt_1").await;
+    let id = stage.send("evt_1").await;
     assert_eq!(stage.first_attempt().await, ("failed".to_owned(), None));
     let error = last_error(&stage.pool).await;
     assert!(error.ends_with("program` exited with status 3: no luck with ***"), "{error}");
@@ -174,6 +174,8 @@ async fn a_failure_is_named_without_secrets_and_only_a_listed_status_is_final() 
     std::fs::write(stage.server.file("status"), "65").unwrap();
     stage.settle().await;
     assert_eq!(attempts(&stage.pool).await, tried(&["failed", "permanent"]));
+    let sent = client().get(stage.api(&format!("deliveries/{id}/sent"))).send().await.unwrap().text().await.unwrap();
+    assert!(sent.contains("passed the original on") && !sent.contains("Nothing was sent"), "{sent}");
 
     // A deploy has removed the program for a moment.
     std::fs::remove_file(stage.server.file("program")).unwrap();
