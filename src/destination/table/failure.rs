@@ -15,6 +15,8 @@ pub(super) enum Fault {
     Committing(sqlx::Error),
     /// The table can't take any event. The text is a whole sentence.
     Unfit(String),
+    /// The table has only `payload`, which can't hold a row's body.
+    NotJson,
     Late,
 }
 
@@ -27,7 +29,7 @@ impl From<sqlx::Error> for Fault {
 impl Fault {
     /// Whether one of the rows may be the cause, so that the others would be taken without it.
     pub(super) fn may_be_of_a_row(&self) -> bool {
-        let (Self::Writing(error) | Self::Committing(error)) = self else { return false };
+        let (Self::Writing(error) | Self::Committing(error)) = self else { return matches!(self, Self::NotJson) };
         // A policy for rows refuses one with the code of a missing privilege.
         let is_doubtful = |class| matches!(class, ErrorClass::Conflict | ErrorClass::NoRight);
         ErrorClass::of(error).is_some_and(|class| is_of_a_row(class) || is_doubtful(class))
@@ -44,6 +46,13 @@ impl Fault {
         match self {
             Self::Connecting(error) => Failure::Unreachable(format!("no connection to {server}: {}", text(error))),
             Self::Late => Failure::TimedOut(format!("{server} did not confirm the row in time")),
+            Self::NotJson => {
+                let why = format!(
+                    "the body is not JSON that `payload` can hold, and {table} has no other column for it: \
+                     run `alter table {table} add body bytea`"
+                );
+                Failure::refused(422, why, &forward.permanent)
+            }
             Self::Unfit(why) => Failure::refused(503, why.clone(), &forward.permanent),
             Self::Writing(error) | Self::Committing(error) => match (ErrorClass::of(error), self) {
                 // A server or pooler that ends the session may do so after the commit.
@@ -72,9 +81,16 @@ fn refusal(error: &sqlx::Error, class: ErrorClass, table: &TableName, role: &str
         ErrorClass::ReadOnly => {
             format!("the database is read-only, as a standby is: let `to` name the primary ({said})")
         }
-        ErrorClass::NoRight => format!("{said}. The forward needs: {}", sql::grant(table, role)),
+        ErrorClass::NoRight => match said.strip_prefix("permission denied for sequence ") {
+            Some(sequence) => format!("{said}. The forward needs: {}", sql::grant_sequence(table, sequence, role)),
+            None if said.contains("row-level security") => {
+                format!("{said}: give the role {} a policy for select, insert and update", TableName::quoted(role))
+            }
+            None => format!("{said}. The forward needs: {}", sql::grant(table, role)),
+        },
         _ if lacks_unique_key(error) => format!(
-            "{table} has no unique key on `webhook_id` alone, so a retry could add a second row: run `{}`",
+            "{table} has no unique key on `webhook_id` alone, so a retry could add a second row. Unless it is \
+             partitioned by another column, run `{}`",
             sql::unique_key(table)
         ),
         ErrorClass::Canceled | ErrorClass::Locked => {

@@ -24,7 +24,7 @@ const TEXT: &[&str] = &["text", "character varying"];
 const ID: &[&str] = &["text", "character varying", "uuid"];
 const JSON: &[&str] = &["jsonb", "json"];
 const TIME: &[&str] = &["timestamp with time zone"];
-const PAYLOAD: &str = "convert_from(substring(r.body from r.json_from), 'UTF8')";
+const PAYLOAD: &str = "convert_from(substring(coalesce(r.plain, r.body) from r.json_from), 'UTF8')";
 
 const COLUMNS: [Column; 13] = [
     Column { name: KEY, types: ID, definition: "text primary key", value: "r.webhook_id" },
@@ -44,14 +44,15 @@ const COLUMNS: [Column; 13] = [
 ];
 
 const ROWS: &str = "unnest($1::text[], $2::text[], $3::text[], $4::text[], $5::text[], $6::text[], $7::uuid[], \
-                           $8::timestamptz[], $9::text[], $10::bytea[], $11::int[]) \
+                           $8::timestamptz[], $9::text[], $10::bytea[], $11::int[], $12::bytea[]) \
                     as r(webhook_id, source, event_type, event_id, ordering_key, tenant, delivery_id, received_at, \
-                         headers, body, json_from)";
+                         headers, body, json_from, plain)";
 
 /// The statements that fit a table's columns.
 pub(super) struct Layout {
     insert: Arc<str>,
     replace: Arc<str>,
+    has_body: bool,
 }
 
 impl Layout {
@@ -84,7 +85,13 @@ impl Layout {
         Ok(Self {
             insert: format!("{insert} nothing").into(),
             replace: format!("{insert} update set {changes}").into(),
+            has_body: type_of("body").is_some(),
         })
+    }
+
+    /// Whether the table has a column for what the sender wrote.
+    pub(super) fn holds(&self, row: &Row) -> bool {
+        self.has_body || row.is_json || row.body.is_empty()
     }
 
     /// Inserts the rows that the table lacks. With `replace`, also rewrites the others.
@@ -101,15 +108,19 @@ impl Layout {
             .bind_column(rows, |row| row.received_at)
             .bind_column(rows, |row| row.headers.as_str())
             .bind_column(rows, |row| &row.body[..])
-            .bind_column(rows, |row| row.json_from());
+            .bind_column(rows, |row| row.json_from())
+            .bind_column(rows, |row| row.plain.as_deref());
         statement.unnamed().run(conn).await
     }
 }
 
 /// Fails if the row's body can't be `jsonb`.
 pub(super) async fn try_as_json(conn: &mut PgConnection, row: &Row) -> sqlx::Result<()> {
-    let query = format!("select {PAYLOAD}::jsonb is null from (values ($1::bytea, $2::int)) as r(body, json_from)");
-    sql!(AssertSqlSafe(query), &row.body[..], row.json_from()).unnamed().run(conn).await
+    let query = format!(
+        "select {PAYLOAD}::jsonb is null \
+           from (values ($1::bytea, $2::int, null::bytea)) as r(body, json_from, plain)"
+    );
+    sql!(AssertSqlSafe(query), row.content(), row.json_from()).unnamed().run(conn).await
 }
 
 /// The table's name with its schema, which the search path gives if it is not written. That passes over the gateway's
@@ -141,6 +152,14 @@ pub(super) async fn columns(conn: &mut PgConnection, table: &TableName) -> sqlx:
     sql!(query, table.schema.as_deref(), table.name.as_str()).unnamed().all(conn).await
 }
 
+/// A table in the same schema whose name differs only by its capitals, as those that Prisma makes do.
+pub(super) async fn namesake(conn: &mut PgConnection, table: &TableName) -> sqlx::Result<Option<String>> {
+    let query = "\
+         select c.relname::text from pg_class c join pg_namespace n on n.oid = c.relnamespace
+          where n.nspname = $1::name and lower(c.relname::text) = $2 and c.relkind in ('r', 'p', 'v') limit 1";
+    sql!(query, table.schema.as_deref(), table.name.as_str()).unnamed().optional_value(conn).await
+}
+
 pub(super) async fn has_schema(conn: &mut PgConnection, table: &TableName) -> sqlx::Result<bool> {
     let query = "select exists (select from pg_namespace where nspname = $1::name)";
     sql!(query, table.schema.as_deref()).unnamed().value(conn).await
@@ -160,6 +179,12 @@ pub(super) fn grant(table: &TableName, role: &str) -> String {
     let role = TableName::quoted(role);
     let schema = table.schema.iter().map(|it| format!("grant usage on schema {} to {role}; ", TableName::quoted(it)));
     format!("{}grant select, insert, update on {table} to {role};", schema.collect::<String>())
+}
+
+/// A `serial` column needs this too. Its sequence is in the table's schema.
+pub(super) fn grant_sequence(table: &TableName, sequence: &str, role: &str) -> String {
+    let sequence = TableName { schema: table.schema.clone(), name: sequence.to_owned() };
+    format!("grant usage on sequence {sequence} to {};", TableName::quoted(role))
 }
 
 pub(super) fn unique_key(table: &TableName) -> String {

@@ -74,6 +74,9 @@ impl Writer {
                 Some(layout) => layout,
                 unknown => unknown.insert(self.examine(&mut session.conn, deadline).await?),
             };
+            if !rows.iter().all(|row| layout.holds(row)) {
+                return Err(Fault::NotJson);
+            }
             layout.write(&mut session.conn, rows, rows.iter().any(|row| row.replaces)).await?;
             run(&mut session.conn, "commit".to_owned()).await.map_err(Fault::Committing)
         };
@@ -148,6 +151,12 @@ impl Writer {
 
     async fn create(&self, conn: &mut PgConnection) -> Result<(), Fault> {
         let table = &self.table;
+        if let Some(name) = sql::namesake(conn, table).await? {
+            let other = TableName { schema: table.schema.clone(), name };
+            return Err(Fault::Unfit(format!(
+                "{table} does not exist, but {other} does: write table = '{other}', or choose another name"
+            )));
+        }
         let definition = sql::definition(table, sql::has_schema(conn, table).await?);
         match run(conn, definition.clone()).await {
             Err(error) if ErrorClass::of(&error).is_some_and(|class| !class.is_outage()) => Err(Fault::Unfit(format!(

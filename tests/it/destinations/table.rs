@@ -1,8 +1,11 @@
 //! Forwards to a Postgres table.
 
 use std::collections::BTreeMap;
+use std::io::Write;
 use std::time::Duration;
 
+use flate2::Compression;
+use flate2::write::GzEncoder;
 use hookgate::config::{Mode, Settings};
 use hookgate::{Gateway, Running};
 use serde_json::json;
@@ -165,7 +168,42 @@ async fn each_fault_of_a_table_names_the_statements_that_mend_it() {
     mend("evt_2", "permission denied", "needs: ").await;
     execute(target, "alter table events drop constraint events_pkey").await;
     mend("evt_3", "has no unique key on `webhook_id`", "run ").await;
-    assert_eq!(stage.server.received().await.len(), 3);
+    execute(target, "alter table events add id bigserial").await;
+    mend("evt_4", "permission denied for sequence", "needs: ").await;
+    assert_eq!(stage.server.received().await.len(), 4);
+    stage.gateway.shutdown().await;
+}
+
+#[tokio::test]
+async fn no_body_is_lost_in_a_table_that_has_only_payload() {
+    let stage = Stage::<Table>::with(Fault::None, PATIENT).await.unwrap();
+    let target = &stage.server.pool;
+    execute(target, "create table public.events (webhook_id text primary key, payload jsonb)").await;
+    let mut gzip = GzEncoder::new(Vec::new(), Compression::default());
+    gzip.write_all(br#"{"n":1}"#).unwrap();
+    stage.post(&Signed::standard("evt_1", gzip.finish().unwrap()).with("content-encoding", "gzip")).await;
+    stage.settle().await;
+    assert_eq!(texts(target, "select payload->>'n' from events").await, [Some("1".to_owned())]);
+
+    stage.post(&Signed::standard("evt_2", "n=2")).await;
+    stage.post(&Signed::standard("evt_3", r#"{"n":"\u0000"}"#)).await;
+    eventually("each was tried", 3, async || attempts(&stage.pool).await.len()).await;
+    assert_eq!(number(target, "select count(*) from events").await, 1);
+    let error = last_error(&stage.pool).await;
+    execute(target, error.split_once("run ").unwrap().1.trim_matches('`')).await;
+    stage.settle().await;
+    assert_eq!(number(target, "select count(body) from events").await, 2);
+    stage.gateway.shutdown().await;
+}
+
+#[tokio::test]
+async fn no_table_is_created_beside_one_whose_name_has_capitals() {
+    let stage = Stage::<Table>::with(Fault::None, PATIENT).await.unwrap();
+    execute(&stage.server.pool, r#"create table public."Events" (webhook_id text primary key, body bytea)"#).await;
+    stage.send("evt_1").await;
+    assert_eq!(stage.first_attempt().await, ("failed".to_owned(), Some(503)));
+    let error = last_error(&stage.pool).await;
+    assert!(error.contains(r#"write table = '"public"."Events"'"#), "{error}");
     stage.gateway.shutdown().await;
 }
 
