@@ -121,8 +121,7 @@ impl Forwarder {
     async fn compose(&self, cx: &Context) -> Result<Option<(Outgoing, Option<Uuid>)>, Unmade> {
         let (delivery, key) = (cx.delivery(), cx.idempotency_key());
         let Ok((chosen, lines)) = tokio::time::timeout(cx.left() / 2, self.composer.choose(delivery, key)).await else {
-            let why = "not sent: the script did not end within half of the forward's `timeout`".to_owned();
-            return Err(Unmade { why, is_transient: true });
+            return Err(self.script_is_late());
         };
         for line in lines {
             cx.printed.push((line + "\n").as_bytes());
@@ -132,6 +131,16 @@ impl Forwarder {
         let Some(chosen) = chosen? else { return Ok(None) };
         let digest = self.script.as_ref().map(|_| recorded::digest(&chosen, &self.settings.transform_env));
         Ok(Some((self.composer.compose(delivery, chosen, at)?, digest)))
+    }
+
+    /// Behind many events that loop, hardly any reaches the script's own limit in time, so the last one that did is named.
+    fn script_is_late(&self) -> Unmade {
+        let advice = match self.composer.script.as_ref().and_then(|script| script.overrun()) {
+            Some(error) => format!("its last run failed with {error}"),
+            None => "look for an endless loop, raise `timeout`, or lower `concurrency`".to_owned(),
+        };
+        let late = "not sent: the script did not end within half of the forward's `timeout`";
+        Unmade { why: format!("{late}, which includes the wait for other events: {advice}"), is_transient: true }
     }
 
     fn message<'a>(&self, cx: &'a Context, Outgoing { headers, body, route }: Outgoing) -> Message<'a> {

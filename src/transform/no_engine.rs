@@ -15,4 +15,8 @@ impl Threads {
     pub(super) async fn run(&self, _: Input, _: bool) -> Outcome {
         match *self {}
     }
+
+    pub(super) fn overrun(&self) -> Option<ScriptError> {
+        match *self {}
+    }
 }

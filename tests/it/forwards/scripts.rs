@@ -216,6 +216,20 @@ async fn a_failure_names_its_line_spares_the_breaker_and_is_mended_by_a_reload()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_loop_that_outlasts_its_attempts_is_still_named_by_its_line() {
+    let lines = format!("timeout = '200ms'\ntransform_limits = {{ time = '300ms' }}\n{PLAIN}");
+    let app = Scripted::start("e => {\n  for (;;) {}\n}", &lines, &[]).await;
+    let (named, sent) = ("attempts where error like '%half of%last run%line 2: %time limit%'", Mutex::new(0..));
+    eventually("an attempt names the loop", true, async || {
+        let next = sent.lock().unwrap().next().unwrap();
+        app.send(event(next)).await;
+        count(&app.pool, named).await > 0
+    })
+    .await;
+    app.running.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_skip_after_an_unclear_attempt_says_that_the_event_may_have_arrived() {
     let app = Scripted::start("e => e", PLAIN, &[500]).await;
     app.send(event(1)).await;
