@@ -55,6 +55,11 @@ fn big_integers_compare_exactly_and_are_rounded_only_where_they_are_mixed_with_n
     assert!(error.contains("line 1: ") && error.contains("write 1n in place of 1"), "{error}");
 }
 
+#[test]
+fn a_big_integer_is_formatted_with_all_its_digits() {
+    assert_eq!(value("b.id.toFixed() + ' ' + b.id.toFixed(2)", EVENT), "1234567890123456789 1234567890123456789.00");
+}
+
 /// JSON as JavaScript writes it, but for its numbers. No key is an index, because JavaScript sorts those.
 fn any_json() -> impl Strategy<Value = String> {
     let quoted = |text: String| serde_json::Value::from(text).to_string();

@@ -28,6 +28,10 @@ export function installNumbers(host) {
     toJSON() {
       return rawJSON(String(this));
     },
+    // A script that formats an amount does not expect a large one to be of another type.
+    toFixed(digits = 0) {
+      return String(this) + (0).toFixed(digits).slice(1);
+    },
   });
   /** @type {(text: unknown, reviver?: (key: string, value: unknown, context: unknown) => unknown) => any} */
   const read = (text, reviver) => {
