@@ -56,6 +56,10 @@ impl<'a, T> Columns<'a, T> {
         self
     }
 
+    pub(crate) fn column_if(self, is_shown: bool, name: &'static str, cell: impl Fn(&T) -> String) -> Self {
+        if is_shown { self.column(name, cell) } else { self }
+    }
+
     pub(crate) fn table(self) -> Table {
         self.table
     }

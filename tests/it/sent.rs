@@ -152,6 +152,10 @@ async fn each_event_of_a_batch_shows_its_own_message() {
         );
         assert!(items[1].is_null(), "{items}");
     }
+    let (_, said) = command(&gateway, &format!("deliveries show {id}")).await;
+    for row in ["each     1      0    done", "each     1      0    1        ok"] {
+        assert!(said.contains(row), "{row}: {said}");
+    }
     gateway.shutdown().await;
 }
 

@@ -230,8 +230,8 @@ async fn show(invocation: &Invocation, client: &Client, id: &Id) -> Result<Exit,
         }
     }
     for (title, table) in [
-        ("Jobs", jobs(&delivery.jobs)),
-        ("Attempts", attempts(&delivery.attempts)),
+        ("Jobs", jobs(&delivery.jobs, delivery.summary.events > 1)),
+        ("Attempts", attempts(&delivery.attempts, delivery.summary.events > 1)),
         ("Timeline", timeline(&delivery.timeline)),
     ] {
         screen.line(format!("\n{title}"));
@@ -263,9 +263,10 @@ impl Job {
     }
 }
 
-fn jobs(jobs: &[Job]) -> Table {
+fn jobs(jobs: &[Job], is_batch: bool) -> Table {
     Columns::of(jobs)
         .column("HANDLER", |job| text(&job.handler))
+        .column_if(is_batch, "EVENT", |job| text(&job.event))
         .column("RUN", |job| text(&job.run))
         .column("STATE", |job| job.stopped.as_ref().map_or_else(|| text(&job.state), text))
         .column("ATTEMPTS", |job| text(&job.attempt))
@@ -275,9 +276,10 @@ fn jobs(jobs: &[Job]) -> Table {
         .table()
 }
 
-fn attempts(attempts: &[Attempt]) -> Table {
+fn attempts(attempts: &[Attempt], is_batch: bool) -> Table {
     Columns::of(attempts)
         .column("HANDLER", |attempt| text(&attempt.handler))
+        .column_if(is_batch, "EVENT", |attempt| text(&attempt.event))
         .column("RUN", |attempt| text(&attempt.run))
         .column("ATTEMPT", |attempt| text(&attempt.attempt))
         .column("OUTCOME", |attempt| text(&attempt.outcome))
