@@ -15,6 +15,7 @@ use crate::support::work::{attempts, number};
 
 const SECRET: &str = "s3cret:with/all+of it&é";
 const ENCODED: &str = "s3cret%3Awith%2Fall%2Bof+it%26%C3%A9";
+const IN_BASIC: &str = "s3cret%3Awith%2Fall%2Bof%20it%26%C3%A9";
 
 fn token(asked: &Asked, expires_in: Value) -> Json<Value> {
     Json(json!({ "access_token": format!("t0k/en-{}", asked.index), "token_type": "bearer", "expires_in": expires_in }))
@@ -64,7 +65,7 @@ async fn jobs_that_wait_together_share_one_token_which_replaces_the_senders() {
     let [asked] = &issuer.asked()[..] else { panic!("{:?}", issuer.asked()) };
     assert_eq!(
         asked.header("authorization"),
-        format!("Basic {}", BASE64_STANDARD.encode(format!("gate%3A1:{ENCODED}")))
+        format!("Basic {}", BASE64_STANDARD.encode(format!("gate%3A1:{IN_BASIC}")))
     );
     assert_eq!(asked.header("content-type"), "application/x-www-form-urlencoded");
     assert_eq!(asked.body, "audience=https%3A%2F%2Fapi&grant_type=client_credentials&resource=r%26s&scope=a.write+b");
@@ -120,7 +121,7 @@ async fn without_a_token_nothing_is_sent_and_the_error_has_the_cause_but_no_secr
     let elsewhere = accepting().await;
     let location = format!("http://{}/", elsewhere.addr);
     let issuer = Scripted::start(move |asked: Asked| {
-        let echo = format!("{SECRET} {ENCODED} {}", asked.header("authorization"));
+        let echo = format!("{SECRET} {ENCODED} {IN_BASIC} {}", asked.header("authorization"));
         std::future::ready(match asked.index {
             0 => (StatusCode::UNAUTHORIZED, Json(json!({ "error": "invalid_client", "error_description": echo })))
                 .into_response(),
@@ -132,7 +133,8 @@ async fn without_a_token_nothing_is_sent_and_the_error_has_the_cause_but_no_secr
     .await;
     let destination = accepting().await;
     let gateway = gateway(&issuer, &destination, "").await;
-    let causes = ["401 Unauthorized: invalid_client (*** *** ***); check", "which is not followed", "`access_token`"];
+    let causes =
+        ["401 Unauthorized: invalid_client (*** *** *** ***); check", "which is not followed", "`access_token`"];
     for (n, cause) in causes.into_iter().enumerate() {
         let attempt = gateway.attempt(event(n)).await;
         assert_eq!((attempt.outcome.as_str(), attempt.status, attempt.called), ("failed", None, Some(false)));

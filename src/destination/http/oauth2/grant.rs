@@ -75,8 +75,11 @@ impl Grant {
         form.extend((!oauth2.scopes.is_empty()).then(|| ("scope".to_owned(), oauth2.scopes.join(" "))));
         match oauth2.client_auth {
             ClientAuth::Basic => {
-                // Unlike in other uses of Basic authentication, both parts are encoded first: section 2.3.1.
-                let pair = BASE64_STANDARD.encode(format!("{}:{}", form_encoded(id), form_encoded(secret)));
+                // Unlike in other uses of Basic authentication, both parts are encoded first: section 2.3.1. Every
+                // decoder reads `%20` as a space, but some leave `+` as it is, such as `extract_basic_authorization` in
+                // <https://github.com/authlib/authlib/blob/main/authlib/oauth2/rfc6749/util.py>.
+                let pair = format!("{}:{}", form_encoded(id), form_encoded(secret)).replace('+', "%20");
+                let pair = BASE64_STANDARD.encode(pair);
                 let value = sensitive(&format!("Basic {pair}")).ok_or("base64 does not fit a header")?;
                 secrets.extend(in_header(&value));
                 headers.insert(AUTHORIZATION, value);
