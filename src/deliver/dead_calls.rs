@@ -38,9 +38,10 @@ const FIRST_PAUSE: Duration = Duration::from_secs(10);
 pub(crate) async fn follow(worker: Arc<Worker>, pool: PgPool) {
     let mut has_more = false;
     loop {
-        let list = worker.handlers.load_full();
-        let handlers: Vec<&Handler> =
-            list.all.iter().map(|active| &active.handler).filter(|handler| handler.kind == HandlerKind::Rust).collect();
+        // Holding the whole list would keep the connections of forwards that a reload has replaced.
+        let mut in_rust = worker.handlers.load().all.clone();
+        in_rust.retain(|active| active.handler.kind == HandlerKind::Rust);
+        let handlers: Vec<&Handler> = in_rust.iter().map(|active| &active.handler).collect();
         if !has_more {
             tokio::time::sleep(if handlers.is_empty() { SLOW_POLL } else { POLL }).await;
         }
