@@ -10,6 +10,7 @@
 mod connect;
 mod settings;
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -129,7 +130,7 @@ impl Nats {
         let mut size = message.body.len() + "NATS/1.0\r\n\r\n".len();
         let published = message.attributes().filter(|(name, _)| is_published(name, &self.forward.headers));
         for (name, value) in published.chain([(MESSAGE_ID, message.id.as_str())]) {
-            headers.append(name, value);
+            headers.append(&*spelled(name), value);
             size += name.len() + value.len() + ": \r\n".len();
         }
         (headers, size)
@@ -168,6 +169,19 @@ async fn max_msg_size(client: &Client, stream: &str, within: Duration) -> Option
 fn is_published(name: &str, configured: &[StaticHeader]) -> bool {
     !name.starts_with("nats-")
         || !name.eq_ignore_ascii_case(MESSAGE_ID) && configured.iter().any(|header| header.name == name)
+}
+
+/// A header's name as the server knows it. It ignores its own headers in any other case:
+/// <https://github.com/nats-io/nats-server/blob/main/server/stream.go>.
+fn spelled(name: &str) -> Cow<'_, str> {
+    if !name.starts_with("nats-") {
+        return name.into();
+    }
+    let word = |word: &str| {
+        let (capitals, rest) = word.split_at_checked(if word == "ttl" { 3 } else { 1 }).unwrap_or_default();
+        capitals.to_ascii_uppercase() + rest
+    };
+    name.split('-').map(word).collect::<Vec<_>>().join("-").into()
 }
 
 /// Checks a subject that an event or a script has a part in. Subjects that begin with `$` give orders to the server,
@@ -267,5 +281,6 @@ mod tests {
             assert!(!is_published(name, &configured), "{name}");
         }
         assert!(is_published("nats-ttl", &configured) && is_published("content-type", &configured));
+        assert_eq!(["nats-ttl", "nats-rollup", "x-id"].map(spelled), ["Nats-TTL", "Nats-Rollup", "x-id"]);
     }
 }

@@ -14,6 +14,7 @@ use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, start};
 use crate::support::moving::{MovingName, NEW, on_both};
 use crate::support::nats_identities::{self, Identity};
+use crate::support::one_forward::OneForward;
 use crate::support::postgres::database;
 use crate::support::work::{attempts, deaths, execute, last_error, number, unfinished};
 use server::Nats;
@@ -216,6 +217,31 @@ async fn a_name_that_has_moved_is_followed() {
     eventually("it has moved", 1, async || counts_after(&uuid::Uuid::new_v4().to_string()).await.1).await;
     assert_eq!(number(&pool, "select count(*) from hookgate.attempts where outcome <> 'ok'").await, 0);
     gateway.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_reload_closes_the_former_connection_and_the_server_obeys_a_configured_header() {
+    let Some(nats) = Nats::start().await else { return };
+    nats.stream(None).await;
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (addr, to) = (listener.local_addr().unwrap(), ("127.0.0.1", nats.port));
+    let (closed, closings) = tokio::sync::mpsc::unbounded_channel();
+    tokio::spawn(async move {
+        while let Ok((mut near, _)) = listener.accept().await {
+            let (mut far, closed) = (tokio::net::TcpStream::connect(to).await.unwrap(), closed.clone());
+            tokio::spawn(async move { closed.send(tokio::io::copy_bidirectional(&mut near, &mut far).await) });
+        }
+    });
+    let lines = format!(
+        "to = 'nats://hookgate:{SECRET}@{addr}'\nsubject = 'hooks.a'\nheaders.Nats-Expected-Stream = {{ env = 'STREAM' }}"
+    );
+    let gateway = OneForward::start(&lines, &[("STREAM", "EVENTS")]).await;
+    assert_eq!(gateway.attempt(Signed::stripe_event("evt_1", "a.b", "in_1")).await.outcome, "ok");
+    gateway.reload_with("STREAM", "OTHERS").await;
+    let refused = gateway.attempt(Signed::stripe_event("evt_2", "a.b", "in_1")).await;
+    assert!(refused.error.contains("expected stream does not match"), "{refused:?}");
+    eventually("the former connection is closed", false, async || closings.is_empty()).await;
+    gateway.running.shutdown().await;
 }
 
 /// A forward of the events of this type to `hooks.TYPE`.
