@@ -113,6 +113,8 @@ fn variant_of<'k>(found: &str, known: &[&'k str]) -> Option<&'k str> {
 fn synonym<'k>(found: &str, known: &[&'k str]) -> Option<&'k str> {
     let ours: &[&str] = match found {
         "url" | "uri" | "target" | "destination" | "endpoint" => &["to", "otlp", "url", "public_url"],
+        "brokers" | "bootstrap_servers" | "servers" | "queue_url" => &["to"],
+        "queue" => &["routing_key"],
         "source" | "sources" => &["from"],
         "retries" | "max_retries" | "max_attempts" => &["attempts"],
         "port" | "host" | "bind" | "listen" | "address" => &["ingest"],

@@ -59,9 +59,12 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
     }
 }
 
-/// In the key of a Redis stream, braces are usual: they choose the slot in a cluster.
+/// In the key of a Redis stream, braces are usual: they choose the slot in a cluster. There, only those count that
+/// seem to name a part of the event.
 fn has_unknown_placeholder(place: &str, forward: &ForwardSettings) -> bool {
-    forward.stream.is_none() && place.replace("{event}", "").replace("{source}", "").contains(['{', '}'])
+    const OF_EVENTS: [&str; 7] = ["{type}", "{event_type}", "{event.", "{tenant}", "{provider}", "{key}", "{id}"];
+    let rest = place.replace("{event}", "").replace("{source}", "");
+    if forward.stream.is_some() { OF_EVENTS.iter().any(|it| rest.contains(it)) } else { rest.contains(['{', '}']) }
 }
 
 /// Says why the outbound rules forbid connecting to `url`. Only IP addresses are checked here. A host name is checked

@@ -3,6 +3,7 @@
 use hookgate::config::{Config, Severity};
 
 use super::{BILLING, SECRETS, STRIPE, load};
+use crate::support::one_forward;
 
 fn found(text: &str) -> Vec<(Severity, String)> {
     let config: Config = load(text, &SECRETS).unwrap();
@@ -337,6 +338,24 @@ fn an_unknown_placeholder_in_a_subject_is_a_warning() {
     };
     assert_eq!(severities("hooks.{evnt}"), [Severity::Warning]);
     assert!(severities("hooks.{source}.{event}").is_empty());
+}
+
+#[test]
+fn a_streams_braces_are_a_hash_tag_unless_they_name_a_part_of_the_event() {
+    for (stream, is_doubted) in [("hooks:{type}", true), ("{event.type}", true), ("{hooks}:{event}", false)] {
+        let forward = "[[forward]]\nname = 'app'\nfrom = 'stripe'\nto = 'redis://127.0.0.1'";
+        let text = format!("{STRIPE}{forward}\nstream = '{stream}'");
+        let problems = one_forward::load(&text, &one_forward::variables(&SECRETS)).unwrap().contradictions();
+        assert_eq!(problems.iter().any(|it| it.sentence.contains("`forward.app.stream`")), is_doubted, "{stream}");
+    }
+}
+
+#[test]
+fn other_programs_words_for_a_queue_lead_to_ours() {
+    for (theirs, ours) in [("queue", "routing_key"), ("brokers", "to")] {
+        let refused = load(&format!("{STRIPE}{BILLING}{theirs} = 'a'"), &SECRETS).unwrap_err().to_string();
+        assert!(refused.contains(&format!("did you mean `{ours}`?")), "{refused}");
+    }
 }
 
 #[test]
