@@ -84,7 +84,7 @@ settings! {
         /// or a secret. Secrets are masked in the output that is kept.
         #[option(
             example = { STAGE = "prod", DEPLOY_TOKEN = { env = "DEPLOY_TOKEN" } },
-            require = (|env| program::variables(env)), only = ["command"], apart = COMMAND_ENV_EXAMPLE
+            require = (program::variables), only = ["command"], apart = COMMAND_ENV_EXAMPLE
         )]
         command_env: script::ScriptEnv,
         /// The folder in which `command` runs. If it is not set, it is that of the configuration file.

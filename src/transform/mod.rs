@@ -11,7 +11,8 @@ mod engine;
 pub(crate) mod fuzzed;
 #[cfg(not(feature = "transform"))]
 mod no_engine;
-#[cfg(all(feature = "transform", test))]
+#[cfg(test)]
+#[cfg(feature = "transform")]
 mod tests;
 
 use std::sync::Arc;
