@@ -79,7 +79,7 @@ impl Server for Table {
 
     async fn received(&self) -> Vec<Received> {
         let rows = sqlx::query_as("select headers, body from public.events order by written_in");
-        let rows: Vec<(Json<BTreeMap<String, String>>, Vec<u8>)> = rows.fetch_all(&self.pool).await.unwrap();
+        let rows: Vec<(Json<_>, Vec<u8>)> = rows.fetch_all(&self.pool).await.unwrap();
         rows.into_iter().map(|(Json(headers), body)| Received { headers, body }).collect()
     }
 }
