@@ -237,7 +237,8 @@ test('a delivery says which pause or breaker holds it', async () => {
   await new Promise((resolve) => setTimeout(resolve, 1500));
   const held = await stage.send(partner(order('held-by-a-breaker')));
   await stage.visit(page, `deliveries/${held.id}`, 'parcel.sent');
-  await page.getByText(/^Opened by anna until \d\d:\d\d\.$/).waitFor();
+  // After midnight, the time comes with its day.
+  await page.getByText(/^Opened by anna until .*\d\d:\d\d\.$/).waitFor();
   await page.getByRole('button', { name: 'Close breaker' }).click();
   await page.getByText('Handled by').waitFor();
 });
