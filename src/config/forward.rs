@@ -43,6 +43,7 @@ pub use retry_safety::{Method, Repeats};
 pub(crate) use rules::{AllRules, Form, Rules};
 pub use signing::Signing;
 pub use transport::{Connection, ForwardTls, Http2};
+pub(super) use transport::{Proxy, ProxyLogin};
 use written::WrittenForward;
 
 settings! {

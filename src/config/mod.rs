@@ -34,6 +34,7 @@ mod rate;
 mod reader;
 #[doc(hidden)]
 pub mod reference;
+mod repair;
 mod reply;
 mod rules;
 mod secret;
@@ -83,6 +84,7 @@ pub(crate) use print::significant;
 pub use pull::Pull;
 pub(crate) use pull::PullSettings;
 pub use rate::Rate;
+pub(crate) use repair::{RepairMethod, RepairSettings};
 pub use reply::Reply;
 pub(crate) use secret::fault;
 pub use secret::{Reference, Secret};

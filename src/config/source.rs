@@ -13,12 +13,17 @@ use super::reader::{Reader, Stop, Table};
 use super::rules::{Quantity, base_url, refuse_if};
 use super::secret::{Secret, WrittenSecret};
 use super::value::{Size, values};
-use super::{Name, Network, Rate, Reply, RetentionClass, duration, provider, size};
+use super::{Name, Network, Rate, RepairSettings, Reply, RetentionClass, duration, provider, size};
 use hmac::{HMAC_EXAMPLE, hmac_options};
 
 settings! {
     /// A source receives webhooks at `/in/NAME`.
-    struct SourceSettings extends Source {}
+    struct SourceSettings extends Source {
+        /// Gets back the events that never arrived, through the provider's API. Each provider takes its own
+        /// credentials, and refuses the options of the others.
+        #[option()]
+        repair: Option<RepairSettings>,
+    }
 }
 
 declare! {

@@ -14,7 +14,7 @@ use crate::config::declare::{Read, declare};
 use crate::config::duration;
 use crate::config::reader::{Entry, Reader, Stop, Table};
 use crate::config::secret::{Keyring, Secret, SecretLocation, WrittenSecret};
-use crate::config::value::{Value, values};
+use crate::config::value::{Shown, Value, values};
 
 declare! {
     /// How a forward connects to its destination.
@@ -168,6 +168,48 @@ impl WrittenTls {
 fn has_certificates(pem: &[u8]) -> bool {
     let mut found = CertificateDer::pem_slice_iter(pem).peekable();
     found.peek().is_some() && found.all(|one| one.is_ok())
+}
+
+/// The option `proxy` of a table that has no [`Connection`].
+#[derive(Debug, Clone)]
+pub(crate) struct Proxy(pub(crate) Url);
+
+impl Value for Proxy {
+    const KIND: &'static str = "URL";
+
+    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+        let (prefix, _) = entry.key.rsplit_once('.').unwrap_or_default();
+        reader.accept(proxy(prefix, &entry.deserialize::<String>()?).map(Self))
+    }
+}
+
+impl Shown for Proxy {
+    fn shown(&self) -> Option<toml::Value> {
+        self.0.shown()
+    }
+}
+
+/// The option `proxy_auth` that goes with a [`Proxy`].
+#[derive(Debug, Clone)]
+pub(crate) struct ProxyLogin(pub(crate) StaticHeader);
+
+impl Value for ProxyLogin {
+    const KIND: &'static str = "table";
+
+    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+        let login: Basic = entry.deserialize()?;
+        reader.accept(login.resolve(&entry.key, header::PROXY_AUTHORIZATION, &reader.keyring).map(Self))
+    }
+
+    fn secrets(&self) -> Vec<Vec<u8>> {
+        self.0.secrets()
+    }
+}
+
+impl Shown for ProxyLogin {
+    fn shown(&self) -> Option<toml::Value> {
+        Some(super::shown(&self.0).into())
+    }
 }
 
 /// Parses the proxy's URL. Errors do not quote the URL, because it may contain credentials.
