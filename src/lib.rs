@@ -66,6 +66,7 @@ mod outbox;
 mod plural;
 mod receive;
 mod registry;
+mod repair;
 mod retry_after;
 mod scram;
 mod sealing;

@@ -53,6 +53,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 
+pub(crate) use self::http::{Echoes, NoAnswer, Service, Wording};
 use crate::answers::Answer;
 use crate::config::{AllRules, ForwardSettings, Permanent, Rules};
 pub(crate) use dialer::Dialer;

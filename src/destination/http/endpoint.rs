@@ -14,19 +14,19 @@ use crate::config::Connection;
 use crate::destination::{BoxError, Dialer, Failure};
 
 /// The words in which errors about an endpoint differ.
-pub(in crate::destination) struct Wording {
+pub(crate) struct Wording {
     /// The option that holds its URL.
-    pub(in crate::destination) url: &'static str,
+    pub(crate) url: &'static str,
     /// How that URL begins if the endpoint uses TLS.
-    pub(in crate::destination) secure: &'static str,
+    pub(crate) secure: &'static str,
     /// How it begins if the endpoint does not.
-    pub(in crate::destination) plain: &'static str,
+    pub(crate) plain: &'static str,
     /// The option that holds its certificates.
-    pub(in crate::destination) tls: &'static str,
+    pub(crate) tls: &'static str,
     /// More advice about a certificate that is not trusted.
-    pub(in crate::destination) public_authority: &'static str,
+    pub(crate) public_authority: &'static str,
     /// What it means that a request got no answer.
-    pub(in crate::destination) doubt: &'static str,
+    pub(crate) doubt: &'static str,
 }
 
 impl Wording {

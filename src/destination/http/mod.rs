@@ -16,6 +16,7 @@ mod oauth2;
 mod pool;
 mod relay;
 mod response;
+mod service;
 mod settings;
 mod wire;
 
@@ -35,8 +36,10 @@ use super::{Accepted, BoxError, Destination, Dialer, Failure, Kind, Message, hea
 use crate::config::{self, ForwardSettings, Permanent};
 pub(super) use credentials::Credentials;
 use echoed_secrets::MaskedSecrets;
-pub(super) use endpoint::{Endpoint, Wording, quoted, short_body};
+pub(crate) use endpoint::Wording;
+pub(super) use endpoint::{Endpoint, quoted, short_body};
 use response::Excerpt;
+pub(crate) use service::{Echoes, NoAnswer, Service};
 
 pub(super) const KIND: Kind = Kind {
     rules: settings::RULES,

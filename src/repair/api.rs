@@ -1,0 +1,149 @@
+//! What the comparison needs from a provider's API. Each file in `providers/` implements it.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use chrono::{DateTime, Utc};
+use futures_util::future::BoxFuture;
+
+use super::client::{ApiError, Client};
+use crate::config::{Rate, RepairSettings, Secret};
+
+pub(crate) type Answer<'a, T> = BoxFuture<'a, Result<T, ApiError>>;
+
+/// A provider whose events can be repaired.
+#[derive(Debug)]
+pub(crate) struct Kind {
+    /// The provider's name in the catalogue.
+    pub(crate) provider: &'static str,
+    /// The provider's own options of `repair`. Those of other providers are refused.
+    pub(crate) options: &'static [&'static str],
+    /// Checks these options, and returns the API's address for when `api_url` is not set.
+    pub(crate) check: fn(&RepairSettings) -> Result<String, String>,
+    /// Makes no request.
+    pub(crate) open: fn(&RepairSettings, Client) -> Box<dyn ProviderApi>,
+}
+
+/// What a provider's API can do, and how much of it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Abilities {
+    /// How long the provider lists an event.
+    pub(crate) keeps: Duration,
+    /// How often it may be asked to send an event again. `None` if it can't.
+    pub(crate) resends: Option<Rate>,
+    /// Whether `fetch` gives what the webhook had.
+    pub(crate) fetches: bool,
+    /// How often it may be asked anything else.
+    pub(crate) reads: Rate,
+}
+
+pub(crate) trait ProviderApi: Send + Sync {
+    fn abilities(&self) -> Abilities;
+
+    /// Every webhook endpoint that the credentials can see, from all pages.
+    fn endpoints(&self) -> Answer<'_, Vec<Endpoint>>;
+
+    /// The lists that together hold an endpoint's events, such as one for each connected account. Each has a cursor.
+    fn lists<'a>(&'a self, _: &'a Endpoint) -> Answer<'a, Vec<String>> {
+        Box::pin(async { Ok(vec![String::new()]) })
+    }
+
+    /// One page of a list. The pages may come in any order of time, repeat an event, and reach beyond the window.
+    fn page<'a>(&'a self, listing: Listing<'a>) -> Answer<'a, Page>;
+
+    /// Asks the provider to send the webhook again.
+    fn resend<'a>(&'a self, _: &'a Endpoint, _: &'a Listed) -> Answer<'a, Outcome<()>> {
+        Box::pin(async { Ok(Outcome::Never("the provider can't send an event again".into())) })
+    }
+
+    /// Gets an event whose `webhook` was not listed, or not kept.
+    fn fetch<'a>(&'a self, _: &'a Endpoint, _: &'a Listed) -> Answer<'a, Outcome<Webhook>> {
+        Box::pin(async { Ok(Outcome::Never("the provider's API does not give the event as it was sent".into())) })
+    }
+
+    /// Creates an endpoint, or brings `existing` in line. `None` if hookgate can't do that at this provider.
+    fn register<'a>(&'a self, _: &'a Wanted, _existing: Option<&'a Endpoint>) -> Option<Answer<'a, Registered>> {
+        None
+    }
+}
+
+/// A webhook endpoint, as the provider has it.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Endpoint {
+    pub(crate) id: String,
+    /// Secret, because it may hold the source's `url_key` or a password.
+    pub(crate) url: String,
+    /// Why the provider sends nothing to it, in the provider's words.
+    pub(crate) disabled: Option<String>,
+    /// The event types that it subscribes to, as patterns over hookgate's types (`issues`, `issues.*`, `*`). `None` if
+    /// the provider does not say.
+    pub(crate) events: Option<Vec<String>>,
+    /// Whether its lists hold only what was sent to it. Otherwise the comparison leaves out the other types.
+    pub(crate) has_own_list: bool,
+    pub(crate) created_at: Option<DateTime<Utc>>,
+    /// What else the provider's file needs to know of it, such as its API version.
+    pub(crate) details: serde_json::Value,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Listing<'a> {
+    pub(crate) endpoint: &'a Endpoint,
+    pub(crate) list: &'a str,
+    /// Both ends are included.
+    pub(crate) since: DateTime<Utc>,
+    pub(crate) until: DateTime<Utc>,
+    /// The `next` of the page before.
+    pub(crate) page: Option<&'a str>,
+}
+
+pub(crate) struct Page {
+    pub(crate) events: Vec<Listed>,
+    /// Set while the window has more pages. It is stored, so it holds no credentials.
+    pub(crate) next: Option<String>,
+}
+
+/// An event in a provider's list. All but `webhook` may be stored.
+#[derive(Clone)]
+pub(crate) struct Listed {
+    /// The event's `dedup_key`, as verification would find it in the webhook.
+    pub(crate) key: String,
+    /// Its type, as verification would find it.
+    pub(crate) event_type: Option<String>,
+    /// When it happened, or was first sent.
+    pub(crate) at: DateTime<Utc>,
+    /// What `resend` and `fetch` need to find it, as text: ids can be too long for a double.
+    pub(crate) handle: String,
+    pub(crate) webhook: Option<Webhook>,
+}
+
+/// An event as its webhook would have been, but for the signature. It has no `Debug`, because it holds a payload.
+#[derive(Clone)]
+pub(crate) struct Webhook {
+    pub(crate) headers: Vec<(String, String)>,
+    pub(crate) body: Bytes,
+}
+
+/// What came of asking for one event. A fault that concerns all events is an [`ApiError`].
+pub(crate) enum Outcome<T> {
+    Done(T),
+    /// Not yet, for this reason. For example, the provider is still trying to deliver it.
+    Later(String),
+    Never(String),
+}
+
+/// The endpoint that a source needs.
+pub(crate) struct Wanted {
+    pub(crate) url: String,
+    /// The patterns of the event types that handlers take.
+    pub(crate) events: Vec<String>,
+    /// For providers that let the caller choose the secret.
+    pub(crate) secret: Option<Secret>,
+}
+
+pub(crate) struct Registered {
+    pub(crate) endpoint: Endpoint,
+    /// The secret, if the provider has just made one. It may never show it again.
+    pub(crate) secret: Option<secrecy::SecretString>,
+    /// What was changed at the provider, as phrases. Empty if nothing was.
+    pub(crate) changes: Vec<String>,
+}

@@ -1,0 +1,9 @@
+//! Gets back the events that never arrived: compares a provider's list of events with the receipts, and has the
+//! missing ones sent again, or fetches them.
+
+pub(crate) mod api;
+pub(crate) mod client;
+mod open;
+pub(crate) mod providers;
+
+pub(crate) use open::open;
