@@ -7,7 +7,7 @@ use chrono::{DateTime, Utc};
 use futures_util::future::BoxFuture;
 
 use super::client::{ApiError, Client};
-use crate::config::{Rate, RepairSettings, Secret};
+use crate::config::{Rate, RepairSettings};
 
 pub(crate) type Answer<'a, T> = BoxFuture<'a, Result<T, ApiError>>;
 
@@ -63,6 +63,11 @@ pub(crate) trait ProviderApi: Send + Sync {
 
     /// Creates an endpoint, or brings `existing` in line. `None` if hookgate can't do that at this provider.
     fn register<'a>(&'a self, _: &'a Wanted, _existing: Option<&'a Endpoint>) -> Option<Answer<'a, Registered>> {
+        None
+    }
+
+    /// Deletes an endpoint. `None` if hookgate never needs to at this provider.
+    fn remove<'a>(&'a self, _: &'a Endpoint) -> Option<Answer<'a, ()>> {
         None
     }
 }
@@ -137,7 +142,9 @@ pub(crate) struct Wanted {
     /// The patterns of the event types that handlers take.
     pub(crate) events: Vec<String>,
     /// For providers that let the caller choose the secret.
-    pub(crate) secret: Option<Secret>,
+    pub(crate) secret: Option<secrecy::SecretString>,
+    /// Whether an existing endpoint gets `secret` although it has one.
+    pub(crate) replaces_secret: bool,
 }
 
 pub(crate) struct Registered {

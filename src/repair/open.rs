@@ -88,4 +88,8 @@ impl ProviderApi for Paced {
     fn register<'a>(&'a self, wanted: &'a Wanted, existing: Option<&'a Endpoint>) -> Option<Answer<'a, Registered>> {
         self.api.register(wanted, existing)
     }
+
+    fn remove<'a>(&'a self, endpoint: &'a Endpoint) -> Option<Answer<'a, ()>> {
+        self.api.remove(endpoint)
+    }
 }
