@@ -17,6 +17,7 @@ pub(crate) mod one_forward;
 pub(crate) mod pgbouncer;
 pub(crate) mod postgres;
 pub(crate) mod process;
+pub(crate) mod providers;
 pub(crate) mod proxy;
 pub(crate) mod puppet;
 mod python;
