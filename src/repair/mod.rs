@@ -5,5 +5,7 @@ pub(crate) mod api;
 pub(crate) mod client;
 mod open;
 pub(crate) mod providers;
+mod relist;
+mod timestamp;
 
 pub(crate) use open::open;
