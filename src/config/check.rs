@@ -9,6 +9,7 @@ mod credentials;
 mod destinations;
 mod handlers;
 mod providers;
+mod repair;
 mod tables;
 mod times;
 mod unmatched_patterns;
@@ -88,6 +89,7 @@ impl Settings {
         unmatched_patterns::check(self, &mut found);
         handlers::check(self, &mut found);
         providers::check(self, &mut found);
+        repair::check(self, &mut found);
         api_sources::check(self, &mut found);
         coverage::check(self, &mut found);
         if self.secrets.seal_payloads && self.secrets.sealing_key.is_none() {

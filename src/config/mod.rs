@@ -84,7 +84,7 @@ pub(crate) use print::significant;
 pub use pull::Pull;
 pub(crate) use pull::PullSettings;
 pub use rate::Rate;
-pub(crate) use repair::{RepairMethod, RepairSettings};
+pub(crate) use repair::{AllRepairRules, RepairMethod, RepairRules, RepairSettings};
 pub use reply::Reply;
 pub(crate) use secret::fault;
 pub use secret::{Reference, Secret};

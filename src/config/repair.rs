@@ -95,6 +95,10 @@ settings! {
 }
 
 impl RepairSettings {
+    /// The options that every provider takes.
+    pub(super) const COMMON: [&str; 10] =
+        ["endpoint", "every", "overlap", "method", "rate", "events", "api_url", "tls", "proxy", "proxy_auth"];
+
     /// How to connect to the API.
     pub(crate) fn connection(&self) -> Connection {
         Connection {
@@ -104,6 +108,25 @@ impl RepairSettings {
             proxy: self.proxy.as_ref().map(|proxy| proxy.0.clone()),
             proxy_auth: self.proxy_auth.as_ref().map(|login| login.0.clone()),
         }
+    }
+}
+
+/// What the configuration has to know of a provider that has repair. The providers themselves are in `repair/`.
+pub(crate) struct RepairRules {
+    pub(crate) provider: &'static str,
+    /// The options that it takes besides the common ones.
+    pub(crate) options: &'static [&'static str],
+    pub(crate) check: fn(&RepairSettings) -> Result<String, String>,
+}
+
+/// `repair/` implements this with its table, because it is above `config/` and can't be imported here.
+pub(crate) trait AllRepairRules {
+    fn all() -> impl Iterator<Item = RepairRules>;
+}
+
+impl RepairRules {
+    pub(super) fn of(provider: &str) -> Option<Self> {
+        Self::all().find(|rules| rules.provider == provider)
     }
 }
 

@@ -6,6 +6,7 @@ pub(crate) mod client;
 mod open;
 pub(crate) mod providers;
 mod relist;
+mod rules;
 mod timestamp;
 
 pub(crate) use open::open;

@@ -4,7 +4,7 @@ use hookgate_providers::Scheme;
 use hookgate_providers::handshake::Answer;
 
 use super::Findings;
-use crate::config::{Order, Settings, SourceSettings, show_duration as show, show_size};
+use crate::config::{Order, RepairRules, Settings, SourceSettings, show_duration as show, show_size};
 
 pub(super) fn check(config: &Settings, found: &mut Findings) {
     for source in config.sources.values().filter(|source| source.enabled) {
@@ -63,7 +63,7 @@ fn promises(source: &SourceSettings, config: &Settings, found: &mut Findings) {
             provider.name
         ));
     }
-    if !provider.resends_automatically {
+    if !provider.resends_automatically && source.repair.is_none() {
         if !config.intake.has_log() {
             found.warning(format!(
                 "`source.{name}`: {} does not retry automatically and `intake.log` is \"off\", so you must manually \
@@ -72,10 +72,12 @@ fn promises(source: &SourceSettings, config: &Settings, found: &mut Findings) {
                 if config.server.platform { "\"s3\"" } else { "\"local\" or \"s3\"" }
             ));
         } else {
+            let remedy = RepairRules::of(provider.name).map(|_| format!(", unless you set `source.{name}.repair`"));
             found.note(format!(
                 "`source.{name}`: {} does not retry automatically, so you must manually resend webhooks that arrive \
-                 while hookgate is down",
-                provider.title
+                 while hookgate is down{}",
+                provider.title,
+                remedy.unwrap_or_default()
             ));
         }
     }
