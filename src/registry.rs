@@ -13,6 +13,7 @@ mod routing;
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use chrono::{DateTime, Utc};
 use sqlx::{PgConnection, PgPool};
 
 use crate::condition::Filter;
@@ -37,6 +38,8 @@ pub(crate) struct RoutedSource {
     pub(crate) id: i32,
     pub(crate) retention: String,
     pub(crate) parks_conflicts: bool,
+    /// When the source first had `repair`, even if it no longer has.
+    pub(crate) repaired_since: Option<DateTime<Utc>>,
 }
 
 /// A handler's subscription to one source.
@@ -86,8 +89,8 @@ impl RoutingTable {
                 patterns: row.patterns.iter().filter_map(|p| p.parse().ok()).collect(),
             }));
         }
-        let sources = snapshot.sources.into_iter().map(|(name, id, retention, on_conflict)| {
-            (name, RoutedSource { id, retention, parks_conflicts: on_conflict == "park" })
+        let sources = snapshot.sources.into_iter().map(|(name, id, retention, on_conflict, repaired_since)| {
+            (name, RoutedSource { id, retention, parks_conflicts: on_conflict == "park", repaired_since })
         });
         Self { generation: snapshot.generation, sources: sources.collect(), subscriptions }
     }
@@ -228,6 +231,7 @@ pub(crate) fn internal_source(name: &str) -> SourceRow {
         retention: "standard".to_owned(),
         on_conflict: "park".to_owned(),
         weight: 1,
+        has_repair: false,
     }
 }
 

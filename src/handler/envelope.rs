@@ -80,7 +80,10 @@ impl Envelope {
     /// Notes what only the gateway that verifies a request knows about its URL. Returns `None` if there is no query.
     pub(crate) fn sender(target: &str, provider: &Provider) -> Option<Sender> {
         let names = target.split_once('?')?.1.split('&').map(name);
-        Some(Sender { caller: None, credentials: names.filter(|name| provider.vouches_in_query(name)).collect() })
+        Some(Sender {
+            credentials: names.filter(|name| provider.vouches_in_query(name)).collect(),
+            ..Sender::default()
+        })
     }
 
     /// If the event came by GET without a body, returns the form that its provider would have posted. Handlers get that

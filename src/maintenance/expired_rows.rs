@@ -11,7 +11,7 @@ use crate::database::{query, single};
 use crate::store::expired::{self, GUARDS};
 use crate::store::partitions::{self, first_id_at};
 use crate::store::receipts::origins;
-use crate::store::{calls, lanes, receipts, restored};
+use crate::store::{calls, lanes, missing, receipts, restored};
 
 /// The sweeps of these tables. In each method, `horizon` is `retention.receipts`.
 #[derive(Debug)]
@@ -21,12 +21,20 @@ pub(super) struct ExpiredRows {
     guards: [Sweep; GUARDS.len()],
     receipts: Sweep,
     expired_receipts: Sweep,
+    erased_events: Sweep,
 }
 
 impl ExpiredRows {
     pub(super) fn new() -> Self {
-        let [lanes, calls, receipts, expired_receipts] = Default::default();
-        Self { lanes, calls, guards: GUARDS.map(|_| Sweep::one_of(GUARDS.len() as u32)), receipts, expired_receipts }
+        let [lanes, calls, receipts, expired_receipts, erased_events] = Default::default();
+        Self {
+            lanes,
+            calls,
+            guards: GUARDS.map(|_| Sweep::one_of(GUARDS.len() as u32)),
+            receipts,
+            expired_receipts,
+            erased_events,
+        }
     }
 
     pub(super) async fn lanes(&mut self, pool: &PgPool, horizon: Duration) -> sqlx::Result<()> {
@@ -62,6 +70,11 @@ impl ExpiredRows {
     /// Deletes what expired receipts have left behind, once that has expired too.
     pub(super) async fn expired_receipts(&mut self, pool: &PgPool) -> sqlx::Result<()> {
         self.expired_receipts.by_index(pool, |conn, rows| Box::pin(origins::forget_expired(conn, rows))).await
+    }
+
+    /// Deletes what keeps repair from bringing back erased events, once no provider lists them.
+    pub(super) async fn erased_events(&mut self, pool: &PgPool) -> sqlx::Result<()> {
+        self.erased_events.by_index(pool, |conn, rows| Box::pin(missing::forget_erased(conn, rows))).await
     }
 }
 

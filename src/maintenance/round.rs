@@ -106,6 +106,7 @@ pub(super) async fn run_forever(
         round.run("guards", async { rows.guards(pool, links_kept(pool).await?).await }).await;
         round.run("receipts", async { rows.receipts(pool, links_kept(pool).await?).await }).await;
         round.run("expired_receipts", rows.expired_receipts(pool)).await;
+        round.run("erased_events", rows.erased_events(pool)).await;
         round.run("scripts", query(pool, async |conn| scripts::forget_unused(conn).await)).await;
         round.end(pool).await;
     }

@@ -6,6 +6,7 @@ mod hashes;
 mod late;
 mod new_job;
 mod published;
+mod repaired;
 mod returned;
 mod spooled;
 mod unrecorded;
@@ -37,6 +38,7 @@ use hashes::READABLE;
 pub(crate) use hashes::{NO_KEY, lane, receipt_key, storable_key};
 pub(super) use late::doubt_old_places;
 pub(crate) use new_job::JobOptions;
+pub(super) use repaired::find_missed;
 
 /// A verified request with its delivery id. An arrival owns its data, so the recorder can store it even if the sender
 /// disconnects.
@@ -55,6 +57,8 @@ pub(crate) struct Arrival {
     pub(super) place: Option<Place>,
     /// Whether later requests may have been recorded first, because this one comes from the quarantine or the intake log.
     pub(super) is_late: bool,
+    /// When the event happened, if repair has found it missing.
+    happened_at: Option<DateTime<Utc>>,
     content_type: Option<String>,
     events: Vec<ArrivedEvent>,
     batch: Option<BatchEvents>,
@@ -116,10 +120,21 @@ impl Arrival {
     /// Creates an arrival. Requires a `Verified`, which only the signature check returns, so an unverified request
     /// can't become an arrival.
     pub(crate) fn new(
-        stamp @ (id, _): (Uuid, DateTime<Utc>),
+        stamp: (Uuid, DateTime<Utc>),
         source: Arc<str>,
         wire: RawRequest,
         Verification { provider, verified, secret }: Verification<'_>,
+    ) -> Self {
+        Self::of_request(stamp, source, wire, provider, verified.events(), secret)
+    }
+
+    fn of_request(
+        stamp @ (id, _): (Uuid, DateTime<Utc>),
+        source: Arc<str>,
+        wire: RawRequest,
+        provider: &Provider,
+        events: &[Event],
+        secret: i16,
     ) -> Self {
         let sender = Envelope::sender(&wire.target, provider);
         // The content of an event by GET is in its query. Its body is empty, like that of every other such event.
@@ -133,7 +148,7 @@ impl Arrival {
                 ArrivedEvent::new(id, &event, provider.id_names)
             }
         };
-        let events = verified.events().iter().map(arrived).collect();
+        let events = events.iter().map(arrived).collect();
         let target = storable(&wire.target, usize::MAX);
         let content_type = wire.content_type.map(|text| storable(&text, READABLE));
         let wire = RawRequest { target, content_type, ..wire };
@@ -160,6 +175,7 @@ impl Arrival {
             sender: None,
             place: None,
             is_late: false,
+            happened_at: None,
             content_type: wire.content_type,
             batch: describe(&events),
             events,
@@ -249,10 +265,11 @@ impl Arrival {
     }
 
     /// The events' origins, one after another. A message's id stands for its content, which may differ between runs.
-    fn origins(&self) -> Vec<u8> {
+    /// With `by_id`, so does any event's.
+    pub(super) fn origins(&self, by_id: bool) -> Vec<u8> {
         let origin = |event: &ArrivedEvent| {
             let fingerprint = self.form.unwrap_or(event.fingerprint);
-            let content: &[u8] = if &*self.source == OUTBOX { &[] } else { &fingerprint };
+            let content: &[u8] = if by_id || &*self.source == OUTBOX { &[] } else { &fingerprint };
             origins::of_event(&self.source, &event.key, content)
         };
         self.events.iter().flat_map(origin).collect()
@@ -303,6 +320,7 @@ impl Arrival {
             event: event.index,
             fingerprint: event.fingerprint,
             may_recur: event.has_own_id && !source.parks_conflicts,
+            by_id: self.happened_at.is_some(),
             turn: None,
             guard: event.guard,
             mistyped: event.mistyped,
@@ -343,7 +361,7 @@ impl Arrival {
             }),
             data_key: self.sealed.as_ref().map(|sealed| sealed.data_key),
             sender: self.sender.as_ref(),
-            origins: self.origins(),
+            origins: self.origins(self.has_origin_of_id(source)),
             handler_keys: self.handler_keys(),
             place: self.place,
         }

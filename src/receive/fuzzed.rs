@@ -94,7 +94,7 @@ fn routing_table() -> &'static RoutingTable {
         };
         RoutingTable::from_snapshot(Snapshot {
             generation: 1,
-            sources: vec![("x".to_owned(), 1, "standard".to_owned(), "park".to_owned())],
+            sources: vec![("x".to_owned(), 1, "standard".to_owned(), "park".to_owned(), None)],
             subscriptions: vec![subscription(1, false, own), subscription(2, true, json!({}))],
         })
     });

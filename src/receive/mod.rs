@@ -19,6 +19,8 @@ mod database_timeouts;
 mod decompress;
 mod duplicates;
 pub(crate) mod endpoints;
+pub(crate) mod erased_refusals;
+pub(crate) mod fetched;
 #[cfg(any(test, fuzzing))]
 pub(crate) mod fuzzed;
 mod handshake;

@@ -48,6 +48,12 @@ pub(super) fn report(writer: &Arc<Writer>, batch: Vec<Pending>, written: &Record
                 continue;
             }
         }
+        if arrival.is_fetched() {
+            // Nobody sent it again, so it is no reason to revive a job, and its bytes are not compared.
+            let recorded = Recorded { delivery: arrival.id, event: 0, status: Status::Duplicate, responder: None };
+            pending.answer(Ok(recorded));
+            continue;
+        }
         known.push(pending);
     }
     duplicates::look_up(writer, known);

@@ -13,7 +13,8 @@ use super::reply::Status;
 /// The result of recording a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Recorded {
-    /// The id of the delivery that contains the event. For a duplicate, this is the original delivery.
+    /// The id of the delivery that contains the event. For a duplicate, this is the original delivery, unless the
+    /// duplicate was fetched.
     pub(crate) delivery: Uuid,
     /// The index of the event within `delivery`.
     pub(crate) event: i32,

@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 use std::time::Instant;
 
-use hookgate_providers::{Coding, Placed, Provider, Request, find};
+use hookgate_providers::{Coding, Event, Placed, Provider, Request, find};
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 use sqlx::{PgConnection, PgPool};
@@ -197,13 +197,18 @@ fn settings_hash(provider: &Provider) -> Vec<u8> {
     Sha256::digest(format!("{settings:?}"))[..8].to_vec()
 }
 
-/// Returns the values of a refused request's columns `claims` and `handler_keys`.
-fn claims(refusal: &StoredRefusal, provider: &Provider, places: &[Vec<String>]) -> (Value, Value) {
+/// Returns the events that a refused request claims to have, and its body if that is safe to read.
+pub(super) fn claimed_events<'r>(refusal: &'r StoredRefusal, provider: &Provider) -> (Vec<Event>, &'r [u8]) {
     let headers = headers::decode(&refusal.headers);
     let is_readable = Coding::of(&headers).is_none_or(|coding| coding.decode(&refusal.body, DECODED).is_some());
     let body = if is_readable { &refusal.body[..] } else { &[] };
-    let events =
-        provider.claimed_events(&Request { method: &refusal.method, url: &refusal.target, headers: &headers, body });
+    let request = Request { method: &refusal.method, url: &refusal.target, headers: &headers, body };
+    (provider.claimed_events(&request), body)
+}
+
+/// Returns the values of a refused request's columns `claims` and `handler_keys`.
+fn claims(refusal: &StoredRefusal, provider: &Provider, places: &[Vec<String>]) -> (Value, Value) {
+    let (events, body) = claimed_events(refusal, provider);
     let hashed: fn(&str) -> String = |key| store::hash(&storable_key(key));
     let types = events.iter().map(|event| storable_key(event.event_type.as_deref().unwrap_or_default()));
     let types: BTreeSet<String> = types.collect::<BTreeSet<_>>().into_iter().take(TYPES).collect();

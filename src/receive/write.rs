@@ -7,10 +7,10 @@ use std::time::Instant;
 use arc_swap::ArcSwap;
 use futures_util::future::join_all;
 use sqlx::pool::PoolConnection;
-use sqlx::{PgPool, Postgres};
+use sqlx::{PgConnection, PgPool, Postgres};
 use uuid::Uuid;
 
-use super::arrival::doubt_old_places;
+use super::arrival::{doubt_old_places, find_missed};
 use super::database_clock::{DatabaseClock, query_time};
 use super::database_timeouts::{give_back, keep_if_writable, with_ingest_timeout};
 use super::duplicates::Duplicates;
@@ -180,10 +180,8 @@ impl Writer {
             // an error and may already have sent newer events, so a late write could put an older event behind a newer
             // one.
             pending.retain(|pending| !pending.has_timed_out());
-            let arrivals = pending.iter_mut().map(|pending| &mut *pending.arrival);
-            let doubted =
-                with_ingest_timeout(doubt_old_places(&self.pool, &mut conn, arrivals, self.clock.now())).await;
             let table = self.routing_table();
+            let placed = with_ingest_timeout(self.place_late(&mut conn, pending, &table)).await;
             let mut batch = Batch::default();
             let mut former = Vec::new();
             for pending in &mut *pending {
@@ -197,7 +195,7 @@ impl Writer {
             }
             let started = Instant::now();
             let outcome = with_ingest_timeout(async {
-                doubted?;
+                placed?;
                 let mut single = single_on(&self.pool, &mut conn).await?;
                 let examined = self.replication.examine(&mut single).await?;
                 of_objects::carry_over(&mut single, &former, self.oldest_receipt()).await?;
@@ -218,6 +216,18 @@ impl Writer {
             }
             self.reload_routing_table().await?;
         }
+    }
+
+    /// Looks up what decides the places of late requests.
+    async fn place_late(
+        &self,
+        conn: &mut PgConnection,
+        batch: &mut [Pending],
+        table: &RoutingTable,
+    ) -> sqlx::Result<()> {
+        let mut arrivals: Vec<_> = batch.iter_mut().map(|pending| &mut *pending.arrival).collect();
+        find_missed(&self.pool, conn, &mut arrivals, table).await?;
+        doubt_old_places(&self.pool, conn, arrivals.into_iter(), self.clock.now()).await
     }
 
     /// The time before which receipts have expired, if any have.

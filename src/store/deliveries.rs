@@ -57,6 +57,9 @@ pub(crate) struct Sender {
     /// The names of the query parameters that hold the provider's token or signature.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) credentials: Vec<String>,
+    /// Whether repair fetched the event from its provider's API.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) fetched: bool,
 }
 
 impl fmt::Debug for Stored {

@@ -41,6 +41,7 @@ pub(crate) mod jobs;
 pub(crate) mod lane_actions;
 pub(crate) mod lanes;
 pub(crate) mod logouts;
+pub(crate) mod missing;
 pub(crate) mod newest;
 pub(crate) mod once;
 pub(crate) mod open_calls;

@@ -27,6 +27,9 @@ pub(crate) struct Receipt {
     pub(crate) fingerprint: [u8; 16],
     /// Whether another body has come with this key since.
     pub(crate) has_conflicts: bool,
+    /// Whether repair has asked for the event. What a provider's API gives or sends again may differ from the webhook,
+    /// so any body with this key is a duplicate.
+    pub(crate) by_id: bool,
 }
 
 impl Receipt {
@@ -46,7 +49,7 @@ pub(crate) type Receipts = HashMap<(i32, [u8; 16]), Receipt>;
 pub(crate) async fn find(conn: &mut PgConnection, wanted: impl Iterator<Item = &NewReceipt>) -> sqlx::Result<Receipts> {
     let (sources, keys): (Vec<i32>, Vec<[u8; 16]>) = wanted.map(|r| (r.source, r.key)).unzip();
     let query = "\
-         select r.source, r.key, r.delivery, r.event, r.fingerprint,
+         select r.source, r.key, r.delivery, r.event, r.fingerprint, r.by_id is true as by_id,
                 exists (select from hookgate.conflicts c where c.source = r.source and c.key = r.key offset 0)
                   as has_conflicts
            from unnest($1::int[], $2::bytea[]) as w(source, key)

@@ -74,6 +74,8 @@ pub(crate) struct NewReceipt {
     pub(crate) fingerprint: [u8; 16],
     /// Whether a body that came before may be a new event. See `receive/duplicates/recurring.rs`.
     pub(crate) may_recur: bool,
+    /// Whether repair has found the event missing. See [`receipts::Receipt::by_id`].
+    pub(crate) by_id: bool,
     /// Set once the body is found to have returned. See [`receipts::ReceiptBody`].
     pub(crate) turn: Option<[u8; 16]>,
     pub(crate) guard: Guard,
@@ -116,7 +118,7 @@ pub(crate) struct RecordedBatch {
 }
 
 /// The number of parameters of [`statement::WITH_REPEATS`].
-const ARGUMENTS: usize = 44;
+const ARGUMENTS: usize = 45;
 /// Approximate size in bytes of the SQL parameters for one delivery and its job, excluding headers and body.
 const REST_OF_A_ROW: usize = 640;
 
@@ -190,11 +192,13 @@ fn query(generation: i64, batch: &Batch<'_>, checks_repeats: bool) -> Statement 
         // $39 to $41
         .bind(places.iter().map(|p| p.map(|p| p.received_at)).bind_iter())
         .bind(places.iter().map(|p| p.map(|p| p.answered_at)).bind_iter())
-        .bind(places.iter().map(|p| p.map(|p| p.is_unsure)).bind_iter());
+        .bind(places.iter().map(|p| p.map(|p| p.is_unsure)).bind_iter())
+        // $42
+        .bind(receipts.iter().map(|r| r.by_id.then_some(true)).bind_iter());
     if !checks_repeats {
         return query;
     }
-    // $42 to $44
+    // $43 to $45
     query
         .bind(receipts.iter().map(|r| r.guard != Guard::Off).bind_iter())
         .bind(receipts.iter().map(|r| r.guard == Guard::Park).bind_iter())

@@ -1,6 +1,7 @@
 //! Queries for the registry: the configuration stored in the tables `sources`, `handlers` and `subscriptions`. The
 //! table `registry` holds a version number, the generation, which increases with each change.
 
+use chrono::{DateTime, Utc};
 use serde::{Deserialize, Serialize};
 use sqlx::types::Json;
 use sqlx::{FromRow, PgConnection};
@@ -16,6 +17,7 @@ pub(crate) struct SourceRow {
     pub(crate) retention: String,
     pub(crate) on_conflict: String,
     pub(crate) weight: i16,
+    pub(crate) has_repair: bool,
 }
 
 /// The settings of a handler that a worker writes to the table `handlers`.
@@ -96,19 +98,26 @@ pub(crate) async fn raise(conn: &mut PgConnection) -> sqlx::Result<()> {
 }
 
 /// Inserts or updates a source, unless a newer release wrote the existing row. Returns whether anything changed.
+///
+/// `repaired_since` outlasts `repair`, so that a rollback of the file changes no downstream key. It is a whole second,
+/// as are the times that it is compared with.
 pub(crate) async fn upsert_source(conn: &mut PgConnection, source: &SourceRow, release: i64) -> sqlx::Result<bool> {
     let query = "\
-         insert into hookgate.sources as s (name, provider, tenant, retention, on_conflict, release, weight)
-         values ($1, $2, $3, $4, $5, $6, $7)
+         insert into hookgate.sources as s (name, provider, tenant, retention, on_conflict, release, weight, repaired_since)
+         values ($1, $2, $3, $4, $5, $6, $7, case when $8 then timestamptz 'epoch' end)
              on conflict (name) do update
             set provider = excluded.provider, tenant = excluded.tenant, retention = excluded.retention,
-                on_conflict = excluded.on_conflict, release = excluded.release, weight = excluded.weight
+                on_conflict = excluded.on_conflict, release = excluded.release, weight = excluded.weight,
+                repaired_since = coalesce(case when s.provider = excluded.provider then s.repaired_since end,
+                                          case when $8 then date_trunc('second', clock_timestamp()) end)
           where s.release <= excluded.release
-            and (s.provider, s.tenant, s.retention, s.on_conflict, s.release, s.weight)
-                is distinct from (excluded.provider, excluded.tenant, excluded.retention, excluded.on_conflict,
-                                  excluded.release, excluded.weight)";
-    let SourceRow { name, provider, tenant, retention, on_conflict, weight } = source;
-    Ok(sql!(query, name, provider, tenant, retention, on_conflict, release, weight).affected(conn).await? == 1)
+            and ((s.provider, s.tenant, s.retention, s.on_conflict, s.release, s.weight)
+                 is distinct from (excluded.provider, excluded.tenant, excluded.retention, excluded.on_conflict,
+                                   excluded.release, excluded.weight)
+                 or $8 and s.repaired_since is null)";
+    let SourceRow { name, provider, tenant, retention, on_conflict, weight, has_repair } = source;
+    Ok(sql!(query, name, provider, tenant, retention, on_conflict, release, weight, has_repair).affected(conn).await?
+        == 1)
 }
 
 /// Inserts or updates a handler, unless a newer release wrote the existing row. Returns whether anything changed.
@@ -227,12 +236,14 @@ async fn keep_queued_order(conn: &mut PgConnection) -> sqlx::Result<()> {
     sql!(query).run(conn).await
 }
 
+/// A source's name, id, retention class and conflict policy, and since when it has had `repair`.
+pub(crate) type SourceInSnapshot = (String, i32, String, String, Option<DateTime<Utc>>);
+
 /// A consistent copy of the sources and subscriptions at one version (generation) of the registry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Snapshot {
     pub(crate) generation: i64,
-    /// Each source's name, id, retention class and conflict policy.
-    pub(crate) sources: Vec<(String, i32, String, String)>,
+    pub(crate) sources: Vec<SourceInSnapshot>,
     pub(crate) subscriptions: Vec<SubscriptionRow>,
 }
 
@@ -240,7 +251,7 @@ pub(crate) struct Snapshot {
 pub(crate) async fn snapshot(conn: &mut PgConnection) -> sqlx::Result<Snapshot> {
     loop {
         let generation = generation(conn).await?;
-        let query = "select name, id, retention, on_conflict from hookgate.sources order by id";
+        let query = "select name, id, retention, on_conflict, repaired_since from hookgate.sources order by id";
         let sources = sql!(query).all(conn).await?;
         let subscriptions = subscriptions(&mut *conn, false).await?;
         if self::generation(conn).await? == generation {

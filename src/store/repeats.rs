@@ -74,7 +74,7 @@ pub(super) const CLAUSES: Clauses = Clauses {
     again: "), first as (
     insert into hookgate.contents (source, content, delivery)
     select c.source, c.content, c.delivery
-      from unnest($2::int[], $4::uuid[], $5::int[], $6::bytea[], $42::bool[])
+      from unnest($2::int[], $4::uuid[], $5::int[], $6::bytea[], $43::bool[])
            with ordinality as c(source, delivery, event, content, repeatable, ord)
       join receipt using (delivery, event)
      where c.repeatable
@@ -83,7 +83,7 @@ pub(super) const CLAUSES: Clauses = Clauses {
     returning source, content, delivery
 ), again as materialized (
     select c.delivery, c.event, c.held or c.mistyped as held, c.mistyped, coalesce(f.delivery, k.delivery, c.delivery) as first
-      from unnest($2::int[], $4::uuid[], $5::int[], $6::bytea[], $42::bool[], $43::bool[], $44::bool[])
+      from unnest($2::int[], $4::uuid[], $5::int[], $6::bytea[], $43::bool[], $44::bool[], $45::bool[])
            as c(source, delivery, event, content, repeatable, held, mistyped)
       join receipt using (delivery, event)
       left join first f on (f.source, f.content) = (c.source, c.content)

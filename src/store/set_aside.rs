@@ -21,12 +21,23 @@ pub(crate) struct Unrecorded {
     pub(crate) ordering_key: Option<String>,
     pub(crate) batch: Option<BatchEvents>,
     pub(crate) handler_keys: Option<Value>,
+    /// The keys that its events' receipts would have.
+    pub(crate) receipt_keys: Vec<[u8; 16]>,
 }
 
 impl Unrecorded {
     pub(crate) fn opaque(source: &str, received_at: DateTime<Utc>) -> Self {
         let source = source.to_owned();
-        Self { id: None, source, received_at, event_type: None, ordering_key: None, batch: None, handler_keys: None }
+        Self {
+            id: None,
+            source,
+            received_at,
+            event_type: None,
+            ordering_key: None,
+            batch: None,
+            handler_keys: None,
+            receipt_keys: Vec::new(),
+        }
     }
 }
 
@@ -48,7 +59,7 @@ pub(crate) async fn standing(conn: &mut PgConnection, request: &Unrecorded, scop
         kind.is_held(),
         given(8)
     );
-    let Unrecorded { id, source, received_at, event_type, ordering_key, batch, handler_keys } = request;
+    let Unrecorded { id, source, received_at, event_type, ordering_key, batch, handler_keys, .. } = request;
     let id = id.unwrap_or_else(|| first_id_at(*received_at));
     sql!(AssertSqlSafe(query), id, source, received_at, event_type, ordering_key, batch, handler_keys, scope)
         .one(conn)

@@ -177,6 +177,7 @@ async fn stage(pool: &PgPool) {
         tenant: None,
         retention: "standard".to_owned(),
         on_conflict: "park".to_owned(),
+        has_repair: false,
         weight: 1,
     };
     registry::declare(pool, &[source], &[handler(&Turnstile::open(), Duration::ZERO).row()], 1)

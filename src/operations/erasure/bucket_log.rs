@@ -19,9 +19,10 @@ use crate::lock::locked;
 use crate::operations::{intake, legal_hold};
 use crate::receive::intake::bucket::{Content, Fault, Inspector, SetAside, Survey};
 use crate::registry::{self, RoutingTable};
+use crate::store::missing;
 use crate::store::partitions::{first_id_at, stamped_at};
 use crate::store::scope::Scope;
-use crate::store::set_aside;
+use crate::store::set_aside::{self, Unrecorded};
 
 /// How long after its receipt a request may still be written to the bucket.
 const APPEND: TimeDelta = TimeDelta::minutes(1);
@@ -55,6 +56,8 @@ enum Stop {
 #[derive(Debug, Default)]
 struct Verdict {
     erased: i64,
+    /// The erased requests. Empty if the object can't be read.
+    requests: Vec<Unrecorded>,
     /// The indices of the requests that must outlast the object.
     spared: Vec<usize>,
     /// Whether something stays that the erasure covers, or may cover.
@@ -116,6 +119,12 @@ impl BucketLog {
             if !inspector.has(object).await? {
                 return Ok(verdict.leaves);
             }
+            for request in &verdict.requests {
+                missing::note_erased_request(&mut tx, request).await?;
+            }
+            if let (Content::Unreadable(_), Some(name)) = (&content, object.name) {
+                missing::note_erased_until(&mut tx, None, name.time).await?;
+            }
             if let Content::Requests(requests) = &content {
                 inspector.spare(object, requests, &verdict.spared).await?;
             }
@@ -142,14 +151,15 @@ async fn judge(
     match (content, object.name) {
         (Content::Gone, _) | (_, None) => {}
         (Content::Requests(requests), _) => {
-            for (index, request) in inspector.describe(requests, Some(table)).iter().enumerate() {
-                let standing = set_aside::standing(conn, request, scope).await?;
+            for (index, request) in inspector.describe(requests, Some(table)).into_iter().enumerate() {
+                let standing = set_aside::standing(conn, &request, scope).await?;
                 verdict.leaves |= standing.matches && standing.held;
                 match standing.matches && !standing.held {
-                    true => verdict.erased += 1,
+                    true => verdict.requests.push(request),
                     false => verdict.spared.push(index),
                 }
             }
+            verdict.erased = verdict.requests.len() as i64;
         }
         // All that is known is that its requests were received before it was written.
         (Content::Unreadable(_), Some(name)) => {

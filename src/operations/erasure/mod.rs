@@ -29,7 +29,7 @@ use crate::api::ApiError;
 use crate::config::OUTBOX;
 use crate::database::{begin, query, single};
 use crate::receive::arrival::lane;
-use crate::receive::stored_keys;
+use crate::receive::{erased_refusals, stored_keys};
 use crate::sealing::DataKeys;
 use crate::store::audit::audit;
 use crate::store::scope::Scope;
@@ -106,7 +106,7 @@ async fn advance(pool: &PgPool, keys: &DataKeys, buckets: &Buckets, running: &Ru
         // Since the first search, a request may have moved from the bucket log into the database.
         let Some(again) = next().await? else { return Ok(true) };
         if again.is_last() {
-            return finish(pool, running).await.map(|()| true);
+            return finish(pool, keys, running).await.map(|()| true);
         }
         found = again;
     }
@@ -250,7 +250,7 @@ async fn idle_lanes(conn: &mut PgConnection, scope: &Scope) -> sqlx::Result<Vec<
 /// Finishes an erasure. First deletes the refused requests that match the erasure's filter. If `unfinished` is set,
 /// also deletes matching outbox messages that have not become deliveries yet. Transaction: each batch of refused
 /// requests commits together with the progress counter.
-async fn finish(pool: &PgPool, running: &RunningErasure) -> sqlx::Result<()> {
+async fn finish(pool: &PgPool, keys: &DataKeys, running: &RunningErasure) -> sqlx::Result<()> {
     let mut after = Uuid::nil();
     loop {
         let mut tx = begin(pool).await?;
@@ -259,6 +259,7 @@ async fn finish(pool: &PgPool, running: &RunningErasure) -> sqlx::Result<()> {
         let covered = content::refusals(&mut tx, &running.scope, after, BATCH).await?;
         if let Some(last) = covered.last() {
             after = *last;
+            erased_refusals::note(&mut tx, keys, &covered).await?;
             let gone = refusals::delete(&mut tx, &covered).await?;
             sql::tally_rest(&mut tx, running.id, gone, 0, None).await?;
             tx.commit().await?;

@@ -1,12 +1,28 @@
 //! Describes a request that the intake log has set aside, and that therefore has no row.
 
+use hookgate_providers::Provider;
+
 use super::Arrival;
+use crate::receive::intake::StoredEntry;
 use crate::registry::RoutingTable;
+use crate::sealing::DataKeys;
 use crate::store::set_aside::Unrecorded;
 
 impl Arrival {
-    /// Describes the request for the filters of erasures and legal holds. Without a `table`, handlers' keys are unknown.
-    pub(crate) fn unrecorded(mut self, table: Option<&RoutingTable>) -> Unrecorded {
+    /// Describes an entry for the filters of erasures and legal holds. Without a `table`, handlers' keys are unknown.
+    pub(crate) fn describe(
+        kept: &StoredEntry,
+        provider: Option<Provider>,
+        keys: &DataKeys,
+        table: Option<&RoutingTable>,
+    ) -> Unrecorded {
+        match Self::from_log(kept, provider, keys) {
+            Ok(arrival) => arrival.unrecorded(table),
+            Err(_) => Unrecorded::opaque(&kept.entry().source, kept.entry().received_at),
+        }
+    }
+
+    fn unrecorded(mut self, table: Option<&RoutingTable>) -> Unrecorded {
         if let Some(table) = table {
             self.find_custom_keys(table);
         }
@@ -18,6 +34,7 @@ impl Arrival {
             event_type: first.and_then(|event| event.readable_type.clone()),
             ordering_key: first.and_then(|event| event.readable_key.clone()),
             handler_keys: self.handler_keys(),
+            receipt_keys: self.events.iter().map(|event| event.key).collect(),
             batch: self.batch,
         }
     }

@@ -22,7 +22,7 @@ use crate::registry::{RoutedSource, RoutingTable};
 use crate::store::copies::DuplicateAction;
 use crate::store::dead::Requester;
 use crate::store::receipts::{ConflictNote, Receipt, Receipts};
-use crate::store::record::{NewJob, NewReceipt};
+use crate::store::record::{NewDelivery, NewJob, NewReceipt};
 use crate::store::{copies, dead, deliveries, lanes, receipts, replays, waiting};
 use crate::telemetry::{self, outage};
 
@@ -228,7 +228,9 @@ async fn conflict(
         }
         ConflictNote::First { bodies } => {
             raise_alarm(parts.source.parks_conflicts, &parts.arrival.source, event, receipt, bodies);
-            deliveries::insert_conflict(&mut *tx, &parts.arrival.row(parts.source), event, receipt.delivery).await?;
+            // The id's first body may have the origin of the id alone.
+            let row = NewDelivery { origins: parts.arrival.origins(false), ..parts.arrival.row(parts.source) };
+            deliveries::insert_conflict(&mut *tx, &row, event, receipt.delivery).await?;
             let place = parts.arrival.place;
             for job in released(parts, event) {
                 replays::queue(&mut *tx, &[replays::Queued { place, ..replays::Queued::first(&job) }]).await?;

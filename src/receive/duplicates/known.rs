@@ -73,7 +73,7 @@ impl<'a> Known<'a> {
         for event in wanted {
             let receipt = existing.get(&(event.source, event.key))?;
             let is_ours = receipt.delivery == event.delivery;
-            let is_same = receipt.fingerprint == event.fingerprint;
+            let is_same = receipt.fingerprint == event.fingerprint || receipt.by_id || event.by_id;
             known.may_recur |= event.may_recur && receipt.has_conflicts;
             if !is_ours && is_past(receipt.delivery) {
                 known.past = Some(receipt);

@@ -8,9 +8,10 @@ use tokio::sync::Notify;
 use super::counts::Counts;
 use super::log::{Entry, Log, Position, SetAside, StoredEntry};
 use super::transfer::{BatchLimit, EntryOutcome, Transfer};
-use crate::database::single;
+use crate::database::query;
+use crate::receive::arrival::Arrival;
 use crate::receive::database_timeouts::with_ingest_timeout;
-use crate::store::{erase, partitions};
+use crate::store::{erase, missing, partitions};
 
 /// The interval between checks of whether the disk has recovered.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -119,17 +120,19 @@ impl Drain {
     }
 
     /// Whether an operator's erasure order covers an entry that the database refused. Only the source and arrival time
-    /// are compared, because nothing else is known about such an entry.
-    async fn is_erased(&self, Entry { source, received_at, .. }: &Entry) -> bool {
-        let asked = with_ingest_timeout(async {
-            erase::covers_time(
-                &mut *single(&self.transfer.writer.pool).await?,
-                source,
-                partitions::first_id_at(*received_at),
-            )
-            .await
+    /// are compared, because nothing else may be known about such an entry. If so, keeps repair from bringing it back.
+    async fn is_erased(&self, kept: &StoredEntry) -> bool {
+        let (Entry { source, received_at, .. }, writer) = (&kept.entry, &self.transfer.writer);
+        let asking = query(&writer.pool, async |conn| {
+            let is_covered = erase::covers_time(conn, source, partitions::first_id_at(*received_at)).await?;
+            if is_covered {
+                let request =
+                    Arrival::describe(kept, self.transfer.endpoints.provider(source), &writer.data_keys, None);
+                missing::note_erased_request(conn, &request).await?;
+            }
+            Ok(is_covered)
         });
-        asked.await.unwrap_or(false)
+        with_ingest_timeout(asking).await.unwrap_or(false)
     }
 
     /// Deletes recorded entries from the log, and sets aside entries that the database will never accept. Returns the
@@ -144,7 +147,7 @@ impl Drain {
         for (kept, outcome) in done.iter().zip(outcomes) {
             if let EntryOutcome::Never(why) = outcome {
                 let Entry { source, received_at, .. } = &kept.entry;
-                if self.is_erased(&kept.entry).await {
+                if self.is_erased(kept).await {
                     tracing::info!(
                         %source, %received_at,
                         "intake.erased: an entry that can't be recorded is deleted, because an erasure covers it"

@@ -1,5 +1,6 @@
 //! An event's *origin* is a hash of what its sender sent. Downstream keys follow from it, so an event that is resent to
-//! a restored backup gets the keys that it had the first time.
+//! a restored backup gets the keys that it had the first time. For a source with `repair`, the id stands for the
+//! content (`receive/arrival/repaired.rs`).
 //!
 //! Former releases derive the keys from the delivery's id. A job must never have both kinds of key, so it keeps the
 //! former kind in these cases:

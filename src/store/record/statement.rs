@@ -35,10 +35,10 @@ with registry_lock as materialized (
 ), plan as materialized (
     select generation from hookgate.registry where not exists (select from registry_lock)
 ), receipt as (
-    insert into hookgate.receipts (source, key, delivery, event, fingerprint)
-    select i.source, i.key, i.delivery, i.event, i.fingerprint
-      from unnest($2::int[], $3::bytea[], $4::uuid[], $5::int[], $6::bytea[])
-           with ordinality as i(source, key, delivery, event, fingerprint, ord)
+    insert into hookgate.receipts (source, key, delivery, event, fingerprint, by_id)
+    select i.source, i.key, i.delivery, i.event, i.fingerprint, i.by_id
+      from unnest($2::int[], $3::bytea[], $4::uuid[], $5::int[], $6::bytea[], $42::bool[])
+           with ordinality as i(source, key, delivery, event, fingerprint, by_id, ord)
      where (select generation from plan) = $1
      -- If several events in the batch have the same key, the first is recorded. The others count as duplicates.
      order by i.source, i.key, i.ord

@@ -147,6 +147,7 @@ impl Stage {
             tenant: None,
             retention: "standard".to_owned(),
             on_conflict: "park".to_owned(),
+            has_repair: false,
             weight: 1,
         };
         observer.execute("update hookgate.handlers set paused_at = null").await?;

@@ -66,11 +66,7 @@ impl Inspector {
     /// Describes each request as a filter sees it. With a `table`, that includes the keys of handlers.
     pub(crate) fn describe(&self, requests: &Requests, table: Option<&RoutingTable>) -> Vec<Unrecorded> {
         let describe = |kept: &StoredEntry| {
-            let (entry, provider) = (kept.entry(), self.endpoints.provider(&kept.entry().source));
-            match Arrival::from_log(kept, provider, &self.store.keys) {
-                Ok(arrival) => arrival.unrecorded(table),
-                Err(_) => Unrecorded::opaque(&entry.source, entry.received_at),
-            }
+            Arrival::describe(kept, self.endpoints.provider(&kept.entry().source), &self.store.keys, table)
         };
         requests.entries.iter().map(describe).collect()
     }
