@@ -51,6 +51,12 @@ pub(crate) trait ProviderApi: Send + Sync {
     /// One page of a list. The pages may come in any order of time, repeat an event, and reach beyond the window.
     fn page<'a>(&'a self, listing: Listing<'a>) -> Answer<'a, Page>;
 
+    /// The times in the window in which the provider neither sent nor listed events. It may read the list again, so ask
+    /// only if events were missing or the endpoint is disabled.
+    fn pauses<'a>(&'a self, _: Listing<'a>) -> Answer<'a, Vec<Pause>> {
+        Box::pin(async { Ok(Vec::new()) })
+    }
+
     /// Asks the provider to send the webhook again.
     fn resend<'a>(&'a self, _: &'a Endpoint, _: &'a Listed) -> Answer<'a, Outcome<()>> {
         Box::pin(async { Ok(Outcome::Never("the provider can't send an event again".into())) })
@@ -105,6 +111,14 @@ pub(crate) struct Page {
     pub(crate) events: Vec<Listed>,
     /// Set while the window has more pages. It is stored, so it holds no credentials.
     pub(crate) next: Option<String>,
+}
+
+/// A time whose events can't be known.
+#[derive(Debug, Clone)]
+pub(crate) struct Pause {
+    pub(crate) since: DateTime<Utc>,
+    pub(crate) until: DateTime<Utc>,
+    pub(crate) why: String,
 }
 
 /// An event in a provider's list. All but `webhook` may be stored.

@@ -3,7 +3,7 @@
 use reqwest::Url;
 
 use super::api::{
-    Abilities, Answer, Endpoint, Kind, Listed, Listing, Outcome, Page, ProviderApi, Registered, Wanted, Webhook,
+    Abilities, Answer, Endpoint, Kind, Listed, Listing, Outcome, Page, Pause, ProviderApi, Registered, Wanted, Webhook,
 };
 use super::client::Client;
 use super::providers::KINDS;
@@ -72,6 +72,10 @@ impl ProviderApi for Paced {
 
     fn page<'a>(&'a self, listing: Listing<'a>) -> Answer<'a, Page> {
         self.api.page(listing)
+    }
+
+    fn pauses<'a>(&'a self, listing: Listing<'a>) -> Answer<'a, Vec<Pause>> {
+        self.api.pauses(listing)
     }
 
     fn resend<'a>(&'a self, endpoint: &'a Endpoint, event: &'a Listed) -> Answer<'a, Outcome<()>> {

@@ -1,9 +1,13 @@
 //! The providers whose events can be repaired, one file each.
 
 mod chargebee;
+mod gitlab;
+mod paddle;
+mod paypal;
 mod square;
 mod workos;
 
 use super::api::Kind;
 
-pub(crate) const KINDS: &[&Kind] = &[&chargebee::KIND, &square::KIND, &workos::KIND];
+pub(crate) const KINDS: &[&Kind] =
+    &[&chargebee::KIND, &gitlab::KIND, &paddle::KIND, &paypal::KIND, &square::KIND, &workos::KIND];
