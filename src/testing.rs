@@ -104,6 +104,12 @@ impl Event {
         self
     }
 
+    /// Marks the event as fetched from its provider's API.
+    pub fn fetched(mut self) -> Self {
+        self.delivery.envelope.fetched = true;
+        self
+    }
+
     /// Sets the source's tenant.
     pub fn tenant(mut self, tenant: &str) -> Self {
         self.delivery.envelope.tenant = Some(tenant.to_owned());

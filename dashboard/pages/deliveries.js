@@ -57,6 +57,7 @@ function row(delivery) {
     [
       h('a', { href: to('deliveries', id) }, type ?? 'no type'),
       events > 1 && h('span', { class: 'faint' }, ` ${count(events)} events`),
+      delivery.fetched && h('span', { class: 'faint' }, ' fetched'),
       copies > 0 && h('span', { class: 'faint' }, ` +${count(copies)} duplicate${copies > 1 ? 's' : ''}`),
     ],
     source,

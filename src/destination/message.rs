@@ -26,8 +26,14 @@ const FIRST: [&str; 10] = [
 ];
 
 /// Those that follow the operator's own.
-const NEXT: [&str; 5] =
-    ["hookgate-delivery-id", "hookgate-tenant", "hookgate-caller", "traceparent", "hookgate-replay"];
+const NEXT: [&str; 6] = [
+    "hookgate-delivery-id",
+    "hookgate-tenant",
+    "hookgate-caller",
+    "hookgate-fetched",
+    "traceparent",
+    "hookgate-replay",
+];
 
 /// An event, ready to be sent. This type has no `Debug`, because it contains the payload.
 pub(super) struct Message<'a> {

@@ -136,6 +136,12 @@ impl Delivery {
         self.envelope.tenant.as_deref()
     }
 
+    /// Whether the event's webhook never arrived, and hookgate fetched the event from its provider's API. The body then
+    /// has the webhook's shape, but not its exact bytes. Unlike a header, a sender can't forge this.
+    pub fn is_fetched(&self) -> bool {
+        self.envelope.fetched
+    }
+
     /// The request's headers as received.
     pub fn headers(&self) -> &HeaderMap {
         &self.headers

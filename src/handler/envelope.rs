@@ -1,5 +1,6 @@
-//! What handlers learn about a request besides its headers and body: the method, the subpath, the query, the caller and
-//! the tenant. This module alone decides which parts of a URL are credentials, and so are never passed on.
+//! What handlers learn about a request besides its headers and body: the method, the subpath, the query, the caller,
+//! the tenant, and whether it was fetched. This module alone decides which parts of a URL are credentials, and so are
+//! never passed on.
 
 use std::fmt::Write;
 
@@ -36,12 +37,15 @@ pub(crate) struct Envelope {
     pub(crate) caller: Option<String>,
     /// The source's tenant.
     pub(crate) tenant: Option<String>,
+    /// Whether the event's webhook never arrived, and hookgate fetched the event from its provider's API.
+    #[serde(default)]
+    pub(crate) fetched: bool,
 }
 
 /// The envelope of a POST to a source's own path.
 impl Default for Envelope {
     fn default() -> Self {
-        Self { method: "POST".to_owned(), path: None, query: None, caller: None, tenant: None }
+        Self { method: "POST".to_owned(), path: None, query: None, caller: None, tenant: None, fetched: false }
     }
 }
 
@@ -74,6 +78,7 @@ impl Envelope {
             query: only(query, |name| !is_credential(name)),
             caller: sender.and_then(|sender| sender.caller.clone()),
             tenant: None,
+            fetched: sender.is_some_and(|sender| sender.fetched),
         }
     }
 
@@ -111,13 +116,14 @@ impl Envelope {
     /// Returns the headers that carry the envelope. A value is never left out for its length, unless the body has it
     /// too: a command must not run without its `dry_run`.
     pub(crate) fn headers(&self) -> impl Iterator<Item = (&'static str, String)> {
-        let query = self.query.as_ref().filter(|query| self.method != "GET" || query.len() <= LONGEST_REPEATED);
+        let query = self.query.as_deref().filter(|query| self.method != "GET" || query.len() <= LONGEST_REPEATED);
         let values = [
-            ("hookgate-method", Some(&self.method)),
-            ("hookgate-path", self.path.as_ref()),
+            ("hookgate-method", Some(self.method.as_str())),
+            ("hookgate-path", self.path.as_deref()),
             ("hookgate-query", query),
-            ("hookgate-caller", self.caller.as_ref()),
-            ("hookgate-tenant", self.tenant.as_ref()),
+            ("hookgate-caller", self.caller.as_deref()),
+            ("hookgate-tenant", self.tenant.as_deref()),
+            ("hookgate-fetched", self.fetched.then_some("true")),
         ];
         // `%` is kept, so escapes that the sender wrote stay as they are.
         values.into_iter().filter_map(|(name, value)| Some((name, percent_encoded(value?, u8::is_ascii_graphic))))

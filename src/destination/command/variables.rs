@@ -14,10 +14,11 @@ const LONGEST: usize = 16 * 1024;
 const ALL_HEADERS: usize = 64 * 1024;
 
 /// hookgate's own headers that become variables as they are.
-const OURS: [&str; 8] = [
+const OURS: [&str; 9] = [
     "hookgate-attempt",
     "hookgate-delivery-id",
     "hookgate-event-indexes",
+    "hookgate-fetched",
     "hookgate-hops",
     "hookgate-lane",
     "hookgate-operation-id",

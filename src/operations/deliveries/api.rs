@@ -107,6 +107,9 @@ pub(crate) struct DeliverySummary {
     pub(crate) erased_at: Option<Stamp>,
     /// When the delivery was restored from the archive.
     pub(crate) restored_at: Option<Stamp>,
+    /// Whether the event's webhook never arrived, and hookgate fetched the event from its provider's API.
+    #[serde(default)]
+    pub(crate) fetched: bool,
 }
 
 /// A delivery with all its details.

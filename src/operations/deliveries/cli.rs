@@ -196,10 +196,15 @@ fn table(items: &[ApiResponse<DeliverySummary>]) -> Table {
         .column("SOURCE", |item| text(&item.source))
         .column("EVENT", |item| text(&item.event_type))
         .column("STATE", |item| state(item))
+        .column_if(items.iter().any(|item| item.fetched), "CAME", |item| came(item).to_owned())
         .column("COPIES", |item| text(&item.copies))
         .column("BYTES", |item| text(&item.body_size))
         .column("PROVIDER ID", |item| text(&item.provider_id))
         .table()
+}
+
+fn came(delivery: &DeliverySummary) -> &'static str {
+    if delivery.fetched { "fetched" } else { "webhook" }
 }
 
 async fn show(invocation: &Invocation, client: &Client, id: &Id) -> Result<Exit, Failure> {
@@ -214,6 +219,7 @@ async fn show(invocation: &Invocation, client: &Client, id: &Id) -> Result<Exit,
         ("state", state(summary)),
         ("received", text(&summary.received_at)),
         ("recorded", text(&summary.recorded_at)),
+        ("fetched", if summary.fetched { "from the provider's API: its webhook was missed" } else { "" }.to_owned()),
         ("provider id", text(&summary.provider_id)),
         ("ordering key", text(&summary.ordering_key)),
         ("bytes", text(&body.size)),

@@ -72,7 +72,7 @@ const SUMMARY: &str =
     (select min((select l.state from hookgate.lanes l where l.lane = x.lane and l.state in ('halted', 'paused')))
        from hookgate.jobs x where x.delivery = d.id) as stopped,
     octet_length(d.body) - case when d.data_key is null then 0 else 40 end as body_size, d.content_type, d.retention, d.conflict_with,
-    d.repeats, d.erased_at, d.restored_at";
+    d.repeats, d.erased_at, d.restored_at, coalesce(d.sender ? 'fetched', false) as fetched";
 
 /// Selects rows with ids $1 ≤ id < $2, newest first, at most $3.
 ///

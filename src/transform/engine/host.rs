@@ -101,6 +101,8 @@ pub(super) fn facts(input: &Input) -> String {
         ordering_key: Option<&'i str>,
         source: &'i str,
         tenant: Option<&'i str>,
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        fetched: bool,
         received_at: String,
     }
     let facts = Facts {
@@ -113,6 +115,7 @@ pub(super) fn facts(input: &Input) -> String {
         ordering_key: input.ordering_key.as_deref(),
         source: &input.source,
         tenant: input.tenant.as_deref(),
+        fetched: input.fetched,
         received_at: input.received_at.to_rfc3339_opts(SecondsFormat::Millis, true),
     };
     let env: std::collections::BTreeMap<_, _> = input.env.entries().map(|(name, value, _)| (name, value)).collect();
