@@ -172,8 +172,9 @@ impl ProviderApi for GitLab {
             let page = listing.page.and_then(|page| page.parse().ok()).unwrap_or(1);
             let (response, has_more) = self.list(&self.log(listing.endpoint), page, ROWS_PER_PAGE).await?;
             let mut rows: Vec<Row<'_>> = response.json()?;
-            // The order is not documented, so the end of the window is trusted only where the ids confirm it.
-            let is_newest_first = rows.is_sorted_by(|one, next| one.id >= next.id);
+            // The order is not documented, so an old row ends the window only on a page that shows the order.
+            let dated = || rows.iter().filter_map(|row| Some((row.at()?, row.id)));
+            let is_newest_first = dated().next() >= dated().next_back();
             let before = rows.iter().position(|row| row.at().is_some_and(|at| at < listing.since));
             let before = before.filter(|_| is_newest_first);
             rows.truncate(before.unwrap_or(rows.len()));

@@ -7,6 +7,9 @@
 #![allow(dead_code, reason = "no fake needs every control")]
 
 mod exchange;
+pub(crate) mod gitlab;
+pub(crate) mod paddle;
+pub(crate) mod paypal;
 mod sdk;
 mod served;
 
