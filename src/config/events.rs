@@ -27,6 +27,11 @@ pub(crate) fn widened(patterns: &[String], providers: &[&Provider]) -> Vec<Strin
     all
 }
 
+/// The event types that hookgate knows of the provider with this name.
+pub(crate) fn known(provider: &str) -> Vec<String> {
+    hookgate_providers::find(provider).map(|provider| catalog::events(provider).0).unwrap_or_default()
+}
+
 fn whole_event(provider: &Provider, pattern: &str) -> Option<String> {
     let between = provider.event_type.iter().find_map(|place| match place {
         Locate::Join(between, parts) if parts.len() > 1 => Some(*between),

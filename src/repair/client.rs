@@ -30,7 +30,7 @@ use pace::Pace;
 
 /// The time limit for a request with its answer.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// GitHub's payloads reach 25 MB, and grow when its API indents them.
+/// GitHub's payloads reach 25 MB, and its API adds the headers and the response.
 const LONGEST_BODY: usize = 64_000_000;
 /// The pauses before a failed request is sent again. Longer trouble is the caller's to wait for.
 const RETRIES: [Duration; 3] = [Duration::from_millis(200), Duration::from_millis(600), Duration::from_millis(1500)];
@@ -155,6 +155,7 @@ pub(crate) fn parameter(link: &str, name: &str) -> Option<String> {
     link.query_pairs().find(|(found, _)| found == name).map(|(_, value)| value.into_owned())
 }
 
+#[derive(Clone)]
 #[must_use]
 pub(crate) struct Request<'a> {
     client: &'a Client,

@@ -3,6 +3,7 @@
 
 pub(crate) mod api;
 pub(crate) mod client;
+mod jwt;
 mod open;
 pub(crate) mod providers;
 mod relist;

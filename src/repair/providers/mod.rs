@@ -1,6 +1,7 @@
 //! The providers whose events can be repaired, one file each.
 
 mod chargebee;
+mod github;
 mod gitlab;
 mod paddle;
 mod paypal;
@@ -10,4 +11,4 @@ mod workos;
 use super::api::Kind;
 
 pub(crate) const KINDS: &[&Kind] =
-    &[&chargebee::KIND, &gitlab::KIND, &paddle::KIND, &paypal::KIND, &square::KIND, &workos::KIND];
+    &[&chargebee::KIND, &github::KIND, &gitlab::KIND, &paddle::KIND, &paypal::KIND, &square::KIND, &workos::KIND];

@@ -1,0 +1,481 @@
+//! GitHub lists each attempt to deliver to a hook of a repository, an organization or an App. It can redeliver one, and
+//! shows its headers and payload. <https://docs.github.com/rest/repos/webhooks>,
+//! <https://docs.github.com/rest/orgs/webhooks>, <https://docs.github.com/rest/apps/webhooks>
+//!
+//! - The list has no filter by time. That it begins with the newest attempt is second-hand.
+//! - The attempts of an event share a `guid`. Only the first one is listed here, so that a redelivery does not make an
+//!   old event look new.
+//! - The payload comes back as JSON, even if the hook sends forms. Its bytes may differ from the webhook's.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicI64, AtomicU32, Ordering::Relaxed};
+use std::time::Duration;
+
+use chrono::{DateTime, TimeDelta, Utc};
+use http::Method;
+use secrecy::{ExposeSecret, SecretString};
+use serde::Deserialize;
+use serde_json::value::RawValue;
+use serde_json::{Map, Value, json};
+use tokio::sync::Mutex;
+
+use crate::config::{Pattern, Rate, RepairSettings, Secret, events};
+use crate::repair::api::{
+    Abilities, Answer, Endpoint, Kind, Listed, Listing, Outcome, Page, ProviderApi, Registered, Wanted, Webhook,
+};
+use crate::repair::client::{ApiError, Client, ErrorKind, Request, Response, encoded, parameter};
+use crate::repair::jwt::Key;
+
+pub(super) const KIND: Kind = Kind {
+    provider: "github",
+    options: &["token", "app_id", "private_key", "repository", "organization"],
+    check,
+    open,
+};
+
+const MINUTE: Duration = Duration::from_secs(60);
+
+/// An App gets these without subscribing, and other hooks can't: <https://docs.github.com/webhooks/webhook-events-and-payloads>.
+const OF_EVERY_APP: &str = "github_app_authorization installation installation_repositories installation_target \
+                            marketplace_purchase security_advisory";
+/// More events that neither a repository's nor an organization's hook can subscribe to.
+const OF_OTHER_HOOKS: &str = "cache_sync deployment_protection_rule deployment_review enterprise merge_group ping \
+                              repository_dispatch sponsorship user workflow_dispatch";
+/// The events that an organization's hook can subscribe to, and a repository's can't.
+const OF_ORGANIZATIONS: &str = "custom_property membership org_block organization organization_custom_property \
+                                organization_custom_property_values personal_access_token_request projects_v2 \
+                                projects_v2_item projects_v2_status_update team";
+
+fn check(repair: &RepairSettings) -> Result<String, String> {
+    let is_name = |name: &str| {
+        !matches!(name, "" | "." | "..") && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
+    };
+    let is_repository = |full: &str| full.split_once('/').is_some_and(|(owner, name)| is_name(owner) && is_name(name));
+    let is_site = repair.api_url.as_ref().is_some_and(|url| url.host_str() == Some("github.com"));
+    let fault = match (&repair.token, &repair.app_id, &repair.private_key, &repair.repository, &repair.organization) {
+        (None, None, None, ..) => "there are no credentials: set `token`, or `app_id` and `private_key`",
+        (Some(_), Some(_), ..) | (Some(_), _, Some(_), ..) => "set either `token`, or `app_id` and `private_key`",
+        (_, Some(_), None, ..) => "`app_id` has no `private_key`: generate one in the App's settings",
+        (_, None, Some(_), ..) => "`private_key` has no `app_id`: copy it from the App's settings",
+        (.., Some(_), Some(_)) => "a hook belongs to either a `repository` or an `organization`: set only one",
+        (Some(_), .., None, None) => {
+            "`token` needs the hook's `repository` or `organization`; an App's own hook needs `app_id` and `private_key`"
+        }
+        (.., Some(name), _) if !is_repository(name) => "write `repository` as owner and name, as in \"acme/shop\"",
+        (.., Some(name)) if !is_name(name) => "write `organization` as in its URL, as in \"acme\"",
+        _ if is_site => "`api_url` is GitHub's website: leave it out",
+        (_, _, Some(key), ..) => Key::parse(key.expose()).err().unwrap_or_default(),
+        _ => "",
+    };
+    if fault.is_empty() { Ok("https://api.github.com".to_owned()) } else { Err(fault.to_owned()) }
+}
+
+fn open(repair: &RepairSettings, client: Client) -> Box<dyn ProviderApi> {
+    let repository = repair.repository.as_ref().map(|name| format!("/repos/{name}"));
+    Box::new(GitHub {
+        client,
+        owner: repository.or_else(|| repair.organization.as_ref().map(|name| format!("/orgs/{name}"))),
+        token: repair.token.clone(),
+        app: repair.app_id.as_deref().map(str::to_owned).zip(repair.private_key.clone()),
+        is_server: repair.api_url.as_ref().is_some_and(|url| url.path().trim_end_matches('/').ends_with("/api/v3")),
+        temporary: Mutex::default(),
+        clock_ahead: AtomicI64::default(),
+        limits_in_a_row: AtomicU32::default(),
+    })
+}
+
+struct GitHub {
+    client: Client,
+    /// The path of the repository or organization. `None` for an App's own hook.
+    owner: Option<String>,
+    token: Option<Secret>,
+    /// The App's id and private key.
+    app: Option<(String, Secret)>,
+    /// Whether it is an Enterprise Server.
+    is_server: bool,
+    /// The App's latest token, and when to renew it.
+    temporary: Mutex<Option<(SecretString, DateTime<Utc>)>>,
+    /// By how many seconds GitHub's clock is ahead.
+    clock_ahead: AtomicI64,
+    limits_in_a_row: AtomicU32,
+}
+
+#[derive(Deserialize, Default)]
+struct Hook {
+    id: u64,
+    active: Option<bool>,
+    events: Option<Vec<String>>,
+    #[serde(default)]
+    config: HookConfig,
+    created_at: Option<DateTime<Utc>>,
+}
+
+#[derive(Deserialize, Default)]
+struct HookConfig {
+    url: Option<String>,
+    content_type: Option<String>,
+    /// Asterisks, if there is one.
+    secret: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Attempt {
+    id: u64,
+    guid: String,
+    delivered_at: DateTime<Utc>,
+    #[serde(default)]
+    redelivery: bool,
+    event: String,
+    action: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Delivery {
+    request: Sent,
+}
+
+#[derive(Deserialize)]
+struct Sent {
+    headers: Option<Map<String, Value>>,
+    payload: Option<Box<RawValue>>,
+}
+
+impl ProviderApi for GitHub {
+    /// A minute allows 900 points, of which a POST takes 5, and 80 requests that create content:
+    /// <https://docs.github.com/rest/using-the-rest-api/rate-limits-for-the-rest-api#about-secondary-rate-limits>. The
+    /// hourly limit is shared with other programs, so the client goes by each answer's headers.
+    fn abilities(&self) -> Abilities {
+        Abilities {
+            // <https://docs.github.com/webhooks/testing-and-troubleshooting-webhooks/redelivering-webhooks>
+            keeps: MINUTE * 60 * 24 * if self.is_server { 7 } else { 3 },
+            resends: Some(Rate { jobs: 80, per: MINUTE }),
+            fetches: true,
+            reads: Rate { jobs: 900 - 80 * 4, per: MINUTE },
+        }
+    }
+
+    fn endpoints(&self) -> Answer<'_, Vec<Endpoint>> {
+        Box::pin(async move {
+            let Some(owner) = &self.owner else { return Ok(self.hook_of_app().await?.into_iter().collect()) };
+            let (mut all, mut page) = (Vec::new(), 1);
+            loop {
+                let response = self.get(&format!("{owner}/hooks?per_page=100&page={page}")).await?;
+                let hooks: Vec<Hook> = response.json()?;
+                let is_last = hooks.is_empty() || response.next_link().is_none();
+                all.extend(hooks.into_iter().map(|hook| self.endpoint(hook)));
+                if is_last {
+                    return Ok(all);
+                }
+                page += 1;
+                if page > 100 {
+                    return Err(ApiError::unreadable("GitHub's list of hooks does not end"));
+                }
+            }
+        })
+    }
+
+    fn page<'a>(&'a self, listing: Listing<'a>) -> Answer<'a, Page> {
+        Box::pin(async move {
+            let (cursor, mut second, mut later): (Option<String>, Option<DateTime<Utc>>, i64) =
+                listing.page.and_then(|page| serde_json::from_str(page).ok()).unwrap_or_default();
+            let from = cursor.as_ref().map(|cursor| format!("&cursor={}", encoded(cursor))).unwrap_or_default();
+            let response = self.get(&format!("{}/deliveries?per_page=100{from}", self.path(listing.endpoint))).await?;
+            let attempts: Vec<Attempt> = response.json()?;
+            // Attempts are only roughly in the order of their times, so it takes a whole page of older ones to end.
+            let is_past = !attempts.is_empty()
+                && attempts.iter().all(|it| it.delivered_at.timestamp() < listing.since.timestamp());
+            let mut events = Vec::new();
+            for attempt in attempts.into_iter().filter(|it| !it.redelivery && it.event != "ping") {
+                // Times are whole seconds. Microseconds keep the list's order among the events of one second.
+                later = if second.replace(attempt.delivered_at) == Some(attempt.delivered_at) { later + 1 } else { 0 };
+                let at = attempt.delivered_at + TimeDelta::microseconds((9_999 - later).max(0));
+                events.push(Listed {
+                    key: attempt.guid,
+                    event_type: Some(match attempt.action.filter(|action| !action.is_empty()) {
+                        Some(action) => format!("{}.{action}", attempt.event),
+                        None => attempt.event,
+                    }),
+                    at: at.min(listing.until.max(attempt.delivered_at)),
+                    handle: attempt.id.to_string(),
+                    webhook: None,
+                });
+            }
+            let Some(link) = response.next_link().filter(|_| !is_past) else { return Ok(Page { events, next: None }) };
+            let next = parameter(link, "cursor").filter(|next| Some(next) != cursor.as_ref());
+            let next = next.ok_or_else(|| ApiError::unreadable("GitHub's link to the next page has no new cursor"))?;
+            Ok(Page { events, next: Some(json!([next, second, later]).to_string()) })
+        })
+    }
+
+    fn resend<'a>(&'a self, endpoint: &'a Endpoint, event: &'a Listed) -> Answer<'a, Outcome<()>> {
+        Box::pin(async move {
+            let path = format!("{}/deliveries/{}/attempts", self.path(endpoint), encoded(&event.handle));
+            // A second redelivery is only a duplicate.
+            match self.send(self.client.post(&path).repeatable()).await {
+                Ok(_) => Ok(Outcome::Done(())),
+                Err(error) => self.outcome(endpoint, error).await,
+            }
+        })
+    }
+
+    fn fetch<'a>(&'a self, endpoint: &'a Endpoint, event: &'a Listed) -> Answer<'a, Outcome<Webhook>> {
+        Box::pin(async move {
+            match self.get(&format!("{}/deliveries/{}", self.path(endpoint), encoded(&event.handle))).await {
+                Ok(response) => Ok(webhook(response.json::<Delivery>()?.request, endpoint, event)),
+                Err(error) => self.outcome(endpoint, error).await,
+            }
+        })
+    }
+
+    fn register<'a>(&'a self, wanted: &'a Wanted, existing: Option<&'a Endpoint>) -> Option<Answer<'a, Registered>> {
+        Some(Box::pin(async move {
+            let changes = match (&self.owner, existing) {
+                (_, Some(hook)) => self.update(hook, wanted).await?,
+                (Some(owner), None) => return self.create(owner, wanted).await,
+                // An App has exactly one hook.
+                (None, None) => self.update(&Endpoint::default(), wanted).await?,
+            };
+            let mut hooks = self.endpoints().await?.into_iter();
+            let endpoint = hooks.find(|hook| existing.is_none_or(|existing| existing.id == hook.id));
+            let endpoint = endpoint.ok_or_else(|| ApiError::unreadable("GitHub does not list the hook any more"))?;
+            Ok(Registered { endpoint, secret: None, changes })
+        }))
+    }
+}
+
+/// Hooks.
+impl GitHub {
+    fn path(&self, hook: &Endpoint) -> String {
+        self.owner
+            .as_ref()
+            .map_or_else(|| "/app/hook".to_owned(), |owner| format!("{owner}/hooks/{}", encoded(&hook.id)))
+    }
+
+    fn endpoint(&self, hook: Hook) -> Endpoint {
+        let unasked = if self.owner.is_some() { String::new() } else { format!("{OF_EVERY_APP} meta") };
+        let patterns = |names: &Vec<String>| {
+            let names = names.iter().map(String::as_str).chain(unasked.split_whitespace());
+            names.flat_map(|name| [name.to_owned(), format!("{name}.*")]).filter(|it| it != "*.*").collect()
+        };
+        Endpoint {
+            id: hook.id.to_string(),
+            url: hook.config.url.unwrap_or_default(),
+            disabled: (hook.active == Some(false)).then(|| "the hook is not active".to_owned()),
+            events: hook.events.as_ref().map(patterns),
+            has_own_list: true,
+            created_at: hook.created_at,
+            details: json!({
+                "events": hook.events,
+                "sends_forms": hook.config.content_type.as_deref() != Some("json"),
+                "has_secret": hook.config.secret.is_some_and(|secret| !secret.is_empty()),
+            }),
+        }
+    }
+
+    /// It has the App's id. The API does not say whether it is active.
+    async fn hook_of_app(&self) -> Result<Option<Endpoint>, ApiError> {
+        let app = match self.get("/app").await {
+            Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
+            app => app,
+        };
+        match self.get("/app/hook/config").await {
+            Ok(config) => {
+                // Repair works without the App's description, only it can't tell which events are lacking.
+                let id = self.app.as_ref().and_then(|(id, _)| id.parse().ok()).unwrap_or_default();
+                let app: Hook = app.map_or_else(|_| Ok(Hook { id, ..Hook::default() }), |app| app.json())?;
+                Ok(Some(self.endpoint(Hook { config: config.json()?, ..app })))
+            }
+            Err(error) if error.kind() == ErrorKind::NotFound => app.map(|_| None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Tells a refusal of one delivery from a fault that concerns all.
+    async fn outcome<T>(&self, hook: &Endpoint, error: ApiError) -> Result<Outcome<T>, ApiError> {
+        match error.status() {
+            Some(404 | 410) => {
+                // GitHub also answers 404 once the credentials have lost access.
+                self.get(&format!("{}/deliveries?per_page=1", self.path(hook))).await?;
+                Ok(Outcome::Never(error.advise("").to_string()))
+            }
+            Some(400 | 422) => Ok(Outcome::Never(error.to_string())),
+            _ => Err(error),
+        }
+    }
+
+    /// The names under which this hook subscribes to the events that match `patterns`. An App's can't be set by API.
+    fn subscriptions(&self, patterns: &[String]) -> BTreeSet<String> {
+        let Some(owner) = &self.owner else { return BTreeSet::new() };
+        let of = |event_type: &str| event_type.split('.').next().unwrap_or_default().to_owned();
+        let mut names: BTreeSet<String> = patterns.iter().map(|pattern| of(pattern)).collect();
+        if names.contains("*") {
+            return BTreeSet::from(["*".to_owned()]);
+        }
+        let patterns: Vec<Pattern> = patterns.iter().filter_map(|pattern| pattern.parse().ok()).collect();
+        let known = events::known("github");
+        names.extend(known.iter().filter(|name| patterns.iter().any(|it| it.matches(name))).map(|name| of(name)));
+        let foreign = [OF_EVERY_APP, OF_OTHER_HOOKS, if owner.starts_with("/orgs/") { "" } else { OF_ORGANIZATIONS }];
+        names.retain(|name| !name.contains('*') && !foreign.iter().flat_map(|all| all.split(' ')).any(|it| it == name));
+        names
+    }
+
+    async fn write(&self, method: Method, path: &str, body: Value, wanted: &Wanted) -> Result<Response, ApiError> {
+        let secret = wanted.secret.as_ref().map_or("", |secret| secret.expose_secret());
+        self.send(self.client.request(method, path).json(&body).hiding(secret).hiding(&wanted.url)).await
+    }
+
+    async fn create(&self, owner: &str, wanted: &Wanted) -> Result<Registered, ApiError> {
+        let mut events = self.subscriptions(&wanted.events);
+        if wanted.events.is_empty() {
+            events.insert("*".to_owned());
+        } else if events.is_empty() {
+            return Err(ApiError::refused("this hook can't get any of the events that handlers take")
+                .advise("they need the hook of an App or an organization"));
+        }
+        let mut config = json!({ "url": wanted.url, "content_type": "json", "insecure_ssl": "0" });
+        if let Some(secret) = &wanted.secret {
+            config["secret"] = secret.expose_secret().into();
+        }
+        let body = json!({ "name": "web", "active": true, "events": events, "config": config });
+        let hook = self.write(Method::POST, &format!("{owner}/hooks"), body, wanted).await?.json()?;
+        let changes = vec![format!("created the hook for {}", Vec::from_iter(events).join(", "))];
+        Ok(Registered { endpoint: self.endpoint(hook), secret: None, changes })
+    }
+
+    async fn update(&self, hook: &Endpoint, wanted: &Wanted) -> Result<Vec<String>, ApiError> {
+        let (path, mut changes) = (self.path(hook), Vec::new());
+        let mut has_secret = hook.details["has_secret"] == true;
+        let events: Vec<String> = serde_json::from_value(hook.details["events"].clone()).unwrap_or_default();
+        let mut added = Vec::from_iter(self.subscriptions(&wanted.events));
+        added.retain(|name| !events.iter().any(|taken| taken == name || taken == "*"));
+        changes.extend((!added.is_empty()).then(|| format!("added {}", added.join(", "))));
+        changes.extend(hook.disabled.is_some().then(|| "activated the hook".to_owned()));
+        if !changes.is_empty() {
+            let events = if added == ["*"] { added } else { [events, added].concat() };
+            let response =
+                self.write(Method::PATCH, &path, json!({ "active": true, "events": events }), wanted).await?;
+            // GitHub's description says that this may remove the secret.
+            has_secret &= response.json::<Hook>()?.config.secret.is_some();
+        }
+        let mut config = Map::new();
+        if hook.url != wanted.url {
+            config.insert("url".to_owned(), wanted.url.as_str().into());
+            changes.push("set the URL".to_owned());
+        }
+        if let Some(secret) = wanted.secret.as_ref().filter(|_| wanted.replaces_secret || !has_secret) {
+            config.insert("secret".to_owned(), secret.expose_secret().into());
+            changes.push("set the secret".to_owned());
+        }
+        if !config.is_empty() {
+            self.write(Method::PATCH, &format!("{path}/config"), config.into(), wanted).await?;
+        }
+        Ok(changes)
+    }
+}
+
+/// Requests and their credentials.
+impl GitHub {
+    async fn get(&self, path: &str) -> Result<Response, ApiError> {
+        self.send(self.client.get(path)).await
+    }
+
+    async fn send_once(&self, request: Request<'_>) -> Result<Response, ApiError> {
+        let token = self.bearer().await?;
+        described(request, token.expose_secret()).send().await
+    }
+
+    async fn send(&self, request: Request<'_>) -> Result<Response, ApiError> {
+        let mut result = self.send_once(request.clone()).await;
+        // An App's token may have been revoked, or signed by a wrong clock.
+        let refusal =
+            result.as_ref().err().filter(|error| self.app.is_some() && error.kind() == ErrorKind::Credentials);
+        if let Some(now) = refusal.and_then(ApiError::response).map(Response::date) {
+            self.clock_ahead.store((now - Utc::now()).num_seconds(), Relaxed);
+            *self.temporary.lock().await = None;
+            result = self.send_once(request).await;
+        }
+        result.inspect(|_| self.limits_in_a_row.store(0, Relaxed)).map_err(|error| self.explained(error))
+    }
+
+    fn explained(&self, error: ApiError) -> ApiError {
+        match (error.kind(), &self.owner) {
+            // Wait a minute, and longer each time:
+            // <https://docs.github.com/rest/using-the-rest-api/rate-limits-for-the-rest-api#exceeding-the-rate-limit>.
+            (ErrorKind::Limited, _) if error.retry_after().is_none() => {
+                let wait = MINUTE * (1u32 << self.limits_in_a_row.fetch_add(1, Relaxed).min(5));
+                self.client.pause(wait);
+                error.limited_for(wait)
+            }
+            (ErrorKind::Credentials, _) if self.app.is_some() => {
+                error.advise("check that `repair.private_key` is a current key of the App `repair.app_id`")
+            }
+            (ErrorKind::Credentials, _) => error.advise("`repair.token` is wrong, revoked or expired: make a new one"),
+            (ErrorKind::Forbidden | ErrorKind::NotFound, Some(_)) => error.advise(
+                "check the name in `repair`, and that its token or installed App has the permission Webhooks (read and \
+                 write) there; for Enterprise Server, `repair.api_url` ends in /api/v3",
+            ),
+            _ => error,
+        }
+    }
+
+    /// An App signs in as itself for its own hook, and as its installation for other hooks.
+    async fn bearer(&self) -> Result<SecretString, ApiError> {
+        let Some((id, key)) = &self.app else { return Ok(self.token.as_ref().map_or("", Secret::expose).into()) };
+        let mut temporary = self.temporary.lock().await;
+        if let Some((token, _)) = temporary.as_ref().filter(|(_, until)| Utc::now() < *until) {
+            return Ok(token.clone());
+        }
+        // <https://docs.github.com/apps/creating-github-apps/authenticating-with-a-github-app/generating-a-json-web-token-jwt-for-a-github-app>
+        let now = Utc::now().timestamp() + self.clock_ahead.load(Relaxed);
+        let number_or_client_id = id.parse::<u64>().map_or_else(|_| json!(id), |number| json!(number));
+        let claims = json!({ "iat": now - 60, "exp": now + 480, "iss": number_or_client_id });
+        let jwt = Key::parse(key.expose()).and_then(|key| key.sign(&claims)).map_err(ApiError::refused)?;
+        let (token, minutes) = match &self.owner {
+            None => (jwt, 5),
+            // It lasts an hour: <https://docs.github.com/rest/apps/apps#create-an-installation-access-token-for-an-app>.
+            Some(owner) => {
+                #[derive(Deserialize)]
+                struct Installation {
+                    id: u64,
+                }
+                #[derive(Deserialize)]
+                struct Granted {
+                    token: String,
+                }
+                let found = described(self.client.get(format!("{owner}/installation")), &jwt).send().await?;
+                let path = format!("/app/installations/{}/access_tokens", found.json::<Installation>()?.id);
+                (described(self.client.post(path).repeatable(), &jwt).send().await?.json::<Granted>()?.token, 50)
+            }
+        };
+        Ok(temporary.insert((token.into(), Utc::now() + TimeDelta::minutes(minutes))).0.clone())
+    }
+}
+
+fn described<'a>(request: Request<'a>, token: &str) -> Request<'a> {
+    request.bearer(token).header("accept", "application/vnd.github+json").header("x-github-api-version", "2022-11-28")
+}
+
+/// Keeps the headers that describe the event. The old signatures do not fit the new bytes.
+fn webhook(sent: Sent, hook: &Endpoint, event: &Listed) -> Outcome<Webhook> {
+    let Some(payload) = sent.payload.filter(|payload| payload.get().starts_with('{')) else {
+        return Outcome::Never("GitHub has not kept the payload".to_owned());
+    };
+    let mut headers: Vec<(String, String)> = (sent.headers.iter().flatten())
+        .filter_map(|(name, value)| Some((name.to_ascii_lowercase(), value.as_str()?.to_owned())))
+        .filter(|(name, _)| {
+            name.starts_with("x-github-") || ["accept", "content-type", "user-agent"].contains(&name.as_str())
+        })
+        .collect();
+    const FORM: &str = "application/x-www-form-urlencoded";
+    let name = event.event_type.as_deref().and_then(|it| it.split('.').next()).unwrap_or_default();
+    let content_type = if hook.details["sends_forms"] == true { FORM } else { "application/json" };
+    for (name, value) in [("x-github-delivery", &*event.key), ("x-github-event", name), ("content-type", content_type)]
+    {
+        if !headers.iter().any(|(has, _)| has == name) {
+            headers.push((name.to_owned(), value.to_owned()));
+        }
+    }
+    let is_form = headers.iter().any(|(name, value)| name == "content-type" && value.starts_with(FORM));
+    let body = if is_form { format!("payload={}", encoded(payload.get())) } else { payload.get().to_owned() };
+    Outcome::Done(Webhook { headers, body: body.into() })
+}
