@@ -10,6 +10,7 @@ use hookgate_providers::{Locate, Provider};
 
 use super::phrase::{distance, nearest};
 use super::{Pattern, Settings, Source};
+pub(crate) use catalog::current;
 
 /// Returns `patterns` plus the expansion of each shorthand among them. There are two shorthands. The first part of an
 /// event type, such as `pull_request`, expands to `pull_request.*`. A value of GitLab's event header, such as `Push

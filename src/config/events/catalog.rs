@@ -5,7 +5,8 @@
 //! accounts on an older API version still receive those events.
 //!
 //! - `stripe.txt`: the event types in Stripe's own Node packages, versions 8 to 23 with their previews. The names of
-//!   Stripe's "thin events" begin with `v1.` or `v2.`. <https://docs.stripe.com/api/events/types>
+//!   Stripe's "thin events" begin with `v1.` or `v2.`. <https://docs.stripe.com/api/events/types> A `?` marks
+//!   those that version 23 lacks, to which not every account can subscribe.
 //! - `github.txt`: the OpenAPI descriptions of GitHub's webhooks, for github.com, Enterprise Cloud and Enterprise
 //!   Server 3.14 to 3.19. <https://github.com/octokit/openapi-webhooks>
 //! - `gitlab.txt`: <https://docs.gitlab.com/user/project/integrations/webhook_events/>
@@ -16,6 +17,17 @@ use hookgate_providers::Provider;
 
 /// Returns the provider's known event names, and whether that list was complete when it was written.
 pub(super) fn events(provider: &Provider) -> (Vec<String>, bool) {
+    let (names, is_complete) = marked(provider);
+    (names.iter().map(|name| name.trim_end_matches('?').to_owned()).collect(), is_complete)
+}
+
+/// The event types that the provider with this name offers to every account.
+pub(crate) fn current(provider: &str) -> Vec<String> {
+    let names = hookgate_providers::find(provider).into_iter().flat_map(|provider| marked(provider).0);
+    names.filter(|name| !name.ends_with('?')).collect()
+}
+
+fn marked(provider: &Provider) -> (Vec<String>, bool) {
     let list = match provider.name {
         "stripe" => include_str!("stripe.txt"),
         "github" => include_str!("github.txt"),
