@@ -76,6 +76,18 @@ pub(crate) trait ProviderApi: Send + Sync {
     fn remove<'a>(&'a self, _: &'a Endpoint) -> Option<Answer<'a, ()>> {
         None
     }
+
+    /// What the calls so far have noticed that operators must know. Makes no request.
+    fn remarks(&self) -> Vec<Remark> {
+        Vec::new()
+    }
+}
+
+/// Something that did not stop the work, but that needs a decision.
+#[derive(Debug, Clone)]
+pub(crate) struct Remark {
+    pub(crate) text: String,
+    pub(crate) advice: String,
 }
 
 /// A webhook endpoint, as the provider has it.

@@ -3,7 +3,8 @@
 use reqwest::Url;
 
 use super::api::{
-    Abilities, Answer, Endpoint, Kind, Listed, Listing, Outcome, Page, Pause, ProviderApi, Registered, Wanted, Webhook,
+    Abilities, Answer, Endpoint, Kind, Listed, Listing, Outcome, Page, Pause, ProviderApi, Registered, Remark, Wanted,
+    Webhook,
 };
 use super::client::Client;
 use super::providers::KINDS;
@@ -95,5 +96,9 @@ impl ProviderApi for Paced {
 
     fn remove<'a>(&'a self, endpoint: &'a Endpoint) -> Option<Answer<'a, ()>> {
         self.api.remove(endpoint)
+    }
+
+    fn remarks(&self) -> Vec<Remark> {
+        self.api.remarks()
     }
 }

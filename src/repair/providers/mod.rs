@@ -6,9 +6,18 @@ mod gitlab;
 mod paddle;
 mod paypal;
 mod square;
+mod stripe;
 mod workos;
 
 use super::api::Kind;
 
-pub(crate) const KINDS: &[&Kind] =
-    &[&chargebee::KIND, &github::KIND, &gitlab::KIND, &paddle::KIND, &paypal::KIND, &square::KIND, &workos::KIND];
+pub(crate) const KINDS: &[&Kind] = &[
+    &chargebee::KIND,
+    &github::KIND,
+    &gitlab::KIND,
+    &paddle::KIND,
+    &paypal::KIND,
+    &square::KIND,
+    &stripe::KIND,
+    &workos::KIND,
+];
