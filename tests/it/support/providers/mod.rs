@@ -12,6 +12,7 @@ pub(crate) mod paddle;
 pub(crate) mod paypal;
 mod sdk;
 mod served;
+pub(crate) mod stripe;
 
 use std::collections::BTreeMap;
 
