@@ -147,6 +147,13 @@ impl ProviderApi for Workos {
     }
 
     fn fetch<'a>(&'a self, endpoint: &'a Endpoint, event: &'a Listed) -> Answer<'a, Outcome<Webhook>> {
-        Box::pin(self.relisting.fetch(self, endpoint, event))
+        Box::pin(async move {
+            // The endpoint may have given up the type since the event was listed.
+            let mut types: Vec<&str> = endpoint.details.as_str().unwrap_or_default().split_terminator(',').collect();
+            let given_up = event.event_type.as_deref().filter(|own| !types.contains(own));
+            types.extend(given_up);
+            let endpoint = Endpoint { id: endpoint.id.clone(), details: types.join(",").into(), ..Endpoint::default() };
+            self.relisting.fetch(self, &endpoint, event).await
+        })
     }
 }

@@ -6,13 +6,17 @@
 
 #![allow(dead_code, reason = "no fake needs every control")]
 
+mod allowance;
+pub(crate) mod chargebee;
 mod exchange;
 pub(crate) mod gitlab;
 pub(crate) mod paddle;
 pub(crate) mod paypal;
 mod sdk;
 mod served;
+pub(crate) mod square;
 pub(crate) mod stripe;
+pub(crate) mod workos;
 
 use std::collections::BTreeMap;
 
@@ -20,6 +24,7 @@ use chrono::{DateTime, TimeDelta, Utc};
 use hookgate_providers::{Headers, Secret, Unsigned, find, sign};
 use serde_json::Value;
 
+use allowance::Allowance;
 pub(crate) use exchange::{Asked, Fault, Reply};
 pub(crate) use sdk::run_sdk;
 pub(crate) use served::Served;
