@@ -66,6 +66,7 @@ async fn what_was_set_aside_goes_at_the_next_start_if_an_erasure_covers_it() {
     let gateway = site.start("", Vec::new()).await;
     assert_eq!(get(&gateway, "intake").await["deliveries"], 0);
     assert_eq!(count(&site.pool, "deliveries").await, 0);
+    assert_eq!(count(&site.pool, "erased_events").await, 1, "so that repair leaves it alone");
     gateway.shutdown().await;
 }
 

@@ -6,6 +6,7 @@ use uuid::Uuid;
 
 use super::intake::{Site, assert_spooled, replace_in_log};
 use crate::erase::get;
+use crate::events::missed::{miss, repaired_since};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start, start_receiving};
 use crate::support::rows::count;
@@ -93,6 +94,26 @@ async fn an_overtaken_event_is_marked_or_stale_whether_it_comes_from_the_log_or_
         near.shutdown().await;
         cut_off.shutdown().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_event_that_repair_asked_for_is_late_although_it_waited_in_the_log() {
+    let site = Site::new().await;
+    let (newest, mut runs) = handler("newest", Order::Latest);
+    let near = start(&site.database, "", vec![newest]).await;
+    let cut_off = start_receiving(&site.through, &site.settings("")).await;
+    repaired_since(&site.pool, "'epoch'").await;
+    miss(&site.pool, "evt_1", Utc::now() - chrono::TimeDelta::minutes(10)).await;
+    let new = event(2).insist(near.ingest_addr().expect("an address")).await.id().to_owned();
+    site.all_done(1).await;
+
+    site.proxy.cut();
+    spool(&cut_off, 1).await;
+    site.proxy.open();
+    site.all_done(2).await;
+    assert_eq!((ran(&mut runs), count(&site.pool, "attempts where outcome = 'stale'").await), (vec![new], 1));
+    near.shutdown().await;
+    cut_off.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

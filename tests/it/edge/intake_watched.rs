@@ -194,6 +194,8 @@ async fn an_erasure_deletes_what_it_covers_of_the_set_aside_unless_it_is_held() 
         assert_eq!(counts(erase(&gateway, json!({"filter": filter})).await), (json!(deleted), json!(left)), "{filter}");
         assert_eq!(aside(&site).iter().collect::<Vec<_>>(), rest);
     }
+    assert_eq!(count(&site.pool, "erased_events").await, 2, "so that repair leaves them alone");
+    assert_eq!(count(&site.pool, "erased_times").await, count(&site.pool, "sources").await, "and the damaged one");
     gateway.shutdown().await;
 }
 

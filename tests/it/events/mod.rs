@@ -1,7 +1,9 @@
 //! What a handler learns about an event: the whole request, its downstream key, and the ids of its messages.
 
 mod downstream_keys;
+mod fetched;
 mod messages;
+pub(crate) mod missed;
 mod own_ids;
 mod whole_request;
 
