@@ -37,6 +37,8 @@ def check_toml(hookgate: Path, folder: Path) -> int:
             recipe = ROOT / "examples/transforms" / name
             (folder / name).write_text(recipe.read_text() if recipe.exists() else "event => event")
             return f'file = "{name}"'
+        if name == "github-app.pem":
+            return f'file = "{ROOT}/providers/tests/keys/rsa_1.pem"'
         if "." in name:
             return 'file = "key"' if "key" in name else 'file = "certificate"'
         (folder / name).write_text(f"whsec_{name}_0123456789abcdef")

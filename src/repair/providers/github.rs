@@ -129,6 +129,17 @@ struct Attempt {
     action: Option<String>,
 }
 
+impl Attempt {
+    fn listed(self) -> Listed {
+        let event_type = match self.action.filter(|action| !action.is_empty()) {
+            Some(action) => format!("{}.{action}", self.event),
+            None => self.event,
+        };
+        let (key, at, handle) = (self.guid, self.delivered_at, self.id.to_string());
+        Listed { key, event_type: Some(event_type), at, handle, webhook: None }
+    }
+}
+
 #[derive(Deserialize)]
 struct Delivery {
     request: Sent,
@@ -176,34 +187,18 @@ impl ProviderApi for GitHub {
 
     fn page<'a>(&'a self, listing: Listing<'a>) -> Answer<'a, Page> {
         Box::pin(async move {
-            let (cursor, mut second, mut later): (Option<String>, Option<DateTime<Utc>>, i64) =
-                listing.page.and_then(|page| serde_json::from_str(page).ok()).unwrap_or_default();
-            let from = cursor.as_ref().map(|cursor| format!("&cursor={}", encoded(cursor))).unwrap_or_default();
+            let from = listing.page.map(|cursor| format!("&cursor={}", encoded(cursor))).unwrap_or_default();
             let response = self.get(&format!("{}/deliveries?per_page=100{from}", self.path(listing.endpoint))).await?;
             let attempts: Vec<Attempt> = response.json()?;
             // Attempts are only roughly in the order of their times, so it takes a whole page of older ones to end.
-            let is_past = !attempts.is_empty()
-                && attempts.iter().all(|it| it.delivered_at.timestamp() < listing.since.timestamp());
-            let mut events = Vec::new();
-            for attempt in attempts.into_iter().filter(|it| !it.redelivery && it.event != "ping") {
-                // Times are whole seconds. Microseconds keep the list's order among the events of one second.
-                later = if second.replace(attempt.delivered_at) == Some(attempt.delivered_at) { later + 1 } else { 0 };
-                let at = attempt.delivered_at + TimeDelta::microseconds((9_999 - later).max(0));
-                events.push(Listed {
-                    key: attempt.guid,
-                    event_type: Some(match attempt.action.filter(|action| !action.is_empty()) {
-                        Some(action) => format!("{}.{action}", attempt.event),
-                        None => attempt.event,
-                    }),
-                    at: at.min(listing.until.max(attempt.delivered_at)),
-                    handle: attempt.id.to_string(),
-                    webhook: None,
-                });
+            let latest = attempts.iter().map(|attempt| attempt.delivered_at.timestamp()).max();
+            let link = response.next_link().filter(|_| latest.is_none_or(|at| at >= listing.since.timestamp()));
+            let next = link.and_then(|link| parameter(link, "cursor")).filter(|next| Some(&**next) != listing.page);
+            if link.is_some() && next.is_none() {
+                return Err(ApiError::unreadable("GitHub's link to the next page has no new cursor"));
             }
-            let Some(link) = response.next_link().filter(|_| !is_past) else { return Ok(Page { events, next: None }) };
-            let next = parameter(link, "cursor").filter(|next| Some(next) != cursor.as_ref());
-            let next = next.ok_or_else(|| ApiError::unreadable("GitHub's link to the next page has no new cursor"))?;
-            Ok(Page { events, next: Some(json!([next, second, later]).to_string()) })
+            let events = attempts.into_iter().filter(|attempt| !attempt.redelivery && attempt.event != "ping");
+            Ok(Page { events: events.map(Attempt::listed).collect(), next })
         })
     }
 
@@ -252,7 +247,7 @@ impl GitHub {
     }
 
     fn endpoint(&self, hook: Hook) -> Endpoint {
-        let unasked = if self.owner.is_some() { String::new() } else { format!("{OF_EVERY_APP} meta") };
+        let unasked = if self.owner.is_some() { "ping".to_owned() } else { format!("{OF_EVERY_APP} meta ping") };
         let patterns = |names: &Vec<String>| {
             let names = names.iter().map(String::as_str).chain(unasked.split_whitespace());
             names.flat_map(|name| [name.to_owned(), format!("{name}.*")]).filter(|it| it != "*.*").collect()

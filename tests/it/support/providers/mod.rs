@@ -9,6 +9,7 @@
 mod allowance;
 pub(crate) mod chargebee;
 mod exchange;
+pub(crate) mod github;
 pub(crate) mod gitlab;
 pub(crate) mod paddle;
 pub(crate) mod paypal;
@@ -128,7 +129,9 @@ impl Hook {
     }
 
     pub(crate) fn takes(&self, event_type: &str) -> bool {
-        self.events.iter().any(|taken| taken == "*" || taken == event_type)
+        // GitHub's `issues` stands for `issues.opened` and the other actions.
+        let name = event_type.split_once('.').map_or(event_type, |(name, _)| name);
+        self.events.iter().any(|taken| taken == "*" || taken == event_type || taken == name)
     }
 }
 
