@@ -1,6 +1,6 @@
 //! Times as providers' APIs write them.
 
-use chrono::{DateTime, NaiveDateTime, SecondsFormat, TimeDelta, Utc};
+use chrono::{DateTime, NaiveDateTime, SecondsFormat, Utc};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 /// A time in RFC 3339. One without a zone, as some providers' examples have it, is read as UTC.
@@ -28,35 +28,9 @@ impl<'de> Deserialize<'de> for Timestamp {
     }
 }
 
-/// Keeps the order of a list that begins with the newest event and has times in whole seconds. A page's token holds it.
-#[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct WithinSecond {
-    second: Option<DateTime<Utc>>,
-    /// How many later events that second had.
-    later: i64,
-}
-
-impl WithinSecond {
-    /// The time of the list's next event, with microseconds that put it before those listed so far. They never carry it
-    /// past `until`.
-    pub(super) fn earlier(&mut self, second: DateTime<Utc>, until: DateTime<Utc>) -> DateTime<Utc> {
-        self.later = if self.second.replace(second) == Some(second) { self.later + 1 } else { 0 };
-        let last = (second + TimeDelta::microseconds(9_999)).min(until);
-        (last - TimeDelta::microseconds(self.later)).max(second)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_events_of_one_second_keep_their_order_within_the_window() {
-        let (mut order, at) = (WithinSecond::default(), |micros| DateTime::from_timestamp_micros(micros).unwrap());
-        let times =
-            [3, 2, 2, 1, 1].map(|second| order.earlier(at(second * 1_000_000), at(2_000_500)).timestamp_micros());
-        assert_eq!(times, [3_000_000, 2_000_500, 2_000_499, 1_009_999, 1_009_998]);
-    }
 
     #[test]
     fn a_time_is_read_with_any_zone_or_none_and_written_in_utc() {

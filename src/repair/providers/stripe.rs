@@ -24,7 +24,7 @@ use crate::repair::api::{
     Abilities, Answer, Endpoint, Kind, Listed, Listing, Outcome, Page, ProviderApi, Registered, Remark, Wanted, Webhook,
 };
 use crate::repair::client::{ApiError, Client, ErrorKind, Request, Response, encoded, parameter};
-use crate::repair::timestamp::{Timestamp, WithinSecond};
+use crate::repair::timestamp::Timestamp;
 
 pub(super) const KIND: Kind = Kind { provider: "stripe", options: &["token", "accounts"], check, open };
 
@@ -401,9 +401,7 @@ impl Stripe {
         if details.types.len() <= 20 && !details.types.concat().contains('*') {
             filter.extend(details.types.iter().enumerate().map(|(at, name)| (format!("types[{at}]"), name.clone())));
         }
-        let (cursor, mut order): (Option<String>, WithinSecond) =
-            page.and_then(|page| serde_json::from_str(page).ok()).unwrap_or_default();
-        let (response, next) = self.list(details.events_path(), account, &filter, cursor.as_deref()).await?;
+        let (response, next) = self.list(details.events_path(), account, &filter, page).await?;
         let (heads, bodies): (List<Event>, List<&RawValue>) = (response.json()?, response.json()?);
         let handle = json!([account, since, until, page]).to_string();
         let (mut events, connected) = (Vec::new(), locked(&self.connected).get(account).copied());
@@ -419,15 +417,12 @@ impl Stripe {
             events.push(Listed {
                 key: event.id,
                 event_type: Some(event.event_type),
-                at: match event.created {
-                    Created::V1(second) => order.earlier(second, until),
-                    Created::V2(at) => at.0,
-                },
+                at: event.created.time(),
                 handle: handle.clone(),
                 webhook: Some(webhook(body, details.is_thin, account)?),
             });
         }
-        Ok(Page { events, next: next.map(|next| json!([next, order]).to_string()) })
+        Ok(Page { events, next })
     }
 
     async fn all<T: DeserializeOwned>(&self, path: &str, filter: &[(String, String)]) -> Result<Vec<T>, ApiError> {
