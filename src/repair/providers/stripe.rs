@@ -403,6 +403,10 @@ impl Stripe {
         }
         let (response, next) = self.list(details.events_path(), account, &filter, page).await?;
         let (heads, bodies): (List<Event>, List<&RawValue>) = (response.json()?, response.json()?);
+        if account.is_empty() && page.is_none() && !heads.data.is_empty() {
+            // The account's version may have been upgraded.
+            locked(&self.versions).remove(&endpoint.id);
+        }
         let handle = json!([account, since, until, page]).to_string();
         let (mut events, connected) = (Vec::new(), locked(&self.connected).get(account).copied());
         for (event, body) in heads.data.into_iter().zip(bodies.data) {
