@@ -8,6 +8,7 @@ mod default_file;
 mod forwards;
 mod providers;
 mod refusals;
+mod repair;
 mod secrets;
 mod slips;
 

@@ -50,6 +50,7 @@ mod quarantine;
 mod receive;
 mod record;
 mod reload;
+mod repair;
 mod replay;
 mod replays;
 mod replicated;

@@ -1,0 +1,3 @@
+//! Getting back the events that never arrived, against fakes of the providers.
+
+mod stripe;
