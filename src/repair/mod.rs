@@ -4,10 +4,12 @@
 pub(crate) mod api;
 pub(crate) mod client;
 mod jwt;
+pub(crate) mod endpoint;
 mod open;
 pub(crate) mod providers;
 mod relist;
 mod rules;
+pub(crate) mod state;
 mod timestamp;
 
 pub(crate) use open::open;
