@@ -41,6 +41,11 @@ impl Program {
         }
         remarks.extend(self.provided.variables.unused(&config.database));
         refuse_file_as_folder(&config)?;
+        for source in config.sources.values().filter(|source| source.repair.is_some()) {
+            let resolver = Resolver::of_operators(&config.outbound.allow, self.names.clone());
+            crate::repair::open(source, &config, resolver)
+                .map_err(|why| Error::contradiction(format!("`source.{}`: {why}", source.name)))?;
+        }
         let handlers = self.all_handlers(&config, &mut remarks)?;
         remarks.extend(order_in_local_log(&config, &handlers));
         remarks.sort_by_key(|problem| std::cmp::Reverse(problem.severity));

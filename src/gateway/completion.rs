@@ -20,6 +20,7 @@ use crate::in_force::{self, FileSettings};
 use crate::maintenance::key_rotation::{self, Unusable};
 use crate::receive::pairing_handshake::Pairing;
 use crate::receive::write::Writer;
+use crate::repair::scheduler;
 use crate::startup::Stage;
 use crate::store::configuration;
 
@@ -182,6 +183,8 @@ impl Completion {
         self.open_payloads().await?;
         self.declare(own.lock().await.file()).await?;
         self.judge().await?;
+        let enrolled = query(&pools.operator, async |conn| scheduler::enrol(conn, &self.process.config, None).await);
+        enrolled.await.map_err(Error::database("the sources' repair can't be scheduled"))?;
         if let Some((writer, pairing)) = &self.ingest {
             writer.catch_up().await.map_err(Error::database("the database can't be reached"))?;
             pairing.refresh().await.map_err(Error::database("the database can't be reached"))?;

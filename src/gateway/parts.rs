@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use futures_util::FutureExt;
 use tokio::sync::Mutex;
 
 use super::completion::Completion;
@@ -28,6 +29,7 @@ use crate::receive::endpoints::Endpoints;
 use crate::receive::keys::TestServer;
 use crate::receive::readiness::Recording;
 use crate::registry::RoutingTable;
+use crate::repair::scheduler::Scheduler;
 use crate::sealing::DataKeys;
 use crate::startup::Startup;
 use crate::store::breakers;
@@ -52,6 +54,8 @@ pub(super) struct ProcessState {
     pub(super) api_settings: Arc<ArcSwap<admin::Settings>>,
     /// The sources' webhook endpoints. A reload replaces them. Used only if this process has the ingest role.
     pub(super) endpoints: Arc<Endpoints>,
+    /// Gets back the missed events of the sources that this process receives.
+    pub(super) repair: Arc<Scheduler>,
     /// The OpenTelemetry tracer, or `None` if tracing is disabled.
     pub(super) tracer: Option<Tracer>,
     pub(super) startup: Startup,
@@ -89,6 +93,7 @@ pub(super) async fn start(
     let api_settings = Arc::new(ArcSwap::from_pointee(admin::Settings::of(&config)));
     let endpoints = Arc::new(Endpoints::new(&config));
     let resolver = Resolver::of_operators(&config.outbound.allow, program.names.clone());
+    let repair = Arc::new(Scheduler::new(pools.operator.clone(), &config, &resolver));
     let tls = || destination::Dialer::new(resolver.clone()).tls(config.traces.standard.tls.as_ref());
     let tracer = Tracer::new(&config.traces, resolver.clone(), tls).map(|(tracer, sending)| {
         running.at_once(sending);
@@ -105,6 +110,7 @@ pub(super) async fn start(
         archive,
         api_settings,
         endpoints,
+        repair,
         tracer,
         startup,
     });
@@ -142,6 +148,9 @@ pub(super) async fn start(
     let reload = Arc::new(Reload { program, config, process: Arc::clone(&process), worker });
     running.reload = Some(Arc::clone(&reload));
     running.background(maintenance::incidents::watch(process.pools.operator.clone(), ingest_state.receiving.clone()));
+    let repairing = Arc::clone(&process.repair).run(ingest_state.receiving.clone());
+    let repairing = running.stop_ingest.clone().run_until_cancelled_owned(repairing);
+    running.background(repairing.map(drop));
     let operator = match runs(ProcessRole::Operator) {
         true => operator_role::start(&process, &mut running, listeners.operator, ingest_state, reload)?,
         false => None,

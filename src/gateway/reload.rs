@@ -21,6 +21,8 @@ use crate::deliver::Worker;
 use crate::handler::Handler;
 use crate::in_force::report::{self, Notice};
 use crate::in_force::{self, FileSettings};
+use crate::outbound::Resolver;
+use crate::repair::scheduler;
 use crate::store::audit::audit;
 use crate::store::{configuration, workers};
 use crate::{Error, admin};
@@ -128,7 +130,7 @@ impl Reload {
 
     /// Registers the new configuration in the database.
     ///
-    /// Transaction: the sources and handlers, their breakers, the worker's row and the audit entry commit together.
+    /// Transaction: the sources and handlers, their breakers and repair, the worker's row and the audit entry commit together.
     async fn declare(
         &self,
         (before, config): (&Settings, &Settings),
@@ -145,6 +147,7 @@ impl Reload {
         let kept: BTreeSet<&str> = config.sources.keys().map(|name| name.as_str()).collect();
         removed.retain(|name| !kept.contains(name.as_str()));
         configuration::give_up(&mut tx, &removed).await?;
+        scheduler::enrol(&mut tx, config, Some((before, &changes.sources))).await?;
         if let Some(worker) = &self.worker {
             forget_former_breakers(&mut tx, before, handlers).await?;
             let names = handlers.iter().map(|handler| handler.name.to_string()).collect();
@@ -166,6 +169,8 @@ impl Reload {
             worker.wake.notify_local();
         }
         self.process.endpoints.replace(config, &changes.sources);
+        let resolver = Resolver::of_operators(&config.outbound.allow, self.program.names.clone());
+        self.process.repair.follow(config, &resolver, &changes.sources);
         self.process.api_settings.store(Arc::new(admin::Settings::of(config)));
     }
 }

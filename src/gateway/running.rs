@@ -277,7 +277,14 @@ impl Running {
                 tracing::debug!(%error, "process.leave_failed: its row stops counting in a few seconds");
             }
         };
-        tokio::join!(as_worker, as_process);
+        let as_repairer = async {
+            if let Some(reload) = reload
+                && let Err(error) = with_timeout(within, reload.process.repair.leave()).await
+            {
+                tracing::debug!(%error, "repair.leave_failed: its leases end in a few seconds");
+            }
+        };
+        tokio::join!(as_worker, as_process, as_repairer);
         self.database.close(self.grace).await;
     }
 }

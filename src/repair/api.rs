@@ -57,6 +57,11 @@ pub(crate) trait ProviderApi: Send + Sync {
         Box::pin(async { Ok(Vec::new()) })
     }
 
+    /// How long a resend would have to wait for its turn.
+    fn resend_wait(&self) -> Duration {
+        Duration::ZERO
+    }
+
     /// Asks the provider to send the webhook again.
     fn resend<'a>(&'a self, _: &'a Endpoint, _: &'a Listed) -> Answer<'a, Outcome<()>> {
         Box::pin(async { Ok(Outcome::Never("the provider can't send an event again".into())) })

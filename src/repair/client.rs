@@ -77,6 +77,10 @@ impl Client {
         turn(&self.0.resends).await
     }
 
+    pub(super) fn resend_wait(&self) -> Duration {
+        locked(&self.0.resends).wait(Instant::now())
+    }
+
     pub(crate) fn get(&self, target: impl AsRef<str>) -> Request<'_> {
         self.request(Method::GET, target)
     }

@@ -1,6 +1,8 @@
 //! Decides which of a provider's endpoints are a source's, what is wrong with them, and which events were meant for
 //! them. This module does no I/O.
 
+use std::collections::HashSet;
+
 use chrono::{DateTime, TimeDelta, Utc};
 use reqwest::Url;
 use serde::{Deserialize, Serialize};
@@ -48,13 +50,16 @@ impl SourceUrl {
 
     /// Says where another URL leads, without its path, which may hold a key.
     fn other(&self, url: &str) -> String {
-        let origin = |url: &str| Url::parse(url).ok().map(|url| url.origin().ascii_serialization());
         match (origin(url), self.base.as_deref().map(origin)) {
             (Some(other), Some(own)) if own.as_ref() != Some(&other) => other,
             (Some(other), _) => format!("another path of {other}"),
             (None, _) => "another URL".to_owned(),
         }
     }
+}
+
+fn origin(url: &str) -> Option<String> {
+    Url::parse(url).ok().map(|url| url.origin().ascii_serialization())
 }
 
 /// The pattern of a source's URL that has parts like `{key}`, which is how GitLab hides secrets:
@@ -135,8 +140,10 @@ pub(super) fn choose(all: Vec<Endpoint>, named: Option<&str>, url: &SourceUrl, k
     if let Some(id) = named {
         return all.into_iter().filter(|endpoint| endpoint.id == id).collect();
     }
-    // The same path on another host is another deployment's.
-    let has_url = |endpoint: &Endpoint| url.base.is_some() && url.matches(&endpoint.url);
+    // Without a `public_url`, nothing tells this deployment from another that has the same path.
+    let matching = all.iter().filter(|endpoint| url.matches(&endpoint.url));
+    let origins: HashSet<_> = matching.map(|endpoint| origin(&endpoint.url)).collect();
+    let has_url = |endpoint: &Endpoint| url.matches(&endpoint.url) && (url.base.is_some() || origins.len() == 1);
     let is_known = |endpoint: &Endpoint| known.iter().any(|known| known.id == endpoint.id);
     let is_replaced = all.iter().any(|endpoint| has_url(endpoint) && !is_known(endpoint));
     all.into_iter().filter(|endpoint| has_url(endpoint) || (is_known(endpoint) && !is_replaced)).collect()
@@ -152,9 +159,10 @@ pub(super) fn absence(named: Option<&str>, url: &SourceUrl, known: &[Remembered]
             let key = if source.url_key.is_some() { "/***" } else { "" };
             (format!("the provider has no endpoint with the URL {base}/in/{}{key}", source.name), create)
         }
-        (None, None, None) => {
-            ("the source's URL is not known".to_owned(), "set `server.public_url`, or `repair.endpoint`")
-        }
+        (None, None, None) => (
+            "the source's URL is not known, and no single endpoint has its path".to_owned(),
+            "set `server.public_url`, or `repair.endpoint`",
+        ),
     };
     EndpointProblem { kind: ProblemKind::Gone, text, advice: advice.to_owned() }
 }

@@ -1,15 +1,26 @@
 //! Gets back the events that never arrived: compares a provider's list of events with the receipts, and has the
 //! missing ones sent again, or fetches them.
+//!
+//! Each step calls the next: `scheduler` → `turn` → `compare` and `recover`, which learn the endpoints from `survey`. Their
+//! decisions are in `window`, `ways` and `endpoint`.
 
 pub(crate) mod api;
 pub(crate) mod client;
-mod jwt;
+mod compare;
 pub(crate) mod endpoint;
+mod jwt;
 mod open;
 pub(crate) mod providers;
+mod recover;
 mod relist;
 mod rules;
+pub(crate) mod scheduler;
+mod sql;
 pub(crate) mod state;
+mod survey;
 mod timestamp;
+mod turn;
+mod ways;
+mod window;
 
 pub(crate) use open::open;

@@ -1,5 +1,7 @@
 //! Makes the client for a source's provider, within the provider's rate limits.
 
+use std::time::Duration;
+
 use reqwest::Url;
 
 use super::api::{
@@ -8,7 +10,7 @@ use super::api::{
 };
 use super::client::Client;
 use super::providers::KINDS;
-use crate::config::{Settings, SourceSettings};
+use crate::config::{RepairMethod, Settings, SourceSettings};
 use crate::destination::Dialer;
 use crate::outbound::{Controller, Resolver, judge};
 
@@ -43,6 +45,14 @@ pub(crate) fn open(
     let client = Client::new(url, repair.connection(), &Dialer::new(resolver))?;
     let api = (kind.open)(repair, client.clone());
     let mut abilities = api.abilities();
+    let lacks = match repair.method {
+        RepairMethod::Resend if abilities.resends.is_none() => Some("send an event again"),
+        RepairMethod::Fetch if !abilities.fetches => Some("give an event as it was sent"),
+        _ => None,
+    };
+    if let Some(lacks) = lacks {
+        return Err(format!("the API of `{provider}` does not {lacks}: remove `repair.method`"));
+    }
     if let Some(rate) = repair.rate {
         abilities.reads = rate;
         abilities.resends = abilities.resends.map(|_| rate);
@@ -77,6 +87,10 @@ impl ProviderApi for Paced {
 
     fn pauses<'a>(&'a self, listing: Listing<'a>) -> Answer<'a, Vec<Pause>> {
         self.api.pauses(listing)
+    }
+
+    fn resend_wait(&self) -> Duration {
+        self.client.resend_wait()
     }
 
     fn resend<'a>(&'a self, endpoint: &'a Endpoint, event: &'a Listed) -> Answer<'a, Outcome<()>> {

@@ -38,6 +38,8 @@ states! {
         Elsewhere = "elsewhere",
         /// It does not subscribe to events that a handler waits for.
         LacksEvents = "lacks_events",
+        /// Something particular to the provider, such as an API version that differs.
+        Remark = "remark",
     }
 }
 

@@ -18,21 +18,26 @@ pub(super) struct Pace {
 }
 
 impl Pace {
-    /// Takes the next turn, and returns how long to wait for it. If that is longer than `longest`, the turn stays free
-    /// and the wait is the error.
-    pub(super) fn take(&mut self, now: Instant, longest: Duration) -> Result<Duration, Duration> {
-        let Some(rate) = self.rate else { return Ok(Duration::ZERO) };
+    /// How long it takes until the next turn.
+    pub(super) fn wait(&mut self, now: Instant) -> Duration {
+        let Some(rate) = self.rate else { return Duration::ZERO };
         // The provider counts by the time of arrival, which varies.
         let period = rate.per + rate.per / 50;
         while self.turns.front().is_some_and(|turn| *turn + period <= now) {
             self.turns.pop_front();
         }
         let blocking = self.turns.len().checked_sub(rate.jobs.max(1) as usize).and_then(|at| self.turns.get(at));
-        let wait = blocking.map_or(Duration::ZERO, |turn| (*turn + period).saturating_duration_since(now));
+        blocking.map_or(Duration::ZERO, |turn| (*turn + period).saturating_duration_since(now))
+    }
+
+    /// Takes the next turn, and returns how long to wait for it. If that is longer than `longest`, the turn stays free
+    /// and the wait is the error.
+    pub(super) fn take(&mut self, now: Instant, longest: Duration) -> Result<Duration, Duration> {
+        let wait = self.wait(now);
         if wait > longest {
             return Err(wait);
         }
-        self.turns.push_back(now + wait);
+        self.turns.extend(self.rate.map(|_| now + wait));
         Ok(wait)
     }
 

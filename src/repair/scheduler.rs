@@ -1,0 +1,193 @@
+//! Gives each source with `repair` a turn when it is due. All gateways that receive its webhooks compete for the turn, and
+//! one gets it. The schedule is in rows, so one query serves any number of sources.
+
+use std::collections::{BTreeSet, HashMap};
+use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use sqlx::{PgConnection, PgPool};
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
+
+use super::api::ProviderApi;
+use super::endpoint::SourceUrl;
+use super::sql::sources;
+use super::{open, turn};
+use crate::config::{ProcessRole, RepairSettings, Settings, SourceSettings};
+use crate::database::{polled, query};
+use crate::outbound::Resolver;
+use crate::receive::release::Receiving;
+use crate::telemetry::outage;
+
+const POLL: Duration = Duration::from_millis(500);
+/// The most sources that one process works on at once.
+const TURNS: usize = 16;
+/// The longest time for which a crashed gateway keeps its sources. A shorter `worker.lease` applies too.
+const LEASE: Duration = Duration::from_secs(8);
+
+/// A source with `repair`, as this process's file has it.
+pub(super) struct Target {
+    pub(super) source: SourceSettings,
+    pub(super) repair: RepairSettings,
+    pub(super) url: SourceUrl,
+    /// Cancelled when a reload changes or removes the source.
+    pub(super) replaced: CancellationToken,
+    settings: Arc<Settings>,
+    resolver: Resolver,
+    api: OnceLock<Result<Box<dyn ProviderApi>, String>>,
+}
+
+impl Target {
+    /// It outlives the turns, because it holds the rate and temporary tokens.
+    pub(super) fn api(&self) -> Result<&dyn ProviderApi, String> {
+        match self.api.get_or_init(|| open(&self.source, &self.settings, self.resolver.clone())) {
+            Ok(api) => Ok(api.as_ref()),
+            Err(why) => Err(why.clone()),
+        }
+    }
+}
+
+/// What every turn uses.
+pub(super) struct Tools {
+    pub(super) pool: PgPool,
+    pub(super) receiving: Receiving,
+    pub(super) lease: Duration,
+}
+
+/// This process's part in repair.
+pub(crate) struct Scheduler {
+    id: Uuid,
+    pool: PgPool,
+    lease: Duration,
+    targets: ArcSwap<HashMap<String, Arc<Target>>>,
+    has_claimed: AtomicBool,
+}
+
+impl fmt::Debug for Scheduler {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Scheduler").field("id", &self.id).finish_non_exhaustive()
+    }
+}
+
+/// The sources that a process with these settings receives, or would if they were enabled.
+fn received(settings: &Settings) -> impl Iterator<Item = &SourceSettings> {
+    let receives = settings.server.roles.contains(&ProcessRole::Ingest);
+    settings.sources.values().filter(move |_| receives)
+}
+
+fn repair_of(source: &SourceSettings) -> Option<&RepairSettings> {
+    source.repair.as_ref().filter(|_| source.enabled)
+}
+
+/// Turns repair on and off as `settings` say, and asks for a comparison of each source that has it. A reload passes the
+/// settings before and the sources that it changes, and only these are compared.
+pub(crate) async fn enrol(
+    conn: &mut PgConnection,
+    settings: &Settings,
+    reload: Option<(&Settings, &BTreeSet<String>)>,
+) -> sqlx::Result<()> {
+    let (mut on, mut off) = (Vec::new(), Vec::new());
+    for source in received(settings) {
+        let name = source.name.as_str();
+        if reload.is_none_or(|(_, changed)| changed.contains(name)) {
+            if repair_of(source).is_some() { on.push(name) } else { off.push(name) }
+        }
+    }
+    if let Some((before, _)) = reload {
+        off.extend(
+            received(before).map(|source| source.name.as_str()).filter(|name| !settings.sources.contains_key(*name)),
+        );
+    }
+    if !off.is_empty() {
+        sources::withdraw(conn, &off).await?;
+    }
+    if !on.is_empty() {
+        sources::enrol(conn, &on, reload.is_some()).await?;
+    }
+    Ok(())
+}
+
+impl Scheduler {
+    pub(crate) fn new(pool: PgPool, settings: &Settings, resolver: &Resolver) -> Self {
+        let (id, lease) = (Uuid::now_v7(), LEASE.min(settings.worker.lease));
+        let scheduler = Self { id, pool, lease, targets: ArcSwap::default(), has_claimed: AtomicBool::new(false) };
+        scheduler.follow(settings, resolver, &BTreeSet::new());
+        scheduler
+    }
+
+    /// Takes up the settings of sources that are new or `changed`. Turns with other settings end.
+    pub(crate) fn follow(&self, settings: &Settings, resolver: &Resolver, changed: &BTreeSet<String>) {
+        let (before, mut shared) = (self.targets.load_full(), None);
+        let mut targets = HashMap::new();
+        for source in received(settings) {
+            let (name, Some(repair)) = (source.name.to_string(), repair_of(source)) else { continue };
+            let is_same = |target: &&Arc<Target>| {
+                !changed.contains(&name) && target.settings.outbound.allow == settings.outbound.allow
+            };
+            let target = before.get(&name).filter(is_same).cloned().unwrap_or_else(|| {
+                Arc::new(Target {
+                    source: source.clone(),
+                    repair: repair.clone(),
+                    url: SourceUrl::of(source, &settings.server),
+                    replaced: CancellationToken::new(),
+                    settings: Arc::clone(shared.get_or_insert_with(|| Arc::new(settings.clone()))),
+                    resolver: resolver.clone(),
+                    api: OnceLock::new(),
+                })
+            });
+            targets.insert(name, target);
+        }
+        let targets = Arc::new(targets);
+        self.targets.store(Arc::clone(&targets));
+        for (name, target) in before.iter() {
+            if !targets.get(name).is_some_and(|next| Arc::ptr_eq(next, target)) {
+                target.replaced.cancel();
+            }
+        }
+    }
+
+    /// Runs turns until the future is dropped, which ends them.
+    pub(crate) async fn run(self: Arc<Self>, receiving: Receiving) {
+        let tools = Arc::new(Tools { pool: self.pool.clone(), receiving, lease: self.lease });
+        let mut turns = JoinSet::new();
+        loop {
+            if turns.len() < TURNS && !self.targets.load().is_empty() {
+                outage::noted("repair", &self.begin_turns(&tools, &mut turns).await);
+            }
+            tokio::select! {
+                () = tokio::time::sleep(POLL) => {}
+                Some(ended) = turns.join_next() => {
+                    if let Err(error) = ended {
+                        tracing::error!(%error, "repair.crashed: this is a bug in hookgate; the source gets another turn");
+                    }
+                }
+            }
+        }
+    }
+
+    async fn begin_turns(&self, tools: &Arc<Tools>, turns: &mut JoinSet<()>) -> sqlx::Result<()> {
+        let names: Vec<String> = self.targets.load().keys().cloned().collect();
+        let (lease, free) = ((self.id, self.lease), (TURNS - turns.len()) as i64);
+        self.has_claimed.store(true, Ordering::Relaxed);
+        let claims = polled(query(&self.pool, async |conn| sources::claim(conn, &names, lease, free).await)).await?;
+        for claim in claims {
+            // If a reload has just removed the source, its lease runs out.
+            let Some(target) = self.targets.load().get(&claim.name).cloned() else { continue };
+            let tools = Arc::clone(tools);
+            turns.spawn(async move { turn::run(&tools, &target, &claim).await });
+        }
+        Ok(())
+    }
+
+    /// Frees the sources of a gateway that stops, so that another need not wait for their leases.
+    pub(crate) async fn leave(&self) -> sqlx::Result<()> {
+        if !self.has_claimed.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        query(&self.pool, async |conn| sources::leave(conn, self.id).await).await
+    }
+}

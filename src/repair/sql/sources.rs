@@ -1,0 +1,243 @@
+//! Queries for the table `repair_sources`: when a source is due, who works on it, and what is known of its endpoints.
+
+use std::time::Duration;
+
+use chrono::{DateTime, Utc};
+use sqlx::types::Json;
+use sqlx::{FromRow, PgConnection};
+use uuid::Uuid;
+
+use crate::repair::endpoint::Remembered;
+use crate::repair::state::EndpointProblem;
+use crate::repair::window::before;
+use crate::store::configuration;
+use crate::store::partitions::{self, stamped_at};
+use crate::store::statement::sql;
+
+/// Turns repair on for these sources, and asks for a comparison of each.
+///
+/// After six starts in close succession that found nothing missing, each further one waits twice as long, so that a crash
+/// loop does not use up the provider's allowance. New settings are tried at once.
+pub(in crate::repair) async fn enrol(conn: &mut PgConnection, names: &[&str], is_reload: bool) -> sqlx::Result<()> {
+    let query = "\
+         insert into hookgate.repair_sources as r (source)
+         select id from hookgate.sources where name = any($1) order by id
+             on conflict (source) do update
+            set (is_on, is_started, is_poked, starts, start_at, due_at) = (
+                select true, true, true, starts, start_at, least(r.due_at, start_at)
+                  from (select case when $2 or r.start_at < now() - interval '1 hour' then 0
+                                    when r.start_at > now() then r.starts
+                                    else least(r.starts + 1, 20) end as starts) counted,
+                       lateral (select case when starts <= 6 and ($2 or r.start_at <= now()) then now()
+                                            when r.start_at > now() then r.start_at
+                                            else greatest(now(), r.start_at + make_interval(
+                                                     secs => least(2 ^ (starts - 5), 900))) end as start_at) timed)";
+    sql!(query, names, is_reload).run(conn).await
+}
+
+/// Turns repair off. The sources become due, so that a gateway whose file still has their `repair` turns it on again.
+pub(in crate::repair) async fn withdraw(conn: &mut PgConnection, names: &[&str]) -> sqlx::Result<()> {
+    let query = "\
+         update hookgate.repair_sources r set is_on = false, is_poked = true, due_at = least(r.due_at, now())
+           from hookgate.sources s where s.id = r.source and s.name = any($1) and r.is_on";
+    sql!(query, names).run(conn).await
+}
+
+/// The right to work on a source.
+#[derive(Debug, Clone, FromRow)]
+pub(in crate::repair) struct Claim {
+    pub(in crate::repair) source: i32,
+    pub(in crate::repair) name: String,
+    turn: i64,
+}
+
+/// Leases up to `limit` of these sources that are due. A source stays due during its turn, so that another gateway takes
+/// over when the lease ends. Gateways look for a source's late events only once `repaired_since` is set.
+pub(in crate::repair) async fn claim(
+    conn: &mut PgConnection,
+    names: &[String],
+    (holder, lease): (Uuid, Duration),
+    limit: i64,
+) -> sqlx::Result<Vec<Claim>> {
+    let query = "\
+         with due as materialized (
+             select r.source, s.name from hookgate.repair_sources r join hookgate.sources s on s.id = r.source
+              where r.due_at <= now() and coalesce(greatest(r.leased_until, r.quiet_until) <= now(), true)
+                and s.name = any($1) and s.repaired_since is not null
+              order by r.due_at limit $4 for no key update of r skip locked
+         )
+         update hookgate.repair_sources r
+            set turn = r.turn + 1, holder = $2, leased_until = now() + make_interval(secs => $3), is_on = true,
+                is_poked = false, quiet_until = null
+           from due where r.source = due.source
+         returning r.source, due.name, r.turn";
+    sql!(query, names, holder, lease.as_secs_f64(), limit).all(conn).await
+}
+
+/// Returns `false` if another turn has begun.
+pub(in crate::repair) async fn renew(conn: &mut PgConnection, claim: &Claim, lease: Duration) -> sqlx::Result<bool> {
+    let query = "\
+         update hookgate.repair_sources set leased_until = clock_timestamp() + make_interval(secs => $3)
+          where source = $1 and turn = $2 and holder is not null";
+    Ok(sql!(query, claim.source, claim.turn, lease.as_secs_f64()).affected(conn).await? == 1)
+}
+
+/// A source's row, as its turn needs it.
+#[derive(Debug, Clone, Copy, FromRow)]
+pub(in crate::repair) struct Standing {
+    pub(in crate::repair) now: DateTime<Utc>,
+    pub(in crate::repair) enrolled_at: DateTime<Utc>,
+    pub(in crate::repair) compared_to: Option<DateTime<Utc>>,
+    pub(in crate::repair) failures: i32,
+    pub(in crate::repair) is_comparison_due: bool,
+    pub(in crate::repair) is_start_due: bool,
+}
+
+/// Locks the source's row, unless another turn has begun. Nobody can begin one until the transaction ends.
+pub(in crate::repair) async fn lock(conn: &mut PgConnection, claim: &Claim) -> sqlx::Result<Option<Standing>> {
+    let query = "\
+         select now(), enrolled_at, compared_to, failures, compare_at <= now() as is_comparison_due,
+                is_started and start_at <= now() as is_start_due
+           from hookgate.repair_sources where source = $1 and turn = $2 and holder is not null for no key update";
+    sql!(query, claim.source, claim.turn).optional(conn).await
+}
+
+/// Ends a turn that went well. The next is due with the next comparison, or after `wait`.
+pub(in crate::repair) async fn rest(
+    conn: &mut PgConnection,
+    claim: &Claim,
+    wait: Option<Duration>,
+) -> sqlx::Result<bool> {
+    let query = "\
+         update hookgate.repair_sources r
+            set holder = null, leased_until = null, failure = null, failing_since = null, failures = 0,
+                due_at = least(r.compare_at, case when r.is_started then r.start_at end,
+                               case when r.is_poked then now() end, now() + make_interval(secs => $3))
+           from hookgate.repair_sources was where was.source = r.source and r.source = $1 and r.turn = $2
+         returning was.failure is not null";
+    let wait = wait.map(|wait| wait.as_secs_f64());
+    Ok(sql!(query, claim.source, claim.turn, wait).optional_value(conn).await?.unwrap_or(false))
+}
+
+/// Ends a turn that failed. The next is due after `wait`. Not even a command or a start gets one within `quiet`.
+pub(in crate::repair) async fn fail(
+    conn: &mut PgConnection,
+    claim: &Claim,
+    failure: &str,
+    wait: Duration,
+    quiet: Option<Duration>,
+) -> sqlx::Result<()> {
+    let query = "\
+         update hookgate.repair_sources
+            set holder = null, leased_until = null, failure = $3, failing_since = coalesce(failing_since, now()),
+                failures = least(failures + 1, 1000), quiet_until = now() + make_interval(secs => $5),
+                due_at = least(case when is_started and start_at > now() then start_at end,
+                               case when is_poked then now() end, now() + make_interval(secs => $4))
+          where source = $1 and turn = $2";
+    let quiet = quiet.map(|quiet| quiet.as_secs_f64());
+    sql!(query, claim.source, claim.turn, failure, wait.as_secs_f64(), quiet).run(conn).await
+}
+
+/// Ends a turn that was interrupted, so that the source is free and due.
+pub(in crate::repair) async fn release(conn: &mut PgConnection, claim: &Claim) -> sqlx::Result<()> {
+    let query = "update hookgate.repair_sources set holder = null, leased_until = null where source = $1 and turn = $2";
+    sql!(query, claim.source, claim.turn).run(conn).await
+}
+
+/// Ends all turns of a gateway that stops.
+pub(in crate::repair) async fn leave(conn: &mut PgConnection, holder: Uuid) -> sqlx::Result<()> {
+    sql!("update hookgate.repair_sources set holder = null, leased_until = null where holder = $1", holder)
+        .run(conn)
+        .await
+}
+
+/// Notes that the work has got past the place at which it failed. With `is_over`, the failure is no longer reported.
+pub(in crate::repair) async fn got_on(conn: &mut PgConnection, source: i32, is_over: bool) -> sqlx::Result<()> {
+    let query = "\
+         update hookgate.repair_sources
+            set failures = 0, failure = case when not $2 then failure end,
+                failing_since = case when not $2 then failing_since end
+          where source = $1 and failure is not null";
+    sql!(query, source, is_over).run(conn).await
+}
+
+/// Sets the time of the next regular comparison. `serves_start` says that this one is what a start asked for.
+pub(in crate::repair) async fn schedule(
+    conn: &mut PgConnection,
+    source: i32,
+    after: Duration,
+    serves_start: bool,
+) -> sqlx::Result<()> {
+    let query = "\
+         update hookgate.repair_sources
+            set compare_at = now() + make_interval(secs => $2), is_started = is_started and not $3
+          where source = $1";
+    sql!(query, source, after.as_secs_f64(), serves_start).run(conn).await
+}
+
+/// Notes that a comparison has read all lists. The time that it `took` does not count towards the next one's interval.
+pub(in crate::repair) async fn compared(conn: &mut PgConnection, source: i32, took: Duration) -> sqlx::Result<()> {
+    let query = "\
+         update hookgate.repair_sources set compared_at = now(), compare_at = compare_at + make_interval(secs => $2)
+          where source = $1";
+    sql!(query, source, took.as_secs_f64()).run(conn).await
+}
+
+pub(in crate::repair) async fn count_recovered(conn: &mut PgConnection, source: i32, events: i64) -> sqlx::Result<()> {
+    let query = "\
+         update hookgate.repair_sources set recovered = recovered + $2, recovered_at = now(), starts = 0
+          where source = $1";
+    sql!(query, source, events).run(conn).await
+}
+
+/// The source's endpoints and their problems, as they were last seen.
+pub(in crate::repair) async fn endpoints(
+    conn: &mut PgConnection,
+    source: i32,
+) -> sqlx::Result<(Vec<Remembered>, Vec<EndpointProblem>)> {
+    let query = "select endpoints, problems from hookgate.repair_sources where source = $1";
+    let (Json(endpoints), Json(problems)) = sql!(query, source).one(conn).await?;
+    Ok((endpoints, problems))
+}
+
+pub(in crate::repair) async fn set_endpoints(
+    conn: &mut PgConnection,
+    source: i32,
+    endpoints: &[Remembered],
+    problems: &[EndpointProblem],
+) -> sqlx::Result<()> {
+    let query = "update hookgate.repair_sources set endpoints = $2, problems = $3 where source = $1";
+    sql!(query, source, Json(endpoints), Json(problems)).run(conn).await
+}
+
+/// The event patterns of the source's handlers.
+pub(in crate::repair) async fn handled(conn: &mut PgConnection, source: i32) -> sqlx::Result<Vec<String>> {
+    let query = "\
+         select distinct unnest(u.patterns) from hookgate.subscriptions u join hookgate.handlers h on h.id = u.handler
+          where u.source = $1 and u.active and h.retired_at is null order by 1";
+    sql!(query, source).values(conn).await
+}
+
+/// When the source was created. For one that is older than the column, the oldest of its receipts stands in. Their keys are
+/// hashes, so the first of them are a fair sample.
+pub(in crate::repair) async fn created_at(conn: &mut PgConnection, source: i32) -> sqlx::Result<DateTime<Utc>> {
+    if let Some(known) = sql!("select created_at from hookgate.sources where id = $1", source).value(conn).await? {
+        return Ok(known);
+    }
+    let query = "\
+         select delivery from (select delivery from hookgate.receipts where source = $1 order by key limit 20000) sample
+          order by delivery limit 1";
+    let oldest: Option<Uuid> = sql!(query, source).optional_value(conn).await?;
+    let query = "\
+         update hookgate.sources s set created_at = least($2, r.enrolled_at)
+           from hookgate.repair_sources r where r.source = s.id and s.id = $1
+         returning s.created_at";
+    sql!(query, source, oldest.and_then(stamped_at)).value(conn).await
+}
+
+/// Since when all receipts are kept. The retention in force does not tell alone, because it may have been shorter.
+pub(in crate::repair) async fn receipts_from(conn: &mut PgConnection) -> sqlx::Result<DateTime<Utc>> {
+    let retention = configuration::limits(conn).await?.retention().receipts;
+    let purged: Uuid = sql!("select kept_from from hookgate.guard_horizon").value(conn).await?;
+    Ok(before(partitions::now(conn).await?, retention).max(stamped_at(purged).unwrap_or_default()))
+}
