@@ -264,22 +264,23 @@ impl ProviderApi for Stripe {
     /// A list is named by its connected account. The key's own has no name.
     fn lists<'a>(&'a self, endpoint: &'a Endpoint) -> Answer<'a, Vec<String>> {
         Box::pin(async move {
-            let (details, named) = (Details::of(endpoint), &self.repair.accounts);
+            let details = Details::of(endpoint);
             let mut lists = BTreeSet::from_iter(details.of_self.then(String::new));
-            if details.of_accounts && named.iter().all(|account| account == "*") {
-                let accounts: Vec<Account> = self.all("/v1/accounts", &[]).await?;
-                lists.extend(accounts.iter().map(|account| account.id.clone()));
-                let connected = accounts.into_iter().filter_map(|account| Some((account.id, account.created?.time())));
-                *locked(&self.connected) = connected.collect();
-            } else if details.of_accounts {
-                lists.extend(named.iter().cloned());
+            if details.of_accounts {
+                lists.extend(self.accounts().await?);
             }
             Ok(lists.into_iter().collect())
         })
     }
 
     fn page<'a>(&'a self, listing: Listing<'a>) -> Answer<'a, Page> {
-        Box::pin(self.events(listing))
+        Box::pin(async move {
+            // Another gateway may have begun the comparison.
+            if !listing.list.is_empty() && locked(&self.connected).is_empty() {
+                self.accounts().await?;
+            }
+            self.events(listing).await
+        })
     }
 
     fn resend<'a>(&'a self, endpoint: &'a Endpoint, event: &'a Listed) -> Answer<'a, Outcome<()>> {
@@ -320,7 +321,8 @@ impl ProviderApi for Stripe {
             if let Some(webhook) = locked(&self.read_ahead).remove(&event.key) {
                 return Ok(Outcome::Done(webhook));
             }
-            let details = Details::of(endpoint);
+            // The event may have been listed for another endpoint, which is gone.
+            let details = Details { is_thin: event.event_type.as_deref().is_some_and(is_thin), ..Details::default() };
             let path = format!("{}/{}", details.events_path(), encoded(&event.key));
             match self.send(|| self.request(Method::GET, &path, &account)).await {
                 Ok(response) => webhook(response.json()?, details.is_thin, &account).map(Outcome::Done),
@@ -390,6 +392,16 @@ impl Stripe {
         };
         self.has_v2.store(true, Relaxed);
         objects.iter().filter(|it| it["webhook_endpoint"].is_object()).map(|it| endpoint(it, true)).collect()
+    }
+
+    /// The connected accounts to compare. Named ones need no request, and no permission.
+    async fn accounts(&self) -> Result<Vec<String>, ApiError> {
+        if self.repair.accounts.iter().any(|account| account != "*") {
+            return Ok(self.repair.accounts.clone());
+        }
+        let all: Vec<Account> = self.all("/v1/accounts", &[]).await?;
+        *locked(&self.connected) = all.iter().filter_map(|it| Some((it.id.clone(), it.created?.time()))).collect();
+        Ok(all.into_iter().map(|account| account.id).collect())
     }
 
     async fn events(&self, listing: Listing<'_>) -> Result<Page, ApiError> {
