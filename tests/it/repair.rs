@@ -1,3 +1,4 @@
 //! Getting back the events that never arrived, against fakes of the providers.
 
+mod github;
 mod stripe;

@@ -114,7 +114,7 @@ impl ApiError {
             403 => (ErrorKind::Forbidden, "give the credentials of `repair` the permission"),
             404 | 410 => (ErrorKind::NotFound, "check the options of `repair`, and what its credentials may see"),
             408 | 500.. => (ErrorKind::Unavailable, "if this goes on, see the provider's status page"),
-            300..400 => (ErrorKind::Refused, "the redirect is not followed: correct `repair.api_url`"),
+            300..=399 => (ErrorKind::Refused, "the redirect is not followed: correct `repair.api_url`"),
             _ => (ErrorKind::Refused, ""),
         };
         let colon = if said.is_empty() { "" } else { ": " };

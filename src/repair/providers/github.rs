@@ -204,10 +204,15 @@ impl ProviderApi for GitHub {
 
     fn resend<'a>(&'a self, endpoint: &'a Endpoint, event: &'a Listed) -> Answer<'a, Outcome<()>> {
         Box::pin(async move {
-            let path = format!("{}/deliveries/{}/attempts", self.path(endpoint), encoded(&event.handle));
+            let path = format!("{}/deliveries/{}", self.path(endpoint), encoded(&event.handle));
             // A second redelivery is only a duplicate.
-            match self.send(self.client.post(&path).repeatable()).await {
+            match self.send(self.client.post(format!("{path}/attempts")).repeatable()).await {
                 Ok(_) => Ok(Outcome::Done(())),
+                // A classic token without the scope gets 404 instead of 403.
+                Err(error) if error.kind() == ErrorKind::NotFound => match self.get(&path).await {
+                    Ok(_) => Err(ApiError::new(ErrorKind::Forbidden, error.to_string())),
+                    Err(error) => self.outcome(endpoint, error).await,
+                },
                 Err(error) => self.outcome(endpoint, error).await,
             }
         })
@@ -293,7 +298,9 @@ impl GitHub {
                 self.get(&format!("{}/deliveries?per_page=1", self.path(hook))).await?;
                 Ok(Outcome::Never(error.advise("").to_string()))
             }
-            Some(400 | 422) => Ok(Outcome::Never(error.to_string())),
+            Some(400) => Ok(Outcome::Never(error.to_string())),
+            // It may mean that the API "has been spammed".
+            Some(422) => Ok(Outcome::Later(error.to_string())),
             _ => Err(error),
         }
     }
