@@ -1,4 +1,5 @@
 //! Getting back the events that never arrived, against fakes of the providers.
 
 mod github;
+mod passes;
 mod stripe;

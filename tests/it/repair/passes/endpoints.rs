@@ -1,0 +1,49 @@
+//! What a comparison notices of the endpoint, and which events it takes to be meant for it.
+
+use super::{FAST, Scene, ago, handler};
+use crate::support::providers::github::GitHub;
+use crate::support::providers::stripe::Stripe;
+use crate::support::providers::{Emit, Fake};
+use crate::support::rows::count;
+use crate::support::work::execute;
+
+const KINDS: &str = "select problem ->> 'kind' from hookgate.repair_sources, jsonb_array_elements(problems) problem";
+
+#[tokio::test]
+async fn an_endpoint_that_points_elsewhere_or_is_disabled_is_sent_nothing() {
+    let scene = Scene::<GitHub>::new().await;
+    let _gateway = scene.started(FAST).await;
+    let missed = [scene.fake.miss(Emit::default().at(ago(60)))];
+    scene.fake.move_endpoint();
+    scene.fake.disable_endpoint();
+    scene.compare().await;
+    scene.has_handled(&missed).await;
+    assert_eq!(scene.requests("POST", "/attempts"), 0);
+    assert_eq!(scene.texts(KINDS).await, ["disabled", "elsewhere"]);
+    scene.compare().await;
+    assert_eq!(count(&scene.pool, "hookgate.repair_gaps where reason like '%was disabled%'").await, 1);
+
+    scene.fake.with(|_, world| world.hook.exists = false);
+    assert_eq!(scene.command(false).await, "failed");
+    assert_eq!(scene.texts(KINDS).await, ["gone"]);
+}
+
+#[tokio::test]
+async fn a_type_that_the_endpoint_takes_up_is_not_invented_for_the_time_before() {
+    let [taken, added] = Stripe::TYPES;
+    let scene = Scene::<Stripe>::new().await;
+    scene.fake.subscribe(&[taken]);
+    scene.fake.miss(Emit::of(added).at(ago(600)));
+    let _gateway = scene.fake.gateway(&scene.database, FAST, vec![handler(&[taken, added])]).await;
+    scene.rested().await;
+    assert_eq!(scene.texts(KINDS).await, ["lacks_events"]);
+
+    let earlier = "update hookgate.repair_sources
+                      set endpoints = jsonb_set(endpoints, '{0,seen_at}', to_jsonb(now() - interval '5 minutes'))";
+    execute(&scene.pool, earlier).await;
+    scene.fake.subscribe(&[taken, added]);
+    let missed = [scene.fake.miss(Emit::of(added).at(ago(60)))];
+    assert_eq!(scene.command(false).await, "done");
+    scene.has_handled(&missed).await;
+    assert_eq!(scene.texts(KINDS).await, [""; 0]);
+}

@@ -1,0 +1,90 @@
+//! The provider's API fails, and no event is lost for that.
+
+use tracing::Level;
+
+use super::{FAST, Scene, ids};
+use crate::support::log::Log;
+use crate::support::providers::github::GitHub;
+use crate::support::providers::stripe::Stripe;
+use crate::support::providers::{Fake, Fault};
+use crate::support::rows::{count, tables_with};
+use crate::support::work::execute;
+
+const FAILING: &str = "hookgate.repair_sources where failure is not null and holder is null";
+
+#[tokio::test]
+async fn faults_between_pages_cost_neither_an_event_nor_the_order() {
+    let scene = Scene::<Stripe>::new().await;
+    scene.fake.with(|_, world| world.longest_page = 3);
+    let missed = scene.miss(18);
+    let faults = [(Fault::status(403), 1), (Fault::status(429).retry_after(0), 3), (Fault::status(503), 6)];
+    for (fault, spared) in faults {
+        scene.fake.fail(fault.on("/v1/events").after(spared));
+    }
+    let _gateway = scene.gateway(FAST).await;
+    scene.has_handled(&missed).await;
+    assert_eq!(scene.texts("select provider_id from hookgate.deliveries order by id").await, ids(&missed));
+    assert_eq!(scene.requests("GET", "/v1/events"), 6 + 3, "only the pages that failed are read again");
+    scene.rested().await;
+}
+
+#[tokio::test]
+async fn the_wait_that_a_provider_asks_for_outlasts_a_restart() {
+    let scene = Scene::<GitHub>::new().await;
+    let missed = scene.miss(1);
+    scene.fake.fail(Fault::status(429).retry_after(600).on("/deliveries"));
+    let gateway = scene.gateway(FAST).await;
+    scene.until("hookgate.repair_sources where quiet_until > now() + interval '5 minutes'", 1).await;
+    gateway.shutdown().await;
+    let asked = scene.fake.requests().len();
+
+    let _gateway = scene.gateway(FAST).await;
+    scene.fake.emit(Default::default()).await;
+    scene.until("handled", 1).await;
+    assert_eq!(count(&scene.pool, "hookgate.repair_sources where turn = 1").await, 1);
+    assert_eq!(scene.fake.requests().len(), asked);
+    execute(&scene.pool, "update hookgate.repair_sources set quiet_until = now()").await;
+    scene.until(&format!("handled where id = '{}'", missed[0].id), 1).await;
+}
+
+#[tokio::test]
+async fn an_expired_token_is_reported_without_being_shown_and_holds_the_cursor() {
+    let log = Log::default();
+    let _listening = log.listen(Level::DEBUG);
+    let scene = Scene::<GitHub>::new().await;
+    let _gateway = scene.started(FAST).await;
+    let cursor = "select compared_to::text from hookgate.repair_sources";
+    let before = scene.texts(cursor).await;
+    scene.fake.expire_token();
+    let missed = scene.miss(2);
+    assert_eq!(scene.command(false).await, "failed");
+    scene.until(&format!("{FAILING} and failure like '%wrong or have expired%'"), 1).await;
+    assert_eq!(scene.texts(cursor).await, before);
+    assert_eq!(tables_with(&scene.pool, GitHub::TOKEN).await, [""; 0]);
+
+    scene.fake.mend();
+    assert_eq!(scene.command(false).await, "done");
+    scene.has_handled(&missed).await;
+    scene.rested().await;
+    assert!(log.text().contains("repair.failed") && !log.text().contains(GitHub::TOKEN));
+}
+
+#[tokio::test]
+async fn a_page_that_keeps_failing_does_not_hold_back_what_was_found() {
+    let scene = Scene::<Stripe>::new().await;
+    scene.fake.with(|_, world| world.longest_page = 2);
+    let missed = scene.miss(4);
+    scene.fake.fail(Fault::status(403).on("/v1/events").after(1).lasting());
+    let _gateway = scene.gateway(&format!("{FAST}every = \"1d\"\n")).await;
+    scene.until(FAILING, 1).await;
+    execute(&scene.pool, "update hookgate.repair_sources set failures = 4, due_at = now()").await;
+    scene.has_handled(&missed[2..]).await;
+    assert_eq!(
+        count(&scene.pool, "hookgate.repair_sources where compared_to is null and failure is not null").await,
+        1
+    );
+
+    scene.fake.mend();
+    scene.make_due().await;
+    scene.has_handled(&missed).await;
+}

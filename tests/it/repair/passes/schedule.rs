@@ -1,0 +1,83 @@
+//! Which gateway compares, and how often.
+
+use std::sync::{Arc, Mutex};
+
+use hookgate::Gateway;
+use hookgate::config::{Mode, Settings};
+
+use super::{FAST, Scene, handler};
+use crate::support::eventually::eventually;
+use crate::support::gateway::toml;
+use crate::support::providers::Fault;
+use crate::support::providers::github::GitHub;
+use crate::support::providers::stripe::Stripe;
+use crate::support::rows::count;
+use crate::support::work::execute;
+
+#[tokio::test]
+async fn of_two_gateways_one_asks_for_each_event() {
+    let scene = Scene::<GitHub>::new().await;
+    let missed = scene.miss(20);
+    let _gateways = tokio::join!(scene.gateway(FAST), scene.gateway(FAST));
+    scene.has_handled(&missed).await;
+    assert_eq!((scene.requests("POST", "/attempts"), scene.recovered().await), (20, 20));
+}
+
+#[tokio::test]
+async fn another_gateway_goes_on_at_the_page_at_which_one_crashed() {
+    let scene = Scene::<Stripe>::new().await;
+    scene.fake.with(|_, world| world.longest_page = 2);
+    let missed = scene.miss(8);
+    // The fault stops the first gateway after two pages, and the second crashes while it waits for the third.
+    scene.fake.fail(Fault::status(429).retry_after(600).on("/v1/events").after(2));
+    let crashing = scene.gateway(FAST).await;
+    scene.until("hookgate.repair_sources where quiet_until is not null", 1).await;
+    drop(crashing);
+    scene.fake.hold("/v1/events");
+    execute(&scene.pool, "update hookgate.repair_sources set quiet_until = null, due_at = now()").await;
+    let crashing = scene.gateway(FAST).await;
+    eventually("requests for pages", 4, async || scene.requests("GET", "/v1/events")).await;
+    drop(crashing);
+    scene.fake.release();
+    assert_eq!(count(&scene.pool, "hookgate.repair_sources where holder is not null").await, 1);
+
+    let _gateway = scene.gateway(FAST).await;
+    execute(&scene.pool, "update hookgate.repair_sources set leased_until = now() where turn = 2").await;
+    scene.has_handled(&missed).await;
+    let pages: Vec<_> = scene.fake.requests().into_iter().filter(|asked| asked.path == "/v1/events").collect();
+    assert_eq!(pages[4].param("starting_after"), Some(missed[4].id.as_str()));
+}
+
+#[tokio::test]
+async fn a_quiet_source_costs_two_requests_a_comparison_also_in_a_crash_loop() {
+    let scene = Scene::<GitHub>::new().await;
+    scene.started("").await.shutdown().await;
+    assert_eq!(scene.fake.requests().len(), 2);
+    assert_eq!(count(&scene.pool, "hookgate.repair_sources where due_at > now() + interval '10 minutes'").await, 1);
+
+    execute(&scene.pool, "update hookgate.repair_sources set starts = 14").await;
+    let _gateway = scene.started("").await;
+    assert_eq!(scene.fake.requests().len(), 2);
+    assert_eq!(count(&scene.pool, "hookgate.repair_sources where start_at > now() + interval '10 minutes'").await, 1);
+}
+
+#[tokio::test]
+async fn a_reload_turns_repair_on_and_off() {
+    let scene = Scene::<Stripe>::new().await;
+    let with = scene.fake.source_toml();
+    let without = with.split("[source.shop.repair]").next().unwrap().to_owned();
+    let text = Arc::new(Mutex::new(without.clone()));
+    let (written, database, variables) = (Arc::clone(&text), scene.database.clone(), scene.fake.variables());
+    let load = move || Settings::from_toml(&toml(&database, &written.lock().unwrap()), &variables, Mode::Dev);
+    let builder = Gateway::builder().settings(load().unwrap()).reload_settings_with(load);
+    let gateway = builder.handler(handler(&["*"])).start().await.unwrap();
+    let missed = scene.miss(2);
+
+    *text.lock().unwrap() = with;
+    gateway.reload().await.unwrap();
+    scene.has_handled(&missed).await;
+
+    *text.lock().unwrap() = without;
+    gateway.reload().await.unwrap();
+    assert_eq!(count(&scene.pool, "hookgate.repair_sources where not is_on").await, 1);
+}
