@@ -146,6 +146,11 @@ impl Builder {
         self
     }
 
+    /// The program's own handlers.
+    pub(crate) fn handlers(&self) -> &[Handler] {
+        &self.program.handlers
+    }
+
     /// The warning that the environment names another database than the one that [`Builder::migrate`] uses.
     pub(crate) fn unused_database(&self) -> Option<Problem> {
         self.program.provided.variables.unused(&self.complete_settings().ok()?.database)

@@ -150,8 +150,9 @@ pub(crate) async fn run(builder: Builder, version: &'static str, args: impl Into
 
 async fn dispatch(cli: Cli, builder: Builder, matches: &ArgMatches) -> Result<Exit, Failure> {
     let (mut invocation, name) = (Invocation::new(cli.config, cli.json), matches.subcommand_name());
+    let env_file = cli.env_file.as_deref().or_else(|| init::implied_env_file(matches));
     // `init` creates the file.
-    if let Some(file) = cli.env_file.as_deref().filter(|file| name != Some("init") || file.exists())
+    if let Some(file) = env_file.filter(|file| name != Some("init") || file.exists())
         && let Err(error) = invocation.read_env_file(file)
     {
         return if name == Some("check") { check::not_loaded(&invocation, error) } else { Err(error.into()) };
@@ -163,7 +164,7 @@ async fn dispatch(cli: Cli, builder: Builder, matches: &ArgMatches) -> Result<Ex
         return (command.run)(invocation, arguments).await;
     }
     match Command::from_arg_matches(matches).map_err(|error| Failure::usage(error.to_string()))? {
-        Command::Init(args) => init::run(invocation, &args, cli.env_file.as_deref()),
+        Command::Init(args) => init::run(invocation, &builder, &args, env_file).await,
         Command::Dev(args) => dev::run(invocation, builder, &args).await,
         Command::Send(args) => send::run(invocation, &args).await,
         Command::Transform(args) => transform::run(invocation, &args).await,

@@ -5,6 +5,7 @@
 //! variable. Such code asks [`variable`]. [`LoadOptions`](super::LoadOptions) can't get another field, so the
 //! error travels in its `env`, under the key `=NAME`, which no real variable has.
 
+mod filling;
 #[cfg(test)]
 mod tests;
 mod values;
@@ -14,6 +15,7 @@ use std::path::Path;
 
 use super::encoding::{decode, is_invisible};
 use super::phrase::nearest;
+pub(crate) use filling::filled;
 
 type Env = BTreeMap<String, String>;
 

@@ -1,5 +1,7 @@
 //! Loads [`Settings`] by merging the defaults, the file and the environment variables, in that order.
 
+pub(super) mod one_source;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;

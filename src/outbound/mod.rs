@@ -46,6 +46,14 @@ impl Controller {
     }
 }
 
+/// Whether a URL's host can be on the internet. A name is not resolved.
+pub(crate) fn is_public(host: &str) -> bool {
+    match host.trim_matches(['[', ']']).parse() {
+        Ok(address) => HostKind::of(address) == HostKind::Public,
+        Err(_) => Controller::of(host) == Controller::Owner,
+    }
+}
+
 /// A destination's address is not allowed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("leads to {address}, {what}: if that is right, add \"{address}\" or its network to `outbound.allow`")]

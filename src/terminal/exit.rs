@@ -70,6 +70,11 @@ impl Failure {
         Self::new(Exit::Usage, sentence)
     }
 
+    /// What is wrong, without the advice.
+    pub(crate) fn sentence(&self) -> &str {
+        &self.sentence
+    }
+
     /// Adds advice on how to fix the failure. The advice is printed on a separate line.
     #[must_use]
     pub(crate) fn advise(mut self, advice: impl Into<String>) -> Self {

@@ -54,6 +54,11 @@ def run_one(words: list[str], gateway: Gateway) -> None:
         case ["serve" | "dev", *_]:
             with running(command, folder, second_machine, log) as process:
                 wait_until_listening(operator, process, log)
+        case ["init", *_] if "--register" in words:
+            # The gateway's API takes the provider's place, and refuses. A wrong command line would exit with 2.
+            tokens = gateway.env | {"STRIPE_API_KEY": "sk_test_example", "GITHUB_TOKEN": "example"}
+            command += ["--api-url", f"http://{gateway.operator}"]
+            run(command, Path(tempfile.mkdtemp(dir=folder)), tokens, codes=[1])
         case ["init", *_]:
             run(command, Path(tempfile.mkdtemp(dir=folder)), gateway.env)
         case ["restore", *flags, file]:

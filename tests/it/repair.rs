@@ -2,4 +2,5 @@
 
 mod github;
 mod passes;
+mod register;
 mod stripe;

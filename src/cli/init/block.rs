@@ -97,9 +97,15 @@ pub(super) fn variable_for(name: &str) -> String {
 /// blank value is written as `''`, so that a shell does not interpret `$` or `\` in a secret pasted between the quotes.
 pub(super) fn env_line(variable: &str, guide: &Guide, random: [u8; 32]) -> String {
     match guide.secret {
-        SecretOrigin::Ours(Form::Hex) => format!("{variable}={}\n", hex::encode(random)),
-        SecretOrigin::Ours(Form::Whsec) => format!("{variable}=whsec_{}\n", STANDARD.encode(random)),
+        SecretOrigin::Ours(form) => format!("{variable}={}\n", secret(form, random)),
         SecretOrigin::Theirs(place) => format!("# {}: {place}\n{variable}=''\n", guide.name),
+    }
+}
+
+pub(super) fn secret(form: Form, random: [u8; 32]) -> String {
+    match form {
+        Form::Hex => hex::encode(random),
+        Form::Whsec => format!("whsec_{}", STANDARD.encode(random)),
     }
 }
 

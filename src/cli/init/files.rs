@@ -22,6 +22,17 @@ pub(super) struct Existing {
 }
 
 impl Existing {
+    pub(super) fn parse(file: &Path, text: &str, env: &BTreeMap<String, String>) -> Result<Self, Failure> {
+        let variables = env
+            .iter()
+            .filter_map(|(name, value)| Some((name.strip_prefix("HOOKGATE__")?.to_ascii_uppercase(), value.clone())))
+            .collect();
+        toml::from_str(text).map(|file| Self { file, variables }).map_err(|error| {
+            Failure::no(format!("{} is not valid TOML, so nothing is added to it: {}", file.display(), error.message()))
+                .advise("`hookgate check` shows where the error is")
+        })
+    }
+
     pub(super) fn has_source(&self, name: &str) -> bool {
         self.file.get("source").and_then(|sources| sources.get(name)).is_some()
     }
@@ -32,16 +43,22 @@ impl Existing {
 
     /// The source's `public_url`, or `server.public_url` if the source has none.
     pub(super) fn public_url_of(&self, source: &str) -> Option<Url> {
-        let written = || self.file.get("source")?.get(source)?.get("public_url")?.as_str();
-        let own = self.variable(&format!("source__{source}__public_url")).or_else(written);
-        own.or_else(|| self.server("public_url"))?.parse().ok()
+        self.option(source, "public_url").or_else(|| self.server("public_url"))?.parse().ok()
     }
 
-    /// Whether the file or the environment sets the source's `url_key`.
-    pub(super) fn has_url_key(&self, source: &str) -> bool {
-        let written = || self.file.get("source")?.get(source)?.get("url_key");
-        let is_set = |form: &str| self.variable(&format!("source__{source}__url_key{form}")).is_some();
-        written().is_some() || ["", "__env", "__file", "__literal"].into_iter().any(is_set)
+    /// An option of a source whose value is text.
+    pub(super) fn option(&self, source: &str, option: &str) -> Option<&str> {
+        let written = || self.file.get("source")?.get(source)?.get(option)?.as_str();
+        self.variable(&format!("source__{source}__{option}")).or_else(written)
+    }
+
+    /// Whether the file or the environment sets an option of a source, or something inside it.
+    pub(super) fn has_option(&self, source: &str, option: &str) -> bool {
+        let written = || self.file.get("source")?.get(source)?.get(option);
+        let own = variable_name(&format!("source__{source}__{option}"));
+        let sets =
+            |name: &String| name.strip_prefix(&own).is_some_and(|rest| rest.is_empty() || rest.starts_with("__"));
+        written().is_some() || self.variables.keys().any(sets)
     }
 
     pub(super) fn ingest(&self) -> SocketAddr {
@@ -54,23 +71,23 @@ impl Existing {
     }
 
     fn variable(&self, path: &str) -> Option<&str> {
-        let value = self.variables.get(&path.to_ascii_uppercase().replace('-', "_"))?;
+        let value = self.variables.get(&variable_name(path))?;
         // Strip quotes, because the environment variable may be written as a quoted TOML string.
         Some(value.trim_matches(['"', '\'']))
     }
 }
 
-/// Reads the configuration. A missing file counts as an empty one.
+fn variable_name(path: &str) -> String {
+    path.to_ascii_uppercase().replace('-', "_")
+}
+
 pub(super) fn read_config(file: &Path, env: &BTreeMap<String, String>) -> Result<Existing, Failure> {
-    let text = or_empty(file, read_utf8(file))?;
-    let variables = env
-        .iter()
-        .filter_map(|(name, value)| Some((name.strip_prefix("HOOKGATE__")?.to_ascii_uppercase(), value.clone())))
-        .collect();
-    toml::from_str(&text).map(|file| Existing { file, variables }).map_err(|error| {
-        Failure::no(format!("{} is not valid TOML, so nothing is added to it: {}", file.display(), error.message()))
-            .advise("`hookgate check` shows where the error is")
-    })
+    Existing::parse(file, &read_text(file)?, env)
+}
+
+/// Reads the configuration's text. A missing file counts as an empty one.
+pub(super) fn read_text(file: &Path) -> Result<String, Failure> {
+    or_empty(file, read_utf8(file))
 }
 
 fn or_empty<T: Default>(file: &Path, read: io::Result<T>) -> Result<T, Failure> {
@@ -80,7 +97,7 @@ fn or_empty<T: Default>(file: &Path, read: io::Result<T>) -> Result<T, Failure> 
     }
 }
 
-fn cannot(what: &str, file: &Path, error: &io::Error) -> Failure {
+pub(super) fn cannot(what: &str, file: &Path, error: &io::Error) -> Failure {
     Failure::no(format!("cannot {what} {}: {error}", file.display()))
 }
 
@@ -96,11 +113,27 @@ pub(super) fn append_variable(file: &Path, variable: &str, line: impl FnOnce() -
     if env_file::names(&before).contains(variable) {
         return Ok(false);
     }
-    if is_utf16(&before) {
-        let failure = Failure::no(format!("{} is UTF-16, so nothing is added to it", file.display()));
-        return Err(failure.advise(format!("save it as UTF-8, or add {variable} yourself and run this again")));
-    }
+    refuse_utf16(file, &before, variable)?;
     add(file, &line(), 0o600, false).map(|()| true)
+}
+
+pub(super) fn refuse_utf16(file: &Path, content: &[u8], variable: &str) -> Result<(), Failure> {
+    if !is_utf16(content) {
+        return Ok(());
+    }
+    let failure = Failure::no(format!("{} is UTF-16, so nothing is added to it", file.display()));
+    Err(failure.advise(format!("save it as UTF-8, or add {variable} yourself and run this again")))
+}
+
+/// What goes before an addition, so that it begins a line. If it is to stand `apart`, a blank line too.
+pub(super) fn gap(before: &[u8], apart: bool) -> &'static str {
+    match before.last() {
+        None => "",
+        Some(b'\n') if apart => "\n",
+        Some(b'\n') => "",
+        Some(_) if apart => "\n\n",
+        Some(_) => "\n",
+    }
 }
 
 fn add(file: &Path, text: &str, mode: u32, apart: bool) -> Result<(), Failure> {
@@ -108,14 +141,7 @@ fn add(file: &Path, text: &str, mode: u32, apart: bool) -> Result<(), Failure> {
         let mut open = OpenOptions::new().read(true).append(true).create(true).mode(mode).open(file)?;
         let mut before = Vec::new();
         open.read_to_end(&mut before)?;
-        let gap = match before.last() {
-            None => "",
-            Some(b'\n') if apart => "\n",
-            Some(b'\n') => "",
-            Some(_) if apart => "\n\n",
-            Some(_) => "\n",
-        };
-        open.write_all(format!("{gap}{text}").as_bytes())?;
+        open.write_all(format!("{}{text}", gap(&before, apart)).as_bytes())?;
         open.sync_all()
     };
     write().map_err(|error| cannot("write", file, &error))

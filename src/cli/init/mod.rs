@@ -1,40 +1,62 @@
 //! `init`: adds a source to the configuration, and prints instructions for setting up the provider.
 //!
-//! The command only appends to the configuration file and the env file. It never overwrites an existing source or
-//! variable.
+//! The command only adds to the configuration file and the env file. It never overwrites an option, or a variable that
+//! has a value.
 
 mod block;
 mod files;
 mod guide;
 mod notes;
+mod register;
 
 use std::path::{Path, PathBuf};
 
+use clap::ArgMatches;
 use hookgate_providers::find;
 use serde_json::json;
 
 use super::{providers, send};
 use crate::config::Name;
+use crate::gateway::Builder;
 use crate::terminal::exit::{Exit, Failure};
 use crate::terminal::{Invocation, local_url};
 use files::Existing;
 use guide::{Guide, SecretOrigin, guide, tunnels};
 
+const ENV_FILE: &str = ".env";
+
 #[derive(Debug, clap::Args)]
-#[command(after_help = "The secret's variable is added to .env, or to the file named by --env-file.")]
+#[command(after_help = "\
+The secret's variable is added to .env, or to the file named by --env-file. With --register, that file is also read.
+Run --register again after handlers have changed: it adds their events to the endpoint.")]
 pub(super) struct Args {
     /// The provider, or "hmac" for another sender that signs with an HMAC
     provider: String,
     /// The source's name, also in its URL [default: the provider's name]
     #[arg(long)]
     name: Option<Name>,
+    #[command(flatten)]
+    flags: register::Flags,
 }
 
-pub(super) fn run(invocation: &Invocation, args: &Args, env_file: Option<&Path>) -> Result<Exit, Failure> {
-    let env_file = env_file.unwrap_or(Path::new(".env"));
+/// The env file that this command line reads without `--env-file`. `--register` must see what it stored before.
+pub(super) fn implied_env_file(matches: &ArgMatches) -> Option<&Path> {
+    matches.subcommand_matches("init")?.get_flag("register").then_some(Path::new(ENV_FILE))
+}
+
+pub(super) async fn run(
+    invocation: &Invocation,
+    builder: &Builder,
+    args: &Args,
+    env_file: Option<&Path>,
+) -> Result<Exit, Failure> {
+    let env_file = env_file.unwrap_or(Path::new(ENV_FILE));
     let provider = find(&args.provider);
     let guide = guide(&args.provider, provider).ok_or_else(|| providers::unknown(&args.provider))?;
     let name = args.name.as_ref().map_or(args.provider.as_str(), Name::as_str);
+    if args.flags.register {
+        return register::Task { invocation, guide, name, flags: &args.flags, env_file }.run(builder).await;
+    }
     let variable = block::variable_for(name);
 
     let file = config_file(invocation)?;
@@ -93,7 +115,7 @@ fn print_existing_source(
 /// The URL to give to the provider. A `url_key` is secret, so the URL has a placeholder for it.
 fn webhook_url(existing: &Existing, name: &str) -> Result<String, Failure> {
     let base = existing.public_url_of(name).unwrap_or_else(|| local_url(existing.ingest()));
-    let key = if existing.has_url_key(name) { "/{url_key}" } else { "" };
+    let key = if existing.has_option(name, "url_key") { "/{url_key}" } else { "" };
     Ok(format!("{}{key}", send::ingest_url(base, name)?))
 }
 
@@ -106,6 +128,12 @@ fn config_file(invocation: &Invocation) -> Result<PathBuf, Failure> {
         }
         None => Ok(invocation.needed_variable("HOOKGATE_CONFIG")?.unwrap_or("hookgate.toml").into()),
     }
+}
+
+/// The flags with which other commands find the files.
+fn run_options(invocation: &Invocation, env_file: &Path) -> String {
+    let config = invocation.options.file.as_deref().map(|file| format!(" --config {}", shell_word(file)));
+    format!("--env-file {}{}", shell_word(env_file), config.unwrap_or_default())
 }
 
 /// Writes a path so that a shell takes it as one word.
@@ -154,8 +182,10 @@ impl InitReport<'_> {
             }
             screen.line("Set server.public_url to that host. Once it is set, this command prints the full URL.");
         }
-        let config = invocation.options.file.as_deref().map(|file| format!(" --config {}", shell_word(file)));
-        let options = format!("--env-file {}{}", shell_word(self.env_file), config.unwrap_or_default());
+        if register::works_for(&args.provider) {
+            screen.line("\nWith --register, this command creates the endpoint at the provider and stores its secret.");
+        }
+        let options = run_options(invocation, self.env_file);
         screen.line(format!("\nThen\n  hookgate dev {options}"));
         if let Some(sample) = find(&args.provider).and_then(|provider| provider.samples.first()) {
             screen.line(format!("  hookgate send {} {} {options}", self.name, sample.event));

@@ -1,0 +1,90 @@
+//! Adds to a source in the text of a configuration, and keeps every byte that is there. This module does no I/O.
+//!
+//! TOML has several ways to write a table. Each edit is therefore tried in the places where it could go, and is used
+//! only if the result parses to exactly what was meant. Otherwise the functions return `None`.
+
+use toml::de::DeTable;
+use toml::{Table, Value};
+
+/// Adds `option = value` to the source.
+pub(super) fn with_option(text: &str, source: &str, option: &str, value: &str) -> Option<String> {
+    let mut meant: Table = text.parse().ok()?;
+    source_in(&mut meant, source)?.insert(option.to_owned(), value.parse().ok()?);
+    let newline = if text.contains("\r\n") { "\r\n" } else { "\n" };
+    let written = written(text, source)?;
+    let neighbours = ["secrets", "provider"].into_iter().filter_map(|name| written.get_key_value(name));
+    let mut candidates = neighbours.flat_map(|(key, neighbour)| {
+        let (start, end) = (key.span().start, neighbour.span().end);
+        // The indentation, and the `source.NAME.` of a dotted key.
+        let prefix = text[..start].rsplit(['\n', '\u{feff}']).next().unwrap_or_default();
+        let line_end = text[end..].find(['\r', '\n']).map_or(text.len(), |length| end + length);
+        [
+            inserted(text, line_end, &format!("{newline}{prefix}{option} = {value}")),
+            inserted(text, end, &format!(", {option} = {value}")),
+        ]
+    });
+    candidates.find(|candidate| means(candidate, &meant))
+}
+
+/// Puts `secret` first in the source's `secrets`.
+pub(super) fn with_secret(text: &str, source: &str, secret: &str) -> Option<String> {
+    let mut meant: Table = text.parse().ok()?;
+    let secrets = source_in(&mut meant, source)?.get_mut("secrets")?.as_array_mut()?;
+    let addition = if secrets.is_empty() { secret.to_owned() } else { format!("{secret}, ") };
+    secrets.insert(0, secret.parse().ok()?);
+    let bracket = written(text, source)?.get("secrets")?.span().start;
+    let candidate = text[bracket..].starts_with('[').then(|| inserted(text, bracket + 1, &addition))?;
+    means(&candidate, &meant).then_some(candidate)
+}
+
+/// Writes text as a TOML string.
+pub(super) fn quoted(text: &str) -> String {
+    Value::from(text).to_string()
+}
+
+fn source_in<'t>(file: &'t mut Table, source: &str) -> Option<&'t mut Table> {
+    file.get_mut("source")?.get_mut(source)?.as_table_mut()
+}
+
+/// The source's options, each with its place in the text.
+fn written<'t>(text: &'t str, source: &str) -> Option<DeTable<'t>> {
+    let file = DeTable::parse(text).ok()?.into_inner();
+    file.get("source")?.get_ref().as_table()?.get(source)?.get_ref().as_table().cloned()
+}
+
+fn inserted(text: &str, at: usize, addition: &str) -> String {
+    [&text[..at], addition, &text[at..]].concat()
+}
+
+fn means(text: &str, meant: &Table) -> bool {
+    text.parse::<Table>().is_ok_and(|parsed| parsed == *meant)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_option_is_added_however_the_source_is_written() {
+        for (before, after) in [
+            ("[source.s]\nsecrets = [\n] # a\n[log]", "[source.s]\nsecrets = [\n] # a\nx = 1\n[log]"),
+            ("\u{feff}[source.s]\r\n  secrets = []\r\n", "\u{feff}[source.s]\r\n  secrets = []\r\n  x = 1\r\n"),
+            ("\u{feff}source.s.secrets = []", "\u{feff}source.s.secrets = []\nsource.s.x = 1"),
+            ("[source]\ns = { secrets = [] }\n", "[source]\ns = { secrets = [], x = 1 }\n"),
+            (
+                "[source.s]\nprovider = 'p'\n[[source.s.secrets]]\nenv = 'E'",
+                "[source.s]\nprovider = 'p'\nx = 1\n[[source.s.secrets]]\nenv = 'E'",
+            ),
+        ] {
+            assert_eq!(with_option(before, "s", "x", "1").as_deref(), Some(after));
+        }
+    }
+
+    #[test]
+    fn a_secret_goes_first_or_nowhere() {
+        let added = |text: &str| with_secret(text, "s", "{ env = 'B' }");
+        assert_eq!(added("[source.s]\nsecrets = []").unwrap(), "[source.s]\nsecrets = [{ env = 'B' }]");
+        assert_eq!(added("[source.s]\nsecrets = ['a']").unwrap(), "[source.s]\nsecrets = [{ env = 'B' }, 'a']");
+        assert_eq!(added("[[source.s.secrets]]\nenv = 'A'"), None);
+    }
+}
