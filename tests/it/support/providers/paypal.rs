@@ -82,7 +82,8 @@ yQIDAQAB
                     hook.events.iter().map(|name| json!({ "name": name, "status": "ENABLED" })).collect();
                 let other = json!({ "id": OTHER_WEBHOOK, "url": OTHER_URL, "event_types": [{ "name": "*" }] });
                 let own = hook.exists.then(|| json!({ "id": WEBHOOK, "url": hook.url, "event_types": types }));
-                Reply::ok(&json!({ "webhooks": [other].into_iter().chain(own).collect::<Value>() }))
+                let webhooks: Value = [other].into_iter().chain(own).collect();
+                Reply::ok(&json!({ "webhooks": webhooks }))
             }
             ("GET", ["v1", "notifications", "webhooks-events"]) => self.list(world, asked),
             ("GET", ["v1", "notifications", "webhooks-events", id]) => {
