@@ -146,7 +146,7 @@ pub(in crate::repair) async fn end_recovering(
          update hookgate.repair_passes p
             set state = case when $2::text is null then 'done' else 'failed' end, failure = $2, ended_at = now()
           where p.source = $1 and p.state = 'recovering'
-            and ($2 is not null or not exists (
+            and ($2::text is not null or not exists (
                     select from hookgate.missing_events m join hookgate.repair_found f on f.pass = p.id and f.key = m.key
                      where m.source = $1 and m.gap is null and m.problem is null))";
     sql!(query, source, failure).run(conn).await
