@@ -210,6 +210,14 @@ pub const STANDSTILL_SECONDS: &str = "hookgate_standstill_seconds";
 pub const LANES: &str = "hookgate_lanes";
 /// What needs attention: the `count` of each finding. Labels: `kind`, `about`, `severity`.
 pub const ATTENTION: &str = "hookgate_attention";
+/// The Unix time up to which a source with repair has all of its provider's events. Label: `source`.
+pub const REPAIR_COMPLETE: &str = "hookgate_repair_complete_timestamp_seconds";
+/// The events that repair has brought back, in all. Label: `source`.
+pub const REPAIR_RECOVERED: &str = "hookgate_repair_recovered_events";
+/// The events that never arrived, and that repair is trying to get. Label: `source`.
+pub const REPAIR_MISSING: &str = "hookgate_repair_missing_events";
+/// The gaps that repair can't close, and that nobody has dismissed. Label: `source`.
+pub const REPAIR_GAPS: &str = "hookgate_repair_gaps";
 /// Dead jobs. Label: `handler`.
 pub const DEAD: &str = "hookgate_dead";
 /// The number of circuit breakers. A destination or dependency gets a breaker when it first fails. Label: `state`.
@@ -263,6 +271,10 @@ const GAUGES: &[(&str, &str)] = &[
     (STANDSTILL_SECONDS, "How long this process has finished no job although some were due"),
     (LANES, "Lanes that are not idle, by state"),
     (ATTENTION, "What needs attention, by kind, subject and severity"),
+    (REPAIR_COMPLETE, "Unix time up to which a source has all of its provider's events"),
+    (REPAIR_RECOVERED, "Events that repair has brought back, by source"),
+    (REPAIR_MISSING, "Events that never arrived and that repair is trying to get, by source"),
+    (REPAIR_GAPS, "Gaps that repair can't close, by source"),
     (DEAD, "Dead jobs by handler"),
     (BREAKERS, "Breakers of destinations and dependencies that ever failed, by state"),
     (PAUSED, "Active pauses by scope"),

@@ -12,6 +12,7 @@ use crate::api::Operator;
 use crate::operations::deliveries::api::JobState;
 use crate::operations::status;
 use crate::operations::traffic;
+use crate::repair::report::{self, Which};
 use crate::startup::Startup;
 use crate::store::session::{self, Oldest};
 use crate::store::{breakers, lanes, pauses, unserved, workers};
@@ -146,6 +147,13 @@ async fn read_gauges(conn: &mut PgConnection, lease: Duration) -> sqlx::Result<V
     }
     for (state, count) in breakers::count_by_state(conn).await? {
         show(telemetry::BREAKERS, &[("state", &state)], count as f64);
+    }
+    for state in report::read(conn, Which::All).await? {
+        let source = [("source", state.source.as_str())];
+        show(telemetry::REPAIR_COMPLETE, &source, state.complete_up_to.map_or(0.0, |time| time.0.timestamp() as f64));
+        show(telemetry::REPAIR_RECOVERED, &source, state.recovered as f64);
+        show(telemetry::REPAIR_MISSING, &source, state.missing as f64);
+        show(telemetry::REPAIR_GAPS, &source, state.gaps.len() as f64);
     }
     show(telemetry::WORKERS, &[], workers::alive(conn, lease).await? as f64);
     Ok(found)

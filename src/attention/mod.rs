@@ -8,6 +8,7 @@ mod of_database;
 mod of_handlers;
 mod of_intake;
 mod of_process;
+mod of_repair;
 mod of_sources;
 
 use sqlx::{Connection, PgConnection};
@@ -49,6 +50,7 @@ pub(crate) async fn find(conn: &mut PgConnection, receiving: &Receiving) -> sqlx
     check!("conflicts", of_sources::conflicts);
     check!("parked deliveries", of_sources::parked);
     check!("silent sources", of_sources::silent);
+    check!("repair", of_repair::repair);
     check!("secrets", of_sources::unused_secrets);
     Ok(found)
 }

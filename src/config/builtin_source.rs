@@ -30,6 +30,15 @@ pub(crate) const EVENTS: &[(&str, &str)] = &[
     ("database.privilege", "critical"),
     ("partitions.missing", "critical"),
     ("maintenance.failing", "error"),
+    ("repair.missing", "error"),
+    ("repair.gap", "error"),
+    ("repair.failing", "error"),
+    ("repair.overdue", "warning"),
+    ("repair.recovered", "warning"),
+    ("endpoint.gone", "error"),
+    ("endpoint.disabled", "error"),
+    ("endpoint.elsewhere", "error"),
+    ("endpoint.lacks_events", "warning"),
 ];
 
 /// The severity of an event type. A type that [`EVENTS`] lacks is an `error`.

@@ -25,6 +25,7 @@ pub(crate) mod pauses;
 pub(crate) mod pull;
 pub(crate) mod quarantine;
 pub(crate) mod reload;
+mod repair;
 pub(crate) mod replay;
 pub(crate) mod runs;
 pub(crate) mod sources;
@@ -50,6 +51,7 @@ pub(crate) const FEATURES: &[Feature] = &[
     approval::FEATURE,
     replay::FEATURE,
     bulk_replay::FEATURE,
+    repair::FEATURE,
     erasure::FEATURE,
     legal_hold::FEATURE,
     archive::FEATURE,

@@ -13,6 +13,7 @@ mod open;
 pub(crate) mod providers;
 mod recover;
 mod relist;
+pub(crate) mod report;
 mod rules;
 pub(crate) mod scheduler;
 mod sql;

@@ -10,7 +10,7 @@ use super::search::Stamp;
 use super::statement::sql;
 
 /// SQL condition: the process is running. A process reports every five seconds.
-pub(super) const RUNNING: &str = "seen_at > clock_timestamp() - interval '20 seconds'";
+pub(crate) const RUNNING: &str = "seen_at > clock_timestamp() - interval '20 seconds'";
 
 /// A running process.
 #[derive(Debug, Clone, Serialize, Deserialize, FromRow, JsonSchema)]

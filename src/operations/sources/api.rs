@@ -7,6 +7,8 @@ use sqlx::FromRow;
 
 use crate::api::configured::Address;
 use crate::api::{RequestBody, Stamp};
+use crate::repair::providers::KINDS;
+use crate::repair::report::Completeness;
 use crate::sealing::KeyAge;
 use crate::store::pairing::{SecretRow, WindowRow};
 
@@ -53,6 +55,8 @@ pub(crate) struct Source {
     /// When each active secret last verified a request. Secrets from this process's configuration come first, then
     /// paired secrets.
     pub(crate) secret_uses: Vec<SecretUse>,
+    /// Up to when the source has all of its provider's events. Null if it has no `repair`.
+    pub(crate) repair: Option<Completeness>,
 }
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -142,6 +146,9 @@ pub(crate) struct ProviderFacts {
     pub(crate) samples: Vec<String>,
     /// Notes on this provider's unusual behaviour.
     pub(crate) quirks: String,
+    /// Whether a source of this provider can have `repair`.
+    #[serde(default)]
+    pub(crate) repairable: bool,
 }
 
 impl From<Provider> for ProviderFacts {
@@ -154,6 +161,7 @@ impl From<Provider> for ProviderFacts {
             retry_horizon_seconds: provider.retry_horizon.as_secs(),
             samples: provider.samples.iter().map(|sample| sample.event.to_owned()).collect(),
             quirks: provider.quirks.to_owned(),
+            repairable: KINDS.iter().any(|kind| kind.provider == provider.name),
         }
     }
 }

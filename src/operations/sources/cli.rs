@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use chrono::Utc;
 use serde_json::json;
 
 use super::api::{
     ForgetRequest, PairRequest, PairingOpened, SecretForgotten, Signed, Source, SourceDetail, secret_name,
 };
 use crate::config::{Name, parse_duration, show_duration};
+use crate::operations::repair::words;
 use crate::sealing::KeyAge;
 use crate::terminal::format::text;
 use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Invocation, Run, Table};
@@ -124,6 +126,9 @@ fn table(items: &[ApiResponse<Source>]) -> Table {
         .column("PAIRED", |source| text(&source.row.paired_at))
         .column("SIGNED", |source| signed(source))
         .column("PAIRING", |source| pairing(source))
+        .column_if(items.iter().any(|source| source.repair.is_some()), "REPAIR", |source| {
+            source.repair.as_ref().map(|state| words::summary(state, Utc::now())).unwrap_or_default()
+        })
         .column("SECRETS LAST USED", |source| last_uses(source))
         .table()
 }
@@ -186,6 +191,7 @@ fn details(SourceDetail { source, secrets, .. }: &SourceDetail) -> Vec<String> {
         let paired = format!("paired {} by {}", text(&secret.row.paired_at), text(&secret.row.opened_by));
         lines.push(format!("secret     {}  {paired}: {state}", secret.row.number));
     }
+    lines.extend(source.repair.iter().flat_map(|state| words::details(state, Utc::now())));
     lines
 }
 

@@ -1,6 +1,7 @@
 //! `/sources`: shows sources and manages pairing, the handshake in which a provider sends its secret. Operators can
 //! list paired secrets, forget them, and allow pairing for a limited time.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use hookgate_providers::MAX_SECRETS;
@@ -16,6 +17,7 @@ use crate::api::path::Path;
 use crate::api::{ApiError, Body, Caller, Json, JsonResult, OperatorState, Page, Role, Routes, Stamp};
 use crate::config::{RetentionClass, parse_duration};
 use crate::receive::pairing_window;
+use crate::repair::report::{self, Completeness, Which};
 use crate::store::configuration::{self, Limits};
 use crate::store::pairing;
 use crate::store::secret_uses::{self, UseRow};
@@ -41,8 +43,13 @@ async fn list(operator: OperatorState) -> JsonResult<Page<Source>> {
     let rows = sql::sources(&mut reading).await?;
     let uses = secret_uses::all(&mut reading).await?;
     let (settings, limits) = (operator.settings(), configuration::limits(&mut reading).await?);
-    let items = rows.into_iter().map(|row| shown(&settings.configured, row, &uses, &limits)).collect();
-    Ok(Json(Page { items, next: None }))
+    let repairs = report::read(&mut reading, Which::All).await?;
+    let mut repairs: HashMap<_, _> = repairs.into_iter().map(|state| (state.source.clone(), state)).collect();
+    let items = rows.into_iter().map(|row| {
+        let repair = repairs.remove(&row.name);
+        shown(&settings.configured, row, &uses, &limits, repair)
+    });
+    Ok(Json(Page { items: items.collect(), next: None }))
 }
 
 async fn show(operator: OperatorState, Path(name): Path<String>) -> JsonResult<SourceDetail> {
@@ -58,14 +65,22 @@ async fn show(operator: OperatorState, Path(name): Path<String>) -> JsonResult<S
     });
     let secrets = secrets.collect();
     let provider_facts = settings.configured.provider(&row.name, &row.provider).map(ProviderFacts::from);
-    Ok(Json(SourceDetail { source: shown(&settings.configured, row, &uses, &limits), provider_facts, window, secrets }))
+    let repair = report::read(&mut reading, Which::Named(&name)).await?.pop();
+    let source = shown(&settings.configured, row, &uses, &limits, repair);
+    Ok(Json(SourceDetail { source, provider_facts, window, secrets }))
 }
 
 async fn find(conn: &mut PgConnection, name: &str) -> Result<DeclaredSource, ApiError> {
     sql::sources(conn).await?.into_iter().find(|row| row.name == name).ok_or(NO_SOURCE)
 }
 
-fn shown(configured: &Configured, row: DeclaredSource, uses: &[UseRow], limits: &Limits) -> Source {
+fn shown(
+    configured: &Configured,
+    row: DeclaredSource,
+    uses: &[UseRow],
+    limits: &Limits,
+    repair: Option<Completeness>,
+) -> Source {
     let class = RetentionClass::ALL.into_iter().find(|class| class.as_str() == row.retention);
     let kept = class.filter(|_| limits.are_set()).map(|class| limits.retention().of(class));
     let provider = configured.provider(&row.name, &row.provider);
@@ -87,6 +102,7 @@ fn shown(configured: &Configured, row: DeclaredSource, uses: &[UseRow], limits: 
         address: here.map(|source| source.address.clone()),
         offers_secrets: provider.is_some_and(|provider| provider.offers_secrets()),
         signed: provider.map(|provider| provider.covers.into()),
+        repair,
         row,
     }
 }

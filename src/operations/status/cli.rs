@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use chrono::Utc;
 use serde_json::json;
 
 use super::api::Attention;
 use crate::config::show_duration;
 use crate::operations::breakers::api::{Breaker, BreakerState};
-use crate::operations::intake;
 use crate::operations::traffic::api::Backlog;
+use crate::operations::{intake, repair};
 use crate::receive::intake::Report;
 use crate::terminal::format::text;
 use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Invocation, Run, Table};
@@ -27,8 +28,12 @@ pub(crate) struct Args {
 impl Run for Args {
     async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
         let client = Client::connect(invocation, &self.api)?;
-        let (attention, backlog, breakers) =
-            tokio::join!(attention(&client), client.all::<Backlog>("backlog"), client.all::<Breaker>("breakers"));
+        let (attention, backlog, breakers, repaired) = tokio::join!(
+            attention(&client),
+            client.all::<Backlog>("backlog"),
+            client.all::<Breaker>("breakers"),
+            repair::first_sources(&client)
+        );
         // The intake log is known without the database.
         if attention.as_ref().is_err_and(|failure| failure.exit == Exit::Unreachable)
             && let Ok(Ok(log)) = tokio::time::timeout(LAST_QUESTION, client.get::<Report>("intake", &[])).await
@@ -44,10 +49,16 @@ impl Run for Args {
             }
         };
         // A finding may say why the rest can't be read.
-        let (backlog, breakers) =
-            backlog.and_then(|backlog| Ok((backlog, breakers?))).inspect_err(|_| show_findings())?;
+        let (backlog, breakers, (repaired, has_more)) =
+            backlog.and_then(|backlog| Ok((backlog, breakers?, repaired?))).inspect_err(|_| show_findings())?;
         screen.table_or(&table(&backlog), "No job waits, and none is dead.");
         screen.line("");
+        for state in &repaired {
+            screen.line(format!("{}: {}", text(&state.source), repair::words::summary(state, Utc::now())));
+        }
+        if !repaired.is_empty() {
+            screen.line(if has_more { "`hookgate repair` shows the other sources.\n" } else { "" });
+        }
         show_findings();
         if attention.ok {
             screen.line("Nothing needs attention.");
@@ -61,7 +72,7 @@ impl Run for Args {
             "ok": attention.ok, "findings": findings, "handlers": backlog, "retrying": count("job.retrying"), "dead": dead,
             "held": count("job.held"), "refused": count("request.refused") + count("refusals.burst"),
             "halted_lanes": count("lane.halted"), "paused_lanes": count("lane.paused"),
-            "open_breakers": open, "pauses": pauses,
+            "open_breakers": open, "pauses": pauses, "repair": repaired,
         }));
         Ok(if attention.ok { Exit::Done } else { Exit::No })
     }

@@ -38,9 +38,17 @@ fn guarded(delivery: Uuid) -> Vec<Guarded> {
             | "/api/v1/intake/set-aside",
         ) => StatusCode::NOT_FOUND,
         // These routes expect a numeric id, but the test passes a UUID.
-        ("GET", "/api/v1/replays/{id}" | "/api/v1/erasures/{id}" | "/api/v1/archive/restores/{id}") => {
-            StatusCode::BAD_REQUEST
-        }
+        (
+            "GET",
+            "/api/v1/replays/{id}"
+            | "/api/v1/erasures/{id}"
+            | "/api/v1/archive/restores/{id}"
+            | "/api/v1/repairs/{id}"
+            | "/api/v1/repairs/{id}/events",
+        ) => StatusCode::BAD_REQUEST,
+        // The test's source has no repair.
+        (_, "/api/v1/sources/{name}/repair") => StatusCode::CONFLICT,
+        (_, "/api/v1/sources/{name}/missing") => StatusCode::NOT_FOUND,
         ("GET", _) => StatusCode::OK,
         (_, "/api/v1/deliveries/{id}/replay") => StatusCode::ACCEPTED,
         (_, "/api/v1/reload") => StatusCode::OK,
