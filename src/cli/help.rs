@@ -16,7 +16,7 @@ const GROUPS: [(&str, &[&str]); 5] = [
 
 pub(super) const EXAMPLES: &str = "\
 Examples:
-  hookgate dev --demo                          watch webhooks being verified, deduplicated, retried
+  hookgate dev --demo                          watch webhooks being verified, retried and recovered
   hookgate init stripe                         configure a source
   hookgate dev                                 run it
   hookgate send stripe invoice.paid            post a signed sample to it

@@ -329,6 +329,7 @@ fn the_demo_happens_as_told_twice_on_the_same_data() {
         assert_eq!(told["differences"], serde_json::json!([]), "{time}");
         let senders = ["github", "partner", "shopify", "slack", "standard-webhooks", "stripe"];
         let sent = told["sent"].as_array().map(Vec::len);
-        assert_eq!(sent, Some(senders.len() + 2), "{time}: one each, and a copy and a forgery besides");
+        assert_eq!(sent, Some(senders.len() + 3), "{time}: one each, and a copy, a forgery and a resend besides");
+        assert_eq!(told["repair"]["recovered"], 1, "{time}");
     }
 }

@@ -17,6 +17,9 @@ const DESCRIBED_EVENT: &str = "parcel.delivered";
 
 /// The source to which the demo also sends a duplicate and a forged request.
 pub(super) const COPIED: &str = "github";
+/// The source that loses a webhook, and the type of that event.
+pub(super) const REPAIRED: &str = "github";
+pub(super) const LOST_EVENT: &str = "push";
 /// The name of the demo handler that fails on its first attempt. It receives only events from the source [`BILLED`].
 pub(super) const FAILS_ONCE: &str = "billing";
 const BILLED: &str = "stripe";
@@ -117,7 +120,7 @@ mod tests {
         assert_eq!(doubts.map(|problem| problem.sentence).collect::<Vec<_>>(), [""; 0]);
         let senders = senders(&config);
         assert_eq!(senders.len(), PROVIDERS.len() + 1);
-        for named in [COPIED, BILLED, DESCRIBED] {
+        for named in [COPIED, REPAIRED, BILLED, DESCRIBED] {
             assert!(senders.iter().any(|sender| sender.source == named), "{named}");
         }
     }

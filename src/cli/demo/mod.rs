@@ -5,6 +5,7 @@
 
 mod cast;
 mod stage;
+mod stand_in;
 mod story;
 mod verdict;
 
@@ -18,8 +19,9 @@ use crate::terminal::client::Client;
 use crate::terminal::exit::{Exit, Failure};
 use crate::terminal::screen::Screen;
 use crate::terminal::{Invocation, local_url};
-use cast::{DemoSecrets, Sender};
+use cast::Sender;
 use stage::Stage;
+use stand_in::StandIn;
 use story::Story;
 use verdict::{RequestKind, Sent, differences};
 
@@ -30,8 +32,10 @@ pub(super) async fn run(invocation: &Invocation, exit: bool, database: Option<&s
     let screen = invocation.screen;
     let stop = Stop::listen()?;
     let stage = Stage::new(&invocation.options, database)?;
-    let secrets = cast::fresh_secrets();
-    let config = stage.resolve(&(stage.configuration(stage.free_addresses()) + &cast::sources(&secrets)))?;
+    let provider =
+        StandIn::start().await.map_err(|error| Failure::no(format!("no port is free on loopback: {error}")))?;
+    let sources = cast::sources(&cast::fresh_secrets()) + &provider.repair();
+    let config = stage.resolve(&(stage.configuration(stage.free_addresses()) + &sources))?;
     let senders = cast::senders(&config);
     serve::log(&config)?;
 
@@ -43,7 +47,7 @@ pub(super) async fn run(invocation: &Invocation, exit: bool, database: Option<&s
     };
     let stop = Stop::listen()?;
     let show = async {
-        let told = run_scenario(screen, &running, &stage, &senders, &secrets).await;
+        let told = run_scenario(screen, &running, &stage, &senders, &sources, &provider).await;
         // Keep the gateway running even if the demo had an unexpected result, so that the user can investigate. In that
         // case `told` is still `Ok`, and holds a failing exit code.
         if told.is_ok() && !exit {
@@ -84,7 +88,8 @@ async fn run_scenario(
     running: &Running,
     stage: &Stage,
     senders: &[Sender],
-    secrets: &DemoSecrets,
+    sources: &str,
+    provider: &StandIn,
 ) -> Result<Exit, Failure> {
     let (Some(ingest), Some(operator)) = (running.ingest_addr(), running.operator_addr()) else {
         return Err(Failure::no("the demo's gateway started without its listeners"));
@@ -94,11 +99,11 @@ async fn run_scenario(
             screen.line(format!("Port {wanted} is taken; using {} instead.", address.port()));
         }
     }
-    let left = write_config(&(stage.configuration([ingest, operator]) + &cast::sources(secrets)));
+    let left = write_config(&(stage.configuration([ingest, operator]) + sources));
     let api = Client::new(local_url(operator), stage.token.clone())?;
     screen.line("");
-    let (sent, refusals) = Story::new(screen, local_url(ingest), api)?.run_scenario(senders).await?;
-    let differences = differences(&sent, refusals);
+    let (sent, refusals, repair) = Story::new(screen, local_url(ingest), api)?.run_scenario(senders, provider).await?;
+    let differences = differences(&sent, refusals, &repair);
     summary(screen, &sent, refusals, &differences);
     if let Some(token) = &stage.token {
         screen.line(format!("\nOther machines can reach the dashboard and the API, so these need a token: {token}"));
@@ -114,6 +119,7 @@ async fn run_scenario(
         "operator": local_url(operator).as_str(),
         "token": stage.token,
         "refusals": refusals,
+        "repair": repair,
         "sent": sent.iter().map(|one| json!({
             "source": one.source, "event": one.event, "status": one.status, "answer": one.word, "delivery": one.delivery,
         })).collect::<Vec<_>>(),
@@ -135,10 +141,10 @@ fn summary(screen: Screen, sent: &[Sent], refusals: usize, differences: &[String
     if differences.is_empty() {
         screen.line(format!(
             "As expected: {} deliveries done, one from each provider; {} copy noted and not run again; \
-             {refusals} forgery \
-             refused; one handler failed and succeeded on retry.",
+             {refusals} forgery refused; one handler failed and succeeded on retry; {} lost event recovered.",
             count(RequestKind::Deliver),
             count(RequestKind::Copy),
+            count(RequestKind::Resend),
         ));
     }
     for difference in differences {
@@ -155,6 +161,7 @@ fn commands(screen: Screen, operator: &str, sent: &[Sent]) {
         "deliveries list".to_owned(),
         format!("deliveries show {id}"),
         format!("replay {id} --force"),
+        "repair".to_owned(),
         "send github push --times 3 --same-id".to_owned(),
         "send stripe invoice.paid --tamper".to_owned(),
     ] {

@@ -5,15 +5,19 @@ use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 use reqwest::Url;
+use serde::de::IgnoredAny;
+use serde_json::json;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::cast::{COPIED, Sender};
-use super::verdict::{RequestKind, Sent};
+use super::cast::{COPIED, LOST_EVENT, REPAIRED, Sender};
+use super::stand_in::StandIn;
+use super::verdict::{Repair, RequestKind, Sent};
 use crate::cli::sample::{Signed, Wish, signed};
 use crate::cli::send;
 use crate::operations::deliveries::api::{Attempt, AttemptOutcome, Delivery, DeliveryState};
 use crate::operations::quarantine::api::RecentRefusals;
+use crate::repair::report::Completeness;
 use crate::terminal::client::{self, Client};
 use crate::terminal::exit::Failure;
 use crate::terminal::format::text;
@@ -26,6 +30,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How long the demo waits, at most, for one webhook's jobs before it sends the next webhook. Without this wait,
 /// attempts would be printed after webhooks that were sent later.
 const PAUSE: Duration = Duration::from_millis(200);
+/// When to ask for another comparison. One ends at the database's time, which may be before the lost event's.
+const ASK_AGAIN: Duration = Duration::from_secs(2);
 
 /// Sends the demo's webhooks and prints a live timeline, built from the gateway's responses and the operator API.
 pub(super) struct Story {
@@ -45,11 +51,18 @@ impl Story {
     }
 
     /// Sends all of the demo's webhooks, then waits until their jobs finish or `DEADLINE` passes. Returns the requests
-    /// with their results, and the number of refusals that the API lists.
-    pub(super) async fn run_scenario(mut self, senders: &[Sender]) -> Result<(Vec<Sent>, usize), Failure> {
+    /// with their results, the number of refusals that the API lists, and what repair did.
+    pub(super) async fn run_scenario(
+        mut self,
+        senders: &[Sender],
+        provider: &StandIn,
+    ) -> Result<(Vec<Sent>, usize, Repair), Failure> {
         for sender in senders {
-            let request = self.request(sender)?;
+            let (id, request) = self.request(sender)?;
             self.send(RequestKind::Deliver, sender, request.clone()).await?;
+            if sender.source == REPAIRED {
+                provider.list(&id, sender.event);
+            }
             if sender.source == COPIED {
                 self.send(RequestKind::Copy, sender, request.clone()).await?;
                 self.send(RequestKind::Forge, sender, request.tampered(&sender.provider)).await?;
@@ -57,24 +70,65 @@ impl Story {
             self.poll_until_done(PAUSE).await?;
         }
         self.poll_until_done(DEADLINE).await?;
+        let repair = match senders.iter().find(|sender| sender.source == REPAIRED) {
+            Some(sender) => self.lose_and_repair(&Sender { event: LOST_EVENT, ..sender.clone() }, provider).await?,
+            None => Repair::default(),
+        };
         let refusals = self.api.get::<RecentRefusals>("refusals", &[]).await?.items.len();
-        Ok((self.sent, refusals))
+        Ok((self.sent, refusals, repair))
     }
 
-    fn request(&self, sender: &Sender) -> Result<Signed, Failure> {
+    /// Lets the provider list an event whose webhook is not sent, until the gateway asks the provider for it.
+    async fn lose_and_repair(&mut self, sender: &Sender, provider: &StandIn) -> Result<Repair, Failure> {
+        let deadline = Instant::now() + DEADLINE;
+        wait_until(deadline, async || Ok(self.recovered().await?.is_some())).await?;
+        let before = self.recovered().await?.unwrap_or_default();
+        let (lost, request) = self.request(sender)?;
+        provider.list(&lost, sender.event);
+        self.line(Utc::now(), REPAIRED, sender.event, "lost on its way (the demo drops it on purpose)");
+        let is_asked_for = || provider.asked_again().contains(&lost);
+        while !is_asked_for() && Instant::now() < deadline {
+            // The next regular comparison is minutes away.
+            self.api.post::<IgnoredAny>(&format!("sources/{REPAIRED}/repair"), &json!({})).await?;
+            wait_until(Instant::now() + ASK_AGAIN, async || Ok(is_asked_for())).await?;
+        }
+        if is_asked_for() {
+            self.line(
+                Utc::now(),
+                REPAIRED,
+                sender.event,
+                "repair: missing, so it asks a stand-in for GitHub to resend",
+            );
+            self.send(RequestKind::Resend, sender, request).await?;
+            self.poll_until_done(DEADLINE).await?;
+            wait_until(deadline, async || Ok(self.recovered().await? > Some(before))).await?;
+        }
+        let recovered = self.recovered().await?.unwrap_or_default() - before;
+        Ok(Repair { lost, asked_again: provider.asked_again(), recovered })
+    }
+
+    /// How many events the gateway has recovered in all. `None` until it has taken up repair.
+    async fn recovered(&self) -> Result<Option<i64>, Failure> {
+        let sources = self.api.all::<Completeness>("completeness").await?;
+        Ok(sources.iter().find(|it| it.source == REPAIRED).map(|it| it.recovered))
+    }
+
+    /// A request with its event's id.
+    fn request(&self, sender: &Sender) -> Result<(String, Signed), Failure> {
+        // With the id of an earlier run on the same database, the request would be a duplicate.
+        let id = Uuid::now_v7().to_string();
         let url = send::ingest_url(self.ingest.clone(), &sender.source)?;
         let wish = Wish {
             provider: &sender.provider,
             event: sender.event,
-            // Use a new event id in every run. Otherwise a second demo run on the same database would produce only
-            // duplicates.
-            id: &Uuid::now_v7().to_string(),
+            id: &id,
             data: None,
             url: url.as_str(),
             token: None,
             now: Utc::now().timestamp(),
         };
-        signed(&wish, &sender.key)
+        let request = signed(&wish, &sender.key)?;
+        Ok((id, request))
     }
 
     async fn send(&mut self, kind: RequestKind, sender: &Sender, request: Signed) -> Result<(), Failure> {
@@ -85,6 +139,7 @@ impl Story {
             RequestKind::Deliver => "",
             RequestKind::Copy => " (the same request again)",
             RequestKind::Forge => " (one byte changed after signing)",
+            RequestKind::Resend => " (recovered)",
         };
         let took = answer.took.as_secs_f64() * 1000.0;
         self.line(Utc::now(), &sender.source, sender.event, &format!("{word}, {status} in {took:.1} ms{label}"));
@@ -115,7 +170,7 @@ impl Story {
     /// Fetches each unfinished delivery from the API, and prints its new attempts.
     async fn poll_attempts(&mut self) -> Result<(), Failure> {
         let mut news = Vec::new();
-        let deliveries = self.sent.iter_mut().filter(|sent| sent.kind == RequestKind::Deliver);
+        let deliveries = self.sent.iter_mut().filter(|sent| sent.kind.is_new());
         for sent in deliveries.filter(|sent| sent.state() != Some(&DeliveryState::Done)) {
             let Some(id) = &sent.delivery else { continue };
             sent.details = Some((*self.api.get::<Delivery>(&format!("deliveries/{id}"), &[]).await?).clone());
@@ -133,7 +188,7 @@ impl Story {
     }
 
     fn is_over(&self) -> bool {
-        let mut deliveries = self.sent.iter().filter(|sent| sent.kind == RequestKind::Deliver);
+        let mut deliveries = self.sent.iter().filter(|sent| sent.kind.is_new());
         deliveries.all(|sent| {
             matches!(sent.state(), Some(DeliveryState::Done | DeliveryState::Dead)) || sent.delivery.is_none()
         })
@@ -145,6 +200,14 @@ impl Story {
     }
 }
 
+/// Polls until `is_done` or the deadline. The verdict reports what has not happened by then.
+async fn wait_until(deadline: Instant, is_done: impl AsyncFn() -> Result<bool, Failure>) -> Result<(), Failure> {
+    while !is_done().await? && Instant::now() < deadline {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
+}
+
 /// Describes an attempt's outcome in one line.
 fn describe_attempt(attempt: &Attempt) -> String {
     let line = format!("{}: attempt {} {}", text(&attempt.handler), attempt.attempt, text(&attempt.outcome));
@@ -153,8 +216,6 @@ fn describe_attempt(attempt: &Attempt) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
     use crate::operations::deliveries::samples;
 

@@ -1,5 +1,7 @@
 //! Compares the demo's results with the expected results. This module does no I/O.
 
+use serde::Serialize;
+
 use super::cast::FAILS_ONCE;
 use crate::operations::deliveries::api::{Attempt, Delivery, DeliveryState};
 
@@ -12,6 +14,26 @@ pub(super) enum RequestKind {
     Copy,
     /// A request with one byte changed after signing.
     Forge,
+    /// A webhook that was lost, and that repair has asked for.
+    Resend,
+}
+
+impl RequestKind {
+    /// Whether the request should become a delivery.
+    pub(super) fn is_new(self) -> bool {
+        matches!(self, Self::Deliver | Self::Resend)
+    }
+}
+
+/// What became of the webhook that the demo lost.
+#[derive(Debug, Clone, Default, Serialize)]
+pub(super) struct Repair {
+    /// Its event id.
+    pub(super) lost: String,
+    /// The ids of the events that the gateway asked the provider to send again.
+    pub(super) asked_again: Vec<String>,
+    /// By how much the gateway's count of recovered events has grown.
+    pub(super) recovered: i64,
 }
 
 /// A request and its results.
@@ -45,7 +67,7 @@ impl Sent {
 }
 
 /// Returns a sentence for each result that differs from the expected one.
-pub(super) fn differences(sent: &[Sent], refusals: usize) -> Vec<String> {
+pub(super) fn differences(sent: &[Sent], refusals: usize, repair: &Repair) -> Vec<String> {
     let mut found = Vec::new();
     let mut expect = |as_told: bool, sentence: String| {
         if !as_told {
@@ -58,7 +80,7 @@ pub(super) fn differences(sent: &[Sent], refusals: usize) -> Vec<String> {
     for one in sent {
         let Sent { source, event, status, word, .. } = one;
         match one.kind {
-            RequestKind::Deliver => {
+            RequestKind::Deliver | RequestKind::Resend => {
                 expect(
                     (200..300).contains(status),
                     format!("{source} {event} was answered {status} instead of accepted"),
@@ -69,7 +91,7 @@ pub(super) fn differences(sent: &[Sent], refusals: usize) -> Vec<String> {
                     format!("{source} {event} ended {state} instead of done"),
                 );
                 let noted = one.details.as_ref().map_or(0, |delivery| delivery.summary.copies);
-                let wanted = copies(source);
+                let wanted = if one.kind == RequestKind::Deliver { copies(source) } else { 0 };
                 expect(noted == wanted, format!("{source} {event} has {noted} copies noted instead of {wanted}"));
                 failed_once += usize::from(one.outcomes_of(FAILS_ONCE) == ["failed", "ok"]);
                 let archived = one.outcomes_of("archive");
@@ -92,6 +114,12 @@ pub(super) fn differences(sent: &[Sent], refusals: usize) -> Vec<String> {
         failed_once == 1,
         format!("{failed_once} deliveries failed once in {FAILS_ONCE} and then succeeded, instead of one"),
     );
+    let Repair { lost, asked_again, recovered } = repair;
+    expect(
+        *asked_again == [lost.as_str()],
+        format!("repair asked for {asked_again:?} instead of the lost event {lost}"),
+    );
+    expect(*recovered == 1, format!("the API shows {recovered} recovered events instead of one"));
     found
 }
 
@@ -132,18 +160,23 @@ mod tests {
             sent(RequestKind::Deliver, "stripe", 202, "accepted", 0),
             sent(RequestKind::Copy, "github", 202, "duplicate", 1),
             sent(RequestKind::Forge, "github", 401, "refused", 0),
+            sent(RequestKind::Resend, "github", 202, "accepted", 0),
         ]
+    }
+
+    fn repaired() -> Repair {
+        Repair { lost: "a".to_owned(), asked_again: vec!["a".to_owned()], recovered: 1 }
     }
 
     #[test]
     fn a_run_as_told_has_no_differences() {
-        assert_eq!(differences(&as_told(), 1), Vec::<String>::new());
+        assert_eq!(differences(&as_told(), 1, &repaired()), Vec::<String>::new());
     }
 
     #[test]
     fn each_thing_that_goes_otherwise_is_named() {
         type Change = fn(&mut Vec<Sent>);
-        let changes: [(Change, &str); 7] = [
+        let changes: [(Change, &str); 8] = [
             (|s| s[0].status = 503, "answered 503"),
             (|s| details(&mut s[0]).summary.state = DeliveryState::Pending, "ended pending"),
             (|s| details(&mut s[0]).summary.copies = 0, "0 copies"),
@@ -157,13 +190,21 @@ mod tests {
             ),
             (|s| s[2].word = "accepted".into(), "instead of duplicate"),
             (|s| s[3].status = 202, "instead of 401"),
+            (|s| details(&mut s[4]).summary.state = DeliveryState::Dead, "ended dead"),
         ];
         for (change, named) in changes {
             let mut sent = as_told();
             change(&mut sent);
-            let found = differences(&sent, 1).join("\n");
+            let found = differences(&sent, 1, &repaired()).join("\n");
             assert!(found.contains(named), "{named} is not in: {found}");
         }
-        assert_eq!(differences(&as_told(), 0), ["the API shows 0 refusals instead of 1"]);
+        assert_eq!(differences(&as_told(), 0, &repaired()), ["the API shows 0 refusals instead of 1"]);
+        for (repair, named) in [
+            (Repair { asked_again: Vec::new(), ..repaired() }, "asked for []"),
+            (Repair { asked_again: vec!["a".to_owned(), "b".to_owned()], ..repaired() }, "instead of the lost event"),
+            (Repair { recovered: 0, ..repaired() }, "0 recovered"),
+        ] {
+            assert!(differences(&as_told(), 1, &repair).concat().contains(named), "{named}");
+        }
     }
 }
