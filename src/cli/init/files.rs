@@ -37,6 +37,11 @@ impl Existing {
         self.file.get("source").and_then(|sources| sources.get(name)).is_some()
     }
 
+    pub(super) fn sources_of(&self, provider: &str) -> Vec<&str> {
+        let sources = self.file.get("source").and_then(toml::Value::as_table).into_iter().flat_map(toml::Table::keys);
+        sources.map(String::as_str).filter(|name| self.option(name, "provider") == Some(provider)).collect()
+    }
+
     pub(super) fn has_sources(&self) -> bool {
         self.file.contains_key("source")
     }

@@ -55,6 +55,7 @@ pub(super) async fn run(
     let guide = guide(&args.provider, provider).ok_or_else(|| providers::unknown(&args.provider))?;
     let name = args.name.as_ref().map_or(args.provider.as_str(), Name::as_str);
     if args.flags.register {
+        let name = &if args.name.is_some() { name.to_owned() } else { register::usual_source(invocation, name)? };
         return register::Task { invocation, guide, name, flags: &args.flags, env_file }.run(builder).await;
     }
     let variable = block::variable_for(name);

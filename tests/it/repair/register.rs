@@ -129,7 +129,7 @@ async fn an_empty_folder_gets_an_endpoint_its_secret_and_repair_and_a_second_run
 
     let files = desk.files();
     assert_eq!(desk.register("").await["changed"], false);
-    let (code, said) = desk.run("init stripe --name shop --register").await;
+    let (code, said) = desk.run("init stripe --register").await;
     assert!(code == 0 && said.contains("Nothing was changed"), "{said}");
     assert_eq!((desk.files(), desk.writes()), (files, 1));
 }

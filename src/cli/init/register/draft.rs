@@ -92,6 +92,11 @@ impl<'a> Draft<'a> {
         self.accept(edited, format!("`{option}` of [source.{}]", self.name), &format!("`{option}`"))
     }
 
+    /// Whether the variable's name is in use, perhaps for a secret that only another machine has.
+    pub(super) fn mentions(&self, variable: &str) -> bool {
+        self.text.split(['"', '\'']).any(|quoted| quoted == variable)
+    }
+
     /// Puts a variable first in the source's `secrets`.
     pub(super) fn add_secret(&mut self, variable: &str) -> Result<(), Failure> {
         let secret = format!("{{ env = {} }}", quoted(variable));

@@ -23,13 +23,14 @@ use std::path::Path;
 use secrecy::{ExposeSecret as _, SecretString};
 
 use super::guide::{Guide, SecretOrigin};
-use super::{block, config_file};
+use super::{block, config_file, files};
 use crate::cli::serve::Stop;
 use crate::config::{Interest, OneSource, Pattern};
 use crate::gateway::Builder;
 use crate::repair::api::{Endpoint, Registered};
 use crate::terminal::Invocation;
 use crate::terminal::exit::{Exit, Failure};
+use crate::terminal::format::text;
 use draft::Draft;
 pub(super) use flags::Flags;
 use remote::Remote;
@@ -39,6 +40,17 @@ use slot::Slot;
 
 pub(super) fn works_for(provider: &str) -> bool {
     flags::TOKENS.iter().any(|(name, _)| *name == provider)
+}
+
+/// The source that is meant without `--name`. A new one beside the provider's others would get every event again.
+pub(super) fn usual_source(invocation: &Invocation, provider: &str) -> Result<String, Failure> {
+    let existing = files::read_config(&config_file(invocation)?, &invocation.options.env)?;
+    match existing.sources_of(provider).as_slice() {
+        [only] => Ok((*only).to_owned()),
+        names if names.is_empty() || names.contains(&provider) => Ok(provider.to_owned()),
+        names => Err(Failure::usage(format!("several sources are for {provider}: {}", text(&names.join(", "))))
+            .advise("choose one, or a new one, with --name NAME")),
+    }
 }
 
 /// What the command was asked to do.

@@ -49,7 +49,7 @@ impl Slot {
         let is_free =
             |name: &String| invocation.needed_variable(name).is_ok_and(|value| value.is_none_or(str::is_empty));
         let mut names = [usual.clone()].into_iter().chain((2..).map(|number: u32| format!("{usual}_{number}")));
-        let variable = names.find(is_free).unwrap_or_default();
+        let variable = names.find(|name| is_free(name) && !draft.mentions(name)).unwrap_or_default();
         draft.add_secret(&variable)?;
         Self::blank(&draft.load()?, env_file).ok_or_else(|| {
             Failure::no(format!("a variable overrides `{setting}`, so a secret that is added to the file is not used"))
