@@ -27,6 +27,7 @@ Examples:
   hookgate replay ID --handler billing         run one handler of one delivery again
   hookgate replay --source stripe --state dead --since 1h --plan
                                                preview a bulk replay
+  hookgate repair stripe --since 1d --plan     list the events that never arrived
   hookgate probe orders.toml                   send a request twice, and count the orders
 ";
 
