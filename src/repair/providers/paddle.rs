@@ -114,8 +114,6 @@ impl ProviderApi for Paddle {
             let Err(error) = self.send(request, "notification.write").await else { return Ok(Outcome::Done(())) };
             match error.kind() {
                 ErrorKind::NotFound => Ok(gone()),
-                // A key that may only read can still fetch.
-                ErrorKind::Forbidden => Ok(Outcome::Later(error.to_string())),
                 _ if code(&error).is_some_and(|code| code == "notification_cannot_replay") => {
                     Ok(Outcome::Later("Paddle is still trying to deliver it".into()))
                 }
@@ -243,5 +241,23 @@ impl Notification<'_> {
             headers: vec![("content-type".into(), "application/json".into())],
             body: Bytes::copy_from_slice(self.payload.get().as_bytes()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::config::{Mode, Settings};
+
+    fn api_of(key: &str) -> Result<String, String> {
+        let text = format!("[source.s]\nprovider = 'paddle'\nsecrets = ['secret']\nrepair = {{ token = '{key}' }}");
+        let settings = Settings::from_toml(&text, &Default::default(), Mode::Dev).map_err(|error| error.to_string())?;
+        super::check(settings.sources["s"].repair.as_ref().unwrap())
+    }
+
+    #[test]
+    fn the_key_says_whether_it_is_the_sandbox() {
+        assert_eq!(api_of("pdl_sdbx_apikey_01").unwrap(), "https://sandbox-api.paddle.com");
+        assert_eq!(api_of("pdl_live_apikey_01").unwrap(), "https://api.paddle.com");
+        assert!(api_of("pdl_ntfset_01").unwrap_err().contains("belongs in `secrets`"));
     }
 }
