@@ -178,7 +178,7 @@ impl ProviderApi for Chargebee {
                 // <https://apidocs.chargebee.com/docs/api/v1/events>
                 self.list("v1/events", listing.page).query("start_time", start).query("end_time", end)
             } else {
-                let request = self.list("v2/events", listing.page).query("sort_by[asc]", "occurred_at");
+                let request = self.list("v2/events", listing.page).query("sort_by[desc]", "occurred_at");
                 request.query("occurred_at[between]", format!("[{start},{end}]"))
             };
             let response = send(request).await?;

@@ -125,7 +125,7 @@ impl Square {
             json!({ "start_at": Timestamp(listing.since - second), "end_at": Timestamp(listing.until + second) });
         let mut body = json!({
             "limit": 100,
-            "query": { "filter": { "created_at": range }, "sort": { "field": "DEFAULT", "order": "ASC" } },
+            "query": { "filter": { "created_at": range }, "sort": { "field": "DEFAULT", "order": "DESC" } },
         });
         if let Some(cursor) = listing.page {
             body["cursor"] = cursor.into();
