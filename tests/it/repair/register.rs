@@ -1,5 +1,6 @@
 //! `init --register`, as the real program against the fakes.
 
+use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use std::process::Stdio;
@@ -80,6 +81,10 @@ impl<F: Fake> Desk<F> {
         std::fs::read_to_string(self.folder.path().join(file)).expect("there")
     }
 
+    fn mode(&self, file: &str) -> u32 {
+        self.folder.path().join(file).metadata().expect("there").permissions().mode() & 0o777
+    }
+
     fn add(&self, toml: &str) {
         self.write("hookgate.toml", self.read("hookgate.toml") + toml);
     }
@@ -123,7 +128,7 @@ async fn an_empty_folder_gets_an_endpoint_its_secret_and_repair_and_a_second_run
     assert_eq!(first["url"], desk.served.with(|_, world| world.hook.url.clone()));
     assert_eq!(desk.events(), ["*"]);
     assert_eq!(desk.read(".env"), format!("SHOP_SECRET={}\n", desk.secret()));
-    assert_eq!(desk.folder.path().join(".env").metadata().expect("there").permissions().mode() & 0o777, 0o600);
+    assert_eq!(desk.mode(".env"), 0o600);
     assert!(desk.read("hookgate.toml").contains("\nrepair = { token = { env = \"STRIPE_API_KEY\" }"));
     desk.is_accepted().await;
 
@@ -140,13 +145,14 @@ async fn the_blank_of_a_plain_init_is_filled_in_and_the_events_follow_the_handle
     desk.write(".env", "\u{feff}OTHER=1\r\n");
     assert_eq!(desk.run("init stripe --name shop").await.0, 0);
     let blank = desk.read(".env");
+    std::fs::set_permissions(desk.folder.path().join(".env"), Permissions::from_mode(0o644)).expect("changed");
     desk.add(&pull("all", "*", "['invoice.paid', 'workflow_run']"));
     desk.add(&pull("other", "github", "['charge.failed']"));
     desk.add(&pull("slip", "shop", "['payout.payd']"));
     let notes = desk.register("--events charge.refunded").await["notes"].to_string();
     assert!(notes.contains("payout.paid"), "{notes}");
     assert_eq!(desk.events(), ["charge.refunded", "invoice.paid"]);
-    assert_eq!(desk.read(".env"), blank.replace("''", &desk.secret()));
+    assert_eq!((desk.read(".env"), desk.mode(".env")), (blank.replace("''", &desk.secret()), 0o600));
 
     // The forward's own secret is not on this machine.
     desk.add("[[forward]]\nname = 'app'\nfrom = 'shop'\nevents = ['coupon.*']\nto = { env = 'UNSET' }\n");

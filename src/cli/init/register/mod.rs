@@ -97,6 +97,7 @@ impl Task<'_> {
                 }));
             }
         };
+        notes.extend(slot.as_ref().and_then(Slot::protect));
         if let Some(slot) = slot.as_ref().filter(|_| !is_ours) {
             self.store(slot, &registered, &remote)?;
         }

@@ -93,15 +93,9 @@ impl Report<'_> {
 
     fn notes_on_files(&self) -> Vec<String> {
         let mut notes = Vec::new();
-        match &self.slot {
-            Some(slot) if slot.is_exposed() => {
-                notes.push(format!("every user of this machine can read {}: `chmod 600` it", slot.file.display()));
-            }
-            None if !self.is_new && !self.task.flags.replace_secret => notes.push(
-                "the endpoint's secret can't be read back: if its webhooks are refused, run this with --replace-secret"
-                    .to_owned(),
-            ),
-            _ => {}
+        if self.slot.is_none() && !self.is_new && !self.task.flags.replace_secret {
+            let advice = "if its webhooks are refused, run this with --replace-secret";
+            notes.push(format!("the endpoint's secret can't be read back: {advice}"));
         }
         let file = self.task.env_file;
         let token = self.loaded.source.repair.as_ref().and_then(|repair| repair.token.as_ref());

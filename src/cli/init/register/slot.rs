@@ -1,6 +1,7 @@
 //! The place that a new secret goes to: a variable of the env file, or a file of its own.
 
 use std::fmt;
+use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
@@ -79,9 +80,15 @@ impl Slot {
         rewrites.write(&self.file, after, PRIVATE)
     }
 
-    /// Whether every user of this machine can read the file.
-    pub(super) fn is_exposed(&self) -> bool {
-        std::fs::metadata(&self.file).is_ok_and(|file| file.permissions().mode() & 0o004 != 0)
+    /// Makes the file private if every user of this machine can read it, and returns a note on that. A file that only
+    /// its group can read is meant to be so.
+    pub(super) fn protect(&self) -> Option<String> {
+        let mode = std::fs::metadata(&self.file).ok()?.permissions().mode() & 0o777;
+        let file = self.file.display();
+        (mode & 0o004 != 0).then(|| match std::fs::set_permissions(&self.file, Permissions::from_mode(PRIVATE)) {
+            Ok(()) => format!("{file} had the mode {mode:o}, and now only its owner can read it"),
+            Err(error) => format!("every user of this machine can read {file}, and `chmod 600` failed: {error}"),
+        })
     }
 }
 
