@@ -36,6 +36,8 @@ class Reader:
         self.compared = 0
 
     def follow(self, language: str, text: str) -> None:
+        if language in ("toml", "sh") and re.search(r"\brepair\b|--register", text):
+            raise Failure("this step would ask a real provider's API: give the tutorial a stand-in for it")
         for shown, used in self.addresses.items():
             text = re.sub(rf"\b{shown.split(':')[1]}\b", used.split(":")[1], text)
         if file := re.match(r"(?:#|//) ([\w.]+)\n", text):
