@@ -19,7 +19,7 @@ pub(crate) async fn note(tx: &mut PgConnection, keys: &DataKeys, ids: &[Uuid]) -
             refusal => refusal?,
         };
         let Some(refusal) = refusal else { continue };
-        // Only providers of the catalogue can be repaired, and those send one event in a request.
+        // The providers that can be repaired are in the catalogue, and send one event in a request.
         let Some(provider) = find(&refusal.provider) else { continue };
         let source = refusal.source.clone();
         let parsing = tokio::task::spawn_blocking(move || claimed_events(&refusal, provider).0.into_iter().next());

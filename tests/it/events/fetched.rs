@@ -6,7 +6,7 @@ use hookgate_providers::{Headers, Request, Secret, Verdict, find, verify};
 use serde_json::{Value, json};
 use sqlx::PgPool;
 
-use super::{all_done, forward};
+use super::{all_done, forward, replay_first};
 use crate::erase::{erase, get};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
@@ -50,6 +50,10 @@ impl Scene {
     async fn settled(&self) {
         eventually("nothing is missing", 0, async || count(&self.pool, "missing_events").await).await;
     }
+}
+
+fn without_repair() -> String {
+    format!("[source.{SOURCE}]\nprovider = 'paddle'\nsecrets = [{{ literal = '{}' }}]\n", Paddle::SECRET)
 }
 
 /// The event's webhook in another version of the API, which has no time.
@@ -116,8 +120,7 @@ async fn the_webhook_after_a_fetched_event_is_a_duplicate_even_once_repair_is_re
     assert_eq!((runs.another(), runs.another()), (Some(id), None));
     scene.gateway.shutdown().await;
 
-    let plain = format!("[source.{SOURCE}]\nprovider = 'paddle'\nsecrets = [{{ literal = '{}' }}]\n", Paddle::SECRET);
-    let gateway = start(&scene.database, &plain, vec![]).await;
+    let gateway = start(&scene.database, &without_repair(), vec![]).await;
     assert_eq!(webhook(&event).insist(gateway.ingest_addr().unwrap()).await.outcome(), "duplicate");
     assert_eq!(count(&scene.pool, "sources where repaired_since is not null").await, 1);
     gateway.shutdown().await;
@@ -168,23 +171,32 @@ async fn a_fetched_event_takes_the_place_of_its_time() {
 }
 
 #[tokio::test]
-async fn a_fetched_event_has_the_downstream_key_that_its_webhook_had_in_a_lost_database() {
-    let mut app = Destination::answering(&[]).await;
-    let mut keys = Vec::new();
-    for is_fetched in [false, true] {
-        let scene = Scene::start(&forward(SOURCE, &app), vec![]).await;
-        let event = scene.paddle.miss(Emit::default().unlisted());
-        if is_fetched {
-            scene.paddle.list(&event);
-        } else {
-            scene.send(webhook(&event)).await;
-        }
-        let arrived = app.next().await;
-        assert_eq!(arrived.header("hookgate-fetched").is_some(), is_fetched);
-        keys.push(arrived.header("idempotency-key"));
-        scene.gateway.shutdown().await;
+async fn a_fetched_event_has_the_key_that_its_webhook_had_in_a_lost_database_at_a_gateway_with_an_older_file() {
+    let (mut app, lost, paddle) =
+        (Destination::answering(&[]).await, database().await, Served::<Paddle>::start().await);
+    let more = forward(SOURCE, &app);
+    let older = start(&lost, &(without_repair() + &more), vec![]).await;
+    let [before, after] = [(); 2].map(|()| paddle.miss(Emit::default().unlisted()));
+    webhook(&before).insist(older.ingest_addr().unwrap()).await;
+    let key = app.next().await.header("idempotency-key");
+    let newer = paddle.gateway(&lost, &format!("{REPAIR}{more}"), vec![]).await;
+    replay_first(&newer, &lost.pool().await).await;
+    assert_eq!(app.next().await.header("idempotency-key"), key, "adding repair changes no event's key");
+    webhook(&after).insist(older.ingest_addr().unwrap()).await;
+    let key = app.next().await.header("idempotency-key");
+    tokio::join!(older.shutdown(), newer.shutdown());
+
+    let scene = Scene::start(&more, vec![]).await;
+    let [_, again] = [(); 2].map(|()| scene.paddle.miss(Emit::default().unlisted()));
+    assert_eq!(again.id, after.id);
+    scene.paddle.list(&again);
+    let fetched = app.next().await;
+    replay_first(&scene.gateway, &scene.pool).await;
+    for arrived in [fetched, app.next().await] {
+        assert_eq!(arrived.header("hookgate-fetched").as_deref(), Some("true"));
+        assert_eq!(arrived.header("idempotency-key"), key);
     }
-    assert_eq!(keys[0], keys[1]);
+    scene.gateway.shutdown().await;
 }
 
 #[tokio::test]

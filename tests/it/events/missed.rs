@@ -9,7 +9,9 @@ use sha2::{Digest, Sha256};
 use sqlx::PgPool;
 
 use super::{all_done, forward};
+use crate::maintenance::maintained;
 use crate::support::destination::Destination;
+use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start, start_receiving};
 use crate::support::postgres::database;
 use crate::support::rows::count;
@@ -142,4 +144,26 @@ async fn an_event_has_the_key_that_it_had_before_a_backup_was_restored_whenever_
     assert_ne!(with, without);
     assert_eq!(key(early, true, "[REDACTED]").await, with);
     assert_eq!(key(late, true, "whole").await, without, "it happened before the source had repair");
+}
+
+#[tokio::test]
+async fn a_source_that_never_had_repair_does_not_look_for_missing_events() {
+    let database = database().await;
+    let (gateway, pool) = (start_receiving(&database, "").await, database.pool().await);
+    execute(&pool, "alter table hookgate.missing_events rename to hidden").await;
+    assert_eq!(send(&gateway, push("id", "main", "")).await.0, "unhandled");
+    gateway.shutdown().await;
+}
+
+#[tokio::test]
+async fn an_erased_id_is_forgotten_when_no_provider_lists_it_any_more() {
+    let database = database().await;
+    let pool = database.pool().await;
+    let rows = "insert into hookgate.erased_events (source, key, forget_at)
+                select 1, decode(md5(n::text), 'hex'), now() + n * interval '1 day' from unnest(array[-2, -1, 1]) n";
+    execute(&pool, rows).await;
+    let gateway = maintained(&database).await;
+    eventually("two are deleted", 1, async || count(&pool, "erased_events").await).await;
+    assert_eq!(count(&pool, "erased_events where forget_at > now()").await, 1);
+    gateway.shutdown().await;
 }
