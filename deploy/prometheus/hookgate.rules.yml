@@ -57,6 +57,15 @@ groups:
           summary: "{{ $labels.source }} has received nothing for 6 hours, unlike a week ago"
           description: "Check whether the provider switched the endpoint off."
 
+      # Missing events, gaps and a failing repair are findings. Raise the limit if `repair.every` is above an hour.
+      - alert: HookgateRepairBehind
+        expr: time() - max by (source) (hookgate_repair_complete_timestamp_seconds > 0) > 7200
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.source }} may lack events of the last {{ $value | humanizeDuration }}"
+          description: "`hookgate repair` says why. Providers list their events only for some days."
+
       # The findings of `hookgate status`. Each brings its own severity: critical, error or warning.
       - alert: HookgateNeedsAttention
         expr: max by (kind, about, severity) (hookgate_attention{severity!="notice",severity!="info"}) > 0

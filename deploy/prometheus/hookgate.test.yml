@@ -65,3 +65,20 @@ tests:
             exp_annotations:
               summary: "stripe has received nothing for 6 hours, unlike a week ago"
               description: "Check whether the provider switched the endpoint off."
+
+  - name: a repair that falls behind
+    interval: 1m
+    input_series:
+      # The first source stands still, the second keeps up, and the third no longer has repair.
+      - { series: 'hookgate_repair_complete_timestamp_seconds{source="github"}', values: "600x190" }
+      - { series: 'hookgate_repair_complete_timestamp_seconds{source="stripe"}', values: "1+60x190" }
+      - { series: 'hookgate_repair_complete_timestamp_seconds{source="paddle"}', values: "600 0x190" }
+    alert_rule_test:
+      - { eval_time: 2h, alertname: HookgateRepairBehind, exp_alerts: [] }
+      - eval_time: 3h10m
+        alertname: HookgateRepairBehind
+        exp_alerts:
+          - exp_labels: { severity: warning, source: github }
+            exp_annotations:
+              summary: "github may lack events of the last 3h 0m 0s"
+              description: "`hookgate repair` says why. Providers list their events only for some days."

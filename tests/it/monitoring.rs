@@ -4,17 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use hookgate::Gateway;
 use hookgate::config::ProcessRole;
-use hookgate::config::{Mode, Settings};
 use hookgate::{Context, Fail, HandlerError, OnFailure, Order, Raw, on};
 use serde_json::{Value, json};
 
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
-use crate::support::gateway::toml;
 use crate::support::gateway::{Signed, client, config, start, start_with};
 use crate::support::postgres::{database, fresh_folder};
+use crate::support::providers::Served;
+use crate::support::providers::stripe::Stripe;
 use crate::support::proxy::Proxy;
 use crate::support::s3::S3;
 use crate::support::skipped::skipped;
@@ -131,8 +130,9 @@ async fn metrics_after_trouble() -> String {
     let key = format!("{}=", "A".repeat(43));
     let log =
         format!("{}[secrets]\nsealing_key = {key:?}\n[intake]\nlog = 's3'\nurl = 's3://hooks/intake'", s3.section());
-    let settings = Settings::from_toml(&toml(&database, &log), &BTreeMap::new(), Mode::Dev).unwrap();
-    let gateway = Gateway::builder().settings(settings).start().await.unwrap();
+    let provider = Served::<Stripe>::start().await;
+    let gateway = provider.gateway(&database, &log, Vec::new()).await;
+    metrics_with("hookgate_repair_gaps", gateway.operator_addr().unwrap()).await;
     metrics_with("hookgate_intake_bucket_away", gateway.operator_addr().unwrap()).await;
     gateway.shutdown().await;
 
