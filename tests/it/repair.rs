@@ -8,3 +8,4 @@ mod paypal;
 mod register;
 mod scene;
 mod stripe;
+mod watching;

@@ -6,7 +6,7 @@ use super::api::Repair;
 use crate::api::Stamp;
 use crate::plural::counted;
 use crate::repair::report::Completeness;
-use crate::repair::state::PassState;
+use crate::repair::state::{PassState, ProblemKind};
 use crate::terminal::format::text;
 
 /// A time to the minute, with its date unless that is today's.
@@ -32,6 +32,9 @@ pub(crate) fn summary(state: &Completeness, now: DateTime<Utc>) -> String {
     said += &format!(", {} recovered", state.recovered);
     if state.missing > 0 {
         said += &format!(", {} missing", state.missing);
+    }
+    if state.problems.iter().any(|problem| problem.kind != ProblemKind::Remark) {
+        said += ", the endpoint has a problem";
     }
     if state.failure.is_some() {
         said += ", repair fails";
