@@ -98,7 +98,7 @@ async fn what_cannot_be_repaired_is_refused_with_its_cause() {
         ("repair github", 1, "[source.github.repair]"),
         ("repair standard", 1, "only those of: "),
         ("repair shop --since yesterday", 2, "write a duration"),
-        ("repair shop --since 1h --until 2h", 2, "swap them"),
+        ("repair shop --since 1h --until 2h", 1, "swap them"),
         ("repairs missing github", 5, "[source.github.repair]"),
         ("repairs show 999", 5, "no repair with this number"),
         ("repairs dismiss shop", 0, "Nothing changed"),
@@ -142,7 +142,8 @@ async fn only_ten_repairs_wait_and_one_can_be_cancelled() {
 async fn missing_events_gaps_and_failures_are_shown_and_raise_alerts() {
     let (scene, mut pager) = (Scene::<GitHub>::new().await, Destination::answering(&[]).await);
     let forward = format!("[[forward]]\nname = 'pager'\nfrom = 'hookgate'\nto = '{}'\nsign = 'none'", pager.url());
-    let gateway = scene.started(&with_tokens(&format!("method = 'resend'\n{forward}"))).await;
+    let options = with_tokens(&format!("method = 'resend'\n{forward}"));
+    let gateway = scene.started(&options).await;
     let missed = scene.miss(3);
     scene.fake.disable_endpoint();
     says(&gateway, "repair shop", 1, &["0 recovered, 3 still missing", "except for 1 gap", "is disabled"]).await;
@@ -161,6 +162,8 @@ async fn missing_events_gaps_and_failures_are_shown_and_raise_alerts() {
     scene.fake.expire_token();
     said(&gateway, "repair shop", 1).await;
     execute(&scene.pool, "update hookgate.repair_sources set failing_since = now() - interval '5 minutes'").await;
+    // A gateway looks for problems when it starts.
+    let _second = scene.gateway(&options).await;
     let mut awaited = BTreeSet::from(["endpoint.disabled", "repair.failing", "repair.gap", "repair.missing"]);
     while !awaited.is_empty() {
         let alert: Value = serde_json::from_slice(&pager.next().await.body).unwrap();
