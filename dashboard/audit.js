@@ -1,7 +1,7 @@
 // Formats audit trail entries as sentences.
 import { h } from './dom.js';
 import { inWords } from './filter.js';
-import { count, many } from './format.js';
+import { count, many, when } from './format.js';
 import { to } from './route.js';
 
 const list = (names = []) => names.join(', ');
@@ -64,6 +64,10 @@ const SENTENCES = {
       : 'reloaded the configuration',
   'config.confirm': ({ detail: { changes = [] } }) =>
     `shortened the retention: ${list(changes.map(({ setting, to }) => `${setting} to ${to}`))}`,
+  'repair.start': ({ object, detail }) => `started repair ${detail.repair} of ${object}`,
+  'repair.cancel': ({ object, detail }) => `cancelled repair ${detail.repair} of ${object}`,
+  'repair.dismiss': ({ object, detail: { gaps = [] } }) =>
+    `dismissed ${many(gaps.length, 'gap')} of ${object}: ${list(gaps.map(({ since, until }) => `${when(since)} to ${when(until)}`))}`,
   'source.pair': ({ object, detail }) => `let ${object} accept a new secret for ${detail.for}`,
   'source.paired': ({ object, detail }) => `got secret ${detail.secret} for ${object} from its provider`,
   'source.forget': ({ object, detail }) => `forgot secret ${detail.secret} of ${object}`,

@@ -69,6 +69,9 @@ const TONES = {
   rejected: 'bad',
   expired: 'bad',
   claimed: 'busy',
+  comparing: 'busy',
+  recovering: 'busy',
+  missing: 'warn',
 };
 
 export function badge(state, words = state.replaceAll('_', ' ')) {

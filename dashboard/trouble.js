@@ -20,7 +20,7 @@ import { to } from './route.js';
  * @returns {HTMLElement[]}
  */
 export function troubles(data) {
-  return data.findings.map((finding) => item(tone(finding), ...(VIEWS[finding.kind]?.(finding, data) ?? plain(finding))));
+  return data.findings.map((finding) => item(tone(finding), ...(viewOf(finding)?.(finding, data) ?? plain(finding))));
 }
 
 /**
@@ -81,6 +81,11 @@ const VIEWS = {
   'delivery.parked': (finding) => [...plain(finding), look(to('deliveries', '', { source: finding.about, state: 'conflict' }))],
 };
 
+/** @type {(finding: Finding) => (typeof VIEWS)[string] | undefined} */
+function viewOf({ kind }) {
+  return /^(repair|endpoint)\./.test(kind) ? (finding) => [...plain(finding), look(to('sources', finding.about))] : VIEWS[kind];
+}
+
 /** @type {(finding: Finding) => unknown[]} */
 function refused({ about, count }) {
   return [
@@ -96,7 +101,12 @@ function refused({ about, count }) {
  * @type {(finding: Finding) => unknown[]}
  */
 function plain({ summary, advice }) {
-  return [summary, advice.split('`').map((part, n) => (n % 2 ? h('code', null, part) : part))];
+  return [summary, withCode(advice)];
+}
+
+/** @type {(text: string) => unknown[]} */
+export function withCode(text) {
+  return text.split('`').map((part, n) => (n % 2 ? h('code', null, part) : part));
 }
 
 /** @type {(finding: Finding) => string} */
@@ -115,7 +125,7 @@ function brief(error) {
   return text.length > 160 ? `${text.slice(0, 160)}…` : text;
 }
 
-function item(tone, title, help, ...buttons) {
+export function item(tone, title, help, ...buttons) {
   return h('li', { class: tone }, h('div', null, h('h2', null, title), h('p', null, help)), h('div', { class: 'row' }, buttons));
 }
 

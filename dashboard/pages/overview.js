@@ -3,6 +3,7 @@ import { get, isBuiltIn, metrics } from '../api.js';
 import { dead, oldest, waiting, withError } from '../backlog.js';
 import { breakers as allBreakers } from '../breaker.js';
 import { bars } from '../chart.js';
+import { completeness } from '../completeness.js';
 import { h } from '../dom.js';
 import { clock, count, duration, many, moment, when } from '../format.js';
 import { backlog as intakeBacklog, intakeLog } from '../intake.js';
@@ -144,7 +145,7 @@ function history(traffic, range) {
 }
 
 function sourceTable({ sources, traffic, refused, text }) {
-  const rows = sources.map(({ name, provider, paused_at: pausedAt }) => {
+  const rows = sources.map(({ name, provider, paused_at: pausedAt, repair }) => {
     const steps = traffic.sources.get(name);
     const refusedHere = refusals(refused.items, traffic.since, name);
     return [
@@ -152,6 +153,7 @@ function sourceTable({ sources, traffic, refused, text }) {
         h('a', { href: to('sources', name) }, name),
         provider !== name && h('span', { class: 'faint' }, ` ${provider}`),
         pausedAt && badge('paused'),
+        repair && h('div', { class: 'note' }, completeness(repair)),
       ],
       spark(steps, `Received by ${name}`),
       h('a', { href: to('deliveries', '', { source: name }) }, count(total(steps).good)),

@@ -1,13 +1,18 @@
-// Shows a source's URL, notes on its provider, its secrets, and how to test it.
+// Shows a source's URL, notes on its provider, its secrets, its repair, and how to test it.
 import { act } from '../act.js';
 import { get, isBuiltIn, orMissing } from '../api.js';
 import { h } from '../dom.js';
 import { duration, many, moment } from '../format.js';
 import { badge, fact, facts, page, snippet, table } from '../parts.js';
+import { loadRepairs, repairSection } from '../repair.js';
 import { to } from '../route.js';
 
-export function load({ id }, signal) {
-  return orMissing(get(`sources/${encodeURIComponent(id)}`, {}, signal), 'No such source', 'The page Sources lists all of them.');
+export const every = 2000;
+
+export async function load({ id }, signal) {
+  const asked = get(`sources/${encodeURIComponent(id)}`, {}, signal);
+  const source = await orMissing(asked, 'No such source', 'The page Sources lists all of them.');
+  return { ...source, repairs: await loadRepairs(source, signal) };
 }
 
 export function view(source) {
@@ -50,6 +55,7 @@ export function view(source) {
       h('p', null, 'Sends a signed sample event:'),
       snippet(`hookgate send ${name}${provider?.samples[0] ? ` ${provider.samples[0]}` : ''}`),
     ),
+    repairSection(source, source.repairs),
     about(source),
     uses(source),
     secrets.length > 0 &&

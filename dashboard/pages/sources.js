@@ -1,5 +1,6 @@
 // All sources.
 import { get, isBuiltIn } from '../api.js';
+import { completeness } from '../completeness.js';
 import { h } from '../dom.js';
 import { address, badge, empty, page, snippet, table } from '../parts.js';
 import { to } from '../route.js';
@@ -20,17 +21,19 @@ export function view({ items }) {
       ),
     );
   }
+  const hasRepair = items.some(({ repair }) => repair);
   return page(
     'Sources',
     undefined,
     table(
       'Sources',
-      ['Source', 'Provider', 'Address', 'Handlers'],
+      ['Source', 'Provider', 'Address', 'Handlers', ...(hasRepair ? ['Repair'] : [])],
       items.map((source) => [
         [h('a', { href: to('sources', source.name) }, source.name), source.paused_at && badge('paused')],
         source.provider,
         isBuiltIn(source) ? 'none: built in' : address(source.address?.url ?? source.address?.path ?? `/in/${source.name}`),
         source.handlers.length > 0 ? source.handlers.join(', ') : h('span', { class: 'bad' }, 'none: its events are stored only'),
+        ...(hasRepair ? [source.repair && completeness(source.repair)] : []),
       ]),
     ),
   );

@@ -1,0 +1,43 @@
+// Says up to when a source has all of its provider's events.
+import { h } from './dom.js';
+import { count, exact, many, when } from './format.js';
+
+/**
+ * @typedef {{id: number, since: string, until: string, reason: string, events: number | null}} Gap
+ * @typedef {{kind: string, text: string, advice: string}} EndpointProblem
+ * @typedef {{complete_up_to: string | null, recovered: number, missing: number, missing_because: string | null,
+ *   compared_at: string | null, next_at: string | null, quiet_until: string | null, failure: string | null,
+ *   endpoints: string[], problems: EndpointProblem[], gaps: Gap[]}} Completeness
+ */
+
+/**
+ * One phrase, such as `complete up to 12:04, 3 recovered`. It also names whatever is lacking.
+ *
+ * @param {Completeness} state
+ * @returns {Element}
+ */
+export function completeness({ complete_up_to: time, recovered, missing, failure, problems, gaps }) {
+  const faults = [
+    missing > 0 && `${count(missing)} missing`,
+    problems.some(({ kind }) => kind !== 'remark') && 'the endpoint has a problem',
+    failure && 'repair fails',
+  ];
+  return h(
+    'span',
+    null,
+    time ? ['complete up to ', minute(time)] : 'not compared yet',
+    gaps.length > 0 && h('span', { class: 'bad' }, time ? ' except for ' : ', ', many(gaps.length, 'gap')),
+    `, ${count(recovered)} recovered`,
+    faults.map((fault) => fault && [', ', h('span', { class: 'bad' }, fault)]),
+  );
+}
+
+/**
+ * A time to the minute, with the exact one as a tooltip.
+ *
+ * @param {string} time
+ * @returns {Element}
+ */
+export function minute(time) {
+  return h('time', { datetime: time, title: exact(time) }, when(time));
+}
