@@ -163,6 +163,28 @@ impl Database {
         self.execute("update hookgate.archive_writer set leased_until = now() where token is not null");
     }
 
+    /// Lets the time pass for which a repair that was cut off keeps its source.
+    pub(crate) fn outwait_repairing(&mut self) {
+        self.execute("update hookgate.repair_sources set leased_until = now() where holder is not null");
+    }
+
+    /// The state of those sources whose repair has work to do. First lets the time pass for which the comparison after
+    /// a start waits if there were many.
+    pub(crate) fn repairs_under_way(&mut self, sources: &[&str]) -> sqlx::Result<Vec<String>> {
+        self.look(
+            "update hookgate.repair_sources set start_at = now(), due_at = now() where is_started and start_at > now()
+             returning ''::text",
+        )?;
+        self.look(&format!(
+            "select to_json(r)::text from hookgate.repair_sources r join hookgate.sources s on s.id = r.source
+              where s.name = any('{{{}}}')
+                and (r.is_started or r.due_at <= now() or r.holder is not null or r.failure is not null
+                     or r.source in (select source from hookgate.missing_events where gap is null
+                                      union select source from hookgate.repair_passes where ended_at is null))",
+            sources.join(",")
+        ))
+    }
+
     /// Adds an empty day that every retention expires. It is the last day that a round of expiry looks at.
     pub(crate) fn add_ancient_day(&mut self) {
         self.execute(

@@ -19,6 +19,8 @@ pub(crate) struct File {
     pub(crate) is_narrow: bool,
     /// The script of the handler `digest`: `good`, `picky` or `broken`.
     pub(crate) script: &'static str,
+    /// The shop's `repair.method`, or `off`. `None` in histories without a provider.
+    pub(crate) method: Option<&'static str>,
     /// `retention.standard` in days. `None` leaves the whole section out.
     pub(crate) retention: Option<u64>,
     /// Whether the file has no sources, handlers and buckets, which is enough for the role `operator`.
@@ -27,7 +29,15 @@ pub(crate) struct File {
 
 impl Default for File {
     fn default() -> Self {
-        Self { release: 7, shop: "shop", is_narrow: false, script: "good", retention: Some(365), is_bare: false }
+        Self {
+            release: 7,
+            shop: "shop",
+            is_narrow: false,
+            script: "good",
+            method: None,
+            retention: Some(365),
+            is_bare: false,
+        }
     }
 }
 
@@ -40,6 +50,27 @@ impl File {
         if self.is_narrow { "invoice.paid" } else { "invoice.*" }
     }
 
+    /// The shop's way of repair, if it has one. Under its new name it always has, because what happens before a source
+    /// first has `repair` is promised neither a repair nor its old key.
+    pub(crate) fn repair(&self) -> Option<&'static str> {
+        match self.method.filter(|_| !self.is_bare)? {
+            "off" => (self.shop != "shop").then_some("auto"),
+            method => Some(method),
+        }
+    }
+
+    fn shop_source(&self, provider: Option<SocketAddr>) -> String {
+        let Some(provider) = provider else { return include_str!("shop.toml").to_owned() };
+        let mut text = include_str!("shop-with-provider.toml").to_owned();
+        if let Some(method) = self.repair() {
+            text += &format!(
+                "[source.SHOP.repair]\napi_url = 'http://{provider}'\ntoken = 'pdl_sdbx_apikey_1'\n\
+                 method = '{method}'\nevery = '1d'\nrate = '1000/s'\n"
+            );
+        }
+        text
+    }
+
     fn first_line(&self) -> String {
         match self.script {
             "picky" => format!("if (event.orderingKey == '{SKIPPED_KEY}') return null"),
@@ -48,7 +79,13 @@ impl File {
         }
     }
 
-    pub(crate) fn text(&self, database: &str, destination: SocketAddr, bucket: Option<&Bucket>) -> String {
+    pub(crate) fn text(
+        &self,
+        database: &str,
+        destination: SocketAddr,
+        provider: Option<SocketAddr>,
+        bucket: Option<&Bucket>,
+    ) -> String {
         // On a busy machine, maintenance that waits too long for a connection would try again only a minute later.
         let mut text = format!(
             "[server]\ningest = '127.0.0.1:0'\noperator = '127.0.0.1:0'\nshutdown_grace = '3m'\n\
@@ -62,7 +99,7 @@ impl File {
         }
         if !self.is_bare {
             text += &bucket.map_or_else(|| "[intake]\nlog = 'local'\n".to_owned(), Bucket::options);
-            text += &include_str!("hookgate.toml")
+            text += &(self.shop_source(provider) + include_str!("hookgate.toml"))
                 .replace("SHOP", self.shop)
                 .replace("APP_EVENTS", self.app_events())
                 .replace("FIRST_LINE", &self.first_line())

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use crate::actions::{ACTIONS, Action, BUCKET_ACTIONS, mend};
+use crate::actions::{ACTIONS, Action, BUCKET_ACTIONS, REPAIR_ACTIONS, mend};
 use crate::fault::Fault;
 use crate::world::World;
 
@@ -30,13 +30,16 @@ pub(crate) struct Ran {
 
 impl History {
     /// Each seed leaves out a part of the actions. The others then meet more often, and a frequent fault does not hide
-    /// the rare ones. Actions and values that `without` names are never drawn. Even seeds use buckets.
+    /// the rare ones. Actions and values that `without` names are never drawn. Even seeds use buckets, and
+    /// every other pair of seeds has repair.
     pub(crate) fn draw(seed: u64, steps: usize, without: &[&str]) -> Self {
         let mut dice = Dice(seed);
         let has_buckets = seed.is_multiple_of(2) && !without.contains(&"buckets");
         let allowed = ACTIONS.iter().chain(BUCKET_ACTIONS.iter().filter(|_| has_buckets));
+        let has_repair = seed % 4 >= 2 && !without.contains(&"provider");
+        let allowed = allowed.chain(REPAIR_ACTIONS.iter().filter(|_| has_repair));
         let allowed = allowed.filter(|action| !without.contains(&action.name));
-        let chosen = allowed.filter(|action| action.name == "send" || dice.below(5) < 3);
+        let chosen = allowed.filter(|action| ["send", "lose"].contains(&action.name) || dice.below(5) < 3);
         let lots: Vec<&Action> = chosen.flat_map(|action| std::iter::repeat_n(action, action.weight)).collect();
         let mut step = || {
             let action = lots[dice.below(lots.len())];
@@ -58,7 +61,7 @@ impl History {
         let step = |text: &str| {
             let mut words = text.split_whitespace();
             let name = words.next().unwrap_or_default();
-            let action = ACTIONS.iter().chain(BUCKET_ACTIONS).find(|action| action.name == name);
+            let action = ACTIONS.iter().chain(BUCKET_ACTIONS).chain(REPAIR_ACTIONS).find(|action| action.name == name);
             let action = action.unwrap_or_else(|| panic!("there is no action {name:?}"));
             let values = action.arguments.iter().map(|values| {
                 let word = words.next().unwrap_or(values[0]);
@@ -72,12 +75,14 @@ impl History {
     }
 
     /// Runs the steps on a new installation. At the end an operator mends all that is stuck, after which every event
-    /// must have arrived.
+    /// must have arrived. The shop has a provider and `repair` if any step is about them.
     pub(crate) fn run(&self, patience: Duration) -> Ran {
-        let mut world = World::new(patience);
+        let is_of_repair = |step: &Step| REPAIR_ACTIONS.iter().any(|action| action.name == step.action.name);
+        let mut world = World::new(patience, self.0.iter().any(is_of_repair));
         let mut at = 0;
         let mut steps = || {
             world.start()?;
+            world.await_rest()?;
             for step in &self.0 {
                 (step.action.run)(&mut world, &step.values)?;
                 world.settle()?;

@@ -115,8 +115,7 @@ fn in_order(world: &mut World, handler: &'static str, event: usize) -> Checked {
     let mut is_overtaken = false;
     for ((other, _), work) in in_lane.filter(|((other, _), _)| !ledger.request_of(*other).is_unplaced) {
         let about = format!("{handler} got event {event}, in the lane of event {other}");
-        let is_later = ledger.recorded[other] > ledger.recorded[&event];
-        let is_earlier = ledger.recorded[other] < ledger.recorded[&event];
+        let (is_later, is_earlier) = (ledger.is_later(*other, event), ledger.is_later(event, *other));
         is_overtaken |= is_later && work.effects > 0;
         let overrides = handler == "mirror" && is_later && work.effects > 0;
         Rule::Order.forbid(overrides, "an older event overrides a newer one", &about)?;

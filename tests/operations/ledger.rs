@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
 use crate::file::File;
@@ -30,6 +31,9 @@ pub(crate) struct Event {
     /// The ordering key of the handler `books`.
     pub(crate) account: &'static str,
     pub(crate) has_query: bool,
+    pub(crate) happened_at: DateTime<Utc>,
+    /// Whether a provider's API lists it.
+    pub(crate) is_listed: bool,
 }
 
 impl Event {
@@ -72,6 +76,8 @@ pub(crate) struct Request {
     pub(crate) id: Uuid,
     pub(crate) events: Vec<usize>,
     pub(crate) place: Place,
+    /// What orders it among the others. For a repaired event, this is when it happened. Ageing leaves it as it is.
+    pub(crate) sent_at: DateTime<Utc>,
     pub(crate) hours_old: u64,
     /// Whether it was recorded after later requests.
     pub(crate) is_late: bool,
@@ -101,7 +107,6 @@ pub(crate) struct Work {
 /// All that a restored backup takes back.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Ledger {
-    /// In the order of receipt.
     pub(crate) requests: Vec<Request>,
     /// For each event that was recorded, the index of its request.
     pub(crate) recorded: BTreeMap<usize, usize>,
@@ -116,6 +121,10 @@ pub(crate) struct Ledger {
     pub(crate) days_kept: u64,
     /// A shorter retention that the gateway's own file asks for. It may come into force after three days.
     pub(crate) days_announced: Option<u64>,
+    /// For each name of the shop, the number of the first event since the database has known it.
+    pub(crate) first_events: BTreeMap<&'static str, usize>,
+    /// Each time that data was aged: how many events there were, and the hours.
+    pub(crate) ageings: Vec<(usize, u64)>,
 }
 
 impl Ledger {
@@ -155,6 +164,18 @@ impl Ledger {
         &self.requests[self.recorded[&event]]
     }
 
+    pub(crate) fn requests_with(&self, event: usize) -> impl Iterator<Item = &Request> {
+        self.requests.iter().filter(move |request| request.events.contains(&event))
+    }
+
+    pub(crate) fn is_later(&self, event: usize, other: usize) -> bool {
+        self.request_of(event).sent_at > self.request_of(other).sent_at
+    }
+
+    pub(crate) fn hours_since(&self, event: usize) -> u64 {
+        self.ageings.iter().filter(|(events, _)| event < *events).map(|(_, hours)| hours).sum()
+    }
+
     pub(crate) fn has_key(&self, index: usize, events: &[Event], key: &str) -> bool {
         self.requests[index].events.iter().any(|event| events[*event].key == key || events[*event].account == key)
     }
@@ -172,7 +193,7 @@ impl Ledger {
         let is_outdated = |event: usize| {
             let is_alike = |other: usize| events[other].lane("mirror") == events[event].lane("mirror");
             self.request_of(event).is_unplaced
-                || self.recorded.iter().any(|(other, index)| is_alike(*other) && *index > self.recorded[&event])
+                || self.recorded.keys().any(|other| is_alike(*other) && self.is_later(*other, event))
         };
         let open = self.work.iter().filter(|(_, work)| work.is_owed && work.effects == 0).map(|(name, _)| *name);
         open.filter(|(event, handler)| *handler != "mirror" || !is_outdated(*event)).collect()

@@ -8,6 +8,7 @@
 
 mod actions;
 mod bucket;
+mod completeness;
 mod database;
 mod destination;
 mod fault;
@@ -19,6 +20,7 @@ mod ledger;
 #[path = "../it/support/postgres.rs"]
 #[allow(dead_code)]
 mod postgres;
+mod provider;
 #[path = "../it/support/s3/server.rs"]
 #[allow(dead_code)]
 mod s3;
@@ -117,6 +119,27 @@ const WRITTEN: &[(&str, &str, &[&str])] = &[
             "restored from the archive",
             "replayed",
         ],
+    ),
+    (
+        "a repaired event takes its old place, fetched or resent",
+        "method resend; lose; send; pause books; lose; send; repair cursor outage; late; resume; lose; send; method fetch",
+        &[
+            "resent into the intake log",
+            "marked out of order",
+            "came after its repair",
+            "repaired on command",
+            "fetched",
+        ],
+    ),
+    (
+        "what a restore loses comes back under its key",
+        "dump; send; lose; late; lose cus_2; restore; method resend; restore",
+        &["came late", "fetched", "resent", "rows outlived a restore"],
+    ),
+    (
+        "repair brings back nothing that was erased or has expired",
+        "send cus_2; refuse cus_2; erase cus_2; send; retention 7d; confirm; lose; age 10d; repair 400d",
+        &["erased", "expired", "fetched", "found nothing missing"],
     ),
 ];
 

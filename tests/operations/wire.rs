@@ -39,6 +39,12 @@ pub(crate) struct Wire {
     pub(crate) body: Option<String>,
 }
 
+/// The body of a shop's event, as its provider has it.
+pub(crate) fn notification(event: &Event) -> Value {
+    let object = json!({"id": event.key, "account": event.account, "note": content(event.number)});
+    json!({"event_id": format!("evt_{}", event.number), "event_type": event.kind, "object": object})
+}
+
 /// Builds one request with these events of one source.
 pub(crate) fn request(events: &[&Event], secret: &str) -> Wire {
     let (event, now) = (events[0], chrono::Utc::now().timestamp());
@@ -49,6 +55,11 @@ pub(crate) fn request(events: &[&Event], secret: &str) -> Wire {
     };
     let path = format!("/in/{}", event.sent_to);
     match event.source {
+        Source::Shop if event.is_listed => {
+            let body = notification(event).to_string();
+            let signature = format!("ts={now};h1={}", sign(&format!("{now}:{body}")));
+            Wire { target: path, headers: vec![("paddle-signature", signature)], body: Some(body) }
+        }
         Source::Shop => {
             let object = json!({"id": event.key, "account": event.account, "note": text});
             let body = json!({"id": format!("evt_{number}"), "type": event.kind, "object": object}).to_string();

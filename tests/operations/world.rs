@@ -3,9 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use chrono::{DateTime, Utc};
 use serde_json::json;
 
 use crate::bucket::Bucket;
+use crate::completeness;
 use crate::database::{self, Database};
 use crate::destination::{Call, Destination, Fate};
 use crate::fault::{Checked, Rule, eventually};
@@ -14,6 +16,7 @@ use crate::gateway::{Gateway, Process};
 use crate::history::Tally;
 use crate::invariants;
 use crate::ledger::{Event, Ledger};
+use crate::provider::Provider;
 use crate::wire::events_in;
 
 pub(crate) const ALL_ROLES: &str = "ingest,worker,operator";
@@ -39,8 +42,12 @@ pub(crate) struct World {
     /// Without one, the intake logs are local and nothing is archived.
     pub(crate) bucket: Option<Bucket>,
     pub(crate) destination: Destination,
-    /// Every event that was ever sent, by its number.
+    /// Without one, the shop has no repair.
+    pub(crate) provider: Option<Provider>,
+    /// Every event that ever happened, by its number.
     pub(crate) events: Vec<Event>,
+    /// The events whose webhooks were lost.
+    pub(crate) lost: Vec<usize>,
     pub(crate) ledger: Ledger,
     /// The ledger and the names in the archive, as they were at the last backup.
     pub(crate) backup: Option<(Ledger, Vec<String>)>,
@@ -54,6 +61,8 @@ pub(crate) struct World {
     pub(crate) writes: BTreeSet<(String, String)>,
     /// A time by which everything in the ledger was recorded, in milliseconds since 1970.
     pub(crate) recorded_by: i64,
+    /// When the shop's comparison was last asked for, by a start or a reload.
+    pub(crate) compared_by: DateTime<Utc>,
     pub(crate) hours_passed: u64,
     pub(crate) patience: Duration,
     pub(crate) tally: Tally,
@@ -61,16 +70,19 @@ pub(crate) struct World {
 }
 
 impl World {
-    pub(crate) fn new(patience: Duration) -> Self {
+    pub(crate) fn new(patience: Duration, has_provider: bool) -> Self {
         let folder = database::folder();
+        let file = File { method: has_provider.then_some("fetch"), ..File::default() };
         let world = Self {
             listener: None,
-            gateway: Gateway::new(folder.path().join("first"), File::default(), ALL_ROLES),
+            gateway: Gateway::new(folder.path().join("first"), file, ALL_ROLES),
             second: None,
             database: Database::new(folder.path()),
             bucket: None,
             destination: Destination::start(),
+            provider: has_provider.then(Provider::start),
             events: Vec::new(),
+            lost: Vec::new(),
             ledger: Ledger::default(),
             backup: None,
             earlier_files: Vec::new(),
@@ -78,6 +90,7 @@ impl World {
             keys: BTreeMap::new(),
             writes: BTreeSet::new(),
             recorded_by: 0,
+            compared_by: Utc::now(),
             hours_passed: 0,
             patience,
             tally: Tally::new(),
@@ -93,13 +106,19 @@ impl World {
     }
 
     pub(crate) fn install(&self, gateway: &Gateway, file: &File) {
-        gateway
-            .write("hookgate.toml", &file.text(&self.database.url(), self.destination.address, self.bucket.as_ref()));
+        let provider = self.provider.as_ref().map(|provider| provider.address);
+        let text = file.text(&self.database.url(), self.destination.address, provider, self.bucket.as_ref());
+        gateway.write("hookgate.toml", &text);
         gateway.write("spare-secret", SPARE_SECRET);
     }
 
     /// Starts the first gateway. Its file comes into force unless a higher release is.
     pub(crate) fn start(&mut self) -> Checked {
+        self.compared_by = Utc::now();
+        self.ledger.first_events.entry(self.gateway.file.shop).or_insert(self.events.len());
+        if self.second.is_none() {
+            self.database.outwait_repairing();
+        }
         let is_ready = if self.database.is_cut() { self.gateway.start_buffering()? } else { self.gateway.start()? };
         Rule::Said.forbid(
             !is_ready,
@@ -150,7 +169,9 @@ impl World {
 
     /// Waits until nothing more happens by itself.
     pub(crate) fn await_rest(&mut self) -> Checked {
-        eventually(self.patience, || self.is_at_rest())
+        let rested = eventually(self.patience, || self.is_at_rest());
+        self.provider.iter().for_each(Provider::close);
+        rested
     }
 
     fn is_at_rest(&mut self) -> Checked {
@@ -164,6 +185,7 @@ impl World {
                 return Err(busy(format!("the intake log: {intake}")));
             }
         }
+        completeness::is_at_rest(self)?;
         if self.worker().is_none() {
             return Ok(());
         }

@@ -1,5 +1,6 @@
 //! Changes to files, processes and the database as a whole.
 
+use chrono::Utc;
 use serde_json::json;
 
 use super::{Values, sending};
@@ -29,6 +30,8 @@ pub(super) fn read_again(world: &mut World, flags: &[&str]) -> Checked<bool> {
 /// Gives the first gateway another file. If the gateway asks whether that is meant, the operator says yes.
 fn deploy(world: &mut World, file: File) -> Checked {
     world.install(&world.gateway, &file);
+    let (asked_at, shop) = (Utc::now(), file.shop);
+    let is_changed = (file.shop, file.repair()) != (world.gateway.file.shop, world.gateway.file.repair());
     let before = std::mem::replace(&mut world.gateway.file, file);
     if !read_again(world, &[])? {
         world.note("asked to confirm");
@@ -39,6 +42,10 @@ fn deploy(world: &mut World, file: File) -> Checked {
         let is_read = read_again(world, &["--yes"])?;
         Rule::Said.forbid(!is_read, "a valid file can't be loaded", world.gateway.last_words())?;
     }
+    if is_changed {
+        world.compared_by = asked_at;
+    }
+    world.ledger.first_events.entry(shop).or_insert(world.events.len());
     finish_deploy(world)
 }
 
@@ -102,6 +109,11 @@ pub(super) fn widen(world: &mut World) -> Checked {
 pub(super) fn script(world: &mut World, values: Values) -> Checked {
     world.note("script changed");
     change(world, values[1], |file| file.script = values[0])
+}
+
+/// Gives the shop another way of repair, or none.
+pub(super) fn method(world: &mut World, values: Values) -> Checked {
+    change(world, values[1], |file| file.method = Some(values[0]))
 }
 
 pub(super) fn retention(world: &mut World, values: Values) -> Checked {
@@ -208,14 +220,17 @@ pub(super) fn age(world: &mut World, values: Values) -> Checked {
     if let_time_pass(world, hours)? { start(world) } else { Ok(()) }
 }
 
-/// Stops hookgate and ages its data, or returns `false`. What is in the archive can't be aged.
+/// Stops hookgate and ages its data, or returns `false`. What is in the archive can't be aged, nor can the time in a
+/// provider's signature, which a release checks.
 pub(super) fn let_time_pass(world: &mut World, hours: u64) -> Checked<bool> {
-    if world.hours_passed + hours >= RECEIPT_DAYS * 24 || !world.archive().is_empty() {
+    let has_signed_time = world.provider.is_some() && !world.ledger.indexes(Place::Quarantined).is_empty();
+    if world.hours_passed + hours >= RECEIPT_DAYS * 24 || !world.archive().is_empty() || has_signed_time {
         return Ok(false);
     }
     world.stop_all()?;
     world.database.age(hours);
     world.hours_passed += hours;
+    world.ledger.ageings.push((world.events.len(), hours));
     world.keys.retain(|(.., events), _| world.events[events[0]].source != Source::Pay);
     for request in &mut world.ledger.requests {
         (request.id, request.hours_old) = (aged(request.id, hours), request.hours_old + hours);
@@ -241,7 +256,7 @@ pub(super) fn dump(world: &mut World, _: Values) -> Checked {
 }
 
 /// Restores the last backup, unless the archive has changed since. As the manual advises, senders then send again what
-/// they have sent since.
+/// they have sent since. What a provider lists is left to repair.
 pub(super) fn restore(world: &mut World, _: Values) -> Checked {
     let Some((backup, _)) = world.backup.clone().filter(|(_, archive)| *archive == world.archive()) else {
         return Ok(());
@@ -252,7 +267,8 @@ pub(super) fn restore(world: &mut World, _: Values) -> Checked {
     world.note("restored");
     start(world)?;
     for request in lost.requests.iter().filter(|request| request.place == Place::Stored) {
-        if request.events.iter().any(|event| !world.ledger.recorded.contains_key(event)) {
+        let is_lost = |event: &usize| !world.ledger.recorded.contains_key(event) && !world.events[*event].is_listed;
+        if request.events.iter().any(is_lost) {
             sending::deliver(world, &request.events)?;
         }
     }

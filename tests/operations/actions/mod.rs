@@ -5,6 +5,7 @@
 mod buckets;
 mod deploying;
 mod erasing;
+mod repairing;
 mod sending;
 mod steering;
 
@@ -82,6 +83,14 @@ pub(crate) static BUCKET_ACTIONS: &[Action] = &[
     action("erase-away", 2, &[ANY_KEYS], erasing::erase_without_bucket),
 ];
 
+/// The steps that only histories with repair draw.
+pub(crate) static REPAIR_ACTIONS: &[Action] = &[
+    action("lose", 12, &[KEYS, ACCOUNTS, FATES, TYPES], repairing::lose),
+    action("late", 4, &[WHICH], repairing::late),
+    action("repair", 6, &[&["cursor", "400d"], &["calm", "outage", "crash"]], repairing::repair),
+    action("method", 4, &[&["resend", "fetch", "auto", "off"], &["raised", "equal"]], deploying::method),
+];
+
 /// Does what the manual says to get everything flowing again. Afterwards no event may be missing, and `status` must be
 /// green.
 pub(crate) fn mend(world: &mut World, _: Values) -> Checked {
@@ -92,6 +101,7 @@ pub(crate) fn mend(world: &mut World, _: Values) -> Checked {
     if world.gateway.file.script != "good" {
         deploying::script(world, &["good", "raised"])?;
     }
+    repairing::mend(world)?;
     steering::resume(world, &[])?;
     retry_all(world)?;
     // A handler that no longer takes an event's type does not get it by a replay, so the operator first brings back the

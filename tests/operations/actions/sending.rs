@@ -24,7 +24,9 @@ fn receiver(world: &World) -> &Gateway {
 /// Makes an event whose first call to each handler has this fate.
 fn event(world: &mut World, source: Source, key: &'static str, fate: &str) -> usize {
     let number = world.events.len();
-    let event = Event { number, source, sent_to: "", kind: "invoice.paid", key, account: "", has_query: false };
+    let (happened_at, is_listed) = (Utc::now(), source == Source::Shop && world.provider.is_some());
+    let kind = "invoice.paid";
+    let event = Event { number, source, sent_to: "", kind, key, account: "", has_query: false, happened_at, is_listed };
     for handler in event.handlers(&world.gateway.file) {
         world.destination.plan(handler, number, Fate::named(fate));
     }
@@ -37,7 +39,7 @@ fn id(value: &Value) -> Uuid {
 }
 
 fn enter(world: &mut World, id: Uuid, events: &[usize]) -> usize {
-    world.ledger.requests.push(Request { id, events: events.to_vec(), ..Request::default() });
+    world.ledger.requests.push(Request { id, events: events.to_vec(), sent_at: Utc::now(), ..Request::default() });
     world.ledger.requests.len() - 1
 }
 
@@ -51,7 +53,8 @@ pub(super) fn deliver(world: &mut World, events: &[usize]) -> Checked {
         Source::Pay => "pay",
     };
     // Under another name it would be an event of another source.
-    if name != first.sent_to && world.ledger.requests.iter().any(|request| request.events.contains(&first.number)) {
+    let is_bound = first.is_listed && !first.sent_to.is_empty();
+    if name != first.sent_to && (is_bound || world.ledger.requests_with(first.number).next().is_some()) {
         return Ok(());
     }
     let named: Vec<Event> =
@@ -75,9 +78,15 @@ pub(super) fn deliver(world: &mut World, events: &[usize]) -> Checked {
     Ok(())
 }
 
-pub(super) fn send(world: &mut World, values: Values) -> Checked {
+/// Makes an event of the shop from a key, an account, a fate and a type.
+pub(super) fn shop_event(world: &mut World, values: Values) -> usize {
     let number = event(world, Source::Shop, values[0], values[2]);
     (world.events[number].account, world.events[number].kind) = (values[1], values[3]);
+    number
+}
+
+pub(super) fn send(world: &mut World, values: Values) -> Checked {
+    let number = shop_event(world, values);
     deliver(world, &[number])
 }
 
