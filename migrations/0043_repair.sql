@@ -26,7 +26,7 @@ create table hookgate.repair_sources (
   compare_at    timestamptz not null default now(),  -- when the next regular comparison is due
   is_started    boolean not null default true,       -- a start or reload has asked for one at `start_at`
   start_at      timestamptz not null default now(),
-  starts        integer not null default 0,          -- in close succession, with nothing missing
+  starts        integer not null default 0,          -- in close succession, with nothing recovered
   due_at        timestamptz not null default now(),  -- when a gateway takes the next turn
   is_poked      boolean not null default false,      -- work was added during the turn
   quiet_until   timestamptz,                         -- the provider wants no request before
@@ -63,7 +63,8 @@ create table hookgate.repair_passes (
   cut         text,                                  -- why it begins later than was asked
   listed      bigint not null default 0,
   failure     text,
-  ended_at    timestamptz
+  ended_at    timestamptz,
+  before_source boolean not null default false       -- `asked_since` may reach beyond the source's creation
 );
 
 create index repair_passes_source on hookgate.repair_passes (source, id);
@@ -112,7 +113,7 @@ alter table hookgate.missing_events
   add column endpoint   text not null default '',
   add column handle     text not null default '',    -- what the provider's API needs to find it
   add column is_wanted  boolean not null default true,       -- a handler takes its type
-  add column listed_at  timestamptz not null default now(),  -- `happened_at` without the microseconds that break ties
+  add column listed_at  timestamptz not null default now(),  -- `happened_at` as the provider gives it
   add column found_at   timestamptz not null default now(),
   add column due_at     timestamptz not null default now(),
   add column tried_at   timestamptz,

@@ -1,5 +1,6 @@
 //! What the comparison needs from a provider's API. Each file in `providers/` implements it.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -55,6 +56,11 @@ pub(crate) trait ProviderApi: Send + Sync {
     /// only if events were missing or the endpoint is disabled.
     fn pauses<'a>(&'a self, _: Listing<'a>) -> Answer<'a, Vec<Pause>> {
         Box::pin(async { Ok(Vec::new()) })
+    }
+
+    /// What the provider's clock may show now, by the `Date` of its last answer. Makes no request.
+    fn clock(&self) -> Option<Range<DateTime<Utc>>> {
+        None
     }
 
     /// How long a resend would have to wait for its turn.

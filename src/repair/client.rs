@@ -9,6 +9,7 @@
 mod error;
 mod pace;
 
+use std::ops::Range;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -58,12 +59,15 @@ struct Shared {
     service: Service,
     reads: Mutex<Pace>,
     resends: Mutex<Pace>,
+    /// The `Date` of the last answer that had one, and when its request was under way.
+    dated: Mutex<Option<(DateTime<Utc>, Range<Instant>)>>,
 }
 
 impl Client {
     pub(super) fn new(base: Url, connection: Connection, dialer: &Dialer) -> Result<Self, String> {
         let service = Service::new(base.clone(), connection, &WORDING, dialer)?;
-        Ok(Self(Arc::new(Shared { base, service, reads: Mutex::default(), resends: Mutex::default() })))
+        let (reads, resends, dated) = Default::default();
+        Ok(Self(Arc::new(Shared { base, service, reads, resends, dated })))
     }
 
     /// Every request counts towards `reads`.
@@ -79,6 +83,13 @@ impl Client {
 
     pub(super) fn resend_wait(&self) -> Duration {
         locked(&self.0.resends).wait(Instant::now())
+    }
+
+    /// What the provider's clock may show now. A `Date` has whole seconds, and servers renew it only once a second.
+    pub(super) fn clock(&self) -> Option<Range<DateTime<Utc>>> {
+        let (date, under_way) = locked(&self.0.dated).clone()?;
+        let after = |span| date.checked_add_signed(chrono::TimeDelta::from_std(span).ok()?);
+        Some(after(under_way.end.elapsed())?..after(under_way.start.elapsed() + Duration::from_secs(2))?)
     }
 
     pub(crate) fn get(&self, target: impl AsRef<str>) -> Request<'_> {
@@ -281,11 +292,15 @@ impl Request<'_> {
         let asked = self.echoes.quote(asked.as_bytes());
         let (line, headers, body) = ((self.method.clone(), &self.url), self.headers.clone(), self.body.clone());
         let exchange = self.client.0.service.exchange(line, headers, body, &self.echoes, LONGEST_BODY);
+        let sent = Instant::now();
         let Ok(answer) = timeout(TIMEOUT, exchange).await else {
             let why = format!("{asked} was not answered within {} s: is the provider up?", TIMEOUT.as_secs());
             return Err(NoAnswer { why, was_sent: true });
         };
         let (head, body) = answer?.into_parts();
+        if let Some(date) = error::date(&head.headers) {
+            *locked(&self.client.0.dated) = Some((date, sent..Instant::now()));
+        }
         Ok(Response { status: head.status, headers: head.headers, body, asked })
     }
 

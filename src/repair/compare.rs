@@ -8,16 +8,17 @@ use std::time::{Duration, Instant};
 use chrono::{DateTime, Utc};
 use sqlx::PgConnection;
 use sqlx::types::Json;
+use tracing::field::display;
 
 use super::api::{Endpoint, Listed, Listing, Pause};
 use super::client::{ApiError, ErrorKind};
 use super::sql::missing::{self, Found};
-use super::sql::passes::{self, List, Pass};
+use super::sql::passes::{self, List, Pass, Summary};
 use super::sql::{gaps, sources};
 use super::state::PassState;
 use super::survey::Survey;
 use super::turn::{TEXT, Trouble, Turn};
-use super::window::{Asked, Bound, Cursor, Ties, Window, lagging};
+use super::window::{Asked, Bound, Cursor, Ties, Window, first_look, lagging};
 use crate::store::derived_keys::receipt_key;
 use crate::store::missing::unknown;
 use crate::store::storable;
@@ -58,8 +59,9 @@ impl Turn<'_> {
     /// one bad page holds up neither the other lists nor the events that were found.
     pub(super) async fn compare(&mut self) -> Result<bool, Trouble> {
         let Some(pass) = self.next_pass().await? else { return Ok(false) };
+        self.has_turned_page = false;
         let Err(trouble) = self.read(pass).await else { return Ok(true) };
-        if trouble.is_final(self.failures, pass.is_command) {
+        if trouble.is_final(if self.has_turned_page { 0 } else { self.failures }, pass.is_command) {
             let (mut tx, _) = self.begin().await?;
             if pass.is_command {
                 passes::enter(&mut tx, pass.id, PassState::Failed, Some(&trouble.text())).await?;
@@ -122,7 +124,11 @@ impl Turn<'_> {
                 sources::got_on(&mut tx, source, true).await?;
             }
             (None, false, false) => {
-                passes::delete(&mut tx, pass.id).await?;
+                let Summary { since, until, cut, listed, missing } = passes::delete(&mut tx, pass.id).await?;
+                if !pass.is_regular || missing > 0 {
+                    let (source, [since, until]) = (&self.claim.name, [since, until].map(|time| time.map(display)));
+                    tracing::info!(source, since, until, listed, missing, not_earlier_because = cut, "repair.compared");
+                }
                 sources::compared(&mut tx, source, began.elapsed()).await?;
             }
         }
@@ -134,10 +140,14 @@ impl Turn<'_> {
     async fn bounds(
         &self,
         tx: &mut PgConnection,
-        endpoint: &Endpoint,
+        Reading { pass, survey, endpoint }: Reading<'_>,
         now: DateTime<Utc>,
     ) -> Result<(Bound, Bound), Trouble> {
-        let creation = Bound::of_creation(sources::created_at(tx, self.claim.source).await?, endpoint.created_at);
+        let source = match pass.before_source {
+            true => DateTime::UNIX_EPOCH,
+            false => survey.skew.earliest(sources::created_at(tx, self.claim.source).await?),
+        };
+        let creation = Bound::of_creation(source, endpoint.created_at);
         Ok((creation, Bound::of_memory(now, self.api()?.abilities().keeps, sources::receipts_from(tx).await?)))
     }
 
@@ -150,20 +160,27 @@ impl Turn<'_> {
         }
         let (mut tx, standing) = self.begin().await?;
         let is_regular = pass.is_regular && !standing.is_start_due;
-        let latest = if is_regular { lagging(standing.now, repair.every) } else { standing.now };
+        let latest = survey.skew.latest(if is_regular { lagging(standing.now, repair.every) } else { standing.now });
         let until = pass.asked_until.map_or(latest, |until| until.min(latest));
-        let asked = Asked { since: pass.asked_since, until, overlap: repair.overlap };
         let cursors = passes::cursors(&mut tx, source, &names).await?;
+        let mut first = first_look(standing.enrolled_at);
+        if cursors.contains(&None) {
+            // The database may be an old backup, or may have been out of use.
+            first = sources::last_delivery_before(&mut tx, first).await?.unwrap_or(first);
+        }
+        let asked = Asked { since: pass.asked_since, until, overlap: repair.overlap, skew: survey.skew, first };
         let (mut lists, mut cut) = (Vec::new(), None);
         for endpoint in &survey.endpoints {
-            let (creation, memory) = self.bounds(&mut tx, endpoint, standing.now).await?;
+            let (creation, memory) = self.bounds(&mut tx, Reading { pass, survey, endpoint }, standing.now).await?;
             let floor = creation.max(memory);
             for ((_, list), cursor) in names.iter().zip(&cursors).filter(|((id, _), _)| *id == endpoint.id) {
                 let cursor = cursor.map_or(Cursor::Enrolled(standing.enrolled_at), Cursor::At);
-                if asked.since.map_or(cursor.lost(creation, memory).is_some(), |since| since < floor.at) {
+                let (endpoint, window) = (endpoint.id.clone(), Window::of(asked, cursor, floor));
+                // A command says where it begins, and why only if that is later than was asked.
+                let is_told = !pass.is_command || asked.since.is_some() || cursor.lost(creation, memory).is_some();
+                if is_told && window.since == floor.at {
                     cut = Some(cut.map_or(floor, |cut: Bound| cut.min(floor)));
                 }
-                let (endpoint, window) = (endpoint.id.clone(), Window::of(asked, cursor, floor));
                 lists.push(List { endpoint, list: list.clone(), window, page: None, ties: Json(Ties::default()) });
             }
         }
@@ -183,7 +200,7 @@ impl Turn<'_> {
         let api = self.api()?;
         let (mut is_resumed, mut may_restart) = (list.page.is_some(), true);
         let mut may_have_paused = is_resumed || reading.endpoint.disabled.is_some();
-        let mut tokens = HashSet::new();
+        let mut tokens: HashSet<String> = list.page.iter().cloned().collect();
         loop {
             let answer = api.page(reading.listing(&list)).await;
             let is_refused = |error: &ApiError| matches!(error.kind(), ErrorKind::NotFound | ErrorKind::Refused);
@@ -191,15 +208,17 @@ impl Turn<'_> {
             if may_restart && list.page.is_some() && answer.as_ref().is_err_and(is_refused) {
                 (list.page, list.ties, is_resumed, may_restart) = (None, Json(Ties::default()), false, false);
                 tokens.clear();
+                self.has_turned_page = false;
                 continue;
             }
             let page = answer?;
             if page.next.as_ref().is_some_and(|next| !tokens.insert(next.clone())) {
-                return Err(ApiError::unreadable("the provider's pages go round in a circle").into());
+                return Err(Trouble::SetUp("the provider's pages go round in a circle: check `repair.api_url`".into()));
             }
             let is_last = page.next.is_none();
             list.page = page.next;
             let shown = self.store_page(reading, &mut list, page.events, std::mem::take(&mut is_resumed)).await?;
+            self.has_turned_page |= may_restart && !is_last;
             may_have_paused |= shown == Shown::SomeMissing;
             if shown == Shown::Cancelled {
                 return Ok(shown);
@@ -223,7 +242,7 @@ impl Turn<'_> {
         let times = list.ties.resolve(&events.iter().map(|event| event.at).collect::<Vec<_>>());
         // A list may have an event once for each attempt to send it. The first says when it happened.
         let mut meant: BTreeMap<[u8; 16], (Listed, DateTime<Utc>)> = BTreeMap::new();
-        for (event, at) in events.into_iter().zip(times) {
+        for (event, at) in events.into_iter().zip(times.into_iter().map(|at| survey.skew.corrected(at))) {
             let key = receipt_key(&event.key);
             let is_first = meant.get(&key).is_none_or(|(_, other)| at < *other);
             if is_first && list.window.holds(event.at) && survey.was_meant(endpoint, &event) {
@@ -280,7 +299,7 @@ impl Turn<'_> {
         if list.window.moves_cursor && !reading.pass.is_plan {
             let cursor = passes::move_cursor(&mut tx, self.claim.source, list).await?;
             // These are today's bounds, because the comparison may have been interrupted for long.
-            let (creation, memory) = self.bounds(&mut tx, reading.endpoint, standing.now).await?;
+            let (creation, memory) = self.bounds(&mut tx, reading, standing.now).await?;
             let cursor = cursor.map_or(Cursor::Enrolled(standing.enrolled_at), Cursor::At);
             if let Some(lost) = cursor.lost(creation, memory) {
                 self.report_gap(&mut tx, lost, &format!("it was not compared in time, and {}", memory.why)).await?;

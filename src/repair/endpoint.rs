@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::api::Endpoint;
 use super::state::{EndpointProblem, ProblemKind};
+use super::window::is_from;
 use crate::config::events::{doubt, widened};
 use crate::config::{Pattern, Server, Source};
 
@@ -127,7 +128,7 @@ impl Remembered {
     /// Whether the endpoint took this type at that time.
     pub(super) fn took(&self, event_type: Option<&str>, at: DateTime<Utc>) -> bool {
         self.types.iter().any(|taken| {
-            taken.since.is_none_or(|since| since <= at)
+            taken.since.is_none_or(|since| is_from(at, since))
                 && taken.until.is_none_or(|until| at <= until)
                 && taken.pattern.matches(event_type.unwrap_or_default())
         })
@@ -147,6 +148,22 @@ pub(super) fn choose(all: Vec<Endpoint>, named: Option<&str>, url: &SourceUrl, k
     let is_known = |endpoint: &Endpoint| known.iter().any(|known| known.id == endpoint.id);
     let is_replaced = all.iter().any(|endpoint| has_url(endpoint) && !is_known(endpoint));
     all.into_iter().filter(|endpoint| has_url(endpoint) || (is_known(endpoint) && !is_replaced)).collect()
+}
+
+/// Takes out the endpoints that lead to another of these sources, as during a rename, and says so. That source gets their
+/// events, so repairing them here would run them twice.
+pub(super) fn cede(own: &mut Vec<Endpoint>, url: &SourceUrl, all: &[(String, SourceUrl)]) -> Option<EndpointProblem> {
+    let mut ceded = None;
+    own.retain(|Endpoint { id, url: theirs, .. }| {
+        let heir = if url.matches(theirs) { None } else { all.iter().find(|(_, other)| other.matches(theirs)) };
+        if let Some((name, _)) = heir {
+            let text = format!("the endpoint {id} points to the source {name}");
+            let advice = "remove this source's `repair`, or correct the URL at the provider".to_owned();
+            ceded = Some(EndpointProblem { kind: ProblemKind::Elsewhere, text, advice });
+        }
+        heir.is_none()
+    });
+    ceded
 }
 
 /// Says why [`choose`] found nothing.

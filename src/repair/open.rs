@@ -1,7 +1,9 @@
 //! Makes the client for a source's provider, within the provider's rate limits.
 
+use std::ops::Range;
 use std::time::Duration;
 
+use chrono::{DateTime, Utc};
 use reqwest::Url;
 
 use super::api::{
@@ -87,6 +89,10 @@ impl ProviderApi for Paced {
 
     fn pauses<'a>(&'a self, listing: Listing<'a>) -> Answer<'a, Vec<Pause>> {
         self.api.pauses(listing)
+    }
+
+    fn clock(&self) -> Option<Range<DateTime<Utc>>> {
+        self.client.clock()
     }
 
     fn resend_wait(&self) -> Duration {

@@ -30,7 +30,7 @@ pub(crate) struct Completeness {
     pub(crate) missing_because: Option<String>,
     /// When a comparison last ended well.
     pub(crate) compared_at: Option<Stamp>,
-    /// When the next regular comparison is due.
+    /// When the next comparison is due, unless somebody asks for one.
     pub(crate) next_at: Option<Stamp>,
     /// Since when work has been due that no gateway has taken.
     pub(crate) due_since: Option<Stamp>,
@@ -104,7 +104,8 @@ pub(crate) async fn read(conn: &mut PgConnection, which: Which<'_>) -> sqlx::Res
     let query = format!(
         "with receiving as (select sources from hookgate.processes where {RUNNING} and 'ingest' = any(roles))
          select s.name as source, {COMPLETE_UP_TO} as complete_up_to, r.recovered, r.recovered_at,
-                lacks.missing, lacks.missing_since, lacks.missing_because, r.compared_at, r.compare_at as next_at,
+                lacks.missing, lacks.missing_since, lacks.missing_because, r.compared_at,
+                least(r.compare_at, case when r.is_started then r.start_at end) as next_at,
                 case when {due} < now() then {due} end as due_since,
                 case when r.quiet_until > now() then r.quiet_until end as quiet_until,
                 r.failure, r.failing_since, r.failures, r.problems, now() as now,

@@ -56,7 +56,11 @@ pub(super) struct Tools {
     pub(super) pool: PgPool,
     pub(super) receiving: Receiving,
     pub(super) lease: Duration,
+    pub(super) urls: Arc<ArcSwap<Urls>>,
 }
+
+/// The names and URLs of all sources in this process's file.
+type Urls = Vec<(String, SourceUrl)>;
 
 /// This process's part in repair.
 pub(crate) struct Scheduler {
@@ -64,6 +68,7 @@ pub(crate) struct Scheduler {
     pool: PgPool,
     lease: Duration,
     targets: ArcSwap<HashMap<String, Arc<Target>>>,
+    urls: Arc<ArcSwap<Urls>>,
     has_claimed: AtomicBool,
 }
 
@@ -114,7 +119,8 @@ pub(crate) async fn enrol(
 impl Scheduler {
     pub(crate) fn new(pool: PgPool, settings: &Settings, resolver: &Resolver) -> Self {
         let (id, lease) = (Uuid::now_v7(), LEASE.min(settings.worker.lease));
-        let scheduler = Self { id, pool, lease, targets: ArcSwap::default(), has_claimed: AtomicBool::new(false) };
+        let (targets, urls, has_claimed) = Default::default();
+        let scheduler = Self { id, pool, lease, targets, urls, has_claimed };
         scheduler.follow(settings, resolver, &BTreeSet::new());
         scheduler
     }
@@ -141,6 +147,8 @@ impl Scheduler {
             });
             targets.insert(name, target);
         }
+        let url = |source: &SourceSettings| (source.name.to_string(), SourceUrl::of(source, &settings.server));
+        self.urls.store(Arc::new(received(settings).map(url).collect()));
         let targets = Arc::new(targets);
         self.targets.store(Arc::clone(&targets));
         for (name, target) in before.iter() {
@@ -152,7 +160,8 @@ impl Scheduler {
 
     /// Runs turns until the future is dropped, which ends them.
     pub(crate) async fn run(self: Arc<Self>, receiving: Receiving) {
-        let tools = Arc::new(Tools { pool: self.pool.clone(), receiving, lease: self.lease });
+        let tools =
+            Arc::new(Tools { pool: self.pool.clone(), receiving, lease: self.lease, urls: Arc::clone(&self.urls) });
         let mut turns = JoinSet::new();
         loop {
             if turns.len() < TURNS && !self.targets.load().is_empty() {

@@ -60,6 +60,8 @@ pub(crate) struct Request<'a> {
     /// Without it, the comparison begins where a regular one would.
     pub(crate) since: Option<DateTime<Utc>>,
     pub(crate) until: Option<DateTime<Utc>>,
+    /// Whether `since` may reach beyond the source's creation.
+    pub(crate) before_source: bool,
     /// Whether to only note what is missing.
     pub(crate) is_plan: bool,
     pub(crate) actor: &'a str,
@@ -74,11 +76,11 @@ pub(crate) async fn ask(conn: &mut PgConnection, request: Request<'_>) -> sqlx::
                from hookgate.sources s where s.id = r.source and s.name = $1 and r.is_on
              returning r.source
          )
-         insert into hookgate.repair_passes (source, cause, is_plan, asked_by, asked_since, asked_until)
-         select source, 'command', $2, $3, $4, $5 from poked
+         insert into hookgate.repair_passes (source, cause, is_plan, asked_by, asked_since, asked_until, before_source)
+         select source, 'command', $2, $3, $4, $5, $6 from poked
          returning id";
-    let Request { source, since, until, is_plan, actor } = request;
-    sql!(query, source, is_plan, actor, since, until).optional_value(conn).await
+    let Request { source, since, until, before_source, is_plan, actor } = request;
+    sql!(query, source, is_plan, actor, since, until, before_source).optional_value(conn).await
 }
 
 /// Ends a comparison that an operator asked for. What it has found missing is still recovered. Returns `false` if it had

@@ -10,12 +10,14 @@ use super::endpoint::{self, Remembered};
 use super::sql::{gaps, missing, sources};
 use super::state::{EndpointProblem, ProblemKind};
 use super::turn::{TEXT, Trouble, Turn};
+use super::window::Skew;
 use crate::config::Pattern;
 use crate::store::storable;
 
 /// The source's endpoints, of which there is at least one, and the types that matter.
 pub(super) struct Survey {
     pub(super) endpoints: Vec<Endpoint>,
+    pub(super) skew: Skew,
     remembered: Vec<Remembered>,
     /// `repair.events`.
     only: Vec<Pattern>,
@@ -49,15 +51,19 @@ impl Turn<'_> {
         let all = self.api()?.endpoints().await?;
         let (id, source, url) = (self.claim.source, &self.target.source, &self.target.url);
         let named = self.target.repair.endpoint.as_deref();
+        let early = self.api()?.clock();
         let (mut tx, standing) = self.begin().await?;
+        let clock = early.zip(self.api()?.clock()).map(|(early, late)| early.start..late.end);
+        let skew = clock.map(|clock| Skew::of(clock, standing.now)).unwrap_or_default();
         let (known, told) = sources::endpoints(&mut tx, id).await?;
         let handled = sources::handled(&mut tx, id).await?;
-        let own = endpoint::choose(all, named, url, &known);
+        let mut own = endpoint::choose(all, named, url, &known);
+        let ceded = endpoint::cede(&mut own, url, &self.tools.urls.load());
         let before = |endpoint: &Endpoint| known.iter().find(|known| known.id == endpoint.id);
         let (remembered, mut problems) = if own.is_empty() {
-            (known.clone(), vec![endpoint::absence(named, url, &known, source)])
+            (known.clone(), vec![ceded.unwrap_or_else(|| endpoint::absence(named, url, &known, source))])
         } else {
-            let remembered = own.iter().map(|it| Remembered::of(it, before(it), source, standing.now));
+            let remembered = own.iter().map(|it| Remembered::of(it, before(it), source, skew.earliest(standing.now)));
             (remembered.collect(), endpoint::problems(&own, url, &handled, source))
         };
         problems.extend(told.iter().filter(|problem| problem.kind == ProblemKind::Remark).cloned());
@@ -89,7 +95,7 @@ impl Turn<'_> {
         }
         let only: Vec<String> = self.target.repair.events.iter().map(ToString::to_string).collect();
         let (only, handled) = (endpoint::patterns(&only, source), endpoint::patterns(&handled, source));
-        Ok(Arc::clone(self.survey.insert(Arc::new(Survey { endpoints: own, remembered, only, handled }))))
+        Ok(Arc::clone(self.survey.insert(Arc::new(Survey { endpoints: own, skew, remembered, only, handled }))))
     }
 
     /// Stores what the provider's file has noticed while it read the lists.

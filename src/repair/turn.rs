@@ -92,6 +92,8 @@ pub(super) struct Turn<'a> {
     pub(super) claim: &'a Claim,
     /// How many turns before have failed without getting on.
     pub(super) failures: i32,
+    /// Whether the comparison has got further in a list, so that it is worth going on after a failure.
+    pub(super) has_turned_page: bool,
     pub(super) survey: Option<Arc<Survey>>,
     pub(super) recovery: Recovery,
     stepped: &'a Mutex<Instant>,
@@ -100,8 +102,16 @@ pub(super) struct Turn<'a> {
 /// Works on the source, and then frees it.
 pub(super) async fn run(tools: &Tools, target: &Target, claim: &Claim) {
     let stepped = Mutex::new(Instant::now());
-    let mut turn =
-        Turn { tools, target, claim, failures: 0, survey: None, recovery: Recovery::default(), stepped: &stepped };
+    let mut turn = Turn {
+        tools,
+        target,
+        claim,
+        failures: 0,
+        has_turned_page: false,
+        survey: None,
+        recovery: Recovery::default(),
+        stepped: &stepped,
+    };
     let worked = tokio::select! {
         worked = turn.work() => worked,
         () = keep_lease(tools, claim, &stepped) => Err(Trouble::Fenced),

@@ -1,17 +1,22 @@
 //! Decides which range of time a comparison reads, and in which order its events happened. This module does no I/O.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use chrono::{DateTime, SubsecRound, TimeDelta, Utc};
 use serde::{Deserialize, Serialize};
 
-/// How far a source's first comparison looks back. Nobody knows which types its endpoint took before, so going further
+/// How far a source's first comparison usually looks back. Nobody knows which types its endpoint took before, so going further
 /// is left to an operator.
 const FIRST_LOOK: Duration = Duration::from_secs(24 * 3600);
 /// A regular comparison leaves out the newest events, whose webhooks may be under way.
 const LAG: Duration = Duration::from_secs(30);
-/// How much a provider's clock may differ from the database's.
-const SKEW: TimeDelta = TimeDelta::minutes(5);
+/// An event that seems this much younger than the oldest receipt may still have lost its own, because clocks differ.
+const MARGIN: TimeDelta = TimeDelta::minutes(5);
+/// A provider whose clock seems to differ by more is taken to send a wrong `Date`.
+const MOST_SKEW: TimeDelta = TimeDelta::hours(1);
+const NO_SOURCE: &str =
+    "the source did not exist before (if its database was lost, `hookgate repair` has `--before-source`)";
 /// The microseconds that order the events of one second.
 const TIES: i64 = 9_999;
 
@@ -19,6 +24,40 @@ const TIES: i64 = 9_999;
 pub(super) fn before(time: DateTime<Utc>, span: Duration) -> DateTime<Utc> {
     let earlier = TimeDelta::from_std(span).ok().and_then(|span| time.checked_sub_signed(span));
     earlier.unwrap_or_default().max(DateTime::UNIX_EPOCH)
+}
+
+/// Whether an event is from `since` or later. Many providers give whole seconds, and such a time stands for all of its
+/// second.
+pub(super) fn is_from(at: DateTime<Utc>, since: DateTime<Utc>) -> bool {
+    at >= since || at == since.trunc_subsecs(0)
+}
+
+/// How far a provider's clock is ahead of the database's, at least and at most. Both are zero unless the clocks surely
+/// differ.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Skew(TimeDelta, TimeDelta);
+
+impl Skew {
+    /// `theirs` is what the provider's clock may have shown when the database's showed `now`.
+    pub(super) fn of(theirs: Range<DateTime<Utc>>, now: DateTime<Utc>) -> Self {
+        let is_plain = !theirs.contains(&now) && (theirs.start - now).abs() <= MOST_SKEW;
+        if is_plain { Self(theirs.start - now, theirs.end - now) } else { Self::default() }
+    }
+
+    /// Where a range must begin to have what happened after the database's `time`.
+    pub(super) fn earliest(self, time: DateTime<Utc>) -> DateTime<Utc> {
+        time + self.0.min(TimeDelta::zero())
+    }
+
+    /// Where a range must end to have what happened before the database's `time`.
+    pub(super) fn latest(self, time: DateTime<Utc>) -> DateTime<Utc> {
+        time + self.1.max(TimeDelta::zero())
+    }
+
+    /// An event's time by the database's clock. In doubt it is too early, so that the event overrides no newer one.
+    pub(super) fn corrected(self, at: DateTime<Utc>) -> DateTime<Utc> {
+        at - self.1
+    }
 }
 
 /// A time before which nothing can be repaired, and why.
@@ -32,12 +71,12 @@ impl Bound {
     /// Since when events were meant for the source.
     pub(super) fn of_creation(source: DateTime<Utc>, endpoint: Option<DateTime<Utc>>) -> Self {
         let endpoint = Self { at: endpoint.unwrap_or_default(), why: "the endpoint did not exist before" };
-        endpoint.max(Self { at: source, why: "the source did not exist before" })
+        endpoint.max(Self { at: source, why: NO_SOURCE })
     }
 
     /// Since when both the provider and the receipts remember events.
     pub(super) fn of_memory(now: DateTime<Utc>, keeps: Duration, receipts_from: DateTime<Utc>) -> Self {
-        let receipts = Self { at: receipts_from + SKEW, why: "older receipts have expired (`retention.receipts`)" };
+        let receipts = Self { at: receipts_from + MARGIN, why: "older receipts have expired (`retention.receipts`)" };
         receipts.max(Self { at: before(now, keeps), why: "the provider lists no older events" })
     }
 }
@@ -68,6 +107,14 @@ pub(super) struct Asked {
     pub(super) since: Option<DateTime<Utc>>,
     pub(super) until: DateTime<Utc>,
     pub(super) overlap: Duration,
+    pub(super) skew: Skew,
+    /// Where a list that has never been compared begins, apart from the overlap.
+    pub(super) first: DateTime<Utc>,
+}
+
+/// The latest time at which a source's first comparison begins.
+pub(super) fn first_look(enrolled_at: DateTime<Utc>) -> DateTime<Utc> {
+    before(enrolled_at, FIRST_LOOK)
 }
 
 /// Where a regular comparison ends.
@@ -86,14 +133,9 @@ pub(super) struct Window {
 
 impl Window {
     pub(super) fn of(asked: Asked, cursor: Cursor, floor: Bound) -> Self {
-        let (regular, needed) = match cursor {
-            // The cursor is ahead if the clock was set back.
-            Cursor::At(time) => (before(time.min(asked.until), asked.overlap), time),
-            Cursor::Enrolled(time) => {
-                let first = before(time, asked.overlap.max(FIRST_LOOK));
-                (first, first)
-            }
-        };
+        let needed = if let Cursor::At(time) = cursor { time } else { asked.first };
+        // The cursor is ahead if the clock was set back.
+        let regular = before(asked.skew.earliest(needed.min(asked.until)), asked.overlap);
         let since = asked.since.unwrap_or(regular).max(floor.at);
         Self { since, until: asked.until, moves_cursor: since <= needed.max(floor.at) }
     }
@@ -102,9 +144,8 @@ impl Window {
         self.since > self.until
     }
 
-    /// Many providers give whole seconds, and such a time stands for all of its second.
     pub(super) fn holds(&self, at: DateTime<Utc>) -> bool {
-        (at >= self.since || at == self.since.trunc_subsecs(0)) && at <= self.until
+        is_from(at, self.since) && at <= self.until
     }
 }
 
@@ -145,7 +186,8 @@ mod tests {
     }
 
     fn window(since: Option<i64>, cursor: Cursor, floor: i64) -> (i64, bool) {
-        let asked = Asked { since: since.map(hour), until: hour(100), overlap: HOUR };
+        let (skew, first) = (Skew::default(), first_look(cursor.time()));
+        let asked = Asked { since: since.map(hour), until: hour(100), overlap: HOUR, skew, first };
         let window = Window::of(asked, cursor, Bound::of_creation(hour(floor), None));
         (window.since.timestamp() / 3600, window.moves_cursor)
     }
@@ -153,7 +195,7 @@ mod tests {
     #[test]
     fn a_window_overlaps_the_last_and_never_passes_its_floor() {
         assert_eq!(window(None, Cursor::At(hour(90)), 1), (89, true));
-        assert_eq!(window(None, Cursor::Enrolled(hour(90)), 1), (66, true));
+        assert_eq!(window(None, Cursor::Enrolled(hour(90)), 1), (65, true));
         assert_eq!(window(None, Cursor::At(hour(90)), 95), (95, true));
         assert_eq!(window(Some(2), Cursor::At(hour(90)), 50), (50, true));
         assert_eq!(window(None, Cursor::At(hour(500)), 1), (99, true));
@@ -175,6 +217,17 @@ mod tests {
         assert_eq!(lost(10, 20), Some((hour(20), hour(28))));
         assert_eq!([lost(28, 1), lost(10, 30)], [None; 2]);
         assert!(Bound::of_memory(hour(100), 72 * HOUR, hour(50)).why.contains("retention.receipts"));
+    }
+
+    #[test]
+    fn only_a_clock_that_surely_differs_widens_a_range() {
+        let shifts = |ahead: i64| {
+            let (now, seconds) = (hour(9), TimeDelta::seconds);
+            let skew = Skew::of(now + seconds(ahead)..now + seconds(ahead + 2), now);
+            [skew.earliest(now), skew.latest(now), skew.corrected(now)].map(|time| (time - now).num_seconds())
+        };
+        assert_eq!([shifts(-90), shifts(90)], [[-90, 0, 88], [0, 92, -92]]);
+        assert_eq!([shifts(-1), shifts(-86_400)], [[0; 3]; 2]);
     }
 
     #[test]

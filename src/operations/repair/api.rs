@@ -21,6 +21,9 @@ pub(super) struct RepairRequest {
     pub(super) since: Option<String>,
     /// Where it ends, in the same form. It requires `since`. The default is now.
     pub(super) until: Option<String>,
+    /// Also take events from before the source existed, as after the loss of its database. It requires `since`. Events
+    /// that were handled back then run again.
+    pub(super) before_source: bool,
     /// Only find the missing events, without recovering them.
     pub(super) plan: bool,
 }

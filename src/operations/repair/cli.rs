@@ -40,6 +40,10 @@ pub(super) struct Start {
     /// Up to this long ago, or up to this time, such as 2026-01-31T12:00:00Z [default: now]
     #[arg(long, value_name = "WHEN", value_parser = moment, requires = "since")]
     until: Option<String>,
+    /// Also take events from before the source existed, as after the loss of its database. Events that were handled back
+    /// then run again
+    #[arg(long, requires = "since")]
+    before_source: bool,
     /// Only list the missing events
     #[arg(long, requires = "source")]
     plan: bool,
@@ -113,7 +117,12 @@ impl Run for Start {
     async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
         let (screen, client) = (invocation.screen, Client::connect(invocation, &self.api)?);
         let Some(source) = &self.source else { return overview(screen, &client).await };
-        let request = RepairRequest { since: self.since.clone(), until: self.until.clone(), plan: self.plan };
+        let request = RepairRequest {
+            since: self.since.clone(),
+            until: self.until.clone(),
+            before_source: self.before_source,
+            plan: self.plan,
+        };
         let queued = client.post::<Repair>(&format!("sources/{source}/repair"), &request).await?;
         let id = queued.id;
         if self.no_wait {

@@ -35,7 +35,8 @@ async fn start(pool: &PgPool, request: Request<'_>) -> Result<Option<Repair>, Ap
         )));
     }
     if !request.is_plan {
-        let detail = json!({ "repair": id, "since": request.since, "until": request.until });
+        let Request { since, until, before_source, .. } = request;
+        let detail = json!({ "repair": id, "since": since, "until": until, "before_source": before_source });
         audit(&mut tx, request.actor, "repair.start", request.source, &detail).await?;
     }
     let repair = sql::repair(&mut tx, id).await?;

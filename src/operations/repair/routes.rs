@@ -71,7 +71,8 @@ async fn start(
     let (since, until) = range(&asked, partitions::now(&mut reading).await?)?;
     must_have_repair(&mut reading, &name, ApiError::Conflict).await?;
     drop(reading);
-    let request = Request { source: &name, since, until, is_plan: asked.plan, actor: &caller.name };
+    let RepairRequest { before_source, plan, .. } = asked;
+    let request = Request { source: &name, since, until, before_source, is_plan: plan, actor: &caller.name };
     let removed = || ApiError::Conflict("the source's `repair` has just been removed".to_owned());
     super::start(&operator.pool, request).await?.map(Accepted).ok_or_else(removed)
 }
@@ -86,6 +87,7 @@ fn range(asked: &RepairRequest, now: DateTime<Utc>) -> Result<Range, ApiError> {
     };
     match (time("since", asked.since.as_deref())?, time("until", asked.until.as_deref())?) {
         (None, Some(_)) => Err(ApiError::invalid("until requires since")),
+        (None, None) if asked.before_source => Err(ApiError::invalid("before_source requires since")),
         (Some(since), _) if since > now => Err(ApiError::invalid("since is in the future")),
         (Some(since), Some(until)) if since > until => Err(ApiError::invalid("since is later than until: swap them")),
         (since, until) => Ok((since, until.filter(|until| *until < now))),
@@ -176,7 +178,11 @@ mod tests {
     fn a_range_is_given_by_durations_or_times_and_ends_by_now() {
         let at = |seconds| DateTime::from_timestamp(seconds, 0);
         let of = |since: Option<&str>, until: Option<&str>| {
-            let asked = RepairRequest { since: since.map(Into::into), until: until.map(Into::into), plan: false };
+            let asked = RepairRequest {
+                since: since.map(Into::into),
+                until: until.map(Into::into),
+                ..RepairRequest::default()
+            };
             range(&asked, at(100_000).unwrap()).map_err(|error| error.to_string())
         };
         assert_eq!(of(None, None), Ok((None, None)));

@@ -27,7 +27,7 @@ pub(in crate::repair) async fn add(conn: &mut PgConnection, source: i32, found: 
     let query = "\
          insert into hookgate.missing_events as m
                 (source, key, event_id, event_type, endpoint, handle, listed_at, happened_at, is_wanted, due_at)
-         select $1, f.*, f.listed_at + interval '1 second'
+         select $1, f.*, least(f.listed_at, now()) + interval '1 second'
            from unnest($2::bytea[], $3::text[], $4::text[], $5::text[], $6::text[], $7::timestamptz[],
                        $8::timestamptz[], $9::bool[])
                 as f(key, event_id, event_type, endpoint, handle, listed_at, happened_at, is_wanted)

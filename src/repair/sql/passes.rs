@@ -10,7 +10,7 @@ use crate::repair::window::{Ties, Window};
 use crate::store::statement::sql;
 
 const PASS: &str = "id, cause = 'command' as is_command, cause = 'schedule' as is_regular, is_plan, asked_since, \
-                    asked_until, state = 'comparing' as has_lists";
+                    asked_until, before_source, state = 'comparing' as has_lists";
 
 /// A comparison that has yet to read its lists.
 #[derive(Debug, Clone, Copy, FromRow)]
@@ -22,6 +22,7 @@ pub(in crate::repair) struct Pass {
     pub(in crate::repair) is_plan: bool,
     pub(in crate::repair) asked_since: Option<DateTime<Utc>>,
     pub(in crate::repair) asked_until: Option<DateTime<Utc>>,
+    pub(in crate::repair) before_source: bool,
     pub(in crate::repair) has_lists: bool,
 }
 
@@ -132,8 +133,22 @@ pub(in crate::repair) async fn enter(
     sql!(query, pass, state.as_str(), failure).run(conn).await
 }
 
-pub(in crate::repair) async fn delete(conn: &mut PgConnection, pass: i64) -> sqlx::Result<()> {
-    sql!("delete from hookgate.repair_passes where id = $1", pass).run(conn).await
+/// What a comparison has read, and how many events the source lacks after it.
+#[derive(Debug, FromRow)]
+pub(in crate::repair) struct Summary {
+    pub(in crate::repair) since: Option<DateTime<Utc>>,
+    pub(in crate::repair) until: Option<DateTime<Utc>>,
+    pub(in crate::repair) cut: Option<String>,
+    pub(in crate::repair) listed: i64,
+    pub(in crate::repair) missing: i64,
+}
+
+pub(in crate::repair) async fn delete(conn: &mut PgConnection, pass: i64) -> sqlx::Result<Summary> {
+    let query = "\
+         delete from hookgate.repair_passes p where id = $1
+         returning since, until, cut, listed,
+                   (select count(*) from hookgate.missing_events where source = p.source and gap is null) as missing";
+    sql!(query, pass).one(conn).await
 }
 
 /// Ends the commands for which nothing is under way any more. With a `failure`, ends all that wait for events.
@@ -180,7 +195,8 @@ pub(in crate::repair) async fn cursors(
         .await
 }
 
-/// Moves a list's cursor to the end of its window, and returns where it was. A cursor moves back only if the clock has.
+/// Moves a list's cursor to the end of its window, and returns where it was. A cursor moves back only if the clock has,
+/// and never into the future, where a window ends if the provider's clock is ahead.
 pub(in crate::repair) async fn move_cursor(
     conn: &mut PgConnection,
     source: i32,
@@ -188,7 +204,7 @@ pub(in crate::repair) async fn move_cursor(
 ) -> sqlx::Result<Option<DateTime<Utc>>> {
     let query = "\
          update hookgate.repair_cursors c
-            set compared_to = case when c.compared_to > now() then $4 else greatest(c.compared_to, $4) end
+            set compared_to = least(now(), case when c.compared_to > now() then $4 else greatest(c.compared_to, $4) end)
            from hookgate.repair_cursors was
           where (c.source, c.endpoint, c.list) = ($1, $2, $3) and (was.source, was.endpoint, was.list) = ($1, $2, $3)
          returning was.compared_to";

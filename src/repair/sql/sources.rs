@@ -11,12 +11,12 @@ use crate::repair::endpoint::Remembered;
 use crate::repair::state::EndpointProblem;
 use crate::repair::window::before;
 use crate::store::configuration;
-use crate::store::partitions::{self, stamped_at};
+use crate::store::partitions::{self, first_id_at, stamped_at};
 use crate::store::statement::sql;
 
 /// Turns repair on for these sources, and asks for a comparison of each.
 ///
-/// After six starts in close succession that found nothing missing, each further one waits twice as long, so that a crash
+/// After 20 starts in close succession that recovered nothing, further ones share a comparison a minute, so that a crash
 /// loop does not use up the provider's allowance. New settings are tried at once.
 pub(in crate::repair) async fn enrol(conn: &mut PgConnection, names: &[&str], is_reload: bool) -> sqlx::Result<()> {
     let query = "\
@@ -25,13 +25,11 @@ pub(in crate::repair) async fn enrol(conn: &mut PgConnection, names: &[&str], is
              on conflict (source) do update
             set (is_on, is_started, is_poked, starts, start_at, due_at) = (
                 select true, true, true, starts, start_at, least(r.due_at, start_at)
-                  from (select case when $2 or r.start_at < now() - interval '1 hour' then 0
-                                    when r.start_at > now() then r.starts
+                  from (select case when $2 or r.start_at < now() - interval '10 minutes' then 0
                                     else least(r.starts + 1, 20) end as starts) counted,
-                       lateral (select case when starts <= 6 and ($2 or r.start_at <= now()) then now()
+                       lateral (select case when starts < 20 then now()
                                             when r.start_at > now() then r.start_at
-                                            else greatest(now(), r.start_at + make_interval(
-                                                     secs => least(2 ^ (starts - 5), 900))) end as start_at) timed)";
+                                            else greatest(now(), r.start_at + interval '1 minute') end as start_at) timed)";
     sql!(query, names, is_reload).run(conn).await
 }
 
@@ -233,6 +231,16 @@ pub(in crate::repair) async fn created_at(conn: &mut PgConnection, source: i32) 
            from hookgate.repair_sources r where r.source = s.id and s.id = $1
          returning s.created_at";
     sql!(query, source, oldest.and_then(stamped_at)).value(conn).await
+}
+
+/// When the last delivery of any source before `time` was recorded.
+pub(in crate::repair) async fn last_delivery_before(
+    conn: &mut PgConnection,
+    time: DateTime<Utc>,
+) -> sqlx::Result<Option<DateTime<Utc>>> {
+    let query = "select id from hookgate.deliveries where id < $1 order by id desc limit 1";
+    let last: Option<Uuid> = sql!(query, first_id_at(time)).optional_value(conn).await?;
+    Ok(last.and_then(stamped_at))
 }
 
 /// Since when all receipts are kept. The retention in force does not tell alone, because it may have been shorter.

@@ -1,5 +1,6 @@
 //! Comparisons and recoveries, whatever the provider: outages, faults, several gateways and gaps.
 
+mod beginnings;
 mod endpoints;
 mod faults;
 mod outages;

@@ -3,7 +3,7 @@
 use super::{FAST, Scene, ago, handler};
 use crate::support::providers::github::GitHub;
 use crate::support::providers::stripe::Stripe;
-use crate::support::providers::{Emit, Fake};
+use crate::support::providers::{Emit, Fake, PUBLIC_URL};
 use crate::support::rows::count;
 use crate::support::work::execute;
 
@@ -26,6 +26,18 @@ async fn an_endpoint_that_points_elsewhere_or_is_disabled_is_sent_nothing() {
     scene.fake.with(|_, world| world.hook.exists = false);
     assert_eq!(scene.command(false).await, "failed");
     assert_eq!(scene.texts(KINDS).await, ["gone"]);
+}
+
+#[tokio::test]
+async fn an_endpoint_that_has_moved_to_another_source_is_left_to_that() {
+    let scene = Scene::<Stripe>::new().await;
+    let heir = "[source.heir]\nprovider = 'stripe'\nsecrets = [{ env = 'WEBHOOK_SECRET' }]\n";
+    let _gateway = scene.started(heir).await;
+    scene.fake.with(|_, world| world.hook.url = format!("{PUBLIC_URL}/in/heir"));
+    assert!(scene.fake.emit(Emit::default().at(ago(60))).await.is_delivered());
+    assert_eq!(scene.command(false).await, "failed");
+    assert_eq!(scene.texts(KINDS).await, ["elsewhere"]);
+    assert_eq!(count(&scene.pool, "hookgate.receipts").await, 1);
 }
 
 #[tokio::test]

@@ -2,11 +2,11 @@
 
 use tracing::Level;
 
-use super::{FAST, Scene, ids};
+use super::{FAST, Scene, ago, ids};
 use crate::support::log::Log;
 use crate::support::providers::github::GitHub;
 use crate::support::providers::stripe::Stripe;
-use crate::support::providers::{Fake, Fault};
+use crate::support::providers::{Emit, Fake, Fault};
 use crate::support::rows::{count, tables_with};
 use crate::support::work::execute;
 
@@ -26,6 +26,21 @@ async fn faults_between_pages_cost_neither_an_event_nor_the_order() {
     assert_eq!(scene.texts("select provider_id from hookgate.deliveries order by id").await, ids(&missed));
     assert_eq!(scene.requests("GET", "/v1/events"), 6 + 3, "only the pages that failed are read again");
     scene.rested().await;
+}
+
+#[tokio::test]
+async fn a_comparison_that_gets_further_is_not_begun_again_however_often_it_has_failed() {
+    let scene = Scene::<Stripe>::new().await;
+    scene.fake.with(|_, world| world.longest_page = 2);
+    let _gateway = scene.started(FAST).await;
+    let missed: Vec<_> = [90, 80, 70, 60].map(|seconds| scene.fake.miss(Emit::default().at(ago(seconds)))).into();
+    scene.fake.fail(Fault::status(403).on("/v1/events").after(1));
+    execute(&scene.pool, "update hookgate.repair_sources set failures = 9").await;
+    scene.make_due().await;
+    scene.until(FAILING, 1).await;
+    assert_eq!(count(&scene.pool, "hookgate.repair_lists where page is not null").await, 1);
+    execute(&scene.pool, "update hookgate.repair_sources set due_at = now()").await;
+    scene.has_handled(&missed).await;
 }
 
 #[tokio::test]

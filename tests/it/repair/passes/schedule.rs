@@ -12,7 +12,7 @@ use crate::support::providers::Fault;
 use crate::support::providers::github::GitHub;
 use crate::support::providers::stripe::Stripe;
 use crate::support::rows::count;
-use crate::support::work::execute;
+use crate::support::work::{execute, number};
 
 #[tokio::test]
 async fn of_two_gateways_one_asks_for_each_event() {
@@ -55,10 +55,37 @@ async fn a_quiet_source_costs_two_requests_a_comparison_also_in_a_crash_loop() {
     assert_eq!(scene.fake.requests().len(), 2);
     assert_eq!(count(&scene.pool, "hookgate.repair_sources where due_at > now() + interval '10 minutes'").await, 1);
 
-    execute(&scene.pool, "update hookgate.repair_sources set starts = 14").await;
+    execute(&scene.pool, "update hookgate.repair_sources set starts = 18").await;
+    scene.started("").await.shutdown().await;
+    assert_eq!(scene.fake.requests().len(), 4, "the twentieth start is compared at once");
+
     let _gateway = scene.started("").await;
-    assert_eq!(scene.fake.requests().len(), 2);
-    assert_eq!(count(&scene.pool, "hookgate.repair_sources where start_at > now() + interval '10 minutes'").await, 1);
+    assert_eq!(scene.fake.requests().len(), 4);
+    let deferred =
+        "hookgate.repair_sources where is_started and due_at = start_at and due_at < now() + interval '1 minute'";
+    assert_eq!(count(&scene.pool, deferred).await, 1);
+}
+
+#[tokio::test]
+async fn a_comparison_reads_only_the_receipts_of_its_window() {
+    let scene = Scene::<Stripe>::new().await;
+    scene.started(FAST).await.shutdown().await;
+    let stored = "insert into hookgate.receipts (source, key, delivery, event, fingerprint)
+                  select s.id, key, 'ffffffff-ffff-7fff-bfff-ffffffffffff', 0, key
+                    from hookgate.sources s, generate_series(1, 20000) n, decode(md5(n::text), 'hex') key";
+    execute(&scene.pool, stored).await;
+    let missed = scene.miss(20);
+    let gateway = scene.gateway(FAST).await;
+    scene.has_handled(&missed).await;
+    gateway.shutdown().await;
+
+    // Sessions report what they have read when they end, if not before.
+    let read = "select seq_tup_read + idx_tup_fetch from pg_stat_all_tables
+                 where relid = 'hookgate.receipts'::regclass and n_tup_ins = 20020";
+    scene.until("pg_stat_activity where application_name like 'hookgate %' and datname = current_database()", 0).await;
+    scene.until(&format!("({read}) counted"), 1).await;
+    let read = number(&scene.pool, read).await;
+    assert!((20..2000).contains(&read), "{read} receipts were read");
 }
 
 #[tokio::test]

@@ -89,6 +89,8 @@ pub(crate) struct World {
     pub(crate) hook: Hook,
     /// In the order of their numbers, which need not be that of their times.
     pub(crate) events: Vec<Event>,
+    /// How far the `Date` of the API's answers is ahead. Events have the times that a test gives them.
+    pub(crate) skew: TimeDelta,
     /// Shortens the pages, if it is below what was asked for.
     pub(crate) longest_page: usize,
     /// The numbers of the events that the API was asked to send again. A fake adds to it, and [`Served`] sends them.

@@ -61,6 +61,7 @@ impl<F: Fake> Served<F> {
             token: F::TOKEN.to_owned(),
             hook: Hook::new(F::SECRET),
             events: Vec::new(),
+            skew: chrono::TimeDelta::zero(),
             longest_page: usize::MAX,
             resends: Vec::new(),
         };
@@ -244,7 +245,10 @@ impl<F: Fake> Shared<F> {
             let shared = Arc::clone(&self);
             tokio::spawn(async move { shared.send(number).await });
         }
-        let response = Response::builder().status(reply.status);
+        let (mut response, skew) = (Response::builder().status(reply.status), self.state().world.skew);
+        if !skew.is_zero() {
+            response = response.header("date", httpdate::fmt_http_date((Utc::now() + skew).into()));
+        }
         let response = reply.headers.iter().fold(response, |response, (name, value)| response.header(name, value));
         response.body(Body::from(reply.body)).expect("a response")
     }
