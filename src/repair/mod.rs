@@ -21,6 +21,7 @@ pub(crate) mod state;
 mod survey;
 mod timestamp;
 mod turn;
+mod unlisted;
 mod ways;
 mod window;
 

@@ -18,6 +18,7 @@ use crate::config::{Rate, RepairSettings, Secret};
 use crate::repair::api::{Abilities, Answer, Endpoint, Kind, Listed, Listing, Outcome, Page, ProviderApi, Webhook};
 use crate::repair::client::{ApiError, Client, ErrorKind, Request, Response};
 use crate::repair::relist::Relisting;
+use crate::repair::unlisted::Unlisted;
 
 pub(super) const KIND: Kind = Kind { provider: "chargebee", options: &["token", "site"], check, open };
 
@@ -44,7 +45,13 @@ fn open(settings: &RepairSettings, client: Client) -> Box<dyn ProviderApi> {
     // Chargebee's documentation gives the address with a version, but each endpoint has its own.
     let written = settings.api_url.as_ref().map_or("", |url| url.as_str().trim_end_matches('/'));
     let root = ["/api/v1", "/api/v2", "/api"].iter().find_map(|end| written.strip_suffix(end)).unwrap_or_default();
-    Box::new(Chargebee { client, key: settings.token.clone(), root: root.to_owned(), relisting: Relisting::default() })
+    Box::new(Chargebee {
+        client,
+        key: settings.token.clone(),
+        root: root.to_owned(),
+        relisting: Relisting::default(),
+        unlisted: Unlisted::of(settings, false),
+    })
 }
 
 struct Chargebee {
@@ -53,6 +60,7 @@ struct Chargebee {
     /// What comes before `/api`, or nothing if that is the client's address.
     root: String,
     relisting: Relisting,
+    unlisted: Unlisted,
 }
 
 #[derive(Deserialize)]
@@ -94,14 +102,16 @@ struct Event {
 #[derive(Deserialize)]
 struct Call {
     id: String,
-    webhook_status: String,
+    webhook_status: Option<String>,
 }
 
 impl Event {
     /// Whether Chargebee never meant to send it there. Whether a call succeeded makes no difference.
     fn was_withheld_from(&self, endpoint: &Endpoint) -> bool {
         match self.webhooks.iter().flatten().find(|call| call.id == endpoint.id) {
-            Some(call) => matches!(call.webhook_status.as_str(), "skipped" | "not_applicable" | "not_configured"),
+            Some(call) => {
+                matches!(call.webhook_status.as_deref(), Some("skipped" | "not_applicable" | "not_configured"))
+            }
             None => self.webhook_status.as_deref() == Some("skipped"),
         }
     }
@@ -118,6 +128,29 @@ fn without_card(event: &RawValue) -> Option<String> {
 }
 
 impl Chargebee {
+    async fn listed_endpoints(&self) -> Result<Vec<Endpoint>, ApiError> {
+        let (mut endpoints, mut offset) = (Vec::new(), None::<String>);
+        loop {
+            let response = send(self.list("v2/webhook_endpoints", offset.as_deref())).await?;
+            let page: List<EndpointEntry> = response.json()?;
+            endpoints.extend(page.list.into_iter().map(|EndpointEntry { webhook_endpoint: endpoint }| {
+                let types = endpoint.enabled_events.filter(|types| !types.is_empty());
+                Endpoint {
+                    id: endpoint.id,
+                    url: endpoint.url,
+                    disabled: (endpoint.disabled == Some(true)).then(|| "disabled".to_owned()),
+                    events: Some(types.unwrap_or_else(|| vec!["*".to_owned()])),
+                    details: json!({ "version": endpoint.api_version, "cards": endpoint.send_card_resource }),
+                    ..Endpoint::default()
+                }
+            }));
+            offset = page.next_offset.filter(|next| !next.is_empty() && Some(next) != offset.as_ref());
+            if offset.is_none() {
+                return Ok(endpoints);
+            }
+        }
+    }
+
     fn list(&self, path: &str, offset: Option<&str>) -> Request<'_> {
         let key = self.key.as_ref().map_or("", Secret::expose);
         let request = self.client.get(format!("{}/api/{path}", self.root)).basic(key, "").query("limit", 100);
@@ -145,29 +178,8 @@ impl ProviderApi for Chargebee {
     }
 
     fn endpoints(&self) -> Answer<'_, Vec<Endpoint>> {
-        Box::pin(async move {
-            self.relisting.forget();
-            let (mut endpoints, mut offset) = (Vec::new(), None::<String>);
-            loop {
-                let response = send(self.list("v2/webhook_endpoints", offset.as_deref())).await?;
-                let page: List<EndpointEntry> = response.json()?;
-                endpoints.extend(page.list.into_iter().map(|EndpointEntry { webhook_endpoint: endpoint }| {
-                    let types = endpoint.enabled_events.filter(|types| !types.is_empty());
-                    Endpoint {
-                        id: endpoint.id,
-                        url: endpoint.url,
-                        disabled: (endpoint.disabled == Some(true)).then(|| "disabled".to_owned()),
-                        events: Some(types.unwrap_or_else(|| vec!["*".to_owned()])),
-                        details: json!({ "version": endpoint.api_version, "cards": endpoint.send_card_resource }),
-                        ..Endpoint::default()
-                    }
-                }));
-                offset = page.next_offset.filter(|next| !next.is_empty() && Some(next) != offset.as_ref());
-                if offset.is_none() {
-                    return Ok(endpoints);
-                }
-            }
-        })
+        self.relisting.forget();
+        Box::pin(async move { self.unlisted.unless(self.listed_endpoints().await) })
     }
 
     fn page<'a>(&'a self, listing: Listing<'a>) -> Answer<'a, Page> {

@@ -230,7 +230,7 @@ impl ProviderApi for GitLab {
                 Ok(response) => response,
                 Err(error) => return refused_resend(error, remark == OTHER_URL),
             };
-            match number(&response.json::<Value>()?["response_status"]) {
+            match number(&response.json::<Value>().unwrap_or_default()["response_status"]) {
                 None | Some(200..300) => Ok(Outcome::Done(())),
                 Some(status @ (400 | 413)) => Ok(Outcome::Later(format!("GitLab's resend was refused with {status}"))),
                 Some(status) => {
@@ -310,12 +310,14 @@ impl Hook {
             on.flat_map(|(_, kinds)| *kinds).flat_map(|kind| [(*kind).to_owned(), format!("{kind}.*")]).collect();
         events.sort();
         events.dedup();
+        // A template decides what type a webhook has.
+        let names_types = self.custom_webhook_template.is_none_or(|template| template.is_empty())
+            && SWITCHES.iter().any(|(switch, _)| self.switches.get(*switch).is_some_and(Value::is_boolean));
         Endpoint {
             id: self.id.to_string(),
             url: self.url,
             disabled: disabled.map(str::to_owned),
-            // A template decides what type a webhook has.
-            events: self.custom_webhook_template.is_none_or(|template| template.is_empty()).then_some(events),
+            events: names_types.then_some(events),
             has_own_list: true,
             created_at: self.created_at,
             details: serde_json::json!({ "was_disabled": disabled.is_some() || self.disabled_until.is_some() }),
@@ -373,8 +375,9 @@ impl Row<'_> {
         } else {
             self.id.to_string()
         };
-        // An event without a time counts as old, so that it overrides no other.
-        let at = self.at().unwrap_or(listing.since);
+        // An event without a time counts as old, so that it overrides no other. Its id keeps it in order among its like.
+        let undated = listing.since + TimeDelta::microseconds((self.id % 1_000_000) as i64);
+        let at = self.at().unwrap_or(undated.min(listing.until));
         Some(Listed { key: self.key()?.to_owned(), event_type, at, handle, webhook: None })
     }
 }

@@ -17,6 +17,8 @@ use serde_json::value::RawValue;
 use crate::config::{Rate, RepairSettings, Secret};
 use crate::repair::api::{Abilities, Answer, Endpoint, Kind, Listed, Listing, Outcome, Page, ProviderApi, Webhook};
 use crate::repair::client::{ApiError, Client, ErrorKind, Request, Response, encoded};
+use crate::repair::timestamp::Timestamp;
+use crate::repair::unlisted::Unlisted;
 
 pub(super) const KIND: Kind = Kind { provider: "paddle", options: &["token"], check, open };
 
@@ -36,15 +38,29 @@ fn check(repair: &RepairSettings) -> Result<String, String> {
 }
 
 fn open(repair: &RepairSettings, client: Client) -> Box<dyn ProviderApi> {
-    Box::new(Paddle { client, token: repair.token.clone() })
+    Box::new(Paddle { client, token: repair.token.clone(), unlisted: Unlisted::of(repair, true) })
 }
 
 struct Paddle {
     client: Client,
     token: Option<Secret>,
+    unlisted: Unlisted,
 }
 
 impl Paddle {
+    async fn listed_endpoints(&self) -> Result<Vec<Endpoint>, ApiError> {
+        let (mut endpoints, mut after) = (Vec::new(), None::<String>);
+        loop {
+            let request = self.list("/notification-settings", after.as_deref());
+            let list: List<Destination> = self.send(request, "notification_setting.read").await?.json()?;
+            after = list.next(|destination| &destination.id, after.as_deref())?;
+            endpoints.extend(list.data.into_iter().filter_map(Destination::endpoint));
+            if after.is_none() {
+                return Ok(endpoints);
+            }
+        }
+    }
+
     async fn send(&self, request: Request<'_>, permission: &str) -> Result<Response, ApiError> {
         let request = request.bearer(self.token.as_ref().map_or("", Secret::expose)).header("paddle-version", "1");
         request.send().await.map_err(|error| match error.kind() {
@@ -76,18 +92,7 @@ impl ProviderApi for Paddle {
     }
 
     fn endpoints(&self) -> Answer<'_, Vec<Endpoint>> {
-        Box::pin(async move {
-            let (mut endpoints, mut after) = (Vec::new(), None::<String>);
-            loop {
-                let request = self.list("/notification-settings", after.as_deref());
-                let list: List<Destination> = self.send(request, "notification_setting.read").await?.json()?;
-                after = list.next(|destination| &destination.id, after.as_deref())?;
-                endpoints.extend(list.data.into_iter().filter_map(Destination::endpoint));
-                if after.is_none() {
-                    return Ok(endpoints);
-                }
-            }
-        })
+        Box::pin(async move { self.unlisted.unless(self.listed_endpoints().await) })
     }
 
     fn page<'a>(&'a self, listing: Listing<'a>) -> Answer<'a, Page> {
@@ -148,24 +153,25 @@ fn code(error: &ApiError) -> Option<String> {
 #[derive(Deserialize)]
 struct List<T> {
     data: Vec<T>,
-    meta: Meta,
+    meta: Option<Meta>,
 }
 
 #[derive(Deserialize)]
 struct Meta {
-    pagination: Pagination,
+    pagination: Option<Pagination>,
 }
 
 /// Its link `next` is also there on the last page.
 #[derive(Deserialize)]
 struct Pagination {
-    has_more: bool,
+    has_more: Option<bool>,
 }
 
 impl<T> List<T> {
     /// The `after` of the next page, given this page's own.
     fn next(&self, id: impl Fn(&T) -> &String, after: Option<&str>) -> Result<Option<String>, ApiError> {
-        match self.data.last().map(id).filter(|_| self.meta.pagination.has_more) {
+        let has_more = self.meta.as_ref().and_then(|meta| meta.pagination.as_ref()?.has_more);
+        match self.data.last().map(id).filter(|_| has_more.unwrap_or(self.data.len() >= PER_PAGE)) {
             Some(last) if Some(last.as_str()) == after => Err(ApiError::unreadable("Paddle gave the same page twice")),
             last => Ok(last.cloned()),
         }
@@ -176,10 +182,10 @@ impl<T> List<T> {
 #[derive(Deserialize)]
 struct Destination {
     id: String,
-    r#type: String,
+    r#type: Option<String>,
     destination: String,
-    active: bool,
-    subscribed_events: Vec<EventType>,
+    active: Option<bool>,
+    subscribed_events: Option<Vec<EventType>>,
     traffic_source: Option<String>,
 }
 
@@ -192,15 +198,15 @@ impl Destination {
     /// `None` if it is an e-mail address.
     fn endpoint(self) -> Option<Endpoint> {
         let disabled = match (self.active, self.traffic_source.as_deref()) {
-            (false, _) => Some("the destination is not active"),
-            (true, Some("simulation")) => Some("the destination gets only simulated events"),
-            (true, _) => None,
+            (Some(false), _) => Some("the destination is not active"),
+            (_, Some("simulation")) => Some("the destination gets only simulated events"),
+            _ => None,
         };
-        (self.r#type == "url").then(|| Endpoint {
+        self.r#type.is_none_or(|kind| kind == "url").then(|| Endpoint {
             id: self.id,
             url: self.destination,
             disabled: disabled.map(str::to_owned),
-            events: Some(self.subscribed_events.into_iter().map(|event| event.name).collect()),
+            events: self.subscribed_events.map(|events| events.into_iter().map(|event| event.name).collect()),
             has_own_list: true,
             ..Endpoint::default()
         })
@@ -218,7 +224,7 @@ struct Notification<'a> {
     id: String,
     r#type: String,
     origin: Option<String>,
-    occurred_at: DateTime<Utc>,
+    occurred_at: Timestamp,
     #[serde(borrow)]
     payload: &'a RawValue,
 }
@@ -230,7 +236,7 @@ impl Notification<'_> {
         Ok(Listed {
             key: key.ok_or_else(|| ApiError::unreadable("a notification in Paddle's list has no `event_id`"))?,
             event_type: Some(self.r#type.clone()),
-            at: self.occurred_at,
+            at: self.occurred_at.0,
             handle: self.id.clone(),
             webhook: Some(self.webhook()),
         })

@@ -20,6 +20,7 @@ use tokio::time::Instant;
 use crate::config::{Rate, RepairSettings};
 use crate::repair::api::{Abilities, Answer, Endpoint, Kind, Listed, Listing, Outcome, Page, ProviderApi, Webhook};
 use crate::repair::client::{ApiError, Client, ErrorKind, Request, Response, encoded};
+use crate::repair::timestamp::Timestamp;
 
 pub(super) const KIND: Kind = Kind { provider: "paypal", options: &["client_id", "client_secret"], check, open };
 
@@ -71,8 +72,7 @@ impl PayPal {
         #[derive(Deserialize)]
         struct Granted {
             access_token: String,
-            #[serde(default)]
-            expires_in: u32,
+            expires_in: Option<u32>,
         }
 
         let mut held = self.token.lock().await;
@@ -94,7 +94,8 @@ impl PayPal {
         })?;
         let granted: Granted = response.json()?;
         let value = SecretString::from(granted.access_token);
-        let renew_at = Instant::now() + Duration::from_secs(granted.expires_in.saturating_sub(60).into());
+        let renew_at =
+            Instant::now() + Duration::from_secs(granted.expires_in.unwrap_or(3600).saturating_sub(60).into());
         *held = Some(Token { value: value.clone(), renew_at });
         Ok(value)
     }
@@ -123,7 +124,7 @@ impl ProviderApi for PayPal {
     fn endpoints(&self) -> Answer<'_, Vec<Endpoint>> {
         Box::pin(async move {
             let list: Webhooks = self.send(|| self.client.get("/v1/notifications/webhooks")).await?.json()?;
-            let endpoints = list.webhooks.into_iter().map(|webhook| Endpoint {
+            let endpoints = list.webhooks.into_iter().flatten().map(|webhook| Endpoint {
                 id: webhook.id,
                 url: webhook.url,
                 events: Some(webhook.event_types.into_iter().map(|event| event.name).collect()),
@@ -144,7 +145,8 @@ impl ProviderApi for PayPal {
             for _ in 0..EMPTY_PAGES {
                 let response = self.send(|| self.client.get(format!("{EVENTS}?{query}"))).await?;
                 let list: Events<'_> = response.json()?;
-                let events: Vec<_> = list.events.iter().map(|event| listed(event)).collect::<Result<_, _>>()?;
+                let events: Vec<_> =
+                    list.events.iter().flatten().map(|event| listed(event)).collect::<Result<_, _>>()?;
                 match list.next() {
                     Some(next) if next == query && !events.is_empty() => {
                         return Err(ApiError::unreadable("PayPal gave the same page twice"));
@@ -188,8 +190,7 @@ fn gone<T>() -> Outcome<T> {
 
 #[derive(Deserialize)]
 struct Webhooks {
-    #[serde(default)]
-    webhooks: Vec<Listener>,
+    webhooks: Option<Vec<Listener>>,
 }
 
 #[derive(Deserialize)]
@@ -206,10 +207,9 @@ struct EventType {
 
 #[derive(Deserialize)]
 struct Events<'a> {
-    #[serde(default, borrow)]
-    events: Vec<&'a RawValue>,
-    #[serde(default)]
-    links: Vec<Link>,
+    #[serde(borrow)]
+    events: Option<Vec<&'a RawValue>>,
+    links: Option<Vec<Link>>,
 }
 
 #[derive(Deserialize)]
@@ -222,7 +222,7 @@ impl Events<'_> {
     /// The query of the next page. The link itself has another of PayPal's hosts, and in PayPal's example its
     /// ampersands are escaped as in HTML.
     fn next(&self) -> Option<String> {
-        let link = self.links.iter().find(|link| link.rel == "next")?;
+        let link = self.links.iter().flatten().find(|link| link.rel == "next")?;
         Some(link.href.split_once('?')?.1.replace("&amp;", "&"))
     }
 }
@@ -232,7 +232,7 @@ fn listed(event: &RawValue) -> Result<Listed, ApiError> {
     struct Head {
         id: String,
         event_type: String,
-        create_time: DateTime<Utc>,
+        create_time: Timestamp,
     }
 
     let unreadable = |_| ApiError::unreadable("an event from PayPal lacks its `id`, `event_type` or `create_time`");
@@ -248,7 +248,7 @@ fn listed(event: &RawValue) -> Result<Listed, ApiError> {
     Ok(Listed {
         key: head.id.clone(),
         event_type: Some(head.event_type),
-        at: head.create_time,
+        at: head.create_time.0,
         handle: head.id,
         webhook: Some(Webhook { headers: vec![("content-type".into(), "application/json".into())], body }),
     })

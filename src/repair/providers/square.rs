@@ -19,7 +19,9 @@ use tokio::time::Instant;
 
 use crate::config::{Rate, RepairSettings, Secret};
 use crate::lock::locked;
-use crate::repair::api::{Abilities, Answer, Endpoint, Kind, Listed, Listing, Outcome, Page, ProviderApi, Webhook};
+use crate::repair::api::{
+    Abilities, Answer, Endpoint, Kind, Listed, Listing, Outcome, Page, ProviderApi, Remark, Webhook,
+};
 use crate::repair::client::{ApiError, Client, ErrorKind, Request, Response};
 use crate::repair::relist::Relisting;
 use crate::repair::timestamp::Timestamp;
@@ -45,6 +47,7 @@ fn open(settings: &RepairSettings, client: Client) -> Box<dyn ProviderApi> {
         token: settings.token.clone(),
         environment: if is_sandbox { "Sandbox" } else { "Production" },
         enabled_at: Mutex::default(),
+        not_enabled: Mutex::default(),
         relisting: Relisting::default(),
     })
 }
@@ -54,6 +57,8 @@ struct Square {
     token: Option<Secret>,
     environment: &'static str,
     enabled_at: Mutex<Option<Instant>>,
+    /// Why events could not be enabled, until a search finds one.
+    not_enabled: Mutex<Option<String>>,
     relisting: Relisting,
 }
 
@@ -98,6 +103,10 @@ struct Errors {
     errors: Option<Vec<serde::de::IgnoredAny>>,
 }
 
+fn is_refusal(error: &ApiError) -> bool {
+    matches!(error.kind(), ErrorKind::Refused | ErrorKind::Forbidden | ErrorKind::NotFound)
+}
+
 impl Square {
     async fn send(&self, request: Request<'_>) -> Result<Response, ApiError> {
         let token = self.token.as_ref().map_or("", Secret::expose);
@@ -110,7 +119,7 @@ impl Square {
             _ => error,
         })?;
         // A response with errors has no list, and so would pass for an empty one.
-        if response.json::<Errors>()?.errors.is_some_and(|errors| !errors.is_empty()) {
+        if response.json::<Errors>().is_ok_and(|body| body.errors.is_some_and(|errors| !errors.is_empty())) {
             let why = "Square answered with errors instead of a result: see the application's API logs at Square";
             return Err(ApiError::new(ErrorKind::Unavailable, why));
         }
@@ -158,7 +167,7 @@ impl Square {
     fn may_be_disabled(&self, first: &Result<Page, ApiError>) -> bool {
         let found_nothing = match first {
             Ok(page) => page.events.is_empty() && page.next.is_none(),
-            Err(error) => matches!(error.kind(), ErrorKind::Refused | ErrorKind::Forbidden | ErrorKind::NotFound),
+            Err(error) => is_refusal(error),
         };
         found_nothing && locked(&self.enabled_at).is_none_or(|at| at.elapsed() > ENABLE_EVERY)
     }
@@ -200,10 +209,18 @@ impl ProviderApi for Square {
     fn page<'a>(&'a self, listing: Listing<'a>) -> Answer<'a, Page> {
         Box::pin(async move {
             let found = self.search(listing).await;
+            if found.as_ref().is_ok_and(|page| !page.events.is_empty()) {
+                *locked(&self.not_enabled) = None;
+            }
             if listing.page.is_some() || !self.may_be_disabled(&found) {
                 return found;
             }
-            self.send(self.client.request(Method::PUT, "/v2/events/enable")).await?;
+            // They may be enabled already, so a refusal does not stop the comparison.
+            let refusal = match self.send(self.client.request(Method::PUT, "/v2/events/enable")).await {
+                Err(error) if !is_refusal(&error) => return Err(error),
+                answer => answer.err().map(|error| error.advise("").to_string()),
+            };
+            *locked(&self.not_enabled) = refusal;
             *locked(&self.enabled_at) = Some(Instant::now());
             match found {
                 Ok(empty) => Ok(empty),
@@ -214,5 +231,13 @@ impl ProviderApi for Square {
 
     fn fetch<'a>(&'a self, endpoint: &'a Endpoint, event: &'a Listed) -> Answer<'a, Outcome<Webhook>> {
         Box::pin(self.relisting.fetch(self, endpoint, event))
+    }
+
+    fn remarks(&self) -> Vec<Remark> {
+        let remark = |why: &String| Remark {
+            text: format!("Square lists no events, and they could not be enabled: {why}"),
+            advice: "if they are not enabled already, none can be recovered: call `PUT /v2/events/enable`".to_owned(),
+        };
+        locked(&self.not_enabled).iter().map(remark).collect()
     }
 }

@@ -14,9 +14,10 @@ use serde_json::value::RawValue;
 
 use crate::config::{Rate, RepairSettings, Secret};
 use crate::repair::api::{Abilities, Answer, Endpoint, Kind, Listed, Listing, Outcome, Page, ProviderApi, Webhook};
-use crate::repair::client::{Client, Request};
+use crate::repair::client::{ApiError, Client, Request};
 use crate::repair::relist::Relisting;
 use crate::repair::timestamp::Timestamp;
+use crate::repair::unlisted::Unlisted;
 
 pub(super) const KIND: Kind = Kind { provider: "workos", options: &["token"], check, open };
 
@@ -29,13 +30,19 @@ fn check(settings: &RepairSettings) -> Result<String, String> {
 }
 
 fn open(settings: &RepairSettings, client: Client) -> Box<dyn ProviderApi> {
-    Box::new(Workos { client, key: settings.token.clone(), relisting: Relisting::default() })
+    Box::new(Workos {
+        client,
+        key: settings.token.clone(),
+        relisting: Relisting::default(),
+        unlisted: Unlisted::of(settings, false),
+    })
 }
 
 struct Workos {
     client: Client,
     key: Option<Secret>,
     relisting: Relisting,
+    unlisted: Unlisted,
 }
 
 #[derive(Deserialize)]
@@ -60,7 +67,7 @@ impl<T> List<T> {
 struct WebhookEndpoint {
     id: String,
     endpoint_url: String,
-    status: String,
+    status: Option<String>,
     events: Vec<String>,
     created_at: Option<Timestamp>,
 }
@@ -73,6 +80,27 @@ struct Event {
 }
 
 impl Workos {
+    /// `WebhookEndpointsController_list` in <https://github.com/workos/openapi-spec>
+    async fn listed_endpoints(&self) -> Result<Vec<Endpoint>, ApiError> {
+        let (mut endpoints, mut after) = (Vec::new(), None::<String>);
+        loop {
+            let response = self.list("/webhook_endpoints", after.as_deref()).send().await?;
+            let page: List<WebhookEndpoint> = response.json()?;
+            after = page.next().filter(|next| Some(next) != after.as_ref());
+            endpoints.extend(page.data.into_iter().map(|endpoint| Endpoint {
+                id: endpoint.id,
+                url: endpoint.endpoint_url,
+                disabled: endpoint.status.filter(|status| status != "enabled"),
+                events: Some(endpoint.events),
+                created_at: endpoint.created_at.map(|at| at.0),
+                ..Endpoint::default()
+            }));
+            if after.is_none() {
+                return Ok(endpoints);
+            }
+        }
+    }
+
     fn list(&self, path: &str, after: Option<&str>) -> Request<'_> {
         let key = self.key.as_ref().map_or("", Secret::expose);
         let request = self.client.get(path).bearer(key).query("limit", 100).query("order", "asc");
@@ -89,38 +117,17 @@ impl ProviderApi for Workos {
         Abilities { keeps: KEEPS, resends: None, fetches: true, reads: Rate { jobs: 20, per: Duration::from_secs(1) } }
     }
 
-    /// `WebhookEndpointsController_list` in <https://github.com/workos/openapi-spec>
     fn endpoints(&self) -> Answer<'_, Vec<Endpoint>> {
-        Box::pin(async move {
-            self.relisting.forget();
-            let (mut endpoints, mut after) = (Vec::new(), None::<String>);
-            loop {
-                let response = self.list("/webhook_endpoints", after.as_deref()).send().await?;
-                let page: List<WebhookEndpoint> = response.json()?;
-                after = page.next().filter(|next| Some(next) != after.as_ref());
-                endpoints.extend(page.data.into_iter().map(|endpoint| Endpoint {
-                    id: endpoint.id,
-                    url: endpoint.endpoint_url,
-                    disabled: Some(endpoint.status).filter(|status| status != "enabled"),
-                    // The comparison may narrow `events` to patterns, but the API takes only names.
-                    details: endpoint.events.join(",").into(),
-                    events: Some(endpoint.events),
-                    created_at: endpoint.created_at.map(|at| at.0),
-                    ..Endpoint::default()
-                }));
-                if after.is_none() {
-                    return Ok(endpoints);
-                }
-            }
-        })
+        self.relisting.forget();
+        Box::pin(async move { self.unlisted.unless(self.listed_endpoints().await) })
     }
 
     fn page<'a>(&'a self, listing: Listing<'a>) -> Answer<'a, Page> {
         Box::pin(async move {
-            let Some(types) = listing.endpoint.details.as_str().filter(|types| !types.is_empty()) else {
+            let Some(types) = listing.endpoint.events.as_ref().filter(|types| !types.is_empty()) else {
                 return Ok(Page { events: Vec::new(), next: None });
             };
-            let mut request = self.list("/events", listing.page).query("events", types);
+            let mut request = self.list("/events", listing.page).query("events", types.join(","));
             if listing.page.is_none() {
                 // The range excludes its ends.
                 let second = TimeDelta::seconds(1);
@@ -149,10 +156,10 @@ impl ProviderApi for Workos {
     fn fetch<'a>(&'a self, endpoint: &'a Endpoint, event: &'a Listed) -> Answer<'a, Outcome<Webhook>> {
         Box::pin(async move {
             // The endpoint may have given up the type since the event was listed.
-            let mut types: Vec<&str> = endpoint.details.as_str().unwrap_or_default().split_terminator(',').collect();
-            let given_up = event.event_type.as_deref().filter(|own| !types.contains(own));
+            let mut types = endpoint.events.clone().unwrap_or_default();
+            let given_up = event.event_type.clone().filter(|own| !types.contains(own));
             types.extend(given_up);
-            let endpoint = Endpoint { id: endpoint.id.clone(), details: types.join(",").into(), ..Endpoint::default() };
+            let endpoint = Endpoint { id: endpoint.id.clone(), events: Some(types), ..Endpoint::default() };
             self.relisting.fetch(self, &endpoint, event).await
         })
     }
