@@ -1,5 +1,7 @@
 //! Getting back the events that never arrived, against fakes of the providers.
 
+mod chargebee;
+mod conformance;
 mod github;
 mod gitlab;
 mod paddle;
@@ -7,5 +9,7 @@ mod passes;
 mod paypal;
 mod register;
 mod scene;
+mod square;
 mod stripe;
 mod watching;
+mod workos;

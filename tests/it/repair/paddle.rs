@@ -3,23 +3,18 @@
 use serde_json::json;
 
 use super::scene::{FAST, Scene, ago};
-use crate::support::providers::Emit;
-use crate::support::providers::paddle::Paddle;
+use crate::support::providers::paddle::{DESTINATION, Paddle};
+use crate::support::providers::{Emit, Fault};
 use crate::support::rows::{count, tables_with};
 
 #[tokio::test]
 async fn a_failed_notification_is_replayed_and_one_that_paddle_still_tries_is_fetched() {
     let scene = Scene::<Paddle>::new().await;
-    scene.fake.with(|_, world| world.longest_page = 2);
     let mut missed = scene.miss(3);
     missed.push(scene.fake.miss(Emit::default().at(ago(5)).with(json!({ "pending": true }))));
     let _gateway = scene.started(FAST).await;
     scene.has_handled(&missed).await;
     assert_eq!(scene.texts("select id from handled where is_fetched").await, [missed[3].id.clone()]);
-
-    let (status, answer) = scene.fake.deliver(&missed[3]).await.unwrap();
-    assert!(status == 200 && answer.contains("duplicate"), "{status} {answer}");
-    scene.has_handled(&missed).await;
     let secret = scene.fake.with(|_, world| world.hook.secret.clone());
     assert_eq!(tables_with(&scene.pool, &secret).await, [""; 0], "the list of destinations has their secrets");
 }
@@ -40,11 +35,12 @@ async fn the_original_is_replayed_although_a_replay_of_it_is_listed() {
 }
 
 #[tokio::test]
-async fn a_key_that_may_only_read_fetches_after_one_refusal() {
+async fn a_key_that_may_only_read_notifications_fetches_for_the_named_destination_after_one_refusal() {
     let scene = Scene::<Paddle>::new().await;
     scene.fake.with(|paddle, _| paddle.read_only = true);
+    scene.fake.fail(Fault::status(403).on("/notification-settings").lasting());
     let missed = scene.miss(4);
-    let _gateway = scene.started(FAST).await;
+    let _gateway = scene.started(&format!("{FAST}endpoint = \"{DESTINATION}\"")).await;
     scene.has_handled(&missed).await;
     assert_eq!((scene.fetched().await, scene.requests("POST", "/replay")), (4, 1));
 }

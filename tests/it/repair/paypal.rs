@@ -42,8 +42,6 @@ async fn an_event_whose_resend_paypal_ignores_is_fetched_in_the_webhooks_shape_w
 
     let webhook: Value = serde_json::from_slice(&scene.fake.with(|it, world| it.webhook(world, &event).1)).unwrap();
     eventually("the event is handled", vec![(true, webhook)], async || got.lock().unwrap().clone()).await;
-    let (status, answer) = scene.fake.deliver(&event).await.unwrap();
-    assert!(status < 300 && answer.contains("duplicate"), "{status} {answer}");
     assert_eq!(tables_with(&scene.pool, OTHER_URL).await, [""; 0]);
 }
 

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::{Allowance, Asked, Event, Fake, Reply, World};
 
-const ENDPOINT: &str = "whv2_198PKVUX26UX9IvR";
+pub(crate) const ENDPOINT: &str = "whv2_198PKVUX26UX9IvR";
 
 pub(crate) struct Chargebee {
     /// The endpoint's `api_version`.
@@ -35,6 +35,7 @@ fn invalid() -> Reply {
 /// The event without the results of its calls.
 fn body(event: &Event, version: &str, with_card: bool) -> Value {
     let mut content = json!({ "customer": { "id": event.object, "object": "customer" } });
+    content["customer"]["meta_data"] = json!({ "ref": 4_611_686_018_427_387_001_u64 });
     if version == "v2" {
         content["customer"]["resource_version"] = event.at.timestamp_millis().into();
     }

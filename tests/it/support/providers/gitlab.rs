@@ -213,8 +213,7 @@ fn paged<T>(world: &World, asked: &Asked, most: usize, all: Vec<T>, show: impl F
     if page * size >= all.len() {
         return reply.header("x-next-page", "");
     }
-    // An instance writes its own idea of its address into links.
-    let link = format!("<https://gitlab.example.test{}?page={}&per_page={size}>; rel=\"next\"", asked.path, page + 1);
+    let link = format!("<{}{}?page={}&per_page={size}>; rel=\"next\"", world.origin, asked.path, page + 1);
     reply.header("x-next-page", &(page + 1).to_string()).header("link", &link)
 }
 
@@ -222,7 +221,7 @@ fn payload(event: &Event, email: &str) -> Value {
     let (kind, action) = event.event_type.split_once('.').map_or((&*event.event_type, None), |(k, a)| (k, Some(a)));
     json!({
         "object_kind": kind,
-        "user": { "id": 1, "username": "dev", "email": email },
+        "user": { "id": FIRST_ROW, "username": "dev", "email": email },
         "project": { "id": 15, "path_with_namespace": "acme/shop" },
         "object_attributes": { "id": event.object, "action": action, "updated_at": time(event.at) },
     })

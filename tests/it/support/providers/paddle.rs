@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::{Asked, Event, Fake, Reply, World};
 
-const DESTINATION: &str = "ntfset_01hv6scjn6ex5bej5bdy4w9ax3";
+pub(crate) const DESTINATION: &str = "ntfset_01hv6scjn6ex5bej5bdy4w9ax3";
 /// It gets every event, by e-mail.
 const MAILBOX: &str = "ntfset_01hv6scjn6ex5bej5bdy4w9000";
 
@@ -150,7 +150,7 @@ impl Notification<'_> {
             "event_type": event.event_type,
             "occurred_at": event.at.to_rfc3339_opts(SecondsFormat::Micros, true),
             "notification_id": self.id(),
-            "data": { "id": event.object, "custom_data": { "order": 9_007_199_254_740_993_u64 } },
+            "data": { "id": event.object, "custom_data": { "order": 4_611_686_018_427_387_001_u64 } },
         })
     }
 
@@ -188,7 +188,7 @@ fn paged<T>(world: &World, asked: &Asked, mut all: Vec<(String, T)>, show: impl 
     let has_more = all.len() > size;
     all.truncate(size);
     // The link is there on the last page too.
-    let next = format!("https://api.paddle.example.test{}?after={}", asked.path, all.last().map_or("", |(id, _)| id));
+    let next = format!("{}{}?after={}", world.origin, asked.path, all.last().map_or("", |(id, _)| id));
     let pagination = json!({ "per_page": size, "next": next, "has_more": has_more, "estimated_total": total });
     let items: Value = all.iter().map(|(_, item)| show(item)).collect();
     Reply::ok(&json!({ "data": items, "meta": { "request_id": "326bebec", "pagination": pagination } }))

@@ -153,8 +153,7 @@ impl Paypal {
             let query = format!("start_time={start}&end_time={end}&page_size={size}&move_to={rel}&index_id={index}");
             let query = if is_empty { format!("{query}&offset=1") } else { query };
             let query = if self.escapes_links { query.replace('&', "&amp;") } else { query };
-            // PayPal's links have another host than its API's documented one.
-            let href = format!("https://api.paypal.example.test/v1/notifications/webhooks-events/?{query}");
+            let href = format!("{}/v1/notifications/webhooks-events/?{query}", world.origin);
             json!({ "href": href, "rel": rel, "method": "GET" })
         };
         let previous = (index > 0).then(|| link("previous", index.saturating_sub(size)));
@@ -166,13 +165,14 @@ impl Paypal {
 
 fn payload(event: &Event) -> Value {
     let at = event.at.to_rfc3339_opts(SecondsFormat::Millis, true);
+    let reference = 4_611_686_018_427_387_001_u64;
     json!({
         "id": event.id,
         "event_version": "1.0",
         "create_time": at,
         "resource_type": "capture",
         "event_type": event.event_type,
-        "resource": { "id": event.object, "status": "COMPLETED", "update_time": at, "ref": 9_007_199_254_740_993_u64 },
+        "resource": { "id": event.object, "status": "COMPLETED", "update_time": at, "ref": reference },
     })
 }
 

@@ -51,7 +51,7 @@ fn invalid(code: &str) -> Reply {
 
 fn body(event: &Event) -> Value {
     let payment =
-        json!({ "id": event.object, "amount_money": { "amount": 9_007_199_254_740_993_u64, "currency": "EUR" } });
+        json!({ "id": event.object, "amount_money": { "amount": 4_611_686_018_427_387_001_u64, "currency": "EUR" } });
     json!({
         "merchant_id": "6SSW7HV8K2ST5",
         "type": event.event_type,

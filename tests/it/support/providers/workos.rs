@@ -29,7 +29,7 @@ fn body(event: &Event) -> Value {
         "event": event.event_type,
         "data": { "object": "user", "id": event.object, "email": "user@example.com", "updated_at": time(event.at) },
         "created_at": time(event.at),
-        "context": { "client_id": "client_01K7" },
+        "context": { "client_id": "client_01K7", "ref": 4_611_686_018_427_387_001_u64 },
     })
 }
 
