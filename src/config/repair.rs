@@ -43,7 +43,7 @@ settings! {
         /// The most requests to the API, instead of the limits that hookgate knows for the provider.
         #[option(example = "10/s", check = lets_some_through)]
         rate: Option<Rate>,
-        /// The event types that the endpoint takes, for providers whose API does not say.
+        /// The event types that the endpoint takes, if the provider's API does not say or the credentials may not ask.
         #[option(default = [], example = ["invoice.*"])]
         events: Vec<Pattern>,
         /// The API's address, if it is not the provider's usual one. It must use https, except on loopback. Credentials

@@ -44,6 +44,12 @@ pub(crate) trait ProviderApi: Send + Sync {
     /// Every webhook endpoint that the credentials can see, from all pages.
     fn endpoints(&self) -> Answer<'_, Vec<Endpoint>>;
 
+    /// The source's endpoint as the options describe it, but for its URL. It stands in if the credentials may list only
+    /// events.
+    fn described(&self) -> Option<Endpoint> {
+        None
+    }
+
     /// The lists that together hold an endpoint's events, such as one for each connected account. Each has a cursor.
     fn lists<'a>(&'a self, _: &'a Endpoint) -> Answer<'a, Vec<String>> {
         Box::pin(async { Ok(vec![String::new()]) })

@@ -27,7 +27,7 @@ use crate::config::{Connection, Rate};
 use crate::destination::{Dialer, Echoes, NoAnswer, Service, Wording};
 use crate::lock::locked;
 pub(crate) use error::{ApiError, ErrorKind};
-use pace::Pace;
+pub(crate) use pace::Pace;
 
 /// The time limit for a request with its answer.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -113,6 +113,7 @@ impl Client {
         Request {
             client: self,
             is_repeatable: method.is_idempotent(),
+            is_retried_at_limit: false,
             method,
             url: url.unwrap_or_else(|| base.clone()),
             headers: HeaderMap::from_iter([
@@ -164,10 +165,9 @@ pub(crate) fn encoded(text: &str) -> String {
     utf8_percent_encode(text, RESERVED).to_string()
 }
 
-/// The value of a parameter in a link's query. Taking the cursor from a paging link works wherever the link points.
-pub(crate) fn parameter(link: &str, name: &str) -> Option<String> {
-    let link = Url::parse("https://api.invalid/").ok()?.join(link).ok()?;
-    link.query_pairs().find(|(found, _)| found == name).map(|(_, value)| value.into_owned())
+/// The query of a paging link. Asking with it on the API's own path works wherever the link points.
+pub(crate) fn query_of(link: &str) -> Option<&str> {
+    link.split('#').next()?.split_once('?').map(|(_, query)| query).filter(|query| !query.is_empty())
 }
 
 #[derive(Clone)]
@@ -180,6 +180,7 @@ pub(crate) struct Request<'a> {
     body: Bytes,
     echoes: Echoes,
     is_repeatable: bool,
+    is_retried_at_limit: bool,
     /// Why it can't be sent.
     fault: Option<ApiError>,
 }
@@ -240,6 +241,11 @@ impl Request<'_> {
         Self { is_repeatable: true, ..self }
     }
 
+    /// Allows it to be sent again soon after a rate limit that names no wait.
+    pub(crate) fn retried_at_limit(self) -> Self {
+        Self { is_retried_at_limit: true, ..self }
+    }
+
     /// Returns a 2xx response. Every other status is an error.
     pub(crate) async fn send(mut self) -> Result<Response, ApiError> {
         if let Some(fault) = self.fault.take() {
@@ -268,7 +274,7 @@ impl Request<'_> {
                     let error = ApiError::of(response, &self.echoes);
                     let may_retry = match error.kind() {
                         // Without a wait, only the provider's file knows how soon is too soon.
-                        ErrorKind::Limited => error.retry_after().is_some(),
+                        ErrorKind::Limited => error.retry_after().is_some() || self.is_retried_at_limit,
                         ErrorKind::Unavailable => self.is_repeatable,
                         _ => false,
                     };

@@ -35,6 +35,11 @@ impl SourceUrl {
         self.base.as_ref().map(|base| format!("{base}{}", self.path))
     }
 
+    /// A URL that [`Self::matches`], for an endpoint whose own can't be read.
+    pub(super) fn assumed(&self) -> String {
+        self.whole().unwrap_or_else(|| format!("https://unknown.invalid{}", self.path))
+    }
+
     /// Whether a webhook to `url` reaches the source. Credentials and a query make no difference. Without a
     /// `public_url`, only the path can be judged.
     pub(crate) fn matches(&self, url: &str) -> bool {

@@ -79,6 +79,10 @@ impl ProviderApi for Paced {
         self.api.endpoints()
     }
 
+    fn described(&self) -> Option<Endpoint> {
+        self.api.described()
+    }
+
     fn lists<'a>(&'a self, endpoint: &'a Endpoint) -> Answer<'a, Vec<String>> {
         self.api.lists(endpoint)
     }
@@ -96,7 +100,7 @@ impl ProviderApi for Paced {
     }
 
     fn resend_wait(&self) -> Duration {
-        self.client.resend_wait()
+        self.client.resend_wait().max(self.api.resend_wait())
     }
 
     fn resend<'a>(&'a self, endpoint: &'a Endpoint, event: &'a Listed) -> Answer<'a, Outcome<()>> {

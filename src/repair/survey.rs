@@ -6,6 +6,7 @@ use chrono::{DateTime, Utc};
 use sqlx::PgConnection;
 
 use super::api::{Endpoint, Listed, Remark};
+use super::client::ErrorKind;
 use super::endpoint::{self, Remembered};
 use super::sql::{gaps, missing, sources};
 use super::state::{EndpointProblem, ProblemKind};
@@ -48,7 +49,12 @@ fn has_type(event: &Listed, patterns: &[Pattern]) -> bool {
 impl Turn<'_> {
     /// Transaction: the endpoints commit together with their problems, and with the gaps that they show.
     pub(super) async fn survey(&mut self) -> Result<Arc<Survey>, Trouble> {
-        let all = self.api()?.endpoints().await?;
+        let all = match self.api()?.endpoints().await {
+            Err(error) if matches!(error.kind(), ErrorKind::Forbidden | ErrorKind::NotFound) => {
+                vec![Endpoint { url: self.target.url.assumed(), ..self.api()?.described().ok_or(error)? }]
+            }
+            all => all?,
+        };
         let (id, source, url) = (self.claim.source, &self.target.source, &self.target.url);
         let named = self.target.repair.endpoint.as_deref();
         let early = self.api()?.clock();

@@ -10,7 +10,7 @@ use crate::config::Rate;
 /// Remembers the times of the latest requests. A token bucket would allow twice the rate in its first period, which
 /// providers refuse.
 #[derive(Debug, Default)]
-pub(super) struct Pace {
+pub(crate) struct Pace {
     pub(super) rate: Option<Rate>,
     turns: VecDeque<Instant>,
     /// Until when the provider has asked to be left alone.
@@ -18,8 +18,17 @@ pub(super) struct Pace {
 }
 
 impl Pace {
+    pub(crate) fn of(rate: Option<Rate>) -> Self {
+        Self { rate, ..Self::default() }
+    }
+
+    /// Counts a request that is made at this time.
+    pub(crate) fn count(&mut self, at: Instant) {
+        self.turns.extend(self.rate.map(|_| at));
+    }
+
     /// How long it takes until the next turn.
-    pub(super) fn wait(&mut self, now: Instant) -> Duration {
+    pub(crate) fn wait(&mut self, now: Instant) -> Duration {
         let Some(rate) = self.rate else { return Duration::ZERO };
         // The provider counts by the time of arrival, which varies.
         let period = rate.per + rate.per / 50;
@@ -37,7 +46,7 @@ impl Pace {
         if wait > longest {
             return Err(wait);
         }
-        self.turns.extend(self.rate.map(|_| now + wait));
+        self.count(now + wait);
         Ok(wait)
     }
 
@@ -57,7 +66,7 @@ mod tests {
 
     #[test]
     fn no_period_holds_more_requests_than_the_rate() {
-        let (mut pace, now) = (Pace { rate: Rate::parse("2/s").ok(), ..Pace::default() }, Instant::now());
+        let (mut pace, now) = (Pace::of(Rate::parse("2/s").ok()), Instant::now());
         let mut take = |at| pace.take(now + Duration::from_millis(at), Duration::from_secs(2));
         let waits = [0, 500, 500, 500, 500, 500, 9000].map(|at| take(at).map(|wait| wait.as_millis()));
         assert_eq!(waits, [Ok(0), Ok(0), Ok(520), Ok(1020), Ok(1540), Err(Duration::from_millis(2040)), Ok(0)]);

@@ -7,24 +7,27 @@
 //!   old event look new.
 //! - The payload comes back as JSON, even if the hook sends forms. Its bytes may differ from the webhook's.
 
-use std::collections::BTreeSet;
+mod register;
+
 use std::sync::atomic::{AtomicI64, AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
 use chrono::{DateTime, TimeDelta, Utc};
-use http::Method;
 use secrecy::{ExposeSecret, SecretString};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
 use tokio::sync::Mutex;
+use tokio::time::Instant;
 
-use crate::config::{Pattern, Rate, RepairSettings, Secret, events};
+use crate::config::{Rate, RepairMethod, RepairSettings, Secret};
+use crate::lock::locked;
 use crate::repair::api::{
     Abilities, Answer, Endpoint, Kind, Listed, Listing, Outcome, Page, ProviderApi, Registered, Wanted, Webhook,
 };
-use crate::repair::client::{ApiError, Client, ErrorKind, Request, Response, encoded, parameter};
+use crate::repair::client::{ApiError, Client, ErrorKind, Pace, Request, Response, encoded, query_of};
 use crate::repair::jwt::Key;
+use crate::repair::timestamp::Timestamp;
 
 pub(super) const KIND: Kind = Kind {
     provider: "github",
@@ -34,17 +37,13 @@ pub(super) const KIND: Kind = Kind {
 };
 
 const MINUTE: Duration = Duration::from_secs(60);
+/// An hour allows 500 requests that create content. GitHub does not say whether a redelivery is one, and a refusal would
+/// also hold up fetching.
+const HOURLY_RESENDS: Rate = Rate { jobs: 450, per: Duration::from_secs(3600) };
 
 /// An App gets these without subscribing, and other hooks can't: <https://docs.github.com/webhooks/webhook-events-and-payloads>.
 const OF_EVERY_APP: &str = "github_app_authorization installation installation_repositories installation_target \
                             marketplace_purchase security_advisory";
-/// More events that neither a repository's nor an organization's hook can subscribe to.
-const OF_OTHER_HOOKS: &str = "cache_sync deployment_protection_rule deployment_review enterprise merge_group ping \
-                              repository_dispatch sponsorship user workflow_dispatch";
-/// The events that an organization's hook can subscribe to, and a repository's can't.
-const OF_ORGANIZATIONS: &str = "custom_property membership org_block organization organization_custom_property \
-                                organization_custom_property_values personal_access_token_request projects_v2 \
-                                projects_v2_item projects_v2_status_update team";
 
 fn check(repair: &RepairSettings) -> Result<String, String> {
     let is_name = |name: &str| {
@@ -72,6 +71,7 @@ fn check(repair: &RepairSettings) -> Result<String, String> {
 
 fn open(repair: &RepairSettings, client: Client) -> Box<dyn ProviderApi> {
     let repository = repair.repository.as_ref().map(|name| format!("/repos/{name}"));
+    let may_fetch = repair.method == RepairMethod::Auto && repair.rate.is_none();
     Box::new(GitHub {
         client,
         owner: repository.or_else(|| repair.organization.as_ref().map(|name| format!("/orgs/{name}"))),
@@ -81,6 +81,7 @@ fn open(repair: &RepairSettings, client: Client) -> Box<dyn ProviderApi> {
         temporary: Mutex::default(),
         clock_ahead: AtomicI64::default(),
         limits_in_a_row: AtomicU32::default(),
+        hourly_resends: Pace::of(may_fetch.then_some(HOURLY_RESENDS)).into(),
     })
 }
 
@@ -98,6 +99,7 @@ struct GitHub {
     /// By how many seconds GitHub's clock is ahead.
     clock_ahead: AtomicI64,
     limits_in_a_row: AtomicU32,
+    hourly_resends: std::sync::Mutex<Pace>,
 }
 
 #[derive(Deserialize, Default)]
@@ -105,9 +107,8 @@ struct Hook {
     id: u64,
     active: Option<bool>,
     events: Option<Vec<String>>,
-    #[serde(default)]
-    config: HookConfig,
-    created_at: Option<DateTime<Utc>>,
+    config: Option<HookConfig>,
+    created_at: Option<Timestamp>,
 }
 
 #[derive(Deserialize, Default)]
@@ -120,11 +121,11 @@ struct HookConfig {
 
 #[derive(Deserialize)]
 struct Attempt {
-    id: u64,
+    /// Its digits are kept, however many there are.
+    id: Box<RawValue>,
     guid: String,
-    delivered_at: DateTime<Utc>,
-    #[serde(default)]
-    redelivery: bool,
+    delivered_at: Timestamp,
+    redelivery: Option<bool>,
     event: String,
     action: Option<String>,
 }
@@ -135,7 +136,7 @@ impl Attempt {
             Some(action) => format!("{}.{action}", self.event),
             None => self.event,
         };
-        let (key, at, handle) = (self.guid, self.delivered_at, self.id.to_string());
+        let (key, at, handle) = (self.guid, self.delivered_at.0, self.id.get().trim_matches('"').to_owned());
         Listed { key, event_type: Some(event_type), at, handle, webhook: None }
     }
 }
@@ -187,24 +188,30 @@ impl ProviderApi for GitHub {
 
     fn page<'a>(&'a self, listing: Listing<'a>) -> Answer<'a, Page> {
         Box::pin(async move {
-            let from = listing.page.map(|cursor| format!("&cursor={}", encoded(cursor))).unwrap_or_default();
-            let response = self.get(&format!("{}/deliveries?per_page=100{from}", self.path(listing.endpoint))).await?;
+            let query = listing.page.unwrap_or("per_page=100");
+            let response = self.get(&format!("{}/deliveries?{query}", self.path(listing.endpoint))).await?;
             let attempts: Vec<Attempt> = response.json()?;
             // Attempts are only roughly in the order of their times, so it takes a whole page of older ones to end.
-            let latest = attempts.iter().map(|attempt| attempt.delivered_at.timestamp()).max();
+            let latest = attempts.iter().map(|attempt| attempt.delivered_at.0.timestamp()).max();
             let link = response.next_link().filter(|_| latest.is_none_or(|at| at >= listing.since.timestamp()));
-            let next = link.and_then(|link| parameter(link, "cursor")).filter(|next| Some(&**next) != listing.page);
+            let next = link.and_then(query_of).filter(|next| *next != query).map(str::to_owned);
             if link.is_some() && next.is_none() {
                 return Err(ApiError::unreadable("GitHub's link to the next page has no new cursor"));
             }
-            let events = attempts.into_iter().filter(|attempt| !attempt.redelivery && attempt.event != "ping");
+            let events =
+                attempts.into_iter().filter(|attempt| attempt.redelivery != Some(true) && attempt.event != "ping");
             Ok(Page { events: events.map(Attempt::listed).collect(), next })
         })
+    }
+
+    fn resend_wait(&self) -> Duration {
+        locked(&self.hourly_resends).wait(Instant::now())
     }
 
     fn resend<'a>(&'a self, endpoint: &'a Endpoint, event: &'a Listed) -> Answer<'a, Outcome<()>> {
         Box::pin(async move {
             let path = format!("{}/deliveries/{}", self.path(endpoint), encoded(&event.handle));
+            locked(&self.hourly_resends).count(Instant::now());
             // A second redelivery is only a duplicate.
             match self.send(self.client.post(format!("{path}/attempts")).repeatable()).await {
                 Ok(_) => Ok(Outcome::Done(())),
@@ -228,18 +235,7 @@ impl ProviderApi for GitHub {
     }
 
     fn register<'a>(&'a self, wanted: &'a Wanted, existing: Option<&'a Endpoint>) -> Option<Answer<'a, Registered>> {
-        Some(Box::pin(async move {
-            let changes = match (&self.owner, existing) {
-                (_, Some(hook)) => self.update(hook, wanted).await?,
-                (Some(owner), None) => return self.create(owner, wanted).await,
-                // An App has exactly one hook.
-                (None, None) => self.update(&Endpoint::default(), wanted).await?,
-            };
-            let mut hooks = self.endpoints().await?.into_iter();
-            let endpoint = hooks.find(|hook| existing.is_none_or(|existing| existing.id == hook.id));
-            let endpoint = endpoint.ok_or_else(|| ApiError::unreadable("GitHub does not list the hook any more"))?;
-            Ok(Registered { endpoint, secret: None, changes })
-        }))
+        Some(Box::pin(self.bring_in_line(wanted, existing)))
     }
 }
 
@@ -257,17 +253,18 @@ impl GitHub {
             let names = names.iter().map(String::as_str).chain(unasked.split_whitespace());
             names.flat_map(|name| [name.to_owned(), format!("{name}.*")]).filter(|it| it != "*.*").collect()
         };
+        let config = hook.config.unwrap_or_default();
         Endpoint {
             id: hook.id.to_string(),
-            url: hook.config.url.unwrap_or_default(),
+            url: config.url.unwrap_or_default(),
             disabled: (hook.active == Some(false)).then(|| "the hook is not active".to_owned()),
             events: hook.events.as_ref().map(patterns),
             has_own_list: true,
-            created_at: hook.created_at,
+            created_at: hook.created_at.map(|at| at.0),
             details: json!({
                 "events": hook.events,
-                "sends_forms": hook.config.content_type.as_deref() != Some("json"),
-                "has_secret": hook.config.secret.is_some_and(|secret| !secret.is_empty()),
+                "sends_forms": config.content_type.as_deref() == Some("form"),
+                "has_secret": config.secret.is_some_and(|secret| !secret.is_empty()),
             }),
         }
     }
@@ -282,7 +279,7 @@ impl GitHub {
             Ok(config) => {
                 // Repair works without the App's description, only it can't tell which events are lacking.
                 let id = self.app.as_ref().and_then(|(id, _)| id.parse().ok()).unwrap_or_default();
-                let app: Hook = app.map_or_else(|_| Ok(Hook { id, ..Hook::default() }), |app| app.json())?;
+                let app = app.and_then(|app| app.json()).unwrap_or(Hook { id, ..Hook::default() });
                 Ok(Some(self.endpoint(Hook { config: config.json()?, ..app })))
             }
             Err(error) if error.kind() == ErrorKind::NotFound => app.map(|_| None),
@@ -303,75 +300,6 @@ impl GitHub {
             Some(422) => Ok(Outcome::Later(error.to_string())),
             _ => Err(error),
         }
-    }
-
-    /// The names under which this hook subscribes to the events that match `patterns`. An App's can't be set by API.
-    fn subscriptions(&self, patterns: &[String]) -> BTreeSet<String> {
-        let Some(owner) = &self.owner else { return BTreeSet::new() };
-        let of = |event_type: &str| event_type.split('.').next().unwrap_or_default().to_owned();
-        let mut names: BTreeSet<String> = patterns.iter().map(|pattern| of(pattern)).collect();
-        if names.contains("*") {
-            return BTreeSet::from(["*".to_owned()]);
-        }
-        let patterns: Vec<Pattern> = patterns.iter().filter_map(|pattern| pattern.parse().ok()).collect();
-        let known = events::known("github");
-        names.extend(known.iter().filter(|name| patterns.iter().any(|it| it.matches(name))).map(|name| of(name)));
-        let foreign = [OF_EVERY_APP, OF_OTHER_HOOKS, if owner.starts_with("/orgs/") { "" } else { OF_ORGANIZATIONS }];
-        names.retain(|name| !name.contains('*') && !foreign.iter().flat_map(|all| all.split(' ')).any(|it| it == name));
-        names
-    }
-
-    async fn write(&self, method: Method, path: &str, body: Value, wanted: &Wanted) -> Result<Response, ApiError> {
-        let secret = wanted.secret.as_ref().map_or("", |secret| secret.expose_secret());
-        self.send(self.client.request(method, path).json(&body).hiding(secret).hiding(&wanted.url)).await
-    }
-
-    async fn create(&self, owner: &str, wanted: &Wanted) -> Result<Registered, ApiError> {
-        let mut events = self.subscriptions(&wanted.events);
-        if wanted.events.is_empty() {
-            events.insert("*".to_owned());
-        } else if events.is_empty() {
-            return Err(ApiError::refused("this hook can't get any of the events that handlers take")
-                .advise("they need the hook of an App or an organization"));
-        }
-        let mut config = json!({ "url": wanted.url, "content_type": "json", "insecure_ssl": "0" });
-        if let Some(secret) = &wanted.secret {
-            config["secret"] = secret.expose_secret().into();
-        }
-        let body = json!({ "name": "web", "active": true, "events": events, "config": config });
-        let hook = self.write(Method::POST, &format!("{owner}/hooks"), body, wanted).await?.json()?;
-        let changes = vec![format!("created the hook for {}", Vec::from_iter(events).join(", "))];
-        Ok(Registered { endpoint: self.endpoint(hook), secret: None, changes })
-    }
-
-    async fn update(&self, hook: &Endpoint, wanted: &Wanted) -> Result<Vec<String>, ApiError> {
-        let (path, mut changes) = (self.path(hook), Vec::new());
-        let mut has_secret = hook.details["has_secret"] == true;
-        let events: Vec<String> = serde_json::from_value(hook.details["events"].clone()).unwrap_or_default();
-        let mut added = Vec::from_iter(self.subscriptions(&wanted.events));
-        added.retain(|name| !events.iter().any(|taken| taken == name || taken == "*"));
-        changes.extend((!added.is_empty()).then(|| format!("added {}", added.join(", "))));
-        changes.extend(hook.disabled.is_some().then(|| "activated the hook".to_owned()));
-        if !changes.is_empty() {
-            let events = if added == ["*"] { added } else { [events, added].concat() };
-            let response =
-                self.write(Method::PATCH, &path, json!({ "active": true, "events": events }), wanted).await?;
-            // GitHub's description says that this may remove the secret.
-            has_secret &= response.json::<Hook>()?.config.secret.is_some();
-        }
-        let mut config = Map::new();
-        if hook.url != wanted.url {
-            config.insert("url".to_owned(), wanted.url.as_str().into());
-            changes.push("set the URL".to_owned());
-        }
-        if let Some(secret) = wanted.secret.as_ref().filter(|_| wanted.replaces_secret || !has_secret) {
-            config.insert("secret".to_owned(), secret.expose_secret().into());
-            changes.push("set the secret".to_owned());
-        }
-        if !config.is_empty() {
-            self.write(Method::PATCH, &format!("{path}/config"), config.into(), wanted).await?;
-        }
-        Ok(changes)
     }
 }
 

@@ -6,6 +6,8 @@
 //! - Resending is not in the API's reference. It is used only with `method = "resend"`, the way Stripe's CLI does it:
 //!   <https://github.com/stripe/stripe-cli/blob/master/pkg/cmd/resource/events_resend.go>.
 
+mod register;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -18,18 +20,19 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
 
-use crate::config::{Pattern, Rate, RepairMethod, RepairSettings, events};
+use crate::config::{Rate, RepairMethod, RepairSettings};
 use crate::lock::locked;
 use crate::repair::api::{
     Abilities, Answer, Endpoint, Kind, Listed, Listing, Outcome, Page, ProviderApi, Registered, Remark, Wanted, Webhook,
 };
-use crate::repair::client::{ApiError, Client, ErrorKind, Request, Response, encoded, parameter};
+use crate::repair::client::{ApiError, Client, ErrorKind, Request, Response, encoded, query_of};
 use crate::repair::timestamp::Timestamp;
 
 pub(super) const KIND: Kind = Kind { provider: "stripe", options: &["token", "accounts"], check, open };
 
 const ENDPOINTS: &str = "/v1/webhook_endpoints";
 const DESTINATIONS: &str = "/v2/core/event_destinations";
+const AFTER: &str = "starting_after=";
 /// `/v2` needs a version: <https://docs.stripe.com/api-v2-overview>. Requests to `/v1` name none.
 const VERSION: &str = "2026-03-25.dahlia";
 /// `*` does not subscribe to these: <https://docs.stripe.com/api/events/types>.
@@ -57,11 +60,12 @@ fn open(repair: &RepairSettings, client: Client) -> Box<dyn ProviderApi> {
     Box::new(Stripe {
         client,
         repair: repair.clone(),
+        has_v1: AtomicBool::default(),
         has_v2: AtomicBool::default(),
         v2_lists_all: AtomicBool::default(),
         connected: Mutex::default(),
         read_ahead: Mutex::default(),
-        left_out: Mutex::default(),
+        left_out: register::LeftOut::default(),
         versions: Mutex::default(),
     })
 }
@@ -69,16 +73,16 @@ fn open(repair: &RepairSettings, client: Client) -> Box<dyn ProviderApi> {
 struct Stripe {
     client: Client,
     repair: RepairSettings,
-    /// Whether the key has ever been able to list event destinations.
+    /// Whether the key has ever been able to list endpoints, and event destinations.
+    has_v1: AtomicBool,
     has_v2: AtomicBool,
     /// Whether that list was seen to repeat the one of `/v1`. Accounts have a monthly allowance of reads.
     v2_lists_all: AtomicBool,
     /// When each account was connected. Its list also has the events from before.
-    connected: Mutex<HashMap<String, DateTime<Utc>>>,
+    connected: Mutex<HashMap<String, Option<Created>>>,
     /// The other events on the pages that `fetch` has read, by their ids.
     read_ahead: Mutex<HashMap<String, Webhook>>,
-    /// The patterns that `register` could not subscribe to.
-    left_out: Mutex<BTreeSet<String>>,
+    left_out: register::LeftOut,
     /// For each pinned endpoint, its API version and another in which events were listed.
     versions: Mutex<BTreeMap<String, (String, String)>>,
 }
@@ -104,29 +108,19 @@ impl Details {
     fn events_path(&self) -> &'static str {
         if self.is_thin { "/v2/core/events" } else { "/v1/events" }
     }
-
-    fn path(&self, id: &str) -> String {
-        format!("{}/{}", if self.is_v2 { DESTINATIONS } else { ENDPOINTS }, encoded(id))
-    }
 }
 
 #[derive(Deserialize)]
 struct List<T> {
     data: Vec<T>,
-    #[serde(default)]
-    has_more: bool,
+    has_more: Option<bool>,
     next_page_url: Option<String>,
 }
 
 #[derive(Deserialize)]
 struct Object {
     id: String,
-}
-
-#[derive(Deserialize)]
-struct Account {
-    id: String,
-    /// When it was connected: <https://docs.stripe.com/api/accounts/object>.
+    /// For an account, when it was connected: <https://docs.stripe.com/api/accounts/object>.
     created: Option<Created>,
 }
 
@@ -161,9 +155,10 @@ fn endpoint(object: &Value, is_v2: bool) -> Result<Endpoint, ApiError> {
         return Err(ApiError::unreadable("Stripe's answer has an endpoint without `id` or `enabled_events`"));
     };
     // `/v1` shows a Connect endpoint by its application. The scopes of `/v2` were renamed in 2026.
-    let is_connect = object["application"].is_string() || object["connect"] == true;
-    let scopes = object["events_from"].as_array().filter(|scopes| !scopes.is_empty());
-    let has = |names: [&str; 2]| scopes.map(|scopes| names.iter().any(|name| scopes.iter().any(|it| it == name)));
+    let scopes = object["events_from"].as_array().map_or(&[][..], Vec::as_slice);
+    let has = |names: [&str; 2]| names.iter().any(|name| scopes.iter().any(|scope| scope == name));
+    let of_accounts =
+        has(["@accounts", "other_accounts"]) || object["application"].is_string() || object["connect"] == true;
     Ok(Endpoint {
         id,
         url: text(&["/url", "/webhook_endpoint/url"]).unwrap_or_default(),
@@ -173,8 +168,8 @@ fn endpoint(object: &Value, is_v2: bool) -> Result<Endpoint, ApiError> {
         details: json!(Details {
             is_thin: object["event_payload"] == "thin",
             is_v2,
-            of_self: has(["@self", "self"]).unwrap_or(!is_connect),
-            of_accounts: has(["@accounts", "other_accounts"]).unwrap_or(is_connect),
+            of_self: has(["@self", "self"]) || !of_accounts,
+            of_accounts,
             version: text(&["/api_version", "/snapshot_api_version"]),
             types,
         }),
@@ -233,6 +228,7 @@ impl ProviderApi for Stripe {
                 for object in self.all::<Value>(ENDPOINTS, &[]).await? {
                     all.push(endpoint(&object, false)?);
                 }
+                self.has_v1.store(true, Relaxed);
             }
             let (of_v1, mut repeated) = (all.len(), 0);
             for destination in self.destinations().await? {
@@ -259,6 +255,16 @@ impl ProviderApi for Stripe {
             locked(&self.versions).retain(|id, _| all.iter().any(|endpoint| endpoint.id == *id));
             Ok(all)
         })
+    }
+
+    fn described(&self) -> Option<Endpoint> {
+        let events = Vec::from_iter(self.repair.events.iter().map(ToString::to_string));
+        let id = self.repair.endpoint.as_ref().filter(|_| !events.is_empty() && !self.has_v1.load(Relaxed))?;
+        let (is_thin, of_accounts) = (events.iter().all(|name| is_thin(name)), !self.repair.accounts.is_empty());
+        // The API takes no patterns, so all types are listed.
+        let types = [&events[..], &["*".to_owned()]].concat();
+        let details = json!(Details { is_thin, of_self: !of_accounts, of_accounts, types, ..Details::default() });
+        Some(Endpoint { id: id.to_string(), events: Some(events), details, ..Endpoint::default() })
     }
 
     /// A list is named by its connected account. The key's own has no name.
@@ -293,7 +299,7 @@ impl ProviderApi for Stripe {
             form.extend((!account.is_empty()).then_some(("account", account.as_str())));
             let path = format!("/v1/events/{}/retry", encoded(&event.key));
             // A second resend is only a duplicate.
-            match self.send(|| self.request(Method::POST, &path, "").form(&form).repeatable()).await {
+            match send(self.request(Method::POST, &path, "").form(&form).repeatable()).await {
                 Ok(_) => Ok(Outcome::Done(())),
                 Err(error) => outcome(error),
             }
@@ -324,7 +330,7 @@ impl ProviderApi for Stripe {
             // The event may have been listed for another endpoint, which is gone.
             let details = Details { is_thin: event.event_type.as_deref().is_some_and(is_thin), ..Details::default() };
             let path = format!("{}/{}", details.events_path(), encoded(&event.key));
-            match self.send(|| self.request(Method::GET, &path, &account)).await {
+            match send(self.request(Method::GET, &path, &account)).await {
                 Ok(response) => webhook(response.json()?, details.is_thin, &account).map(Outcome::Done),
                 Err(error) => outcome(error),
             }
@@ -332,36 +338,15 @@ impl ProviderApi for Stripe {
     }
 
     fn register<'a>(&'a self, wanted: &'a Wanted, existing: Option<&'a Endpoint>) -> Option<Answer<'a, Registered>> {
-        Some(Box::pin(async move {
-            let mut details = existing.map_or_else(|| self.fitting(wanted), Details::of);
-            let added = self.lacking(&details, wanted);
-            details.types.extend(added.iter().cloned());
-            if details.types.iter().any(|name| name == "*") {
-                details.types.retain(|name| name == "*" || OPT_IN.contains(&name.as_str()));
-            }
-            // The API neither shows a secret again nor replaces one.
-            match existing.filter(|_| !wanted.replaces_secret) {
-                Some(endpoint) => self.update(endpoint, &details, &added, &wanted.url).await,
-                None => self.create(details, &wanted.url).await,
-            }
-        }))
+        Some(Box::pin(self.bring_in_line(wanted, existing)))
     }
 
     fn remove<'a>(&'a self, endpoint: &'a Endpoint) -> Option<Answer<'a, ()>> {
-        Some(Box::pin(async move {
-            let path = Details::of(endpoint).path(&endpoint.id);
-            match self.send(|| self.request(Method::DELETE, &path, "")).await {
-                Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
-                _ => Ok(()),
-            }
-        }))
+        Some(Box::pin(self.delete(endpoint)))
     }
 
     fn remarks(&self) -> Vec<Remark> {
-        let mut remarks = Vec::from_iter(locked(&self.left_out).iter().map(|pattern| Remark {
-            text: format!("\"{pattern}\" is left out, because one endpoint can't get both thin and snapshot events"),
-            advice: "register a second source for it, with --name NAME".to_owned(),
-        }));
+        let mut remarks = self.left_out.remarks();
         remarks.extend(locked(&self.versions).iter().map(|(id, (pinned, listed))| Remark {
             text: format!(
                 "the endpoint {id} is pinned to the API version {pinned}, and fetched events have the version {listed}"
@@ -372,19 +357,23 @@ impl ProviderApi for Stripe {
     }
 }
 
+/// Whether the key or the server lacks what was asked for.
+fn is_lasting(error: &ApiError) -> bool {
+    !matches!(error.kind(), ErrorKind::Limited | ErrorKind::Unavailable) || error.status() == Some(501)
+}
+
 /// Tells a refusal of one event from a fault that concerns all.
 fn outcome<T>(error: ApiError) -> Result<Outcome<T>, ApiError> {
     let is_own = matches!(error.status(), Some(400 | 404)) || is_account_gone(&error);
     if is_own { Ok(Outcome::Later(error.advise("").to_string())) } else { Err(error) }
 }
 
-/// Lists.
 impl Stripe {
     async fn destinations(&self) -> Result<Vec<Endpoint>, ApiError> {
         let include = [("include[0]".to_owned(), "webhook_endpoint.url".to_owned())];
         let objects = match self.all::<Value>(DESTINATIONS, &include).await {
             // Snapshot events need no `/v2`. But a destination that was seen must not seem to be gone.
-            Err(error) if matches!(error.status(), Some(400 | 403 | 404)) && !self.has_v2.load(Relaxed) => {
+            Err(error) if is_lasting(&error) && !self.has_v2.load(Relaxed) => {
                 tracing::debug!(%error, "Stripe does not list event destinations, so thin events are not compared");
                 return Ok(Vec::new());
             }
@@ -399,8 +388,8 @@ impl Stripe {
         if self.repair.accounts.iter().any(|account| account != "*") {
             return Ok(self.repair.accounts.clone());
         }
-        let all: Vec<Account> = self.all("/v1/accounts", &[]).await?;
-        *locked(&self.connected) = all.iter().filter_map(|it| Some((it.id.clone(), it.created?.time()))).collect();
+        let all: Vec<Object> = self.all("/v1/accounts", &[]).await?;
+        *locked(&self.connected) = all.iter().map(|it| (it.id.clone(), it.created)).collect();
         Ok(all.into_iter().map(|account| account.id).collect())
     }
 
@@ -420,10 +409,10 @@ impl Stripe {
             locked(&self.versions).remove(&endpoint.id);
         }
         let handle = json!([account, since, until, page]).to_string();
-        let (mut events, connected) = (Vec::new(), locked(&self.connected).get(account).copied());
+        let (mut events, connected) = (Vec::new(), locked(&self.connected).get(account).copied().flatten());
         for (event, body) in heads.data.into_iter().zip(bodies.data) {
             let is_unasked = OPT_IN.contains(&event.event_type.as_str()) && !details.types.contains(&event.event_type);
-            if is_unasked || connected.is_some_and(|connected| event.created.time() < connected) {
+            if is_unasked || connected.is_some_and(|connected| event.created.time() < connected.time()) {
                 continue;
             }
             let versions = details.version.clone().zip(event.api_version).filter(|(pinned, listed)| pinned != listed);
@@ -463,17 +452,17 @@ impl Stripe {
         cursor: Option<&str>,
     ) -> Result<(Response, Option<String>), ApiError> {
         let target = cursor.map_or_else(|| path.to_owned(), |cursor| format!("{path}?{cursor}"));
-        let request = || {
-            let all = filter.iter().map(|(name, value)| (name.as_str(), value.as_str())).chain([("limit", "100")]);
-            let lacking = all.filter(|(name, _)| parameter(&target, name).is_none());
-            lacking
-                .fold(self.request(Method::GET, &target, account), |request, (name, value)| request.query(name, value))
-        };
-        let response = self.send(request).await?;
+        let mut request = self.request(Method::GET, &target, account);
+        // A link of `/v2` stands for the whole request.
+        if cursor.is_none_or(|cursor| cursor.starts_with(AFTER) && !cursor.contains('&')) {
+            request =
+                filter.iter().fold(request.query("limit", 100), |request, (name, value)| request.query(name, value));
+        }
+        let response = send(request).await?;
         let list: List<Object> = response.json()?;
         let next = match list.next_page_url.filter(|link| !link.is_empty()) {
-            Some(link) => link.split_once('?').map(|(_, query)| query.to_owned()),
-            None if list.has_more => list.data.last().map(|last| format!("starting_after={}", encoded(&last.id))),
+            Some(link) => query_of(&link).map(str::to_owned),
+            None if list.has_more == Some(true) => list.data.last().map(|last| format!("{AFTER}{}", encoded(&last.id))),
             None => return Ok((response, None)),
         };
         match next.filter(|next| Some(next.as_str()) != cursor) {
@@ -481,124 +470,7 @@ impl Stripe {
             None => Err(ApiError::unreadable(format!("Stripe's list {path} has more pages, but no way to the next"))),
         }
     }
-}
 
-fn is_thin(name: &str) -> bool {
-    name.starts_with("v1.") || name.starts_with("v2.")
-}
-
-/// Registering.
-impl Stripe {
-    /// The kind of endpoint to create. It is not pinned, so its webhooks have the version of the listed events.
-    fn fitting(&self, wanted: &Wanted) -> Details {
-        let is_thin = !wanted.events.is_empty() && wanted.events.iter().all(|pattern| is_thin(pattern));
-        let of_accounts = !self.repair.accounts.is_empty();
-        let types = Vec::from_iter(wanted.events.is_empty().then(|| "*".to_owned()));
-        Details { is_thin, is_v2: is_thin, of_self: is_thin || !of_accounts, of_accounts, version: None, types }
-    }
-
-    /// The names to add. Stripe takes no pattern but `*`, and an endpoint gets either thin or snapshot events.
-    fn lacking(&self, details: &Details, wanted: &Wanted) -> Vec<String> {
-        let (current, mut names) = (events::current("stripe"), BTreeSet::new());
-        for pattern in wanted.events.iter().filter_map(|text| text.parse::<Pattern>().ok()) {
-            if is_thin(pattern.as_str()) != details.is_thin {
-                if pattern.as_str() != "*" {
-                    locked(&self.left_out).insert(pattern.to_string());
-                }
-            } else if pattern.is_exact() || pattern.as_str() == "*" {
-                names.insert(pattern.to_string());
-            } else {
-                let fits = |name: &&String| is_thin(name) == details.is_thin && !OPT_IN.contains(&name.as_str());
-                names.extend(current.iter().filter(fits).filter(|name| pattern.matches(name)).cloned());
-            }
-        }
-        let takes_all = names.contains("*") || details.types.iter().any(|name| name == "*");
-        let is_implied = |name: &str| takes_all && name != "*" && !OPT_IN.contains(&name);
-        names.into_iter().filter(|name| !details.types.contains(name) && !is_implied(name)).collect()
-    }
-
-    /// <https://docs.stripe.com/api/webhook_endpoints/create>, <https://docs.stripe.com/api/v2/core/event-destinations/create>
-    async fn create(&self, details: Details, url: &str) -> Result<Registered, ApiError> {
-        let Details { is_thin, is_v2, of_self, of_accounts, version, types } = details;
-        if types.is_empty() {
-            let error = ApiError::refused("the patterns match no event type that Stripe is known to send");
-            return Err(error.advise("name the types with --events"));
-        }
-        let object = if is_v2 {
-            let scopes = of_self.then_some("@self").into_iter().chain(of_accounts.then_some("@accounts"));
-            let fields = json!({
-                "name": "hookgate", "type": "webhook_endpoint", "webhook_endpoint": { "url": url },
-                "event_payload": if is_thin { "thin" } else { "snapshot" }, "snapshot_api_version": version,
-                "enabled_events": types, "events_from": of_accounts.then(|| scopes.collect::<Vec<_>>()),
-                "include": ["webhook_endpoint.signing_secret", "webhook_endpoint.url"],
-            });
-            self.write(DESTINATIONS, fields, url).await?
-        } else {
-            let fields = json!({
-                "description": "hookgate", "url": url, "enabled_events": types, "api_version": version,
-                "connect": (!of_self).then_some(true),
-            });
-            self.write(ENDPOINTS, fields, url).await?
-        };
-        let endpoint = endpoint(&object, is_v2)?;
-        let Some(secret) = object["secret"].as_str().or(object["webhook_endpoint"]["signing_secret"].as_str()) else {
-            let error = ApiError::unreadable(format!("Stripe created {}, but did not show its secret", endpoint.id));
-            return Err(error.advise("copy the secret from Stripe's Dashboard"));
-        };
-        let mode = if object["livemode"] == true { "live" } else { "test" };
-        let changes = vec![format!("created the endpoint in {mode} mode")];
-        Ok(Registered { endpoint, secret: Some(secret.into()), changes })
-    }
-
-    async fn update(&self, old: &Endpoint, new: &Details, added: &[String], url: &str) -> Result<Registered, ApiError> {
-        let (path, moves, enables) = (new.path(&old.id), old.url != url, old.disabled.is_some());
-        let mut fields = json!({ "enabled_events": (!added.is_empty()).then_some(&new.types) });
-        if new.is_v2 {
-            fields["webhook_endpoint"] = json!(moves.then(|| json!({ "url": url })));
-        } else {
-            (fields["url"], fields["disabled"]) = (json!(moves.then_some(url)), json!(enables.then_some(false)));
-        }
-        if !added.is_empty() || moves || (enables && !new.is_v2) {
-            self.write(&path, fields, url).await?;
-        }
-        if enables && new.is_v2 {
-            self.write(&format!("{path}/enable"), json!({}), url).await?;
-        }
-        let changes = [
-            (!added.is_empty()).then(|| format!("added {}", added.join(", "))),
-            moves.then(|| "corrected the URL".to_owned()),
-            enables.then(|| "enabled it".to_owned()),
-        ];
-        let (url, events) = (url.to_owned(), Some(new.types.clone()));
-        let endpoint = Endpoint { url, disabled: None, events, details: json!(new), ..old.clone() };
-        Ok(Registered { endpoint, secret: None, changes: changes.into_iter().flatten().collect() })
-    }
-
-    /// Posts the fields that are not null. Every attempt has the same key, so a lost answer makes no second endpoint:
-    /// <https://docs.stripe.com/api/idempotent_requests>.
-    async fn write(&self, path: &str, fields: Value, url: &str) -> Result<Value, ApiError> {
-        let fields: BTreeMap<_, _> = fields.as_object().into_iter().flatten().filter(|(_, it)| !it.is_null()).collect();
-        let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-        let mut form = Vec::new();
-        for (name, value) in &fields {
-            match value.as_array() {
-                Some(items) => {
-                    form.extend(items.iter().enumerate().map(|(at, it)| (format!("{name}[{at}]"), text(it))))
-                }
-                None => form.push(((*name).clone(), text(value))),
-            }
-        }
-        let key = hex::encode(rand::random::<[u8; 16]>());
-        let request = || {
-            let request = self.request(Method::POST, path, "").header("idempotency-key", &key).hiding(url).repeatable();
-            if path.starts_with("/v2") { request.json(&fields) } else { request.form(&form) }
-        };
-        self.send(request).await?.json()
-    }
-}
-
-/// Requests.
-impl Stripe {
     /// <https://docs.stripe.com/connect/authentication>, <https://docs.stripe.com/context>
     fn request(&self, method: Method, target: &str, account: &str) -> Request<'_> {
         let request =
@@ -609,32 +481,25 @@ impl Stripe {
         };
         if account.is_empty() { request } else { request.header(of_account, account) }
     }
+}
 
-    /// Stripe's limits are by the second, and its 429 need not name a wait.
-    async fn send<'a>(&'a self, request: impl Fn() -> Request<'a> + Send + Sync) -> Result<Response, ApiError> {
-        let mut pauses = [500, 1_000, 2_000].into_iter();
-        loop {
-            let error = match request().send().await {
-                Ok(response) => return Ok(response),
-                Err(error) => error,
-            };
-            let advice = match error.kind() {
-                ErrorKind::Limited if error.retry_after().is_none() => {
-                    let Some(pause) = pauses.next() else { return Err(error) };
-                    self.client.pause(Duration::from_millis(pause));
-                    continue;
-                }
-                _ if is_account_gone(&error) => {
-                    "check that the account is connected, or remove it from `repair.accounts`"
-                }
-                ErrorKind::Credentials => "`repair.token` is wrong, rolled or expired: make a new key in the Dashboard",
-                ErrorKind::Forbidden => {
-                    "a restricted key must read Events and Webhook Endpoints, for Connect also Accounts and the \
-                     connected accounts' Events, and to register write Webhook Endpoints"
-                }
-                _ => return Err(error),
-            };
-            return Err(error.advise(advice));
+fn is_thin(name: &str) -> bool {
+    name.starts_with("v1.") || name.starts_with("v2.")
+}
+
+async fn send(request: Request<'_>) -> Result<Response, ApiError> {
+    // Stripe's limits are by the second, and its 429 need not name a wait.
+    request.retried_at_limit().send().await.map_err(|error| match error.kind() {
+        _ if is_account_gone(&error) => {
+            error.advise("check that the account is connected, or remove it from `repair.accounts`")
         }
-    }
+        ErrorKind::Credentials => {
+            error.advise("`repair.token` is wrong, rolled or expired: make a new key in the Dashboard")
+        }
+        ErrorKind::Forbidden => error.advise(
+            "a restricted key must read Events and Webhook Endpoints (or set `repair.endpoint` and `repair.events`), \
+             for Connect also Accounts and the connected accounts' Events, and to register write Webhook Endpoints",
+        ),
+        _ => error,
+    })
 }

@@ -208,3 +208,22 @@ async fn a_restricted_key_needs_no_v2_and_is_told_which_permission_it_lacks() {
     shop.reports("a restricted key must read Events").await;
     shop.gateway.shutdown().await;
 }
+
+#[tokio::test]
+async fn a_key_that_reads_only_events_is_enough_if_the_options_describe_the_endpoint() {
+    let restricted = async || {
+        let served = stripe(Shape::default(), &[]).await;
+        served.with(|fake, _| fake.forbidden = vec!["/v2", "/v1/webhook_endpoints", "/v1/accounts"]);
+        served
+    };
+    let shop = Shop::start(restricted().await, "").await;
+    shop.reports("or set `repair.endpoint` and `repair.events`").await;
+    shop.gateway.shutdown().await;
+
+    let shop = Shop::start(restricted().await, "endpoint = \"we_1Fake0\"\nevents = [\"invoice.*\"]").await;
+    let missed = [shop.stripe.miss(Emit::default())];
+    shop.stripe.miss(Emit::of("charge.refunded"));
+    assert_eq!(shop.settled().await, shop.as_webhooks(&missed, true));
+    assert_eq!(shop.report().await, "[]");
+    shop.gateway.shutdown().await;
+}

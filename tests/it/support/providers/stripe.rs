@@ -190,7 +190,9 @@ fn page<T>(
     let end = all.len().min(start + limit);
     let data: Vec<Value> = all[start..end].iter().map(shown).collect();
     Ok(if is_v2(asked) {
-        let next = (end < all.len()).then(|| format!("{}?page={}", asked.path, id(&all[end - 1])));
+        let kept = asked.query.iter().filter(|(name, _)| name != cursor);
+        let kept: String = kept.flat_map(|(name, value)| ["&", name, "=", value]).collect();
+        let next = (end < all.len()).then(|| format!("{}?page={}{kept}", asked.path, id(&all[end - 1])));
         json!({ "data": data, "next_page_url": next, "previous_page_url": null })
     } else {
         json!({ "object": "list", "url": asked.path, "has_more": end < all.len(), "data": data })
