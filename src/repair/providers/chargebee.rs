@@ -18,7 +18,7 @@ use crate::config::{Rate, RepairSettings, Secret};
 use crate::repair::api::{Abilities, Answer, Endpoint, Kind, Listed, Listing, Outcome, Page, ProviderApi, Webhook};
 use crate::repair::client::{ApiError, Client, ErrorKind, Request, Response};
 use crate::repair::relist::Relisting;
-use crate::repair::unlisted::Unlisted;
+use crate::repair::unlisted;
 
 pub(super) const KIND: Kind = Kind { provider: "chargebee", options: &["token", "site"], check, open };
 
@@ -50,7 +50,7 @@ fn open(settings: &RepairSettings, client: Client) -> Box<dyn ProviderApi> {
         key: settings.token.clone(),
         root: root.to_owned(),
         relisting: Relisting::default(),
-        unlisted: Unlisted::of(settings, false),
+        described: unlisted::described(settings, false),
     })
 }
 
@@ -60,7 +60,7 @@ struct Chargebee {
     /// What comes before `/api`, or nothing if that is the client's address.
     root: String,
     relisting: Relisting,
-    unlisted: Unlisted,
+    described: Option<Endpoint>,
 }
 
 #[derive(Deserialize)]
@@ -128,29 +128,6 @@ fn without_card(event: &RawValue) -> Option<String> {
 }
 
 impl Chargebee {
-    async fn listed_endpoints(&self) -> Result<Vec<Endpoint>, ApiError> {
-        let (mut endpoints, mut offset) = (Vec::new(), None::<String>);
-        loop {
-            let response = send(self.list("v2/webhook_endpoints", offset.as_deref())).await?;
-            let page: List<EndpointEntry> = response.json()?;
-            endpoints.extend(page.list.into_iter().map(|EndpointEntry { webhook_endpoint: endpoint }| {
-                let types = endpoint.enabled_events.filter(|types| !types.is_empty());
-                Endpoint {
-                    id: endpoint.id,
-                    url: endpoint.url,
-                    disabled: (endpoint.disabled == Some(true)).then(|| "disabled".to_owned()),
-                    events: Some(types.unwrap_or_else(|| vec!["*".to_owned()])),
-                    details: json!({ "version": endpoint.api_version, "cards": endpoint.send_card_resource }),
-                    ..Endpoint::default()
-                }
-            }));
-            offset = page.next_offset.filter(|next| !next.is_empty() && Some(next) != offset.as_ref());
-            if offset.is_none() {
-                return Ok(endpoints);
-            }
-        }
-    }
-
     fn list(&self, path: &str, offset: Option<&str>) -> Request<'_> {
         let key = self.key.as_ref().map_or("", Secret::expose);
         let request = self.client.get(format!("{}/api/{path}", self.root)).basic(key, "").query("limit", 100);
@@ -179,7 +156,34 @@ impl ProviderApi for Chargebee {
 
     fn endpoints(&self) -> Answer<'_, Vec<Endpoint>> {
         self.relisting.forget();
-        Box::pin(async move { self.unlisted.unless(self.listed_endpoints().await) })
+        Box::pin(async move {
+            let (mut endpoints, mut offset) = (Vec::new(), None::<String>);
+            loop {
+                let response = send(self.list("v2/webhook_endpoints", offset.as_deref())).await;
+                let response =
+                    response.map_err(|error| unlisted::or_set(error, "`repair.endpoint` and `repair.events`"))?;
+                let page: List<EndpointEntry> = response.json()?;
+                endpoints.extend(page.list.into_iter().map(|EndpointEntry { webhook_endpoint: endpoint }| {
+                    let types = endpoint.enabled_events.filter(|types| !types.is_empty());
+                    Endpoint {
+                        id: endpoint.id,
+                        url: endpoint.url,
+                        disabled: (endpoint.disabled == Some(true)).then(|| "disabled".to_owned()),
+                        events: Some(types.unwrap_or_else(|| vec!["*".to_owned()])),
+                        details: json!({ "version": endpoint.api_version, "cards": endpoint.send_card_resource }),
+                        ..Endpoint::default()
+                    }
+                }));
+                offset = page.next_offset.filter(|next| !next.is_empty() && Some(next) != offset.as_ref());
+                if offset.is_none() {
+                    return Ok(endpoints);
+                }
+            }
+        })
+    }
+
+    fn described(&self) -> Option<Endpoint> {
+        self.described.clone()
     }
 
     fn page<'a>(&'a self, listing: Listing<'a>) -> Answer<'a, Page> {

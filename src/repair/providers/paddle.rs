@@ -18,7 +18,7 @@ use crate::config::{Rate, RepairSettings, Secret};
 use crate::repair::api::{Abilities, Answer, Endpoint, Kind, Listed, Listing, Outcome, Page, ProviderApi, Webhook};
 use crate::repair::client::{ApiError, Client, ErrorKind, Request, Response, encoded};
 use crate::repair::timestamp::Timestamp;
-use crate::repair::unlisted::Unlisted;
+use crate::repair::unlisted;
 
 pub(super) const KIND: Kind = Kind { provider: "paddle", options: &["token"], check, open };
 
@@ -38,29 +38,16 @@ fn check(repair: &RepairSettings) -> Result<String, String> {
 }
 
 fn open(repair: &RepairSettings, client: Client) -> Box<dyn ProviderApi> {
-    Box::new(Paddle { client, token: repair.token.clone(), unlisted: Unlisted::of(repair, true) })
+    Box::new(Paddle { client, token: repair.token.clone(), described: unlisted::described(repair, true) })
 }
 
 struct Paddle {
     client: Client,
     token: Option<Secret>,
-    unlisted: Unlisted,
+    described: Option<Endpoint>,
 }
 
 impl Paddle {
-    async fn listed_endpoints(&self) -> Result<Vec<Endpoint>, ApiError> {
-        let (mut endpoints, mut after) = (Vec::new(), None::<String>);
-        loop {
-            let request = self.list("/notification-settings", after.as_deref());
-            let list: List<Destination> = self.send(request, "notification_setting.read").await?.json()?;
-            after = list.next(|destination| &destination.id, after.as_deref())?;
-            endpoints.extend(list.data.into_iter().filter_map(Destination::endpoint));
-            if after.is_none() {
-                return Ok(endpoints);
-            }
-        }
-    }
-
     async fn send(&self, request: Request<'_>, permission: &str) -> Result<Response, ApiError> {
         let request = request.bearer(self.token.as_ref().map_or("", Secret::expose)).header("paddle-version", "1");
         request.send().await.map_err(|error| match error.kind() {
@@ -92,7 +79,24 @@ impl ProviderApi for Paddle {
     }
 
     fn endpoints(&self) -> Answer<'_, Vec<Endpoint>> {
-        Box::pin(async move { self.unlisted.unless(self.listed_endpoints().await) })
+        Box::pin(async move {
+            let (mut endpoints, mut after) = (Vec::new(), None::<String>);
+            loop {
+                let request = self.list("/notification-settings", after.as_deref());
+                let response = self.send(request, "notification_setting.read").await;
+                let list: List<Destination> =
+                    response.map_err(|error| unlisted::or_set(error, "`repair.endpoint`"))?.json()?;
+                after = list.next(|destination| &destination.id, after.as_deref())?;
+                endpoints.extend(list.data.into_iter().filter_map(Destination::endpoint));
+                if after.is_none() {
+                    return Ok(endpoints);
+                }
+            }
+        })
+    }
+
+    fn described(&self) -> Option<Endpoint> {
+        self.described.clone()
     }
 
     fn page<'a>(&'a self, listing: Listing<'a>) -> Answer<'a, Page> {

@@ -14,10 +14,10 @@ use serde_json::value::RawValue;
 
 use crate::config::{Rate, RepairSettings, Secret};
 use crate::repair::api::{Abilities, Answer, Endpoint, Kind, Listed, Listing, Outcome, Page, ProviderApi, Webhook};
-use crate::repair::client::{ApiError, Client, Request};
+use crate::repair::client::{Client, Request};
 use crate::repair::relist::Relisting;
 use crate::repair::timestamp::Timestamp;
-use crate::repair::unlisted::Unlisted;
+use crate::repair::unlisted;
 
 pub(super) const KIND: Kind = Kind { provider: "workos", options: &["token"], check, open };
 
@@ -34,7 +34,7 @@ fn open(settings: &RepairSettings, client: Client) -> Box<dyn ProviderApi> {
         client,
         key: settings.token.clone(),
         relisting: Relisting::default(),
-        unlisted: Unlisted::of(settings, false),
+        described: unlisted::described(settings, false),
     })
 }
 
@@ -42,7 +42,7 @@ struct Workos {
     client: Client,
     key: Option<Secret>,
     relisting: Relisting,
-    unlisted: Unlisted,
+    described: Option<Endpoint>,
 }
 
 #[derive(Deserialize)]
@@ -80,27 +80,6 @@ struct Event {
 }
 
 impl Workos {
-    /// `WebhookEndpointsController_list` in <https://github.com/workos/openapi-spec>
-    async fn listed_endpoints(&self) -> Result<Vec<Endpoint>, ApiError> {
-        let (mut endpoints, mut after) = (Vec::new(), None::<String>);
-        loop {
-            let response = self.list("/webhook_endpoints", after.as_deref()).send().await?;
-            let page: List<WebhookEndpoint> = response.json()?;
-            after = page.next().filter(|next| Some(next) != after.as_ref());
-            endpoints.extend(page.data.into_iter().map(|endpoint| Endpoint {
-                id: endpoint.id,
-                url: endpoint.endpoint_url,
-                disabled: endpoint.status.filter(|status| status != "enabled"),
-                events: Some(endpoint.events),
-                created_at: endpoint.created_at.map(|at| at.0),
-                ..Endpoint::default()
-            }));
-            if after.is_none() {
-                return Ok(endpoints);
-            }
-        }
-    }
-
     fn list(&self, path: &str, after: Option<&str>) -> Request<'_> {
         let key = self.key.as_ref().map_or("", Secret::expose);
         let request = self.client.get(path).bearer(key).query("limit", 100).query("order", "asc");
@@ -117,9 +96,34 @@ impl ProviderApi for Workos {
         Abilities { keeps: KEEPS, resends: None, fetches: true, reads: Rate { jobs: 20, per: Duration::from_secs(1) } }
     }
 
+    /// `WebhookEndpointsController_list` in <https://github.com/workos/openapi-spec>
     fn endpoints(&self) -> Answer<'_, Vec<Endpoint>> {
         self.relisting.forget();
-        Box::pin(async move { self.unlisted.unless(self.listed_endpoints().await) })
+        Box::pin(async move {
+            let (mut endpoints, mut after) = (Vec::new(), None::<String>);
+            loop {
+                let response = self.list("/webhook_endpoints", after.as_deref()).send().await;
+                let response =
+                    response.map_err(|error| unlisted::or_set(error, "`repair.endpoint` and `repair.events`"))?;
+                let page: List<WebhookEndpoint> = response.json()?;
+                after = page.next().filter(|next| Some(next) != after.as_ref());
+                endpoints.extend(page.data.into_iter().map(|endpoint| Endpoint {
+                    id: endpoint.id,
+                    url: endpoint.endpoint_url,
+                    disabled: endpoint.status.filter(|status| status != "enabled"),
+                    events: Some(endpoint.events),
+                    created_at: endpoint.created_at.map(|at| at.0),
+                    ..Endpoint::default()
+                }));
+                if after.is_none() {
+                    return Ok(endpoints);
+                }
+            }
+        })
+    }
+
+    fn described(&self) -> Option<Endpoint> {
+        self.described.clone()
     }
 
     fn page<'a>(&'a self, listing: Listing<'a>) -> Answer<'a, Page> {

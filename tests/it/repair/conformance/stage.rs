@@ -70,8 +70,10 @@ impl<F: Fake> Case<F> {
     /// Events of these types never arrive, about three in a second. Then the API begins to answer.
     pub(super) fn miss(&self, types: &[&str]) -> Vec<Event> {
         let first = ago(60);
-        let miss = |(n, name)| self.fake.miss(Emit::of(name).at(first + TimeDelta::milliseconds(300 * n)));
-        let missed = (0..).zip(types.iter().copied()).map(miss).collect();
+        let mut missed = Vec::new();
+        for (n, name) in types.iter().enumerate() {
+            missed.push(self.fake.miss(Emit::of(name).at(first + TimeDelta::milliseconds(300 * n as i64))));
+        }
         self.fake.release();
         missed
     }
