@@ -64,7 +64,7 @@ impl File {
         let mut text = include_str!("shop-with-provider.toml").to_owned();
         if let Some(method) = self.repair() {
             text += &format!(
-                "[source.SHOP.repair]\napi_url = 'http://{provider}'\ntoken = 'pdl_sdbx_apikey_1'\n\
+                "[source.SHOP.repair]\napi_url = 'http://{provider}'\ntoken = {{ env = 'API_KEY' }}\n\
                  method = '{method}'\nevery = '1d'\nrate = '1000/s'\n"
             );
         }

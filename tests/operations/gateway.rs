@@ -29,7 +29,7 @@ pub(crate) fn command(folder: &Path) -> Command {
     let program = setting::<PathBuf>("PROGRAM").unwrap_or_else(|| env!("CARGO_BIN_EXE_hookgate").into());
     let mut command = Command::new(std::path::absolute(program).unwrap());
     command.current_dir(folder).env_clear().env("SECRET", SECRET).env("TOKIO_WORKER_THREADS", "2").stdin(Stdio::null());
-    command.env("SEALING_KEY", SEALING_KEY);
+    command.env("SEALING_KEY", SEALING_KEY).env("API_KEY", "pdl_sdbx_apikey_1");
     command
 }
 
