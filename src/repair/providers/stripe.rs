@@ -388,7 +388,12 @@ impl Stripe {
         if self.repair.accounts.iter().any(|account| account != "*") {
             return Ok(self.repair.accounts.clone());
         }
-        let all: Vec<Object> = self.all("/v1/accounts", &[]).await?;
+        let all: Vec<Object> = self.all("/v1/accounts", &[]).await.map_err(|error| match error.kind() {
+            ErrorKind::Forbidden | ErrorKind::NotFound => {
+                error.advise("let the key read Accounts, or name the connected accounts in `repair.accounts`")
+            }
+            _ => error,
+        })?;
         *locked(&self.connected) = all.iter().map(|it| (it.id.clone(), it.created)).collect();
         Ok(all.into_iter().map(|account| account.id).collect())
     }
@@ -498,7 +503,7 @@ async fn send(request: Request<'_>) -> Result<Response, ApiError> {
         }
         ErrorKind::Forbidden => error.advise(
             "a restricted key must read Events and Webhook Endpoints (or set `repair.endpoint` and `repair.events`), \
-             for Connect also Accounts and the connected accounts' Events, and to register write Webhook Endpoints",
+             for Connect also the connected accounts' Events, and to register write Webhook Endpoints",
         ),
         _ => error,
     })

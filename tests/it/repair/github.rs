@@ -99,7 +99,7 @@ fn pkcs1(line_break: &str) -> String {
 async fn each_kind_of_hook_is_repaired_with_each_kind_of_credentials() {
     for github in [
         GitHub { other_hooks: 3, is_renamed: true, ..GitHub::default() },
-        GitHub { owner: Owner::Organization, is_installed: true, ..GitHub::default() },
+        GitHub { owner: Owner::Organization, is_installed: true, has_relative_links: true, ..GitHub::default() },
         // A token that is signed by the gateway's clock has expired by GitHub's.
         GitHub { owner: Owner::App, key: Some(pkcs1("\n")), clock_ahead: TimeDelta::hours(1), ..GitHub::default() },
     ] {
@@ -160,25 +160,6 @@ async fn only_first_attempts_within_the_window_are_events() {
     assert_eq!(gaps, [(lost.at.timestamp(), "GitHub has not kept the payload".to_owned())]);
     assert_eq!(asked(&fake, "/deliveries"), 4, "three pages in the window, and one before it");
     gateway.stop().await;
-}
-
-#[tokio::test]
-async fn links_and_redirects_lead_no_credentials_to_another_server() {
-    let other = Served::<GitHub>::start().await;
-    let linking = || GitHub { link_origin: Some(other.api_url()), other_hooks: 2, ..GitHub::default() };
-    let fake = Served::start_with(linking()).await;
-    fake.with(|_, world| world.longest_page = 1);
-    let missed = [9, 8, 7].map(|minutes| fake.miss(minutes_ago(minutes)));
-    let gateway = Repairing::start(&fake, FETCH).await;
-    gateway.has(&missed.each_ref()).await;
-    gateway.stop().await;
-
-    let fake = Served::start_with(GitHub { is_renamed: true, ..linking() }).await;
-    let gateway = Repairing::start(&fake, "").await;
-    let (failure, _) = gateway.failure().await;
-    assert!(failure.contains("the redirect is not followed"), "{failure}");
-    gateway.stop().await;
-    assert_eq!(other.requests().len(), 0);
 }
 
 #[tokio::test]

@@ -210,6 +210,21 @@ async fn a_restricted_key_needs_no_v2_and_is_told_which_permission_it_lacks() {
 }
 
 #[tokio::test]
+async fn a_server_needs_no_routes_for_thin_events_or_accounts_unless_the_endpoint_does() {
+    let served = stripe(Shape::default(), &[]).await;
+    for path in ["/v2", "/v1/accounts"] {
+        served.fail(Fault::status(404).on(path).lasting());
+    }
+    let shop = Shop::start(served, "").await;
+    let missed = [shop.stripe.miss(Emit::default())];
+    assert_eq!(shop.settled().await, shop.as_webhooks(&missed, true));
+
+    shop.stripe.with(|fake, _| fake.shape.is_connect = true);
+    shop.reports("name the connected accounts in `repair.accounts`").await;
+    shop.gateway.shutdown().await;
+}
+
+#[tokio::test]
 async fn a_key_that_reads_only_events_is_enough_if_the_options_describe_the_endpoint() {
     let restricted = async || {
         let served = stripe(Shape::default(), &[]).await;

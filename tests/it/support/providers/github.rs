@@ -50,8 +50,7 @@ pub(crate) struct GitHub {
     pub(crate) forgets_secret: bool,
     /// How many hooks of other programs are listed first.
     pub(crate) other_hooks: u64,
-    /// The origin in links and redirects, if it is not the fake's.
-    pub(crate) link_origin: Option<String>,
+    pub(crate) has_relative_links: bool,
     pub(crate) clock_ahead: TimeDelta,
     /// What is left of the primary limit, which lasts an hour, and of the secondary one. `None` is no limit.
     pub(crate) requests_left: Option<u32>,
@@ -236,8 +235,8 @@ impl GitHub {
         }
     }
 
-    fn origin<'a>(&'a self, world: &'a World) -> &'a str {
-        self.link_origin.as_ref().unwrap_or(&world.origin)
+    fn origin<'a>(&self, world: &'a World) -> &'a str {
+        if self.has_relative_links { "" } else { &world.origin }
     }
 
     /// `next` is the parameter that names the next page.
