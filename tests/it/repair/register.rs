@@ -227,7 +227,7 @@ async fn a_refusal_leaves_the_files_as_they_were() {
     desk.served.fail(Fault::status(403).on("/v1/webhook_endpoints").after(1));
     desk.refuses(&url, "can't be created").await;
     desk.served.expire_token();
-    desk.refuses(&url, "can't be listed").await;
+    desk.refuses(&url, "the token was read from STRIPE_API_KEY").await;
 }
 
 #[tokio::test]

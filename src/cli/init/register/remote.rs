@@ -2,7 +2,7 @@
 
 use reqwest::Url;
 
-use crate::config::{OneSource, Severity, Source, has_credentials};
+use crate::config::{OneSource, Reference, Severity, Source, has_credentials};
 use crate::outbound::{Resolver, is_public};
 use crate::repair::api::{Endpoint, ProviderApi, Registered, Wanted};
 use crate::repair::client::{ApiError, ErrorKind};
@@ -178,7 +178,14 @@ impl<'a> Remote<'a> {
     }
 
     fn failure(&self, what: &str, error: &ApiError) -> Failure {
-        Failure::no(self.masked(&format!("{what}: {error}")))
+        let failure = Failure::no(self.masked(&format!("{what}: {error}")));
+        // The error names `repair.token`, which may not be in the file yet.
+        match self.loaded.source.repair.as_ref().and_then(|repair| Some(repair.token.as_ref()?.reference())) {
+            Some(Reference::Env(variable)) if error.kind() == ErrorKind::Credentials => {
+                failure.advise(format!("the token was read from {variable}"))
+            }
+            _ => failure,
+        }
     }
 }
 

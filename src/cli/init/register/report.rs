@@ -52,7 +52,7 @@ impl Report<'_> {
         }
         screen.line(format!("\nAt {title}\n  endpoint {}\n  url      {}", text(&self.endpoint.id), self.url));
         if !self.events.is_empty() {
-            screen.line(format!("  events   {}", self.events.join(", ")));
+            screen.line(format!("  needed   {}", self.events.join(", ")));
         }
         for note in &self.notes {
             screen.line(format!("  note     {note}"));
