@@ -6,4 +6,4 @@ mod faults;
 mod outages;
 mod schedule;
 
-use super::scene::{FAST, Scene, ago, handler, ids};
+use super::scene::{FAST, Scene, ago, count, handler, ids};

@@ -9,7 +9,6 @@ use sqlx::{AssertSqlSafe, PgPool};
 use crate::support::eventually::eventually;
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::providers::{Emit, Event, Fake, SOURCE, Served};
-use crate::support::rows::count;
 use crate::support::work::{execute, number, unfinished};
 
 /// Lifts the providers' rates.
@@ -30,6 +29,11 @@ async fn note(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
 
 pub(super) fn handler(patterns: &[&str]) -> Handler {
     hookgate::on(SOURCE, patterns).name("note").run(note)
+}
+
+/// The number of rows of a table in any schema. The name may be followed by `where …`.
+pub(super) async fn count(pool: &PgPool, table_and_condition: &str) -> i64 {
+    number(pool, &format!("select count(*) from {table_and_condition}")).await
 }
 
 pub(super) fn ago(seconds: i64) -> DateTime<Utc> {

@@ -4,13 +4,12 @@ use chrono::TimeDelta;
 use serde_json::{Value, json};
 use tracing::Level;
 
-use super::{FAST, Scene, ago};
+use super::{FAST, Scene, ago, count};
 use crate::support::gateway::client;
 use crate::support::log::Log;
 use crate::support::providers::github::GitHub;
 use crate::support::providers::stripe::Stripe;
 use crate::support::providers::{Emit, Fake, SOURCE};
-use crate::support::rows::count;
 use crate::support::work::execute;
 
 /// A scene whose source is created by the first gateway.

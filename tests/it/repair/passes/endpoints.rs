@@ -1,10 +1,9 @@
 //! What a comparison notices of the endpoint, and which events it takes to be meant for it.
 
-use super::{FAST, Scene, ago, handler};
+use super::{FAST, Scene, ago, count, handler};
 use crate::support::providers::github::GitHub;
 use crate::support::providers::stripe::Stripe;
 use crate::support::providers::{Emit, Fake, PUBLIC_URL};
-use crate::support::rows::count;
 use crate::support::work::execute;
 
 const KINDS: &str = "select problem ->> 'kind' from hookgate.repair_sources, jsonb_array_elements(problems) problem";

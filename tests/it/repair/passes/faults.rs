@@ -2,12 +2,12 @@
 
 use tracing::Level;
 
-use super::{FAST, Scene, ago, ids};
+use super::{FAST, Scene, ago, count, ids};
 use crate::support::log::Log;
 use crate::support::providers::github::GitHub;
 use crate::support::providers::stripe::Stripe;
 use crate::support::providers::{Emit, Fake, Fault};
-use crate::support::rows::{count, tables_with};
+use crate::support::rows::tables_with;
 use crate::support::work::execute;
 
 const FAILING: &str = "hookgate.repair_sources where failure is not null and holder is null";

@@ -3,13 +3,12 @@
 use futures_util::{StreamExt, stream};
 use sqlx::{AssertSqlSafe, ConnectOptions, Executor};
 
-use super::{FAST, Scene, ago, ids};
+use super::{FAST, Scene, ago, count, ids};
 use crate::support::eventually::eventually;
 use crate::support::postgres::database;
 use crate::support::providers::github::GitHub;
 use crate::support::providers::stripe::Stripe;
 use crate::support::providers::{Emit, Fake};
-use crate::support::rows::count;
 use crate::support::work::execute;
 
 /// With the provider's own rates.

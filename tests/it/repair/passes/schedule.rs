@@ -5,13 +5,12 @@ use std::sync::{Arc, Mutex};
 use hookgate::Gateway;
 use hookgate::config::{Mode, Settings};
 
-use super::{FAST, Scene, handler};
+use super::{FAST, Scene, count, handler};
 use crate::support::eventually::eventually;
 use crate::support::gateway::toml;
 use crate::support::providers::Fault;
 use crate::support::providers::github::GitHub;
 use crate::support::providers::stripe::Stripe;
-use crate::support::rows::count;
 use crate::support::work::{execute, number};
 
 #[tokio::test]
