@@ -42,7 +42,8 @@ before(async () => {
   stage = await Stage.open();
   await once(provider.listen(0, '127.0.0.1'), 'listening');
   const { port } = /** @type {import('node:net').AddressInfo} */ (provider.address());
-  const repair = `token = "not-checked"\nrepository = "acme/shop"\nmethod = "resend"\napi_url = "http://127.0.0.1:${port}"`;
+  // The stand-in takes any token.
+  const repair = `token = { env = "PARTNER" }\nrepository = "acme/shop"\nmethod = "resend"\napi_url = "http://127.0.0.1:${port}"`;
   stage.configure((/** @type {string} */ toml) => `${toml}\n[source.github.repair]\n${repair}\n`);
   await stage.command('reload', {});
 });
