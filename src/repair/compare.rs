@@ -245,7 +245,9 @@ impl Turn<'_> {
         for (event, at) in events.into_iter().zip(times.into_iter().map(|at| survey.skew.corrected(at))) {
             let key = receipt_key(&event.key);
             let is_first = meant.get(&key).is_none_or(|(_, other)| at < *other);
-            if is_first && list.window.holds(event.at) && survey.was_meant(endpoint, &event) {
+            // No receipt has a placeholder id, so such an event would be sent again for ever.
+            let is_placeholder = self.target.source.provider.is_test_id(&event.key);
+            if is_first && !is_placeholder && list.window.holds(event.at) && survey.was_meant(endpoint, &event) {
                 meant.insert(key, (event, at));
             }
         }

@@ -200,6 +200,17 @@ async fn a_fetched_event_has_the_key_that_its_webhook_had_in_a_lost_database_at_
 }
 
 #[tokio::test]
+async fn an_event_with_a_placeholder_id_is_never_missing() {
+    let scene = Scene::start("", vec![]).await;
+    let [placeholder, real] = [(); 2].map(|()| scene.paddle.miss(Emit::default().unlisted()));
+    scene.paddle.with(|_, world| world.events[placeholder.number].id = "evt_00000000000000".to_owned());
+    [&placeholder, &real].into_iter().for_each(|event| scene.paddle.list(event));
+    scene.fetched(&real).await;
+    assert_eq!((count(&scene.pool, "deliveries").await, count(&scene.pool, "repair_gaps").await), (1, 0));
+    scene.gateway.shutdown().await;
+}
+
+#[tokio::test]
 async fn what_was_erased_or_has_expired_is_not_brought_back_and_what_was_only_refused_is() {
     let sealing = format!("[secrets]\nseal_payloads = true\nsealing_key = {{ literal = '{}=' }}\n", "A".repeat(43));
     let scene = Scene::start(&sealing, vec![]).await;

@@ -38,7 +38,7 @@ impl Fake for Paddle {
     const FETCHES: bool = true;
 
     fn id(&self, number: usize) -> String {
-        format!("evt_{number:026}")
+        format!("evt_01k7{number:022}")
     }
 
     fn webhook(&self, world: &World, event: &Event) -> (Headers, Vec<u8>) {
