@@ -82,6 +82,10 @@ impl Receiving {
 /// Whether the event is still missing. It may have been erased since repair found it missing.
 async fn is_unknown(ingest: &Ingest, source: &Source, fetched: &Fetched<'_>) -> Result<bool, NotDurable> {
     let writer = &ingest.writer;
+    // Only a write notices that a reload has added the source, and no webhook of any source may have come since.
+    if writer.routing_table().source(&source.name).is_none() {
+        writer.reload_routing_table().await.map_err(|_| NotDurable::Failed)?;
+    }
     let id = writer.routing_table().source(&source.name).filter(|_| writer.startup.is_complete()).map(|it| it.id);
     let (id, event) = (id.ok_or(NotDurable::Failed)?, [(receipt_key(fetched.key), fetched.happened_at)]);
     let asking = query(&writer.pool, async |conn| missing::unknown(conn, id, &event).await);

@@ -138,7 +138,8 @@ const WRITTEN: &[(&str, &str, &[&str])] = &[
     ),
     (
         "repair brings back nothing that was erased or has expired",
-        "send cus_2; refuse cus_2; erase cus_2; send; retention 7d; confirm; lose; age 10d; repair 400d",
+        "send cus_2; refuse cus_2; erase cus_2; send; retention 7d; confirm; lose; age 10d; repair 400d; \
+         rename; lose",
         &["erased", "expired", "fetched", "found nothing missing"],
     ),
 ];
