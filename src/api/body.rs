@@ -20,8 +20,11 @@ pub(crate) trait RequestBody: DeserializeOwned + JsonSchema {
     const LARGEST: usize = super::LARGEST_BODY;
 
     fn read(body: &[u8]) -> Result<Self, ApiError> {
+        let refuse = |why: String| ApiError::Invalid(format!("the body must be JSON such as {}: {why}", Self::EXAMPLE));
         let body = match body.trim_ascii() {
             [] if Self::IS_OPTIONAL => b"{}",
+            // Serde would take a list for the members in their order. `[]` is how PHP writes an empty object.
+            [b'[', rest @ ..] if rest.trim_ascii() != b"]" => return Err(refuse("it is a list".to_owned())),
             body => body,
         };
         let mut json = serde_json::Deserializer::from_slice(body);
@@ -31,7 +34,7 @@ pub(crate) trait RequestBody: DeserializeOwned + JsonSchema {
                 path => format!("{path}: {}", error.inner()),
             });
         let read = read.and_then(|read| json.end().map(|()| read).map_err(|error| error.to_string()));
-        read.map_err(|error| ApiError::Invalid(format!("the body must be JSON such as {}: {error}", Self::EXAMPLE)))
+        read.map_err(refuse)
     }
 }
 
@@ -89,6 +92,7 @@ mod tests {
             (r#"{"filter": {}}"#, "filter: missing field `ids`"),
             (r#"{"fitler": {}}"#, "unknown field `fitler`"),
             ("", "EOF"),
+            (r#"[{"ids": [1]}]"#, "it is a list"),
             (r#"{"filter": {"ids": []}} x"#, "trailing"),
         ] {
             let error = Search::read(body.as_bytes()).unwrap_err().to_string();

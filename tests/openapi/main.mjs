@@ -30,6 +30,9 @@ try {
     const sent = spawnSync(binary, args, { cwd: folder, env: { ...process.env, SECRET }, encoding: 'utf8' });
     if (sent.status !== 0) throw new Error(`hookgate ${args.join(' ')}: ${sent.stdout}${sent.stderr}`);
   }
+  // Give the routes of repair something to show. The destination is no API, so the repair fails.
+  const queued = spawnSync(binary, ['repair', 'code', '--no-wait', '--api', gateway.operator], { cwd: folder, env: { HOOKGATE_TOKEN: token } });
+  if (queued.status !== 0) throw new Error(`hookgate repair: ${queued.stderr}`);
   process.exitCode = await schemathesis();
 } finally {
   const ended = await gateway?.stop();
@@ -64,6 +67,10 @@ secret = "${hash}"
 [source.shop]
 provider = "standard-webhooks"
 secrets = [{ env = "SECRET" }]
+[source.code]
+provider = "github"
+secrets = [{ env = "SECRET" }]
+repair = { token = { env = "SECRET" }, repository = "acme/shop", api_url = "${destination}" }
 [[forward]]
 name = "billing"
 from = "shop"

@@ -14,7 +14,7 @@ use crate::repair::state::PassState;
 use crate::states::states;
 
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields, default)]
+#[serde(deny_unknown_fields)]
 pub(super) struct RepairRequest {
     /// Where the comparison begins: a duration before now, such as `1d`, or a time. By default it begins where a regular
     /// one would.
@@ -23,8 +23,10 @@ pub(super) struct RepairRequest {
     pub(super) until: Option<String>,
     /// Also take events from before the source existed, as after the loss of its database. It requires `since`. Events
     /// that were handled back then run again.
+    #[serde(default)]
     pub(super) before_source: bool,
     /// Only find the missing events, without recovering them.
+    #[serde(default)]
     pub(super) plan: bool,
 }
 
@@ -137,7 +139,7 @@ pub(super) struct MissingEvent {
 }
 
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields, default)]
+#[serde(deny_unknown_fields)]
 pub(super) struct DismissRequest {
     /// The number of a gap. Without it, all of the source's gaps are dismissed.
     pub(super) gap: Option<i64>,

@@ -71,7 +71,7 @@ async fn a_plan_lists_what_the_command_then_recovers() {
 
     let plan = "repair shop --since 1d --plan";
     says(&gateway, plan, 0, &[&ids[..], &["4 events listed, 3 missing", "nothing is recovered"]].concat()).await;
-    assert_eq!((scene.requests("POST", ""), count(&scene.pool, "hookgate.missing_events").await), (0, 0));
+    assert_eq!((scene.requests("POST", ""), count(&scene.pool, "missing_events").await), (0, 0));
 
     let done = value(&gateway, "repair shop --since 1d", 0).await;
     assert_eq!((&done["state"], &done["missing"], &done["recovered"]), (&json!("done"), &json!(3), &json!(3)));
@@ -108,6 +108,9 @@ async fn what_cannot_be_repaired_is_refused_with_its_cause() {
     }
     for path in ["sources/shop/repair", "sources/shop/gaps/dismiss", "repairs/1/cancel"] {
         assert_eq!(ask(&gateway, READER, path, Some(json!({}))).await.0, 403, "{path}");
+    }
+    for list in [json!([]), json!([null, null])] {
+        assert_eq!(ask(&gateway, ANNA, "sources/shop/gaps/dismiss", Some(list)).await.0, 400);
     }
     assert_eq!(scene.texts(AUDITED).await, [""; 0]);
 
@@ -179,7 +182,7 @@ async fn missing_events_gaps_and_failures_are_shown_and_raise_alerts() {
     says(&gateway, "repairs dismiss shop --gap 999", 5, &["no gap of this number"]).await;
     says(&gateway, "repairs dismiss shop --reason checked", 0, &["Dismissed 1 gap"]).await;
     says(&gateway, "status", 0, &[" UTC, 3 recovered\n"]).await;
-    let noted = "hookgate.audit where action = 'repair.dismiss' and detail ->> 'reason' = 'checked'
+    let noted = "audit where action = 'repair.dismiss' and detail ->> 'reason' = 'checked'
                     and detail #>> '{gaps,0,since}' is not null";
     assert_eq!(count(&scene.pool, noted).await, 1);
 }
