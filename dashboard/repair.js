@@ -16,7 +16,7 @@ import { item, withCode } from './trouble.js';
  * @typedef {{items: MissingEvent[], next: string | null}} Events
  * @typedef {{id: number, source: string, plan: boolean, state: string, asked_at: string, asked_by: string | null,
  *   since: string | null, until: string | null, cut: string | null, listed: number, missing: number, recovered: number,
- *   failure: string | null, ended_at: string | null}} Repair
+ *   still_missing: number, lost: number, failure: string | null, ended_at: string | null}} Repair
  * @typedef {{latest?: Repair, found?: Events, missing?: Events}} Repairs
  * @typedef {{name: string, repair: Completeness | null, provider_facts: {repairable: boolean} | null}} Source
  */
@@ -46,8 +46,8 @@ export async function loadRepairs({ name, repair: state }, signal) {
  * @param {Repairs} repairs
  * @returns {Element | undefined}
  */
-export function repairSection({ name, repair: state, provider_facts: provider }, { latest, found, missing }) {
-  if (!state) return provider?.repairable ? offer(name) : undefined;
+export function repairSection({ name, repair: state }, { latest, found, missing }) {
+  if (!state) return undefined;
   const troubles = [
     state.failure && item('bad', 'Repair fails, and is tried again by itself', withCode(state.failure)),
     ...state.problems.map(({ kind, text, advice }) =>
@@ -72,14 +72,19 @@ export function repairSection({ name, repair: state, provider_facts: provider },
   );
 }
 
-/** @type {(source: string) => Element} */
-function offer(source) {
+/**
+ * Says how to turn repair on, if the source could have it.
+ *
+ * @type {(source: Source) => Element | undefined}
+ */
+export function repairOffer({ name, repair, provider_facts: provider }) {
+  if (repair || !provider?.repairable) return undefined;
   return h(
     'section',
     null,
     h('h2', null, 'Repair'),
     h('p', null, 'To get back the events that never arrived, put credentials for the provider’s API into this table of hookgate.toml:'),
-    snippet(`[source.${source}.repair]`),
+    snippet(`[source.${name}.repair]`),
   );
 }
 
@@ -168,7 +173,7 @@ function result(repair, found) {
       'div',
       { class: 'row' },
       h('b', null, `${plan ? 'Plan' : 'Repair'} ${id}`),
-      badge(state),
+      state === 'done' && repair.still_missing + repair.lost > 0 ? badge('missing', 'incomplete') : badge(state),
       h('span', { class: 'faint' }, moment(at), by && ` by ${by}`),
     ),
     since && until && h('p', null, 'From ', minute(since), ' to ', minute(until), `: ${counts}`, recovered, '.'),

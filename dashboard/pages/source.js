@@ -4,7 +4,7 @@ import { get, isBuiltIn, orMissing } from '../api.js';
 import { h } from '../dom.js';
 import { duration, many, moment } from '../format.js';
 import { badge, fact, facts, page, snippet, table } from '../parts.js';
-import { loadRepairs, repairSection } from '../repair.js';
+import { loadRepairs, repairOffer, repairSection } from '../repair.js';
 import { to } from '../route.js';
 
 export const every = 2000;
@@ -40,6 +40,7 @@ export function view(source) {
   return page(
     title,
     beside,
+    repairSection(source, source.repairs),
     h(
       'section',
       null,
@@ -55,7 +56,7 @@ export function view(source) {
       h('p', null, 'Sends a signed sample event:'),
       snippet(`hookgate send ${name}${provider?.samples[0] ? ` ${provider.samples[0]}` : ''}`),
     ),
-    repairSection(source, source.repairs),
+    repairOffer(source),
     about(source),
     uses(source),
     secrets.length > 0 &&
