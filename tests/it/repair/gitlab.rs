@@ -4,10 +4,9 @@ use chrono::{DateTime, SubsecRound, TimeDelta, Utc};
 use hookgate::config::{Mode, Settings};
 use serde_json::json;
 
-use super::scene::{FAST, Scene, ago, handler};
+use super::scene::{FAST, Scene, ago, count, handler};
 use crate::support::providers::gitlab::Gitlab;
 use crate::support::providers::{Emit, Fake, Served};
-use crate::support::rows::count;
 
 const FAILURE: &str = "select failure from hookgate.repair_sources";
 

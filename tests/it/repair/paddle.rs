@@ -2,10 +2,10 @@
 
 use serde_json::json;
 
-use super::scene::{FAST, Scene, ago};
+use super::scene::{FAST, Scene, ago, count};
 use crate::support::providers::paddle::{DESTINATION, Paddle};
 use crate::support::providers::{Emit, Fault};
-use crate::support::rows::{count, tables_with};
+use crate::support::rows::tables_with;
 
 #[tokio::test]
 async fn a_failed_notification_is_replayed_and_one_that_paddle_still_tries_is_fetched() {

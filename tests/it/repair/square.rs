@@ -4,11 +4,10 @@ use std::sync::{Arc, Mutex};
 
 use hookgate::{Context, HandlerError, Raw};
 
-use super::scene::{FAST, Scene};
+use super::scene::{FAST, Scene, count};
 use crate::support::eventually::eventually;
 use crate::support::providers::square::{API_VERSION, SUBSCRIPTION, Square};
 use crate::support::providers::{Emit, Fault, SOURCE};
-use crate::support::rows::count;
 
 async fn disabled_events_are_enabled(refuses_while_disabled: bool) {
     let scene = Scene::<Square>::new().await;

@@ -117,11 +117,7 @@ impl<F: Fake> Case<F> {
         }
         assert_eq!(order, events.iter().map(|event| &event.id).collect::<Vec<_>>(), "{name}");
         for table in ["missing_events", "repair_gaps", "conflicts"] {
-            assert_eq!(
-                count(&self.pool, &format!("hookgate.{table} where {}", self.own())).await,
-                0,
-                "{name}: {table}"
-            );
+            assert_eq!(count(&self.pool, &format!("{table} where {}", self.own())).await, 0, "{name}: {table}");
         }
         self.until("problems = '[]'").await;
     }
