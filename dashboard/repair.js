@@ -16,7 +16,7 @@ import { item, withCode } from './trouble.js';
  * @typedef {{items: MissingEvent[], next: string | null}} Events
  * @typedef {{id: number, source: string, plan: boolean, state: string, asked_at: string, asked_by: string | null,
  *   since: string | null, until: string | null, cut: string | null, listed: number, missing: number, recovered: number,
- *   still_missing: number, lost: number, failure: string | null, ended_at: string | null}} Repair
+ *   still_missing: number, lost: number, before_source: boolean, failure: string | null, ended_at: string | null}} Repair
  * @typedef {{latest?: Repair, found?: Events, missing?: Events}} Repairs
  * @typedef {{name: string, repair: Completeness | null, provider_facts: {repairable: boolean} | null}} Source
  */
@@ -188,7 +188,8 @@ function result(repair, found) {
       isOffered &&
         act(`Recover ${many(missing, 'event')}`, {
           path: `sources/${source}/repair`,
-          body: { since, until },
+          body: { since, until, before_source: repair.before_source },
+          ask: repair.before_source ? 'Events that were handled before the source existed run again.' : undefined,
           done: 'The repair has started',
           kind: 'primary',
         }),

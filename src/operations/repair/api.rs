@@ -70,6 +70,8 @@ pub(super) struct Repair {
     pub(super) source: String,
     /// Whether it only finds the missing events.
     pub(super) plan: bool,
+    /// Whether it also takes events from before the source existed.
+    pub(super) before_source: bool,
     pub(super) state: PassState,
     pub(super) asked_at: Stamp,
     pub(super) asked_by: Option<String>,

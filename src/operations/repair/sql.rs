@@ -23,7 +23,7 @@ const FOUND: &str = "\
 fn repairs_where(condition: &str) -> AssertSqlSafe<String> {
     AssertSqlSafe(format!(
         "select p.id, p.name as source, p.is_plan as plan, p.state, p.asked_at, p.asked_by, p.asked_since, p.asked_until,
-                p.since, p.until, p.cut, p.listed, p.failure, p.ended_at, counts.*
+                p.before_source, p.since, p.until, p.cut, p.listed, p.failure, p.ended_at, counts.*
            from (select p.*, s.name from hookgate.repair_passes p join hookgate.sources s on s.id = p.source
                   where p.cause = 'command' and {condition} order by p.id desc limit $2) p
           cross join lateral (
