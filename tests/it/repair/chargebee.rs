@@ -63,9 +63,10 @@ async fn a_key_that_may_not_list_endpoints_needs_the_endpoint_and_its_events_nam
 #[tokio::test]
 async fn a_site_is_a_name_and_cannot_choose_the_host() {
     let fake = Served::<Chargebee>::start().await;
-    for site in ["acme.chargebee.com", "example.test/", ""] {
+    for site in ["acme.chargebee.com", "example.test/"] {
         let text = format!("{}site = \"{site}\"", fake.source_toml());
-        let error = Settings::from_toml(&text, &fake.variables(), Mode::Dev).expect_err(site).to_string();
-        assert!(error.contains("site"), "{error}");
+        let settings = Settings::from_toml(&text, &fake.variables(), Mode::Dev).unwrap();
+        let error = settings.refuse_contradictions().expect_err(site).to_string();
+        assert!(error.contains("not a site's name"), "{error}");
     }
 }

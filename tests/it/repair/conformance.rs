@@ -36,13 +36,11 @@ conformance! {
     workos::Workos ["/data/*/status", "/data/*/context", "/data/*/updated_at"],
 }
 
-/// With two on a page, they take four pages.
-const MISSED: usize = 7;
+/// With two on a page, they take three pages.
+const MISSED: usize = 5;
 
 /// It runs on one thread, whose log it can read.
 async fn conforms<F: Fake>(optional: &'static [&'static str]) {
-    let log = Log::default();
-    let _listening = log.listen(Level::DEBUG);
     let ways = [("resend", F::RESENDS), ("fetch", F::FETCHES)].into_iter().filter(|(_, can)| *can);
     let others = ["types", "limited", "interrupted", "paused", "refused", "led-away", "omitted", "nulled"];
     let sources: Vec<_> = ways.map(|(way, _)| (way, way)).chain(others.map(|name| (name, "auto"))).collect();
@@ -55,12 +53,16 @@ async fn conforms<F: Fake>(optional: &'static [&'static str]) {
         Box::pin(a_limit_and_an_outage_between_pages_lose_nothing(&cases["limited"])),
         Box::pin(a_comparison_that_failed_goes_on(&cases["interrupted"])),
         Box::pin(a_long_wait_is_heeded(&cases["paused"])),
-        Box::pin(refused_credentials_are_reported_until_they_work(&cases["refused"])),
         Box::pin(nothing_leads_to_another_host(&cases["led-away"])),
         Box::pin(fields_may_come_and_go(&cases["omitted"], optional, &[])),
         Box::pin(fields_may_come_and_go(&cases["nulled"], &[], optional)),
     );
 
+    // This case runs alone, because logging every query of the others would be slow.
+    let log = Log::default();
+    let listening = log.listen(Level::DEBUG);
+    refused_credentials_are_reported_until_they_work(&cases["refused"]).await;
+    drop(listening);
     let (log, requests) = (log.text(), cases["refused"].fake.requests());
     assert!(log.contains("repair.failed") && log.contains("Refused: "), "the refusal is logged");
     let secrets: std::collections::BTreeSet<_> = requests.iter().map(credential).chain([F::TOKEN]).collect();
@@ -97,7 +99,7 @@ async fn other_types_are_not_invented<F: Fake>(case: &Case<F>) {
 }
 
 async fn a_limit_and_an_outage_between_pages_lose_nothing<F: Fake>(case: &Case<F>) {
-    let pages = [None, Some((429, Some(("retry-after", "1".to_owned())))), None, Some((503, None))];
+    let pages = [None, Some((429, Some(("retry-after", "1".to_owned())))), Some((503, None))];
     case.fake.with(|fake, _| fake.pages = pages.into());
     case.has_recovered(&case.miss(&[F::TYPES[0]; MISSED])).await;
     assert!(case.fake.with(|fake, _| fake.pages.is_empty()), "every fault has struck");

@@ -136,7 +136,8 @@ async fn options_that_cannot_work_are_refused() {
         ("project = 15\nmethod = \"fetch\"", "can only be sent again"),
     ] {
         let text = fake.source_toml().replace("project = \"acme/shop\"", options);
-        let error = Settings::from_toml(&text, &fake.variables(), Mode::Dev).expect_err(options).to_string();
+        let settings = Settings::from_toml(&text, &fake.variables(), Mode::Dev).unwrap();
+        let error = settings.refuse_contradictions().expect_err(options).to_string();
         assert!(error.contains(words), "{error}");
     }
 }

@@ -1,6 +1,7 @@
 //! One gateway with a source and a fake for each case, so that the cases run at the same time.
 
 use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
 use chrono::TimeDelta;
 use hookgate::config::{Mode, Settings};
@@ -15,6 +16,9 @@ use crate::support::postgres::{TestDatabase, database};
 use crate::support::providers::{Emit, Event, Fake, PUBLIC_URL, SOURCE, Served};
 use crate::support::rows::count;
 use crate::support::work::execute;
+
+/// A repair that asks more often goes round in a circle.
+const MOST_REQUESTS: usize = 100;
 
 pub(super) struct Stage<F> {
     pub(super) cases: BTreeMap<&'static str, Case<F>>,
@@ -78,15 +82,26 @@ impl<F: Fake> Case<F> {
         missed
     }
 
-    /// Waits until the source's state meets a condition.
+    /// Waits until the source's state meets a condition. The deadline is for each step, because the cases share a thread.
     pub(super) async fn until(&self, condition: &str) {
-        let query = format!("select ({condition}) is true, failure from hookgate.repair_sources where {}", self.own());
-        let look = async || {
+        let own = self.own();
+        let query =
+            format!("select ({condition}) is true, recovered, failure from hookgate.repair_sources where {own}");
+        let (mut progress, mut stepped) = ((0, 0), Instant::now());
+        loop {
             let row = sqlx::query_as(AssertSqlSafe(query.as_str())).fetch_one(&self.pool);
-            let (is_met, failure): (bool, Option<String>) = row.await.unwrap();
-            if is_met { Ok(()) } else { Err(failure) }
-        };
-        eventually(&format!("{}: {condition}", self.name), Ok(()), look).await;
+            let (is_met, recovered, failure): (bool, i64, Option<String>) = row.await.unwrap();
+            if is_met {
+                return;
+            }
+            let now = (recovered, self.fake.requests().len());
+            if now != progress {
+                (progress, stepped) = (now, Instant::now());
+            }
+            let goes_on = stepped.elapsed() < Duration::from_secs(20) && now.1 < MOST_REQUESTS;
+            assert!(goes_on, "{}: {condition}: recovered and requests {now:?}, failure {failure:?}", self.name);
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
     }
 
     fn own(&self) -> String {
