@@ -20,6 +20,7 @@ def value_of(variable: str) -> str:
     values = {
         "DATABASE_URL": "postgres://hookgate@127.0.0.1/hookgate",
         "SEALING_KEY": KEY,
+        "CHARGEBEE_WEBHOOK_SECRET": f"hookgate:{KEY}",
         "_URL": "https://hooks.example.com/secret",
         "_SECRET": f"whsec_{KEY}",
     }
@@ -27,7 +28,7 @@ def value_of(variable: str) -> str:
 
 
 def check_toml(hookgate: Path, folder: Path) -> int:
-    """`hookgate check --strict` accepts each block, once the sources, variables and files that it names exist."""
+    """`hookgate check` accepts each block without a warning, once its sources, variables and files exist."""
     certificate = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=localhost"
     run([*certificate.split(), "-keyout", "key", "-out", "certificate"], folder, environment())
 
@@ -64,7 +65,10 @@ def check_toml(hookgate: Path, folder: Path) -> int:
                     text += '[intake]\nlog = "local"\n'
             (folder / "hookgate.toml").write_text(text)
             variables = {name: value_of(name) for name in re.findall(r'env = "(\w+)"', text)}
-            run([hookgate, "check", "--strict"], folder, environment(**variables))
+            printed = run([hookgate, "check"], folder, environment(**variables))
+            # No option can make a provider sign the body.
+            if warning := re.search(r"^warning: (?!.*\(body_not_signed\)).*", printed, re.MULTILINE):
+                raise Failure(warning[0])
     return len(found)
 
 
