@@ -10,6 +10,7 @@ use crate::support::providers::{Emit, Fake, Fault};
 use crate::support::rows::tables_with;
 use crate::support::work::execute;
 
+const CURSOR: &str = "select compared_to::text from hookgate.repair_sources";
 const FAILING: &str = "hookgate.repair_sources where failure is not null and holder is null";
 
 #[tokio::test]
@@ -24,23 +25,9 @@ async fn faults_between_pages_cost_neither_an_event_nor_the_order() {
     let _gateway = scene.gateway(FAST).await;
     scene.has_handled(&missed).await;
     assert_eq!(scene.texts("select provider_id from hookgate.deliveries order by id").await, ids(&missed));
-    assert_eq!(scene.requests("GET", "/v1/events"), 6 + 3, "only the pages that failed are read again");
+    // The payloads of the first page were dropped with the turn that the 403 ended.
+    assert_eq!(scene.requests("GET", "/v1/events"), 6 + 3 + 1, "the comparison goes on at the page that failed");
     scene.rested().await;
-}
-
-#[tokio::test]
-async fn a_comparison_that_gets_further_is_not_begun_again_however_often_it_has_failed() {
-    let scene = Scene::<Stripe>::new().await;
-    scene.fake.with(|_, world| world.longest_page = 2);
-    let _gateway = scene.started(FAST).await;
-    let missed: Vec<_> = [90, 80, 70, 60].map(|seconds| scene.fake.miss(Emit::default().at(ago(seconds)))).into();
-    scene.fake.fail(Fault::status(403).on("/v1/events").after(1));
-    execute(&scene.pool, "update hookgate.repair_sources set failures = 9").await;
-    scene.make_due().await;
-    scene.until(FAILING, 1).await;
-    assert_eq!(count(&scene.pool, "hookgate.repair_lists where page is not null").await, 1);
-    execute(&scene.pool, "update hookgate.repair_sources set due_at = now()").await;
-    scene.has_handled(&missed).await;
 }
 
 #[tokio::test]
@@ -68,13 +55,12 @@ async fn an_expired_token_is_reported_without_being_shown_and_holds_the_cursor()
     let _listening = log.listen(Level::DEBUG);
     let scene = Scene::<GitHub>::new().await;
     let _gateway = scene.started(FAST).await;
-    let cursor = "select compared_to::text from hookgate.repair_sources";
-    let before = scene.texts(cursor).await;
+    let before = scene.texts(CURSOR).await;
     scene.fake.expire_token();
     let missed = scene.miss(2);
     assert_eq!(scene.command(false).await, "failed");
-    scene.until(&format!("{FAILING} and failure like '%wrong or have expired%'"), 1).await;
-    assert_eq!(scene.texts(cursor).await, before);
+    scene.until(&format!("{FAILING} and failure like '%401%expired%'"), 1).await;
+    assert_eq!(scene.texts(CURSOR).await, before);
     assert_eq!(tables_with(&scene.pool, GitHub::TOKEN).await, [""; 0]);
 
     scene.fake.mend();
@@ -88,18 +74,21 @@ async fn an_expired_token_is_reported_without_being_shown_and_holds_the_cursor()
 async fn a_page_that_keeps_failing_does_not_hold_back_what_was_found() {
     let scene = Scene::<Stripe>::new().await;
     scene.fake.with(|_, world| world.longest_page = 2);
-    let missed = scene.miss(4);
-    scene.fake.fail(Fault::status(403).on("/v1/events").after(1).lasting());
-    let _gateway = scene.gateway(&format!("{FAST}every = \"1d\"\n")).await;
+    let _gateway = scene.started(FAST).await;
+    let before = scene.texts(CURSOR).await;
+    let missed: Vec<_> = [90, 80, 70, 60].map(|seconds| scene.fake.miss(Emit::default().at(ago(seconds)))).into();
+    scene.fake.fail(Fault::status(403).on("/v1/events").after(1).times(2));
+    execute(&scene.pool, "update hookgate.repair_sources set failures = 9").await;
+    scene.make_due().await;
     scene.until(FAILING, 1).await;
-    execute(&scene.pool, "update hookgate.repair_sources set failures = 4, due_at = now()").await;
-    scene.has_handled(&missed[2..]).await;
-    assert_eq!(
-        count(&scene.pool, "hookgate.repair_sources where compared_to is null and failure is not null").await,
-        1
-    );
+    let kept = count(&scene.pool, "hookgate.repair_lists where page is not null").await;
+    assert_eq!(kept, 1, "a comparison that gets further goes on, however often it has failed");
 
-    scene.fake.mend();
+    execute(&scene.pool, "update hookgate.repair_sources set due_at = now()").await;
+    scene.has_handled(&missed[2..]).await;
+    scene.until(&format!("{FAILING} and failures = 11"), 1).await;
+    assert_eq!(scene.texts(CURSOR).await, before);
+
     scene.make_due().await;
     scene.has_handled(&missed).await;
 }

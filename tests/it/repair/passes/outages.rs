@@ -24,19 +24,21 @@ async fn stopped_while<F: Fake>(events: i64) -> Scene<F> {
 }
 
 #[tokio::test]
-async fn a_start_gets_back_the_thousand_events_that_happened_while_the_gateway_was_stopped() {
-    let (stripe, github) = tokio::join!(stopped_while::<Stripe>(880), stopped_while::<GitHub>(120));
+async fn a_start_gets_back_the_events_that_happened_while_the_gateway_was_stopped() {
+    let (stripe, github) = tokio::join!(stopped_while::<Stripe>(120), stopped_while::<GitHub>(90));
     assert!(stripe.fake.requests().len() < 40, "the lists have the events, so none needs a request of its own");
     let resent = github.requests("POST", "/attempts") as i64;
-    assert!(resent > 0 && github.fetched().await >= 120 - resent, "what the rate of resends leaves is fetched");
+    assert!(resent > 0 && github.fetched().await >= 90 - resent, "what the rate of resends leaves is fetched");
 }
 
 #[tokio::test]
-#[ignore = "GitHub's rate makes this take minutes"]
-async fn long_a_start_gets_back_a_thousand_events_of_github() {
+#[ignore = "GitHub's rate makes this take more than a minute"]
+async fn long_a_start_gets_back_a_thousand_events() {
+    stopped_while::<Stripe>(1000).await;
     let scene = Scene::<GitHub>::new().await;
     let missed = scene.miss(1000);
     let _gateway = scene.gateway("").await;
+    // For up to a minute nothing happens, which is longer than `has_handled` waits.
     for _ in 0..300 {
         if count(&scene.pool, "handled").await < 1000 {
             tokio::time::sleep(std::time::Duration::from_secs(1)).await;

@@ -70,20 +70,27 @@ async fn a_comparison_reads_only_the_receipts_of_its_window() {
     let scene = Scene::<Stripe>::new().await;
     scene.started(FAST).await.shutdown().await;
     let stored = "insert into hookgate.receipts (source, key, delivery, event, fingerprint)
-                  select s.id, key, 'ffffffff-ffff-7fff-bfff-ffffffffffff', 0, key
-                    from hookgate.sources s, generate_series(1, 20000) n, decode(md5(n::text), 'hex') key";
-    execute(&scene.pool, stored).await;
+                  select source, key, 'ffffffff-ffff-7fff-bfff-ffffffffffff', 0, key
+                    from hookgate.repair_sources, generate_series(1, 20000) n, decode(md5(n::text), 'hex') key";
+    let session = scene.database.pool().await;
+    execute(&session, stored).await;
+    session.close().await;
     let missed = scene.miss(20);
     let gateway = scene.gateway(FAST).await;
     scene.has_handled(&missed).await;
     gateway.shutdown().await;
 
     // Sessions report what they have read when they end, if not before.
-    let read = "select seq_tup_read + idx_tup_fetch from pg_stat_all_tables
-                 where relid = 'hookgate.receipts'::regclass and n_tup_ins = 20020";
+    let of_receipts = async |counts: &str| {
+        number(
+            &scene.pool,
+            &format!("select {counts} from pg_stat_all_tables where relid = 'hookgate.receipts'::regclass"),
+        )
+        .await
+    };
     scene.until("pg_stat_activity where application_name like 'hookgate %' and datname = current_database()", 0).await;
-    scene.until(&format!("({read}) counted"), 1).await;
-    let read = number(&scene.pool, read).await;
+    eventually("receipts in the statistics", 20_020, async || of_receipts("least(n_tup_ins, 20020)").await).await;
+    let read = of_receipts("seq_tup_read + idx_tup_fetch").await;
     assert!((20..2000).contains(&read), "{read} receipts were read");
 }
 
