@@ -41,13 +41,13 @@ pub(super) fn repair(world: &mut World, values: Values) -> Checked {
     let owed: Vec<Value> = owed.iter().map(|event| format!("evt_{}", event.number).into()).collect();
 
     let (plan, recorded) = (ask(world, values[0], true)?, world.ledger.recorded.len());
-    let planned = found(world, &plan)?;
+    let planned = found(world, &plan, false)?;
     Rule::Plan.forbid(world.ledger.recorded.len() != recorded, "a plan recovers events", &plan)?;
     let started = ask(world, values[0], false)?;
     if is_disturbed && is_steady && !planned.is_empty() {
         resend_in_outage(world, values[1] == "crash")?;
     }
-    let repaired = found(world, &started)?;
+    let repaired = found(world, &started, is_disturbed)?;
 
     let done = world.gateway.get(&format!("repairs/{started}"));
     let about = format!("{owed:?} were missing; plan {planned:?}; repair {repaired:?}: {done}");
@@ -66,11 +66,12 @@ fn ask(world: &World, since: &str, plan: bool) -> Checked<Value> {
     Ok(queued.json["id"].clone())
 }
 
-/// Waits for the end of a repair, and returns the ids that it found missing.
-fn found(world: &mut World, repair: &Value) -> Checked<Vec<Value>> {
+/// Waits for the end of a repair, and returns the ids that it found missing. In an outage the command may fail, and
+/// what it has found is still recovered.
+fn found(world: &mut World, repair: &Value, may_fail: bool) -> Checked<Vec<Value>> {
     world.await_rest()?;
     let ended = world.gateway.get(&format!("repairs/{repair}"));
-    Rule::Plan.forbid(ended.json["state"] != "done", "a repair fails", ended)?;
+    Rule::Plan.forbid(!may_fail && ended.json["state"] != "done", "a repair fails", ended)?;
     let events = world.gateway.get(&format!("repairs/{repair}/events?limit=200"));
     Ok(events.items().iter().map(|event| event["event_id"].clone()).collect())
 }
