@@ -179,7 +179,9 @@ pub(super) fn absence(named: Option<&str>, url: &SourceUrl, known: &[Remembered]
         (None, Some(known), _) => (format!("the provider no longer has the endpoint {}", known.id), create),
         (None, None, Some(base)) => {
             let key = if source.url_key.is_some() { "/***" } else { "" };
-            (format!("the provider has no endpoint with the URL {base}/in/{}{key}", source.name), create)
+            let advice = "create it there, or correct `public_url` or the credentials of `repair`; to get the events \
+                          of an endpoint with another URL, set `repair.endpoint` to its id";
+            (format!("the provider has no endpoint with the URL {base}/in/{}{key}", source.name), advice)
         }
         (None, None, None) => (
             "the source's URL is not known, and no single endpoint has its path".to_owned(),

@@ -59,7 +59,8 @@ impl Recovery {
 
 /// What came of trying one event.
 enum Tried {
-    Resent,
+    /// With the reason why it can't be fetched, if that is known.
+    Resent(Option<String>),
     Recorded,
     /// It needs no repair after all.
     Needless,
@@ -138,11 +139,13 @@ impl Turn<'_> {
                     _ => progress.postpone(due, Duration::ZERO, false, None),
                 }
             })?;
-            progress.has_got_on |= matches!(tried, Tried::Resent | Tried::Recorded);
+            progress.has_got_on |= matches!(tried, Tried::Resent(_) | Tried::Recorded);
             match tried {
-                Tried::Resent => {
+                Tried::Resent(unfetched) => {
+                    let also = unfetched.map(|why| format!("it can't be fetched ({why}), and ")).unwrap_or_default();
+                    let problem = (due.resends > 0).then(|| also + NOT_ARRIVED);
                     let wait = backoff(PATIENCE, due.resends, LONGEST_WAIT);
-                    progress.postpone(due, wait, true, (due.resends > 0).then_some(NOT_ARRIVED));
+                    progress.postpone(due, wait, true, problem.as_deref());
                 }
                 // Its receipt removes it.
                 Tried::Recorded => progress.postpone(due, wait, false, None),
@@ -179,25 +182,39 @@ impl Turn<'_> {
             return Ok(Tried::Never("their endpoint was deleted".to_owned()));
         };
         situation.is_reachable = endpoint.disabled.is_none() && self.target.url.matches(&endpoint.url);
-        let (mut later, mut never) = (situation.obstacle().map(str::to_owned), String::new());
+        let (mut later, mut never) = (situation.obstacle().map(str::to_owned), None);
+        let mut outage = None;
         for way in situation.ways() {
             let tried = match way {
-                Way::Resend if pause.is_some() => Tried::Later("the provider allows no more resends for now".into()),
-                Way::Resend => self.resend(endpoint, &due.event, situation.fetches()).await?,
-                Way::Fetch => self.fetch(endpoint, &due.event).await?,
+                Way::Resend if pause.is_some() => {
+                    Ok(Tried::Later("the provider allows no more resends for now".into()))
+                }
+                Way::Resend => self.resend(endpoint, &due.event, situation.fetches()).await,
+                Way::Fetch => self.fetch(endpoint, &due.event).await,
             };
             match tried {
-                Tried::Later(why) => later = later.or(Some(why)),
-                Tried::Never(why) => never = why,
-                done => return Ok(done),
+                Ok(Tried::Later(why)) => later = later.or(Some(why)),
+                Ok(Tried::Never(why)) => never = Some(why),
+                Ok(Tried::Resent(_)) => return Ok(Tried::Resent(never)),
+                // One part of an API can be down while the other way works.
+                Err(Trouble::Api(error))
+                    if due.tries > 0 && error.kind() == ErrorKind::Unavailable && error.retry_after().is_none() =>
+                {
+                    self.recovery.has_resend_failed |= *way == Way::Resend;
+                    outage = Some(error);
+                }
+                done => return done,
             }
         }
-        Ok(later.map_or(Tried::Never(never), Tried::Later))
+        match outage {
+            Some(error) => Err(error.into()),
+            None => Ok(later.map_or(Tried::Never(never.unwrap_or_default()), Tried::Later)),
+        }
     }
 
     async fn resend(&mut self, endpoint: &Endpoint, event: &Found, may_fetch: bool) -> Result<Tried, Trouble> {
         let error = match self.api()?.resend(endpoint, &listed(event)).await {
-            Ok(Outcome::Done(())) => return Ok(Tried::Resent),
+            Ok(Outcome::Done(())) => return Ok(Tried::Resent(None)),
             Ok(Outcome::Later(why)) => return Ok(Tried::Later(why)),
             Ok(Outcome::Never(why)) => return Ok(Tried::Never(why)),
             Err(error) => error,

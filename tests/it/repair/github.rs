@@ -11,12 +11,14 @@ use hookgate::{Context, Delivery, Gateway, HandlerError, Raw, Running, on};
 use serde_json::{Value, json};
 use sqlx::PgPool;
 
+use super::scene::{FAST, Scene};
 use crate::support::eventually::eventually;
 use crate::support::gateway::toml;
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::providers::github::{APP_ID, APP_KEY, GitHub, Owner, payload, pkcs8};
 use crate::support::providers::{Emit, Event, Fake, Fault, PUBLIC_URL, SOURCE, Served, run_sdk};
 use crate::support::rows::count;
+use crate::support::work::execute;
 
 const FETCH: &str = "method = \"fetch\"";
 
@@ -136,6 +138,47 @@ async fn a_token_that_only_reads_gets_the_event_in_the_form_that_the_hook_sends(
     assert_eq!(serde_json::from_slice::<Value>(&field.collect::<Vec<u8>>()).unwrap(), payload(&missed));
     let (_, answer) = fake.deliver(&missed).await.unwrap();
     assert!(answer.contains("duplicate"), "{answer}");
+    gateway.stop().await;
+}
+
+#[tokio::test]
+async fn events_are_fetched_while_only_redelivery_is_down() {
+    let scene = Scene::<GitHub>::new().await;
+    let missed = scene.miss(3);
+    scene.fake.fail(Fault::status(500).on("/attempts").lasting());
+    let gateway = scene.gateway(FAST).await;
+    scene.until("hookgate.repair_sources where failure like '%/attempts%' or recovered > 0", 1).await;
+    scene.has_handled(&missed).await;
+    assert_eq!(scene.fetched().await, 3);
+    gateway.shutdown().await;
+}
+
+#[tokio::test]
+async fn an_event_that_is_sent_again_in_vain_says_why_it_is_not_fetched() {
+    let scene = Scene::<GitHub>::new().await;
+    scene.miss(1);
+    let small = scene.fake.source_toml().replace("public_url", "max_body = \"10B\"\npublic_url");
+    let settings = Settings::from_toml(&toml(&scene.database, &small), &scene.fake.variables(), Mode::Dev);
+    let gateway = Gateway::builder().settings(settings.unwrap()).start().await.unwrap();
+    scene.until("hookgate.missing_events where resends > 0", 1).await;
+    execute(&scene.pool, "update hookgate.missing_events set due_at = now()").await;
+    scene.make_due().await;
+    scene.until("hookgate.missing_events where problem like '%max_body%did not arrive%'", 1).await;
+    gateway.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_hook_with_another_url_is_repaired_as_the_failure_advises() {
+    let fake = Served::<GitHub>::start().await;
+    let missed = fake.miss(minutes_ago(5));
+    fake.move_endpoint();
+    let gateway = Repairing::start(&fake, "").await;
+    let (text, _) = gateway.failure().await;
+    assert!(text.contains("`public_url`") && text.contains("`repair.endpoint`"), "{text}");
+    gateway.stop().await;
+
+    let gateway = Repairing::start(&fake, "endpoint = 512345678").await;
+    assert!(gateway.has(&[&missed]).await[0].is_fetched());
     gateway.stop().await;
 }
 
