@@ -100,6 +100,9 @@ pub(super) struct Remembered {
     pub(super) id: String,
     pub(super) seen_at: DateTime<Utc>,
     pub(super) is_disabled: bool,
+    /// Since when it also answers for the events of an endpoint that is gone.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    heir_since: Option<DateTime<Utc>>,
     types: Vec<Taken>,
 }
 
@@ -127,7 +130,16 @@ impl Remembered {
                 types.push(Taken { pattern, since: changed_at, until: None });
             }
         }
-        Self { id: endpoint.id.clone(), seen_at: now, is_disabled: endpoint.disabled.is_some(), types }
+        let (is_disabled, heir_since) = (endpoint.disabled.is_some(), before.and_then(|before| before.heir_since));
+        Self { id: endpoint.id.clone(), seen_at: now, is_disabled, heir_since, types }
+    }
+
+    /// Lets an endpoint reach back to where the comparison of one that is gone was `left_at`, by dating its creation back.
+    /// That needs a list which has all of the account's events.
+    pub(super) fn inherit(&mut self, endpoint: &mut Endpoint, left_at: Option<DateTime<Utc>>) {
+        let Some(created) = endpoint.created_at.filter(|_| !endpoint.has_own_list) else { return };
+        self.heir_since = self.heir_since.into_iter().chain(left_at).min().filter(|since| *since < created);
+        endpoint.created_at = self.heir_since.or(Some(created));
     }
 
     /// Whether the endpoint took this type at that time.

@@ -66,12 +66,16 @@ impl Turn<'_> {
         let mut own = endpoint::choose(all, named, url, &known);
         let ceded = endpoint::cede(&mut own, url, &self.tools.urls.load());
         let before = |endpoint: &Endpoint| known.iter().find(|known| known.id == endpoint.id);
-        let (remembered, mut problems) = if own.is_empty() {
+        let (mut remembered, mut problems): (Vec<Remembered>, _) = if own.is_empty() {
             (known.clone(), vec![ceded.unwrap_or_else(|| endpoint::absence(named, url, &known, source))])
         } else {
             let remembered = own.iter().map(|it| Remembered::of(it, before(it), source, skew.earliest(standing.now)));
             (remembered.collect(), endpoint::problems(&own, url, &handled, source))
         };
+        let is_one_gone = known.iter().any(|known| own.iter().all(|endpoint| endpoint.id != known.id));
+        for (endpoint, remembered) in own.iter_mut().zip(&mut remembered) {
+            remembered.inherit(endpoint, standing.compared_to.filter(|_| is_one_gone));
+        }
         problems.extend(told.iter().filter(|problem| problem.kind == ProblemKind::Remark).cloned());
         for problem in &mut problems {
             problem.text = storable(&problem.text, TEXT);

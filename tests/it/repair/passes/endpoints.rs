@@ -58,3 +58,35 @@ async fn a_type_that_the_endpoint_takes_up_is_not_invented_for_the_time_before()
     scene.has_handled(&missed).await;
     assert_eq!(scene.texts(KINDS).await, [""; 0]);
 }
+
+#[tokio::test]
+async fn a_new_endpoint_gets_what_the_one_that_it_replaces_had_missed() {
+    let scene = Scene::<Stripe>::new().await;
+    let _gateway = scene.started(FAST).await;
+    for table in ["repair_sources", "repair_cursors"] {
+        execute(&scene.pool, &format!("update hookgate.{table} set compared_to = now() - interval '10 minutes'")).await;
+    }
+    let mut missed = vec![scene.fake.miss(Emit::default().at(ago(300)))];
+    scene.fake.with(|fake, world| (fake.shape.number, world.hook.created_at) = (1, ago(120)));
+    scene.compare().await;
+    scene.has_handled(&missed).await;
+    assert_eq!(count(&scene.pool, "hookgate.repair_gaps").await, 0);
+
+    // Later comparisons reach back as far, and no further.
+    missed.push(scene.fake.miss(Emit::default().at(ago(240))));
+    scene.fake.miss(Emit::default().at(ago(3000)));
+    assert_eq!(scene.command(false).await, "done");
+    scene.has_handled(&missed).await;
+}
+
+#[tokio::test]
+async fn a_replaced_endpoint_leaves_a_gap_if_its_list_went_with_it() {
+    let scene = Scene::<GitHub>::new().await;
+    let _gateway = scene.started(FAST).await;
+    let another = "update hookgate.repair_sources
+                      set endpoints = jsonb_set(endpoints, '{0,id}', '\"0\"'), compared_to = now() - interval '1 hour'";
+    execute(&scene.pool, another).await;
+    scene.fake.with(|_, world| world.hook.created_at = ago(120));
+    scene.compare().await;
+    assert_eq!(count(&scene.pool, "hookgate.repair_gaps where reason like '%was deleted%'").await, 1);
+}
