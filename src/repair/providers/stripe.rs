@@ -212,6 +212,16 @@ fn is_account_gone(error: &ApiError) -> bool {
     body.is_some_and(|body| body["error"]["code"] == "account_invalid")
 }
 
+/// Names the connected account whose list was refused, which the request's path does not.
+fn about_account(error: ApiError, account: &str) -> ApiError {
+    if account.is_empty() || !(error.kind() == ErrorKind::Forbidden || is_account_gone(&error)) {
+        return error;
+    }
+    error.advise(format!(
+        "check that {account} is connected and that the key may read its Events, or set `repair.accounts` without it"
+    ))
+}
+
 impl ProviderApi for Stripe {
     fn abilities(&self) -> Abilities {
         // Each operation allows 25 a second: <https://docs.stripe.com/rate-limits>.
@@ -225,7 +235,13 @@ impl ProviderApi for Stripe {
             *locked(&self.read_ahead) = HashMap::new();
             let mut all = Vec::new();
             if !self.v2_lists_all.load(Relaxed) {
-                for object in self.all::<Value>(ENDPOINTS, &[]).await? {
+                let objects = self.all::<Value>(ENDPOINTS, &[]).await.map_err(|error| match error.kind() {
+                    ErrorKind::NotFound => error.advise(
+                        "check `repair.api_url`, or describe the endpoint with `repair.endpoint` and `repair.events`",
+                    ),
+                    _ => error,
+                })?;
+                for object in objects {
                     all.push(endpoint(&object, false)?);
                 }
                 self.has_v1.store(true, Relaxed);
@@ -407,7 +423,8 @@ impl Stripe {
         if details.types.len() <= 20 && !details.types.concat().contains('*') {
             filter.extend(details.types.iter().enumerate().map(|(at, name)| (format!("types[{at}]"), name.clone())));
         }
-        let (response, next) = self.list(details.events_path(), account, &filter, page).await?;
+        let listed = self.list(details.events_path(), account, &filter, page).await;
+        let (response, next) = listed.map_err(|error| about_account(error, account))?;
         let (heads, bodies): (List<Event>, List<&RawValue>) = (response.json()?, response.json()?);
         if account.is_empty() && page.is_none() && !heads.data.is_empty() {
             // The account's version may have been upgraded.
@@ -495,9 +512,6 @@ fn is_thin(name: &str) -> bool {
 async fn send(request: Request<'_>) -> Result<Response, ApiError> {
     // Stripe's limits are by the second, and its 429 need not name a wait.
     request.retried_at_limit().send().await.map_err(|error| match error.kind() {
-        _ if is_account_gone(&error) => {
-            error.advise("check that the account is connected, or remove it from `repair.accounts`")
-        }
         ErrorKind::Credentials => {
             error.advise("`repair.token` is wrong, rolled or expired: make a new key in the Dashboard")
         }

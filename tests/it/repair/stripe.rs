@@ -165,7 +165,7 @@ async fn a_named_account_that_has_left_is_reported_and_does_not_stop_the_others(
     served.subscribe(&[THIN]);
     let shop = Shop::start(served, "accounts = [\"acct_a\", \"acct_b\"]").await;
     let missed = [shop.stripe.miss(of("acct_b", THIN))];
-    shop.reports("remove it from `repair.accounts`").await;
+    shop.reports("check that acct_a is connected").await;
     eventually("handled", shop.as_webhooks(&missed, true), async || shop.handled().await).await;
     assert!(shop.stripe.requests().iter().all(|asked| asked.header("stripe-context") != Some("acct_c")));
     assert_eq!(shop.asked("/v1/accounts"), 0);
@@ -233,6 +233,8 @@ async fn a_key_that_reads_only_events_is_enough_if_the_options_describe_the_endp
     };
     let shop = Shop::start(restricted().await, "").await;
     shop.reports("or set `repair.endpoint` and `repair.events`").await;
+    shop.stripe.fail(Fault::status(404).on("/v1/webhook_endpoints").lasting());
+    shop.reports("or describe the endpoint with `repair.endpoint` and `repair.events`").await;
     shop.gateway.shutdown().await;
 
     let shop = Shop::start(restricted().await, "endpoint = \"we_1Fake0\"\nevents = [\"invoice.*\"]").await;
