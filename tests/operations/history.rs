@@ -50,6 +50,10 @@ impl History {
             Step { action, values: values.collect() }
         };
         let mut steps: Vec<Step> = (0..steps).map(|_| step()).collect();
+        // A history fetches until a step says otherwise, so resends would be rare.
+        if has_repair && seed % 8 >= 4 && !without.contains(&"resend") {
+            steps.splice(..0, Self::parse("method resend").0);
+        }
         if has_buckets {
             steps.splice(..0, Self::parse("buckets").0);
         }
