@@ -4,7 +4,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -19,6 +19,7 @@ use super::sql::sources;
 use super::{open, turn};
 use crate::config::{ProcessRole, RepairSettings, Settings, SourceSettings};
 use crate::database::{polled, query};
+use crate::lock::locked;
 use crate::outbound::Resolver;
 use crate::receive::release::Receiving;
 use crate::telemetry::outage;
@@ -69,6 +70,8 @@ pub(crate) struct Scheduler {
     lease: Duration,
     targets: ArcSwap<HashMap<String, Arc<Target>>>,
     urls: Arc<ArcSwap<Urls>>,
+    /// Sources that have lost their `repair` here. A claim during the reload may have turned it on again.
+    dropped: Mutex<Vec<String>>,
     has_claimed: AtomicBool,
 }
 
@@ -119,8 +122,8 @@ pub(crate) async fn enrol(
 impl Scheduler {
     pub(crate) fn new(pool: PgPool, settings: &Settings, resolver: &Resolver) -> Self {
         let (id, lease) = (Uuid::now_v7(), LEASE.min(settings.worker.lease));
-        let (targets, urls, has_claimed) = Default::default();
-        let scheduler = Self { id, pool, lease, targets, urls, has_claimed };
+        let (targets, urls, dropped, has_claimed) = Default::default();
+        let scheduler = Self { id, pool, lease, targets, urls, dropped, has_claimed };
         scheduler.follow(settings, resolver, &BTreeSet::new());
         scheduler
     }
@@ -156,6 +159,7 @@ impl Scheduler {
                 target.replaced.cancel();
             }
         }
+        locked(&self.dropped).extend(before.keys().filter(|name| !targets.contains_key(*name)).cloned());
     }
 
     /// Runs turns until the future is dropped, which ends them.
@@ -164,6 +168,11 @@ impl Scheduler {
             Arc::new(Tools { pool: self.pool.clone(), receiving, lease: self.lease, urls: Arc::clone(&self.urls) });
         let mut turns = JoinSet::new();
         loop {
+            let dropped = std::mem::take(&mut *locked(&self.dropped));
+            if !dropped.is_empty() {
+                let names: Vec<&str> = dropped.iter().map(String::as_str).collect();
+                outage::noted("repair", &query(&self.pool, async |conn| sources::withdraw(conn, &names).await).await);
+            }
             if turns.len() < TURNS && !self.targets.load().is_empty() {
                 outage::noted("repair", &self.begin_turns(&tools, &mut turns).await);
             }
