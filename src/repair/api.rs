@@ -69,6 +69,11 @@ pub(crate) trait ProviderApi: Send + Sync {
         None
     }
 
+    /// Whether a list begins with its oldest event. This orders events that have the same time.
+    fn lists_oldest_first(&self) -> bool {
+        false
+    }
+
     /// How long a resend would have to wait for its turn.
     fn resend_wait(&self) -> Duration {
         Duration::ZERO

@@ -239,7 +239,8 @@ impl Turn<'_> {
         events: Vec<Listed>,
         is_resumed: bool,
     ) -> Result<Shown, Trouble> {
-        let times = list.ties.resolve(&events.iter().map(|event| event.at).collect::<Vec<_>>());
+        let times: Vec<_> = events.iter().map(|event| event.at).collect();
+        let times = list.ties.resolve(&times, self.api()?.lists_oldest_first());
         // A list may have an event once for each attempt to send it. The first says when it happened.
         let mut meant: BTreeMap<[u8; 16], (Listed, DateTime<Utc>)> = BTreeMap::new();
         for (event, at) in events.into_iter().zip(times.into_iter().map(|at| survey.skew.corrected(at))) {

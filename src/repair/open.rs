@@ -122,6 +122,10 @@ impl ProviderApi for Paced {
         self.api.remove(endpoint)
     }
 
+    fn lists_oldest_first(&self) -> bool {
+        self.api.lists_oldest_first()
+    }
+
     fn remarks(&self) -> Vec<Remark> {
         self.api.remarks()
     }

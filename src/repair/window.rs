@@ -19,6 +19,8 @@ const NO_SOURCE: &str =
     "the source did not exist before (if its database was lost, `hookgate repair` has `--before-source`)";
 /// The microseconds that order the events of one second.
 const TIES: i64 = 9_999;
+/// The same for one millisecond.
+const FINE_TIES: i64 = 999;
 
 /// `span` before `time`, and no earlier than 1970, which every database and provider accepts.
 pub(super) fn before(time: DateTime<Utc>, span: Duration) -> DateTime<Utc> {
@@ -149,29 +151,34 @@ impl Window {
     }
 }
 
-/// Orders the events of one second by their places in a list, across its pages.
+/// Orders the events of one second, or of one millisecond, by their places in a list, across its pages.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Ties {
-    second: i64,
+    millisecond: i64,
     listed: i64,
-    is_oldest_first: bool,
+    /// Whether a page has shown the list to run the other way than was expected.
+    is_reversed: bool,
 }
 
 impl Ties {
-    /// The times of a page's events, made distinct. A list is taken to be newest first until a page shows otherwise.
-    pub(super) fn resolve(&mut self, page: &[DateTime<Utc>]) -> Vec<DateTime<Utc>> {
+    /// The times of a page's events, made distinct. A list is taken to run as expected until a page shows otherwise.
+    pub(super) fn resolve(&mut self, page: &[DateTime<Utc>], expects_oldest_first: bool) -> Vec<DateTime<Utc>> {
         if page.first() != page.last() {
-            self.is_oldest_first = page.first() < page.last();
+            self.is_reversed = (page.first() < page.last()) != expects_oldest_first;
         }
-        page.iter().map(|at| if at.timestamp_subsec_nanos() == 0 { self.next(*at) } else { *at }).collect()
-    }
-
-    fn next(&mut self, at: DateTime<Utc>) -> DateTime<Utc> {
-        let earlier = if at.timestamp() == self.second { self.listed.min(TIES) } else { 0 };
-        (self.second, self.listed) = (at.timestamp(), earlier + 1);
-        let micros = if self.is_oldest_first { earlier } else { TIES - earlier };
-        at.checked_add_signed(TimeDelta::microseconds(micros)).unwrap_or(at)
+        let is_oldest_first = expects_oldest_first != self.is_reversed;
+        let most = if page.iter().all(|at| at.timestamp_subsec_nanos() == 0) { TIES } else { FINE_TIES };
+        let distinct = |at: &DateTime<Utc>| {
+            if *at != at.trunc_subsecs(3) {
+                return *at;
+            }
+            let earlier = if at.timestamp_millis() == self.millisecond { self.listed.min(most) } else { 0 };
+            (self.millisecond, self.listed) = (at.timestamp_millis(), earlier + 1);
+            let micros = if is_oldest_first { earlier } else { most - earlier };
+            at.checked_add_signed(TimeDelta::microseconds(micros)).unwrap_or(*at)
+        };
+        page.iter().map(distinct).collect()
     }
 }
 
@@ -242,7 +249,7 @@ mod tests {
     fn events_of_one_second_keep_the_order_of_their_list_across_pages() {
         let resolved = |pages: &[&[i64]]| {
             let mut ties = Ties::default();
-            let page = |page: &&[i64]| ties.resolve(&page.iter().copied().map(hour).collect::<Vec<_>>());
+            let page = |page: &&[i64]| ties.resolve(&page.iter().copied().map(hour).collect::<Vec<_>>(), false);
             pages.iter().flat_map(page).collect::<Vec<_>>()
         };
         assert!(resolved(&[&[2, 2], &[2, 1], &[1, 1]]).is_sorted_by(|a, b| a > b));

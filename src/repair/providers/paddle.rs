@@ -74,6 +74,10 @@ impl Paddle {
 }
 
 impl ProviderApi for Paddle {
+    fn lists_oldest_first(&self) -> bool {
+        true
+    }
+
     fn abilities(&self) -> Abilities {
         Abilities { keeps: Duration::from_secs(90 * 86_400), resends: Some(RATE), fetches: true, reads: RATE }
     }

@@ -91,6 +91,10 @@ impl Workos {
 }
 
 impl ProviderApi for Workos {
+    fn lists_oldest_first(&self) -> bool {
+        true
+    }
+
     fn abilities(&self) -> Abilities {
         // A fifth of what an IP address may send: <https://workos.com/docs/reference/rate-limits>.
         Abilities { keeps: KEEPS, resends: None, fetches: true, reads: Rate { jobs: 20, per: Duration::from_secs(1) } }

@@ -2,7 +2,7 @@
 
 use chrono::{TimeDelta, Utc};
 
-use super::scene::{FAST, Scene};
+use super::scene::{FAST, Scene, ago, ids};
 use crate::support::providers::workos::Workos;
 use crate::support::providers::{Emit, Fake, Fault};
 use crate::support::rows::tables_with;
@@ -32,4 +32,15 @@ async fn the_options_stand_in_for_a_list_of_endpoints_that_is_not_there() {
     let _gateway = scene.started(&format!("{FAST}endpoint = \"we_1\"\nevents = [\"{taken}\"]")).await;
     scene.has_handled(&missed).await;
     scene.until("hookgate.repair_sources where problems = '[]'", 1).await;
+}
+
+#[tokio::test]
+async fn events_of_one_millisecond_keep_the_order_of_the_list_across_its_pages() {
+    let scene = Scene::<Workos>::new().await;
+    scene.fake.with(|_, world| world.longest_page = 3);
+    let at = ago(60);
+    let missed: Vec<_> = (0..8).map(|_| scene.fake.miss(Emit::default().at(at))).collect();
+    let _gateway = scene.started(FAST).await;
+    scene.has_handled(&missed).await;
+    assert_eq!(scene.texts("select provider_id from hookgate.deliveries order by id").await, ids(&missed));
 }
