@@ -17,10 +17,11 @@ use super::sql::passes::{self, List, Pass, Summary};
 use super::sql::{gaps, sources};
 use super::state::PassState;
 use super::survey::Survey;
+use super::ties::{Tied, Ties, follow_received};
 use super::turn::{TEXT, Trouble, Turn};
-use super::window::{Asked, Bound, Cursor, Ties, Window, first_look, lagging};
+use super::window::{Asked, Bound, Cursor, Window, first_look, lagging};
 use crate::store::derived_keys::receipt_key;
-use crate::store::missing::unknown;
+use crate::store::missing::{received_at, unknown};
 use crate::store::storable;
 
 /// What a page has shown.
@@ -50,6 +51,27 @@ impl<'a> Reading<'a> {
 /// Whether the provider's other lists may still be readable.
 fn concerns_one_list(error: &ApiError) -> bool {
     matches!(error.kind(), ErrorKind::Forbidden | ErrorKind::NotFound | ErrorKind::Refused | ErrorKind::Unreadable)
+}
+
+/// Corrects the times of the `absent` events by the receipts of the others that are listed with the same whole second.
+async fn place_missing(
+    tx: &mut PgConnection,
+    source: i32,
+    page: &mut BTreeMap<[u8; 16], (Listed, Tied)>,
+    absent: &HashSet<[u8; 16]>,
+) -> sqlx::Result<()> {
+    let seconds: HashSet<_> = absent.iter().filter_map(|key| page.get(key)).map(|(_, tied)| tied.second).collect();
+    let beside = page.iter().filter(|(key, (_, tied))| !absent.contains(*key) && seconds.contains(&tied.second));
+    let beside: Vec<_> = beside.map(|(key, _)| *key).collect();
+    if beside.is_empty() {
+        return Ok(());
+    }
+    let received = received_at(tx, source, &beside).await?;
+    for (key, (_, tied)) in page.iter_mut() {
+        tied.received_at = received.get(key).copied();
+    }
+    follow_received(page.values_mut().map(|(_, tied)| tied).collect());
+    Ok(())
 }
 
 impl Turn<'_> {
@@ -242,24 +264,28 @@ impl Turn<'_> {
         let times: Vec<_> = events.iter().map(|event| event.at).collect();
         let times = list.ties.resolve(&times, self.api()?.lists_oldest_first());
         // A list may have an event once for each attempt to send it. The first says when it happened.
-        let mut meant: BTreeMap<[u8; 16], (Listed, DateTime<Utc>)> = BTreeMap::new();
+        let mut meant: BTreeMap<[u8; 16], (Listed, Tied)> = BTreeMap::new();
         for (event, at) in events.into_iter().zip(times.into_iter().map(|at| survey.skew.corrected(at))) {
             let key = receipt_key(&event.key);
-            let is_first = meant.get(&key).is_none_or(|(_, other)| at < *other);
+            let is_first = meant.get(&key).is_none_or(|(_, other)| at < other.at);
             // No receipt has a placeholder id, so such an event would be sent again for ever.
             let is_placeholder = self.target.source.provider.is_test_id(&event.key);
             if is_first && !is_placeholder && list.window.holds(event.at) && survey.was_meant(endpoint, &event) {
-                meant.insert(key, (event, at));
+                let tied = Tied { second: survey.skew.corrected(event.at), at, received_at: None };
+                meant.insert(key, (event, tied));
             }
         }
         let (source, (mut tx, _)) = (self.claim.source, self.begin().await?);
         if !passes::count(&mut tx, pass.id, meant.len()).await? {
             return Ok(Shown::Cancelled);
         }
-        let keys: Vec<_> = meant.iter().map(|(key, (_, at))| (*key, *at)).collect();
+        let keys: Vec<_> = meant.iter().map(|(key, (_, tied))| (*key, tied.at)).collect();
         let absent = unknown(&mut tx, source, &keys).await?;
+        if meant.values().all(|(event, _)| event.at.timestamp_subsec_nanos() == 0) {
+            place_missing(&mut tx, source, &mut meant, &absent).await?;
+        }
         let mut found = Vec::new();
-        for (key, (event, happened_at)) in meant.into_iter().filter(|(key, _)| absent.contains(key)) {
+        for (key, (event, Tied { at: happened_at, .. })) in meant.into_iter().filter(|(key, _)| absent.contains(key)) {
             found.push(Found {
                 key,
                 event_id: storable(&event.key, TEXT),

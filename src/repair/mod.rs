@@ -2,7 +2,7 @@
 //! missing ones sent again, or fetches them.
 //!
 //! Each step calls the next: `scheduler` → `turn` → `compare` and `recover`, which learn the endpoints from `survey`. Their
-//! decisions are in `window`, `ways` and `endpoint`.
+//! decisions are in `window`, `ties`, `ways` and `endpoint`.
 
 pub(crate) mod api;
 pub(crate) mod client;
@@ -19,6 +19,7 @@ pub(crate) mod scheduler;
 mod sql;
 pub(crate) mod state;
 mod survey;
+mod ties;
 mod timestamp;
 mod turn;
 mod unlisted;

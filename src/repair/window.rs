@@ -1,10 +1,9 @@
-//! Decides which range of time a comparison reads, and in which order its events happened. This module does no I/O.
+//! Decides which range of time a comparison reads. This module does no I/O.
 
 use std::ops::Range;
 use std::time::Duration;
 
 use chrono::{DateTime, SubsecRound, TimeDelta, Utc};
-use serde::{Deserialize, Serialize};
 
 /// How far a source's first comparison usually looks back. Nobody knows which types its endpoint took before, so going further
 /// is left to an operator.
@@ -17,10 +16,6 @@ const MARGIN: TimeDelta = TimeDelta::minutes(5);
 const MOST_SKEW: TimeDelta = TimeDelta::hours(1);
 const NO_SOURCE: &str =
     "the source did not exist before (if its database was lost, `hookgate repair` has `--before-source`)";
-/// The microseconds that order the events of one second.
-const TIES: i64 = 9_999;
-/// The same for one millisecond.
-const FINE_TIES: i64 = 999;
 
 /// `span` before `time`, and no earlier than 1970, which every database and provider accepts.
 pub(super) fn before(time: DateTime<Utc>, span: Duration) -> DateTime<Utc> {
@@ -151,37 +146,6 @@ impl Window {
     }
 }
 
-/// Orders the events of one second, or of one millisecond, by their places in a list, across its pages.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub(super) struct Ties {
-    millisecond: i64,
-    listed: i64,
-    /// Whether a page has shown the list to run the other way than was expected.
-    is_reversed: bool,
-}
-
-impl Ties {
-    /// The times of a page's events, made distinct. A list is taken to run as expected until a page shows otherwise.
-    pub(super) fn resolve(&mut self, page: &[DateTime<Utc>], expects_oldest_first: bool) -> Vec<DateTime<Utc>> {
-        if page.first() != page.last() {
-            self.is_reversed = (page.first() < page.last()) != expects_oldest_first;
-        }
-        let is_oldest_first = expects_oldest_first != self.is_reversed;
-        let most = if page.iter().all(|at| at.timestamp_subsec_nanos() == 0) { TIES } else { FINE_TIES };
-        let distinct = |at: &DateTime<Utc>| {
-            if *at != at.trunc_subsecs(3) {
-                return *at;
-            }
-            let earlier = if at.timestamp_millis() == self.millisecond { self.listed.min(most) } else { 0 };
-            (self.millisecond, self.listed) = (at.timestamp_millis(), earlier + 1);
-            let micros = if is_oldest_first { earlier } else { most - earlier };
-            at.checked_add_signed(TimeDelta::microseconds(micros)).unwrap_or(*at)
-        };
-        page.iter().map(distinct).collect()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -243,16 +207,5 @@ mod tests {
         let window = Window { since: hour(1) + ms(700), until: hour(2), moves_cursor: true };
         let held = [ms(-1000), ms(0), ms(300), ms(700)].map(|after| window.holds(hour(1) + after));
         assert_eq!(held, [false, true, false, true]);
-    }
-
-    #[test]
-    fn events_of_one_second_keep_the_order_of_their_list_across_pages() {
-        let resolved = |pages: &[&[i64]]| {
-            let mut ties = Ties::default();
-            let page = |page: &&[i64]| ties.resolve(&page.iter().copied().map(hour).collect::<Vec<_>>(), false);
-            pages.iter().flat_map(page).collect::<Vec<_>>()
-        };
-        assert!(resolved(&[&[2, 2], &[2, 1], &[1, 1]]).is_sorted_by(|a, b| a > b));
-        assert!(resolved(&[&[1, 1, 2], &[2, 2]]).is_sorted_by(|a, b| a < b));
     }
 }

@@ -6,7 +6,8 @@ use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
 use super::missing::Found;
 use crate::repair::state::PassState;
-use crate::repair::window::{Ties, Window};
+use crate::repair::ties::Ties;
+use crate::repair::window::Window;
 use crate::store::statement::sql;
 
 const PASS: &str = "id, cause = 'command' as is_command, cause = 'schedule' as is_regular, is_plan, asked_since, \

@@ -1,0 +1,32 @@
+//! Recovered events take their places among those that arrived.
+
+use chrono::{SubsecRound, TimeDelta, Utc};
+use hookgate::Order;
+
+use super::{Scene, handler};
+use crate::support::providers::Emit;
+use crate::support::providers::stripe::Stripe;
+
+#[tokio::test]
+async fn within_one_second_the_providers_list_tells_the_latest_event() {
+    let scene = Scene::<Stripe>::new().await;
+    let _gateway = scene.fake.gateway(&scene.database, "", vec![handler(&["*"]).order(Order::Latest)]).await;
+    scene.rested().await;
+    // The webhooks must arrive within the second of their events, which a busy machine may need several tries for.
+    let mut expected = Vec::new();
+    for round in 0.. {
+        let second = Utc::now().trunc_subsecs(0) + TimeDelta::seconds(1);
+        tokio::time::sleep((second - Utc::now()).to_std().unwrap_or_default()).await;
+        let event = Emit::default().about(&format!("in_{round}")).at(second);
+        let [_, arrived] = [scene.fake.miss(event.clone()), scene.fake.emit(event.clone()).await];
+        let is_in_time = Utc::now() < second + TimeDelta::seconds(1);
+        expected.push(arrived);
+        if is_in_time {
+            scene.until("handled", expected.len() as i64).await;
+            expected.push(scene.fake.miss(event));
+            break;
+        }
+    }
+    assert_eq!(scene.command(false).await, "done");
+    scene.has_handled(&expected).await;
+}
