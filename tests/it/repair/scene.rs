@@ -21,7 +21,7 @@ pub(super) struct Scene<F> {
     pub(super) pool: PgPool,
 }
 
-async fn note(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
+pub(super) async fn note(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
     let (id, is_fetched) = (cx.delivery().event_id().unwrap().to_owned(), cx.delivery().is_fetched());
     sqlx::query("insert into handled values ($1, $2)").bind(id).bind(is_fetched).execute(cx.tx().await?).await?;
     Ok(())

@@ -3,14 +3,16 @@
 use chrono::{SubsecRound, TimeDelta, Utc};
 use hookgate::Order;
 
-use super::{Scene, handler};
-use crate::support::providers::Emit;
+use super::Scene;
+use crate::repair::scene::note;
 use crate::support::providers::stripe::Stripe;
+use crate::support::providers::{Emit, SOURCE};
 
 #[tokio::test]
 async fn within_one_second_the_providers_list_tells_the_latest_event() {
     let scene = Scene::<Stripe>::new().await;
-    let _gateway = scene.fake.gateway(&scene.database, "", vec![handler(&["*"]).order(Order::Latest)]).await;
+    let latest = hookgate::on(SOURCE, &["*"]).name("note").order(Order::Latest).run(note);
+    let _gateway = scene.fake.gateway(&scene.database, "", vec![latest]).await;
     scene.rested().await;
     // The webhooks must arrive within the second of their events, which a busy machine may need several tries for.
     let mut expected = Vec::new();
