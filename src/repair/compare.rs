@@ -21,8 +21,8 @@ use super::ties::{Tied, Ties, follow_received};
 use super::turn::{TEXT, Trouble, Turn};
 use super::window::{Asked, Bound, Cursor, Window, first_look, lagging};
 use crate::store::derived_keys::receipt_key;
-use crate::store::missing::{received_at, unknown};
-use crate::store::storable;
+use crate::store::missing::unknown;
+use crate::store::{place, storable};
 
 /// What a page has shown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,7 +53,7 @@ fn concerns_one_list(error: &ApiError) -> bool {
     matches!(error.kind(), ErrorKind::Forbidden | ErrorKind::NotFound | ErrorKind::Refused | ErrorKind::Unreadable)
 }
 
-/// Corrects the times of the `absent` events by the receipts of the others that are listed with the same whole second.
+/// Corrects the times of the `absent` events by the places of the others that are listed with the same whole second.
 async fn place_missing(
     tx: &mut PgConnection,
     source: i32,
@@ -66,9 +66,9 @@ async fn place_missing(
     if beside.is_empty() {
         return Ok(());
     }
-    let received = received_at(tx, source, &beside).await?;
+    let taken = place::taken(tx, source, &beside).await?;
     for (key, (_, tied)) in page.iter_mut() {
-        tied.received_at = received.get(key).copied();
+        tied.taken = taken.get(key).copied();
     }
     follow_received(page.values_mut().map(|(_, tied)| tied).collect());
     Ok(())
@@ -271,7 +271,7 @@ impl Turn<'_> {
             // No receipt has a placeholder id, so such an event would be sent again for ever.
             let is_placeholder = self.target.source.provider.is_test_id(&event.key);
             if is_first && !is_placeholder && list.window.holds(event.at) && survey.was_meant(endpoint, &event) {
-                let tied = Tied { second: survey.skew.corrected(event.at), at, received_at: None };
+                let tied = Tied { second: survey.skew.corrected(event.at), at, taken: None };
                 meant.insert(key, (event, tied));
             }
         }

@@ -46,7 +46,8 @@ pub(super) struct Tied {
     pub(super) second: DateTime<Utc>,
     /// Its time from [`Ties::resolve`].
     pub(super) at: DateTime<Utc>,
-    pub(super) received_at: Option<DateTime<Utc>>,
+    /// Its place in its lanes, if it was received.
+    pub(super) taken: Option<DateTime<Utc>>,
 }
 
 /// Moves each missing event behind the received ones that its second lists as older. Otherwise it would count as stale
@@ -54,13 +55,13 @@ pub(super) struct Tied {
 pub(super) fn follow_received(mut events: Vec<&mut Tied>) {
     events.sort_by_key(|event| event.at);
     for events in events.chunk_by_mut(|a, b| a.second == b.second) {
-        let mut taken = None;
+        let mut last = None;
         for event in events {
-            match (event.received_at, taken) {
-                (Some(at), _) if at < event.second + TimeDelta::seconds(1) => taken = taken.max(Some(at)),
+            match (event.taken, last) {
+                (Some(at), _) if at < event.second + TimeDelta::seconds(1) => last = last.max(Some(at)),
                 (None, Some(before)) => {
                     event.at = event.at.max(before + TimeDelta::microseconds(1));
-                    taken = Some(event.at);
+                    last = Some(event.at);
                 }
                 _ => {}
             }
@@ -91,13 +92,11 @@ mod tests {
     fn a_missing_event_follows_the_older_events_that_were_received_in_its_second() {
         let time = |micros| hour(1) + TimeDelta::microseconds(micros);
         let received = [None, Some(300_000), None, None, Some(1_200_000), None];
-        let mut events: Vec<_> = (0..)
-            .zip(received)
-            .map(|(n, at)| Tied { second: hour(1), at: time(n), received_at: at.map(time) })
-            .collect();
-        events.push(Tied { second: hour(2), at: hour(2), received_at: None });
+        let mut events: Vec<_> =
+            (0..).zip(received).map(|(n, at)| Tied { second: hour(1), at: time(n), taken: at.map(time) }).collect();
+        events.push(Tied { second: hour(2), at: hour(2), taken: None });
         follow_received(events.iter_mut().rev().collect());
-        let missing: Vec<_> = events.iter().filter(|event| event.received_at.is_none()).map(|event| event.at).collect();
+        let missing: Vec<_> = events.iter().filter(|event| event.taken.is_none()).map(|event| event.at).collect();
         assert_eq!(missing, [time(0), time(300_001), time(300_002), time(300_003), hour(2)]);
     }
 }

@@ -29,20 +29,6 @@ pub(crate) async fn unknown(
     Ok(keys.into_iter().collect())
 }
 
-/// Returns when these events of a source were received, by receipt key. Leaves out those whose deliveries are gone.
-pub(crate) async fn received_at(
-    conn: &mut PgConnection,
-    source: i32,
-    keys: &[[u8; 16]],
-) -> sqlx::Result<HashMap<[u8; 16], DateTime<Utc>>> {
-    let query = "\
-         select e.key, d.received_at from unnest($2::bytea[]) as e(key)
-          cross join lateral (select delivery from hookgate.receipts r where r.source = $1 and r.key = e.key offset 0) r
-          cross join lateral (select received_at from hookgate.deliveries d where d.id = r.delivery limit 1) d";
-    let rows: Vec<([u8; 16], DateTime<Utc>)> = sql!(query, source, keys).all(conn).await?;
-    Ok(rows.into_iter().collect())
-}
-
 /// Returns when these events happened, by source and receipt key. Leaves out those that are not missing.
 pub(crate) async fn times(
     conn: &mut PgConnection,
