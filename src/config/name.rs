@@ -10,6 +10,12 @@ use serde::{Deserialize, Serialize};
 /// it, so a handler must subscribe with the exact name.
 pub(crate) const OUTBOX: &str = "@outbox";
 
+/// The name under which the file declares a source. An endpoint is the source `TEMPLATE.ID`, and is declared by its
+/// template. No name in the file has a dot.
+pub(crate) fn declared_name(source: &str) -> &str {
+    source.split_once('.').map_or(source, |(template, _)| template)
+}
+
 /// A checked name: 1 to 64 of `a-z`, `0-9`, `_` and `-`. It needs no escaping in a URL path, a log field or a header.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
