@@ -10,7 +10,7 @@ use crate::operations::status::health;
 /// The routes under `/api/v1`.
 pub(super) fn api() -> Routes {
     let routes = FEATURES.iter().fold(Routes::default(), |routes, feature| (feature.routes)(routes));
-    routes.get("/session", "Shows the caller's name, role and CSRF token", &[], login::show)
+    routes.get_for_tenants("/session", "Shows the caller's name, role and CSRF token", &[], login::show)
 }
 
 /// `/metrics`, which is outside `/api/v1` but also needs a token.

@@ -61,11 +61,27 @@ pub(crate) struct Caller {
     /// The CSRF token of the caller's browser session. `None` if the caller used a bearer token or if authentication is
     /// disabled.
     pub(crate) csrf: Option<String>,
+    /// The tenant that the caller is confined to. Such a caller reaches only the routes that are open to tenants.
+    pub(crate) tenant: Option<Arc<str>>,
 }
 
 impl Caller {
     pub(crate) fn of(token: &OperatorToken) -> Self {
-        Self { name: token.name.as_str().into(), role: token.role, csrf: None }
+        Self { name: token.name.as_str().into(), role: token.role, csrf: None, tenant: None }
+    }
+
+    /// The tenant that a request selects. For a confined caller that is their own, and naming another is refused,
+    /// whether or not it exists.
+    pub(crate) fn selects<'a>(&'a self, asked: Option<&'a str>) -> Result<Option<&'a str>, ApiError> {
+        match (self.tenant.as_deref(), asked) {
+            (Some(own), Some(asked)) if own != asked => Err(ApiError::Confined("It can't name another tenant.")),
+            (own, asked) => Ok(own.or(asked)),
+        }
+    }
+
+    /// Whether the caller may know of something that belongs to `tenant`. If not, answer as if it did not exist.
+    pub(crate) fn sees(&self, tenant: Option<&str>) -> bool {
+        self.tenant.as_deref().is_none_or(|own| Some(own) == tenant)
     }
 }
 
@@ -89,7 +105,7 @@ pub(crate) async fn identify(
     let (mut parts, body) = request.into_parts();
     let settings = operator.settings();
     let caller = if settings.tokens.is_empty() {
-        Caller { name: "local".into(), role: Role::Admin, csrf: None }
+        Caller { name: "local".into(), role: Role::Admin, csrf: None, tenant: None }
     } else if let Some(token) = bearer(&parts.headers).and_then(|given| holder(&settings.tokens, given)) {
         Caller::of(token)
     } else {

@@ -24,6 +24,9 @@ pub(crate) enum ApiError {
     LogoutNotStored(#[source] sqlx::Error),
     #[error("the token's role is too low: {0}")]
     RoleTooLow(&'static str),
+    /// The caller is confined to a tenant. The text is a sentence that says what such a token can't do.
+    #[error("the token is confined to a tenant")]
+    Confined(&'static str),
     #[error("refused as cross-site: {0}")]
     OtherSite(&'static str),
     #[error("the session's CSRF token is missing or wrong")]
@@ -193,6 +196,13 @@ impl ApiError {
                 status: StatusCode::FORBIDDEN,
                 detail: format!("This needs the role '{needed}'."),
                 action: "Use a token with at least that role, or raise this token's role in the configuration.",
+            },
+            Self::Confined(what) => Problem {
+                kind: ProblemType::RoleTooLow,
+                title: "This token may not do that",
+                status: StatusCode::FORBIDDEN,
+                detail: format!("The token is confined to one tenant. {what}"),
+                action: "Use a token without a tenant.",
             },
             Self::OtherSite(what) => Problem {
                 kind: ProblemType::OtherSite,

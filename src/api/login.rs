@@ -47,11 +47,14 @@ pub(crate) struct Session {
     /// The CSRF token to send as `hookgate-csrf` with each state-changing request. Null if the caller uses no session
     /// cookie, and so needs no CSRF token.
     csrf: Option<String>,
+    /// The tenant that the caller is confined to, if any.
+    tenant: Option<String>,
 }
 
 impl From<Caller> for Session {
     fn from(caller: Caller) -> Self {
-        Self { name: caller.name.to_string(), role: caller.role.as_str(), csrf: caller.csrf }
+        let tenant = caller.tenant.as_deref().map(str::to_owned);
+        Self { name: caller.name.to_string(), role: caller.role.as_str(), csrf: caller.csrf, tenant }
     }
 }
 

@@ -10,6 +10,7 @@ use http::request::Parts;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
+use super::auth::Caller;
 use super::error::ApiError;
 
 /// The default number of rows in a page. Clients may request up to `LONGEST_PAGE`.
@@ -41,6 +42,8 @@ pub(crate) const CURSOR: Parameter = Parameter::text("cursor", "The `next` of th
 pub(crate) const AFTER: Parameter = Parameter::bound("after", "From this time or delivery id on");
 pub(crate) const BEFORE: Parameter = Parameter::bound("before", "Only before this time or delivery id");
 pub(crate) const SOURCE: Parameter = Parameter::text("source", "A source's name");
+/// On a route that is open to tenants, this always has the tenant of a confined caller.
+pub(crate) const TENANT: Parameter = Parameter::text("tenant", "Only what belongs to this tenant");
 pub(crate) const HANDLER: Parameter = Parameter::text("handler", "A handler's name");
 
 impl Parameter {
@@ -113,6 +116,16 @@ impl Parameters {
             }
         }
         Ok(Self { given, known })
+    }
+
+    /// Sets [`TENANT`] to the tenant of a confined caller, if the route takes it.
+    pub(super) fn confine(&mut self, caller: &Caller) -> Result<(), ApiError> {
+        if caller.tenant.is_some() && self.known.iter().any(|known| known.name == TENANT.name) {
+            let own = caller.selects(self.get(TENANT.name))?.unwrap_or_default().to_owned();
+            self.given.retain(|(name, _)| name != TENANT.name);
+            self.given.push((TENANT.name.to_owned(), own));
+        }
+        Ok(())
     }
 
     /// The value of a parameter. An empty value counts as not given.

@@ -39,6 +39,8 @@ pub(crate) struct Route {
     pub(crate) says: &'static str,
     /// The lowest role that may call the route, or `None` if no token is needed.
     pub(crate) role: Option<Role>,
+    /// Whether a caller who is confined to a tenant may call the route.
+    pub(crate) is_for_tenants: bool,
     pub(crate) parameters: &'static [Parameter],
     /// Builds the route's OpenAPI description from its handler's types.
     pub(crate) describe: Describe,
@@ -48,7 +50,8 @@ type Describe = fn(&mut Description<'_>);
 
 impl Route {
     fn in_api(method: &'static str, path: &str, says: &'static str, role: Role, describe: Describe) -> Self {
-        Self { method, path: format!("{API}{path}"), says, role: Some(role), parameters: &[], describe }
+        let path = format!("{API}{path}");
+        Self { method, path, says, role: Some(role), is_for_tenants: false, parameters: &[], describe }
     }
 }
 
@@ -60,7 +63,7 @@ pub(crate) struct Routes {
 }
 
 impl Routes {
-    /// Adds a read-only API route. Any valid token may call it.
+    /// Adds a read-only API route. Any valid token may call it, unless it is confined to a tenant.
     pub(crate) fn get<T: 'static, H: Handler<T, Arc<Operator>> + Typed<T>>(
         self,
         path: &str,
@@ -72,6 +75,19 @@ impl Routes {
         self.guarded(path, route, routing::get(handler))
     }
 
+    /// Like [`Routes::get`], and open to callers who are confined to a tenant. The handler must show nothing of other
+    /// tenants, and answer their ids like unknown ones. See [`Caller::sees`], and [`super::parameters::TENANT`].
+    pub(crate) fn get_for_tenants<T: 'static, H: Handler<T, Arc<Operator>> + Typed<T>>(
+        self,
+        path: &str,
+        says: &'static str,
+        parameters: &'static [Parameter],
+        handler: H,
+    ) -> Self {
+        let route = Route::in_api("GET", path, says, Role::Read, H::describe);
+        self.guarded(path, Route { parameters, is_for_tenants: true, ..route }, routing::get(handler))
+    }
+
     /// Adds an API route that modifies data. Callers need at least `role`.
     pub(crate) fn post<T: 'static, H: Handler<T, Arc<Operator>> + Typed<T>>(
         self,
@@ -80,8 +96,22 @@ impl Routes {
         says: &'static str,
         handler: H,
     ) -> Self {
-        let route = Route::in_api("POST", path, says, role, H::describe);
-        let mut handler = routing::post(handler);
+        self.changing(path, Route::in_api("POST", path, says, role, H::describe), routing::post(handler))
+    }
+
+    /// Like [`Routes::post`], with the duties of [`Routes::get_for_tenants`].
+    pub(crate) fn post_for_tenants<T: 'static, H: Handler<T, Arc<Operator>> + Typed<T>>(
+        self,
+        role: Role,
+        path: &str,
+        says: &'static str,
+        handler: H,
+    ) -> Self {
+        let route = Route { is_for_tenants: true, ..Route::in_api("POST", path, says, role, H::describe) };
+        self.changing(path, route, routing::post(handler))
+    }
+
+    fn changing(self, path: &str, route: Route, mut handler: MethodRouter<Arc<Operator>>) -> Self {
         if idempotent_requests::covers(&route) {
             handler = handler.route_layer(from_fn(idempotent_requests::once));
         }
@@ -106,15 +136,25 @@ impl Routes {
         says: &'static str,
         handler: H,
     ) -> Self {
-        let route = Route { method, path: path.to_owned(), says, role, parameters: &[], describe: H::describe };
+        let route = Route { path: path.to_owned(), role, ..Route::in_api(method, path, says, Role::Read, H::describe) };
         let handler = if method == "GET" { routing::get(handler) } else { routing::post(handler) };
         self.add(path, route, handler)
     }
 
     fn add(mut self, path: &str, route: Route, handler: MethodRouter<Arc<Operator>>) -> Self {
+        let is_closed = route.role.is_some() && !route.is_for_tenants;
+        let handler = if is_closed { handler.route_layer(from_fn(refuse_tenants)) } else { handler };
         self.all.push(route);
         Self { router: self.router.route(path, handler), ..self }
     }
+}
+
+/// Refuses a caller who is confined to a tenant, before anything else is looked at.
+async fn refuse_tenants(caller: Caller, request: Request, next: Next) -> Result<Response, ApiError> {
+    if caller.tenant.is_some() {
+        return Err(ApiError::Confined("This route concerns the whole gateway."));
+    }
+    Ok(next.run(request).await)
 }
 
 /// Refuses the request if the caller's role is too low or a query parameter is unknown. The role is checked first.
@@ -128,7 +168,8 @@ async fn admit(
     if let Some(role) = role.filter(|role| caller.role < *role) {
         return Err(ApiError::RoleTooLow(role.as_str()));
     }
-    let parameters = Parameters::of(request.uri(), known)?;
+    let mut parameters = Parameters::of(request.uri(), known)?;
+    parameters.confine(caller)?;
     request.extensions_mut().insert(parameters);
     Ok(next.run(request).await)
 }
