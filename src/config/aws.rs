@@ -150,7 +150,7 @@ fn certificates((pem, place): Found) -> Result<Vec<CertificateDer<'static>>, Str
 /// The id of an access key, or of an OAuth2 client. It is no secret, so it may be written in the file. It is hidden
 /// like one all the same, because the two halves of a key are easily swapped.
 #[derive(Debug, Clone)]
-pub(crate) struct KeyId(Secret);
+pub(crate) struct KeyId(pub(super) Secret);
 
 impl KeyId {
     pub(crate) fn expose(&self) -> &str {

@@ -1,5 +1,7 @@
 //! `[source.NAME.repair]`: how hookgate reaches a provider's API, to get back the events that never arrived.
 
+mod of_endpoint;
+
 use std::fmt;
 use std::net::IpAddr;
 use std::ops::Deref;
@@ -158,6 +160,12 @@ values!(RepairMethod => "word");
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ProviderId(String);
 
+impl ProviderId {
+    fn is_valid(text: &str) -> bool {
+        !text.is_empty() && !text.contains(|c: char| c.is_whitespace() || c.is_control())
+    }
+}
+
 impl Deref for ProviderId {
     type Target = str;
 
@@ -180,10 +188,10 @@ impl Value for ProviderId {
             return Ok(Self(entry.deserialize::<u64>()?.to_string()));
         }
         let text: String = entry.deserialize()?;
-        reader.accept(if text.is_empty() || text.contains(|c: char| c.is_whitespace() || c.is_control()) {
-            Err(format!("`{}` is empty or has a space in it: write it as the provider shows it", entry.key))
-        } else {
+        reader.accept(if Self::is_valid(&text) {
             Ok(Self(text))
+        } else {
+            Err(format!("`{}` is empty or has a space in it: write it as the provider shows it", entry.key))
         })
     }
 }

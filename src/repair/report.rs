@@ -11,6 +11,9 @@ use crate::store::processes::RUNNING;
 use crate::store::search::Stamp;
 use crate::store::statement::sql;
 
+/// The most sources that are read for each cause of a finding.
+const REMARKABLE: usize = 5_000;
+
 /// How far a source is known to have all of its provider's events.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, FromRow, JsonSchema)]
 pub(crate) struct Completeness {
@@ -78,6 +81,7 @@ impl Gap {
 /// Which of the sources with repair to read.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Which<'a> {
+    /// Those of the file, and no endpoints.
     All,
     Named(&'a str),
     /// At most this many, from the one after this name on.
@@ -89,14 +93,19 @@ pub(crate) enum Which<'a> {
 /// Lists the sources that have repair, by name. A source that the receiving processes no longer have is left out.
 pub(crate) async fn read(conn: &mut PgConnection, which: Which<'_>) -> sqlx::Result<Vec<Completeness>> {
     let due = "greatest(r.due_at, r.start_at, r.quiet_until, r.leased_until)";
+    // Each arm has an index, so that the cost does not grow with the number of endpoints.
     let remarkable = format!(
-        "(r.failure is not null or r.problems <> '[]' or r.recovered_at > now() - interval '1 hour'
-          or {due} < now() - interval '1 minute'
-          or r.source in (select source from hookgate.missing_events where gap is null
-                          union select source from hookgate.repair_gaps where dismissed_at is null))"
+        "r.source = any(array(
+             (select source from hookgate.repair_sources where failure is not null or problems <> '[]' limit {REMARKABLE})
+             union (select source from hookgate.repair_sources where recovered_at > now() - interval '1 hour' limit {REMARKABLE})
+             union (select source from hookgate.repair_sources r
+                     where r.due_at < now() - interval '1 minute' and {due} < now() - interval '1 minute' and r.is_on
+                     limit {REMARKABLE})
+             union select source from hookgate.missing_events where gap is null
+             union select source from hookgate.repair_gaps where dismissed_at is null))"
     );
     let (condition, name, limit) = match which {
-        Which::All => ("s.name > $1".to_owned(), "", None),
+        Which::All => ("s.name > $1 and s.template is null".to_owned(), "", None),
         Which::Named(name) => ("s.name = $1".to_owned(), name, None),
         Which::After(name, limit) => ("s.name > $1".to_owned(), name, Some(limit)),
         Which::Remarkable => (format!("s.name > $1 and {remarkable}"), "", None),
@@ -116,8 +125,11 @@ pub(crate) async fn read(conn: &mut PgConnection, which: Which<'_>) -> sqlx::Res
           cross join lateral (
                 select count(*) as missing, min(found_at) as missing_since, min(problem) as missing_because
                   from hookgate.missing_events where source = r.source and gap is null) lacks
-          where r.is_on and {condition}
-            and (s.name in (select unnest(sources) from receiving) or not exists (select from receiving))
+          where r.is_on and not s.is_template and {condition}
+            and (s.template is null
+                 or exists (select from hookgate.repair_sources t where t.source = s.template and t.is_on))
+            and (split_part(s.name, '.', 1) in (select unnest(sources) from receiving)
+                 or not exists (select from receiving))
           order by s.name limit $2"
     );
     sql!(AssertSqlSafe(query), name, limit).all(conn).await

@@ -16,6 +16,7 @@ use uuid::Uuid;
 use super::api::ProviderApi;
 use super::endpoint::SourceUrl;
 use super::sql::sources;
+pub(crate) use super::sql::sources::enrol_endpoints;
 use super::{open, turn};
 use crate::config::{ProcessRole, RepairSettings, Settings, SourceSettings};
 use crate::database::{polled, query};

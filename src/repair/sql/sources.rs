@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chrono::{DateTime, Utc};
+use chrono::{DateTime, TimeDelta, Utc};
 use sqlx::types::Json;
 use sqlx::{FromRow, PgConnection};
 use uuid::Uuid;
@@ -13,6 +13,9 @@ use crate::repair::window::before;
 use crate::store::configuration;
 use crate::store::partitions::{self, first_id_at, stamped_at};
 use crate::store::statement::sql;
+
+/// The wait of a row that needs no turn.
+const NEVER: TimeDelta = TimeDelta::days(36_500);
 
 /// Turns repair on for these sources, and asks for a comparison of each.
 ///
@@ -41,6 +44,30 @@ pub(in crate::repair) async fn withdraw(conn: &mut PgConnection, names: &[&str])
     sql!(query, names).run(conn).await
 }
 
+/// Turns repair on or off for these endpoints, as their rows say, and asks for a comparison of those that have it. A turn
+/// that is under way ends, because it has the former credentials.
+pub(crate) async fn enrol_endpoints(conn: &mut PgConnection, sources: &[i32]) -> sqlx::Result<()> {
+    let query = "\
+         insert into hookgate.repair_sources as r (source, is_on, due_at)
+         select e.source, w.is_on, case when w.is_on then now() else now() + $2 end
+           from hookgate.endpoints e, lateral (select e.has_repair and e.state = 'enabled' as is_on) w
+          where e.source = any($1) and (w.is_on or exists (select from hookgate.repair_sources k where k.source = e.source))
+          order by e.source
+             on conflict (source) do update
+            set is_on = excluded.is_on, due_at = excluded.due_at, is_started = true, start_at = now(), failures = 0,
+                holder = null, leased_until = null";
+    sql!(query, sources, NEVER).run(conn).await
+}
+
+/// Ends the turn of a template. Its row only says whether its endpoints have repair.
+pub(in crate::repair) async fn set_aside(conn: &mut PgConnection, claim: &Claim) -> sqlx::Result<()> {
+    let query = "\
+         update hookgate.repair_sources
+            set holder = null, leased_until = null, due_at = case when is_poked then now() else now() + $3 end
+          where source = $1 and turn = $2";
+    sql!(query, claim.source, claim.turn, NEVER).run(conn).await
+}
+
 /// The right to work on a source.
 #[derive(Debug, Clone, FromRow)]
 pub(in crate::repair) struct Claim {
@@ -49,8 +76,10 @@ pub(in crate::repair) struct Claim {
     turn: i64,
 }
 
-/// Leases up to `limit` of these sources that are due. A source stays due during its turn, so that another gateway takes
-/// over when the lease ends. Gateways look for a source's late events only once `repaired_since` is set.
+/// Leases up to `limit` of these sources, or of their endpoints, that are due. A source stays due during its turn, so that
+/// another gateway takes over when the lease ends.
+///
+/// Gateways look for a source's late events only once `repaired_since` is set.
 pub(in crate::repair) async fn claim(
     conn: &mut PgConnection,
     names: &[String],
@@ -59,9 +88,12 @@ pub(in crate::repair) async fn claim(
 ) -> sqlx::Result<Vec<Claim>> {
     let query = "\
          with due as materialized (
-             select r.source, s.name from hookgate.repair_sources r join hookgate.sources s on s.id = r.source
+             select r.source, s.name from hookgate.repair_sources r
+              cross join lateral (
+                    select s.name from hookgate.sources s join hookgate.sources f on f.id = coalesce(s.template, s.id)
+                     where s.id = r.source and f.name = any($1) and f.repaired_since is not null
+                       and (s.template is null or r.is_on) offset 0) s
               where r.due_at <= now() and coalesce(greatest(r.leased_until, r.quiet_until) <= now(), true)
-                and s.name = any($1) and s.repaired_since is not null
               order by r.due_at limit $4 for no key update of r skip locked
          )
          update hookgate.repair_sources r
@@ -212,7 +244,8 @@ pub(in crate::repair) async fn set_endpoints(
 pub(in crate::repair) async fn handled(conn: &mut PgConnection, source: i32) -> sqlx::Result<Vec<String>> {
     let query = "\
          select distinct unnest(u.patterns) from hookgate.subscriptions u join hookgate.handlers h on h.id = u.handler
-          where u.source = $1 and u.active and h.retired_at is null order by 1";
+          where u.source = (select coalesce(template, id) from hookgate.sources where id = $1)
+            and u.active and h.retired_at is null order by 1";
     sql!(query, source).values(conn).await
 }
 
