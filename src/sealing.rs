@@ -127,6 +127,16 @@ impl SealingKeys {
         Self { newest, older }
     }
 
+    /// Adds a key that everybody knows, so that endpoints need no setup on a developer's machine. It encrypts only if
+    /// `may_seal` and there is no other. It always decrypts, so that those endpoints outlive the setting of a real key.
+    pub(crate) fn with_development_key(&self, may_seal: bool) -> Self {
+        let known = SealingKey::parse(&BASE64_STANDARD.encode(Sha256::digest("hookgate dev"))).ok();
+        match &self.newest {
+            None if may_seal => Self::new(known, self.older.clone()),
+            newest => Self::new(newest.clone(), self.older.iter().cloned().chain(known).collect()),
+        }
+    }
+
     /// Whether a key is configured for encrypting new secrets.
     pub(crate) fn can_seal(&self) -> bool {
         self.newest.is_some()

@@ -20,6 +20,8 @@ use crate::sealing::SealingKeys;
 pub struct Configured {
     pub(crate) sources: BTreeMap<String, ConfiguredSource>,
     pub(crate) sealing: SealingKeys,
+    /// The keys for the credentials of endpoints.
+    pub(crate) endpoint_keys: SealingKeys,
     pub(crate) archive: Option<Archive>,
     /// The names of the circuit breakers that the configured forwards use.
     pub(crate) breakers: BTreeSet<String>,
@@ -57,6 +59,9 @@ pub(crate) struct ConfiguredSource {
     pub(crate) address: Address,
     /// How long the source's payloads are kept.
     pub(crate) kept: Duration,
+    pub(crate) is_template: bool,
+    /// The URL in front of `/in/`, without a trailing slash, if the source or the server has a `public_url`.
+    pub(crate) public_url: Option<String>,
 }
 
 /// Where providers send their webhooks.
@@ -72,15 +77,23 @@ impl Address {
     fn of(source: &config::Source, server: &config::Server) -> Self {
         let key = if source.url_key.is_some() { "/***" } else { "" };
         let path = format!("/in/{}{key}", source.name);
-        let base = source.public_url.as_ref().or(server.public_url.as_ref());
-        Self { url: base.map(|base| format!("{}{path}", base.trim_end_matches('/'))), path }
+        Self { url: public_url(source, server).map(|base| format!("{base}{path}")), path }
     }
+}
+
+fn public_url(source: &config::Source, server: &config::Server) -> Option<String> {
+    source.public_url.as_ref().or(server.public_url.as_ref()).map(|base| base.trim_end_matches('/').to_owned())
 }
 
 impl Configured {
     /// The provider that this process has for a source, with the source's own settings applied.
     pub(crate) fn provider_of(&self, source: &str) -> Option<Provider> {
-        self.sources.get(source).map(|source| source.provider)
+        self.sources.get(config::declared_name(source)).map(|source| source.provider)
+    }
+
+    /// The template of this name, if this process's file has it.
+    pub(crate) fn template(&self, name: &str) -> Option<&ConfiguredSource> {
+        self.sources.get(name).filter(|source| source.is_template)
     }
 
     pub(crate) fn of(config: &Settings) -> Self {
@@ -89,14 +102,25 @@ impl Configured {
             let secrets = names.zip(source.keys.iter().map(usage_id_of)).collect();
             let address = Address::of(source, &config.server);
             let kept = config.retention.of(source.retention);
-            (name.to_string(), ConfiguredSource { secrets, provider: source.provider, address, kept })
+            let (is_template, public_url) = (source.template, public_url(source, &config.server));
+            (
+                name.to_string(),
+                ConfiguredSource { secrets, provider: source.provider, address, kept, is_template, public_url },
+            )
         });
         let destinations = config.forwards.iter().map(|forward| (forward.name.to_string(), Leads::of(forward)));
         let breakers = config.forwards.iter().filter_map(forward::breaker).collect();
         let sealing = config.secrets.keys.clone();
         // A gateway does not start with an archive that can't be opened.
         let archive = Archive::of(config).ok().flatten();
-        Self { sources: sources.collect(), sealing, archive, breakers, destinations: destinations.collect() }
+        Self {
+            sources: sources.collect(),
+            sealing,
+            endpoint_keys: config.secrets.endpoint_keys.clone(),
+            archive,
+            breakers,
+            destinations: destinations.collect(),
+        }
     }
 
     /// Returns the provider's rules. If `source` is configured in this process, the rules include that source's

@@ -11,6 +11,7 @@ mod handlers;
 mod providers;
 mod repair;
 mod tables;
+mod templates;
 mod times;
 mod unmatched_patterns;
 mod wiring;
@@ -90,6 +91,7 @@ impl Settings {
         handlers::check(self, &mut found);
         providers::check(self, &mut found);
         repair::check(self, &mut found);
+        templates::check(self, &mut found);
         api_sources::check(self, &mut found);
         coverage::check(self, &mut found);
         if self.secrets.seal_payloads && self.secrets.sealing_key.is_none() {

@@ -20,6 +20,11 @@ impl Settings {
         let mut found = Vec::new();
         for (name, before) in self.sources.iter().filter(|(_, source)| source.enabled && runs(ProcessRole::Ingest)) {
             let change = match next.sources.get(name) {
+                None if before.template => Some((
+                    true,
+                    "is removed or renamed, so the senders of all its endpoints get 404 (endpoints do not move to a new \
+                     name, and work again when the template is back)",
+                )),
                 None => Some((
                     true,
                     "is removed or renamed, so its senders get 404 (events under a new name can overtake its queued \
@@ -75,6 +80,12 @@ fn of_source(
     let largest = |config: &Settings, source: &SourceSettings| source.max_body.unwrap_or(config.server.max_body);
     let changes = [
         (!after.enabled, false, "is disabled, so its senders get 404"),
+        (after.template && !before.template, true, "becomes a template, so its senders get 404"),
+        (
+            before.template && !after.template,
+            true,
+            "is no longer a template, so the senders of all its endpoints get 404",
+        ),
         (has_other_key, true, "gets another `url_key`, so senders that use the old URL get 404"),
         (before.provider.name != after.provider.name, true, "gets another `provider`, so its senders may be refused"),
         (loses_secrets && !after.quarantine, true, "keeps none of its secrets, so senders that use them get 401"),

@@ -82,6 +82,7 @@ pub(crate) use phrase::from_other_toml;
 pub(crate) use policy::{Conflict, GIVE_UP_AFTER, UNBOUNDED, bounds, listed};
 pub use policy::{HandlerPolicy, OnFailure, Order};
 pub(crate) use print::significant;
+pub(crate) use provider::endpoint_key;
 pub use pull::Pull;
 pub(crate) use pull::PullSettings;
 pub use rate::Rate;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use hookgate_providers::{ALL, CustomHmac, Overrides, Provider, Secret as Key, SignedForm, custom, find};
 
 use super::phrase::{self, nearest};
-use super::secret::Secret;
+use super::secret::{Secret, fault};
 use super::show_duration;
 
 /// The value of `provider` for sources that define a custom signature scheme.
@@ -85,11 +85,25 @@ fn tolerating(source: &str, mut provider: Provider, tolerance: Duration) -> Resu
 
 /// Parses a secret into a verification key. Fails if the secret is not in the provider's format.
 pub(super) fn key(setting: &str, provider: &Provider, secret: &Secret) -> Result<Key, String> {
-    let refused = |error: hookgate_providers::SecretError| format!("`{setting}` ({}): {error}", secret.reference());
-    if let Some(mistaken) = mistaken::mistaken(provider.name, secret.expose()) {
-        return Err(format!("`{setting}` ({}): {mistaken}", secret.reference()));
+    parsed(provider, secret.expose()).map_err(|why| format!("`{setting}` ({}): {why}", secret.reference()))
+}
+
+/// Parses a secret that is given to an endpoint, by the rules for those in the file. The error never quotes the secret.
+pub(crate) fn endpoint_key(provider: &Provider, secret: &str) -> Result<Key, String> {
+    if secret.trim().is_empty() {
+        return Err("the secret is blank: leave it out until you have it".to_owned());
     }
-    let key = Key::new(secret.expose()).map_err(refused)?;
-    provider.check_secret(&key).map_err(refused)?;
+    match fault(secret, None) {
+        Some(fault) => Err(format!("the secret {fault}")),
+        None => parsed(provider, secret),
+    }
+}
+
+fn parsed(provider: &Provider, secret: &str) -> Result<Key, String> {
+    if let Some(mistaken) = mistaken::mistaken(provider.name, secret) {
+        return Err(mistaken);
+    }
+    let key = Key::new(secret).map_err(|error| error.to_string())?;
+    provider.check_secret(&key).map_err(|error| error.to_string())?;
     Ok(key)
 }

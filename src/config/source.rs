@@ -23,6 +23,11 @@ settings! {
         /// credentials, and refuses the options of the others.
         #[option()]
         repair: Option<RepairSettings>,
+        /// Whether the source is a template for endpoints, which are created at run time. Each endpoint has its own URL,
+        /// secrets and tenant, so a template has no `secrets`, `url_key` or `tenant`. Its other options apply to each
+        /// endpoint separately. It needs `secrets.sealing_key`, except in `hookgate dev`.
+        #[option(default = false)]
+        template: bool,
     }
 }
 
@@ -173,6 +178,16 @@ fn usable_in_url(setting: &str, key: Secret) -> Result<Secret, String> {
     ))
 }
 
+fn refuse_options_of_endpoints(template: &Table<'_>, reader: &mut Reader<'_>) {
+    for option in ["secrets", "url_key", "tenant"].into_iter().filter(|option| template.entry(option).is_some()) {
+        reader.errors.push(format!(
+            "`{}` is set, and so is `{}`: remove it, because each endpoint of a template gets its own when it is created",
+            template.key(option),
+            template.key("template")
+        ));
+    }
+}
+
 fn by_name<S: Serializer>(provider: &Provider, out: S) -> Result<S::Ok, S::Error> {
     out.serialize_str(provider.name)
 }
@@ -190,13 +205,17 @@ impl Source {
     pub(super) fn read(name: Name, table: &Table<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
         let provider: String = table.get("provider", reader)?;
         let setting = table.key("secrets");
-        let count = table.get::<Vec<WrittenSecret>>("secrets", reader)?.len();
+        let is_template: bool = table.get("template", reader)?;
+        if is_template {
+            refuse_options_of_endpoints(table, reader);
+        }
+        let count = if is_template { 0 } else { table.get::<Vec<WrittenSecret>>("secrets", reader)?.len() };
         if count > MAX_SECRETS {
             reader.errors.push(format!(
                 "`{setting}` has {count} secrets and at most {MAX_SECRETS} are tried: remove the oldest"
             ));
         }
-        let secrets: Vec<Secret> = table.get("secrets", reader)?;
+        let secrets: Vec<Secret> = if is_template { Vec::new() } else { table.get("secrets", reader)? };
         let url_key: Option<Secret> = table.get("url_key", reader)?;
         let url_key = url_key.and_then(|key| reader.errors.take(usable_in_url(&table.key("url_key"), key)));
         let reply = table.get("reply", reader)?;
@@ -215,7 +234,7 @@ impl Source {
         };
         let provider = reader.accept(provider::resolve(&choice))?;
         let provider::Choice { hmac, signed, tolerance, overrides, .. } = choice;
-        if count == 0 && !provider.offers_secrets() {
+        if count == 0 && !is_template && !provider.offers_secrets() {
             reader.errors.push(format!(
                 "`{setting}` is empty: without a secret anyone could post to /in/{name}; add {{ env = \"VARIABLE\" }}"
             ));

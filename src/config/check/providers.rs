@@ -35,7 +35,7 @@ fn pasted(source: &SourceSettings, found: &mut Findings) {
 }
 
 fn pairing(source: &SourceSettings, config: &Settings, found: &mut Findings) {
-    if !source.secrets.is_empty() || !source.provider.offers_secrets() {
+    if source.template || !source.secrets.is_empty() || !source.provider.offers_secrets() {
         return;
     }
     let name = &source.name;
@@ -130,7 +130,7 @@ fn promises(source: &SourceSettings, config: &Settings, found: &mut Findings) {
 /// may not know that URL.
 fn coverage(source: &SourceSettings, config: &Settings, found: &mut Findings) {
     let (name, provider) = (&source.name, &source.provider);
-    if !provider.covers.body && source.url_key.is_none() && !provider.takes_commands() {
+    if !provider.covers.body && source.url_key.is_none() && !source.template && !provider.takes_commands() {
         found.warning(format!(
             "`source.{name}`: {} does not sign the whole body, so anyone who captures a request can forge \
              others: set `source.{name}.url_key`, and keep the whole URL secret",

@@ -3,9 +3,9 @@
 
 use serde::Serialize;
 
-use crate::config::Secret;
 use crate::config::declare::{Read, declare, settings};
 use crate::config::reader::{Reader, Stop, Table};
+use crate::config::{Mode, Secret};
 use crate::sealing::{SealingKey, SealingKeys};
 
 settings! {
@@ -36,6 +36,9 @@ declare! {
         /// The parsed forms of `sealing_key` and `sealing_key_old`.
         #[serde(skip)]
         pub(crate) keys: SealingKeys,
+        /// The keys for the credentials of endpoints. In `hookgate dev` they can seal even without `sealing_key`.
+        #[serde(skip)]
+        pub(crate) endpoint_keys: SealingKeys,
     }
 }
 
@@ -50,6 +53,13 @@ impl Read for Secrets {
         let newest = sealing_key.as_ref().and_then(|secret| parse("sealing_key", secret));
         let older = sealing_key_old.iter().filter_map(|secret| parse("sealing_key_old", secret)).collect();
         let keys = SealingKeys::new(newest, older);
-        Ok(Self { sealing_key, sealing_key_old, seal_payloads: table.get("seal_payloads", reader)?, keys })
+        let endpoint_keys = keys.with_development_key(reader.keyring.mode == Mode::Dev);
+        Ok(Self {
+            sealing_key,
+            sealing_key_old,
+            seal_payloads: table.get("seal_payloads", reader)?,
+            keys,
+            endpoint_keys,
+        })
     }
 }
