@@ -50,6 +50,7 @@ pub mod config;
 mod database;
 mod deliver;
 mod destination;
+mod endpoint;
 mod error;
 mod explain;
 mod gateway;

@@ -27,6 +27,7 @@ pub(crate) mod decisions;
 pub(crate) mod deliveries;
 pub(crate) mod derived_keys;
 pub(crate) mod durable_steps;
+pub(crate) mod endpoints;
 pub(crate) mod erase;
 pub(crate) mod erasures;
 pub(crate) mod expired;

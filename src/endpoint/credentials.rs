@@ -1,0 +1,129 @@
+//! An endpoint's credentials: the keys of its URL, its secrets, and its access to the provider's API. They are sealed
+//! together as JSON, and open only under the endpoint's own name.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use chrono::{DateTime, Utc};
+use schemars::JsonSchema;
+use secrecy::zeroize::{Zeroize, Zeroizing};
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::Value;
+
+use crate::sealing::{Sealed, SealingKeys, Unopened};
+
+/// Text that `Debug` does not show, and that is wiped when it is dropped.
+#[derive(Clone, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(transparent)]
+#[schemars(inline)]
+pub(crate) struct Hidden(String);
+
+impl Hidden {
+    pub(crate) fn expose(&self) -> &str {
+        &self.0
+    }
+}
+
+impl From<String> for Hidden {
+    fn from(text: String) -> Self {
+        Self(text)
+    }
+}
+
+/// Serde's own error would quote a secret that was written as a number.
+impl<'de> Deserialize<'de> for Hidden {
+    fn deserialize<D: Deserializer<'de>>(input: D) -> Result<Self, D::Error> {
+        match Value::deserialize(input)? {
+            Value::String(text) => Ok(Self(text)),
+            _ => Err(serde::de::Error::custom("it must be a string")),
+        }
+    }
+}
+
+impl fmt::Debug for Hidden {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Hidden")
+    }
+}
+
+impl Drop for Hidden {
+    fn drop(&mut self) {
+        self.0.zeroize();
+    }
+}
+
+/// An endpoint's own values for options of `[source.NAME.repair]`, by the option's name.
+pub(crate) type RepairOptions = BTreeMap<String, Hidden>;
+
+/// The last segment of an endpoint's URL.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct UrlKey {
+    pub(crate) key: Hidden,
+    /// When a key that was replaced stops working.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) expires_at: Option<DateTime<Utc>>,
+}
+
+impl UrlKey {
+    fn random() -> Self {
+        Self { key: hex::encode(rand::random::<[u8; 16]>()).into(), expires_at: None }
+    }
+}
+
+/// A secret that verifies requests.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct EndpointSecret {
+    /// Stored with each delivery that the secret verifies. It is below 100, where paired secrets begin.
+    pub(crate) number: i16,
+    pub(crate) value: Hidden,
+    pub(crate) added_at: DateTime<Utc>,
+    /// When a secret that was replaced stops working.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) expires_at: Option<DateTime<Utc>>,
+}
+
+/// Everything about an endpoint that is sealed. Expired keys and secrets stay until the next change, so whoever uses
+/// one compares its `expires_at` with the time.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Credentials {
+    /// The key of the URL that the endpoint shows.
+    pub(crate) url_key: Hidden,
+    /// The keys that it had before, newest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) former_url_keys: Vec<UrlKey>,
+    /// Newest first. There may be none, because some providers want the URL before they show the secret.
+    pub(crate) secrets: Vec<EndpointSecret>,
+    /// The number for the next secret.
+    next_number: i16,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) repair: Option<RepairOptions>,
+}
+
+impl Credentials {
+    /// A random URL key, and nothing else.
+    pub(crate) fn new() -> Self {
+        let url_key = UrlKey::random().key;
+        Self { url_key, former_url_keys: Vec::new(), secrets: Vec::new(), next_number: 0, repair: None }
+    }
+
+    /// Returns `None` if no sealing key is configured.
+    pub(crate) fn seal(&self, keys: &SealingKeys, name: &str) -> Option<Sealed> {
+        keys.seal_bytes(&Zeroizing::new(serde_json::to_vec(self).ok()?), &row_name(name))
+    }
+
+    /// Opens the columns `key_id` and `sealed` of the endpoint `name`.
+    pub(crate) fn open(keys: &SealingKeys, name: &str, key_id: &[u8], sealed: &[u8]) -> Result<Self, Unopened> {
+        let json = Zeroizing::new(keys.open_bytes(key_id, sealed, &row_name(name))?);
+        serde_json::from_slice(&json).map_err(|_| Unopened::Altered)
+    }
+
+    /// Seals the same bytes with the newest key, so that what a newer release has added stays.
+    pub(crate) fn reseal(keys: &SealingKeys, name: &str, key_id: &[u8], sealed: &[u8]) -> Result<Sealed, Unopened> {
+        keys.reseal(key_id, sealed, &row_name(name))
+    }
+}
+
+/// The associated data. No name in the file has a dot, so it differs from that of every paired secret.
+fn row_name(name: &str) -> String {
+    format!("endpoint/{name}")
+}

@@ -1,0 +1,101 @@
+//! Checks the names, tenants and metadata of endpoints.
+
+use std::fmt;
+use std::str::FromStr;
+
+use serde_json::{Map, Value};
+
+use crate::config::{Name, declared_name};
+
+/// The most bytes that metadata may have, as compact JSON.
+const LARGEST_METADATA: usize = 4096;
+
+/// A checked `TEMPLATE.ID`. It needs no escaping in a URL path, a log field or a header.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct EndpointName(String);
+
+impl EndpointName {
+    pub(crate) fn as_str(&self) -> &str {
+        &self.0
+    }
+
+    pub(crate) fn template(&self) -> &str {
+        declared_name(&self.0)
+    }
+
+    pub(crate) fn id(&self) -> &str {
+        &self.0[self.template().len() + 1..]
+    }
+}
+
+impl FromStr for EndpointName {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match text.split_once('.') {
+            Some((template, id)) if template.parse::<Name>().is_ok() && is_word(id, 100, b"._-") => {
+                Ok(Self(text.to_owned()))
+            }
+            _ => Err("an endpoint's name is TEMPLATE.ID, such as shopify.acme; the ID has 1 to 100 of A-Z, a-z, 0-9, \
+                      `.`, `_` and `-`"),
+        }
+    }
+}
+
+impl fmt::Display for EndpointName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+fn is_word(text: &str, longest: usize, marks: &[u8]) -> bool {
+    (1..=longest).contains(&text.len()) && text.bytes().all(|b| b.is_ascii_alphanumeric() || marks.contains(&b))
+}
+
+/// Accepts every id of an endpoint, and every tenant that the file can have.
+pub(crate) fn check_tenant(tenant: &str) -> Result<(), &'static str> {
+    if is_word(tenant, 128, b"._:@-") {
+        return Ok(());
+    }
+    Err("a tenant has 1 to 128 of A-Z, a-z, 0-9, `.`, `_`, `:`, `@` and `-`")
+}
+
+pub(crate) fn check_metadata(metadata: &Map<String, Value>) -> Result<(), String> {
+    let size = serde_json::to_vec(metadata).map_or(usize::MAX, |json| json.len());
+    if size > LARGEST_METADATA {
+        return Err(format!("it has {size} bytes as JSON: keep it within {LARGEST_METADATA}"));
+    }
+    // https://www.postgresql.org/docs/current/datatype-json.html
+    if has_nul(metadata) {
+        return Err("it has the character U+0000, which Postgres can't store: remove it".to_owned());
+    }
+    Ok(())
+}
+
+fn has_nul(object: &Map<String, Value>) -> bool {
+    fn within(value: &Value) -> bool {
+        match value {
+            Value::String(text) => text.contains('\0'),
+            Value::Array(items) => items.iter().any(within),
+            Value::Object(object) => has_nul(object),
+            Value::Null | Value::Bool(_) | Value::Number(_) => false,
+        }
+    }
+    object.iter().any(|(key, value)| key.contains('\0') || within(value))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_divides_at_its_first_dot() {
+        let name: EndpointName = "shopify.Acme.myshopify.com".parse().unwrap();
+        assert_eq!((name.template(), name.id()), ("shopify", "Acme.myshopify.com"));
+        for bad in
+            ["shopify", "shopify.", ".a", "Shopify.a", "a.b/c", "a.b c", "a.ä", &format!("a.{}", "x".repeat(101))]
+        {
+            assert!(bad.parse::<EndpointName>().is_err(), "{bad}");
+        }
+    }
+}

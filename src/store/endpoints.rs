@@ -1,0 +1,158 @@
+//! Queries for endpoints. Each is a row of `sources` and one of `endpoints`, with a row of `subscriptions` for each
+//! subscription of its template.
+//!
+//! Every change locks the row of `endpoint_changes` first, and gives each endpoint that it writes a new version. So a
+//! reader that has seen a version has seen all lower ones.
+
+use chrono::{DateTime, Utc};
+use serde_json::Value;
+use sqlx::{FromRow, PgConnection};
+
+use super::statement::sql;
+use crate::endpoint::{Credentials, EndpointState};
+use crate::sealing::{Sealed, SealingKeys, Unopened};
+
+/// An endpoint as a gateway needs it to receive requests.
+#[derive(Debug, Clone, PartialEq, Eq, FromRow)]
+pub(crate) struct EndpointRow {
+    /// The id of its row in `sources`.
+    pub(crate) source: i32,
+    /// `TEMPLATE.ID`.
+    pub(crate) name: String,
+    pub(crate) tenant: String,
+    pub(crate) version: i64,
+    pub(crate) state: EndpointState,
+    pub(crate) key_id: Option<Vec<u8>>,
+    pub(crate) sealed: Option<Vec<u8>>,
+    pub(crate) repaired_since: Option<DateTime<Utc>>,
+    /// The ids of its subscriptions.
+    pub(crate) subscriptions: Vec<i32>,
+    /// For each of `subscriptions`, the template's subscription whose settings it has.
+    pub(crate) parents: Vec<i32>,
+}
+
+impl EndpointRow {
+    /// Returns `None` for a deleted endpoint.
+    pub(crate) fn credentials(&self, keys: &SealingKeys) -> Option<Result<Credentials, Unopened>> {
+        Some(Credentials::open(keys, &self.name, self.key_id.as_ref()?, self.sealed.as_ref()?))
+    }
+}
+
+macro_rules! select_rows {
+    ($endpoints:literal, $rest:literal) => {
+        concat!(
+            "select e.source, s.name, s.tenant, e.version, e.state, e.key_id, e.sealed, s.repaired_since,
+                    coalesce(u.ids, '{}') as subscriptions, coalesce(u.parents, '{}') as parents
+               from ",
+            $endpoints,
+            " e join hookgate.sources s on s.id = e.source
+              cross join lateral (select array_agg(id) as ids, array_agg(parent) as parents
+                                    from hookgate.subscriptions where source = e.source and parent is not null) u ",
+            $rest
+        )
+    };
+}
+
+/// The version of the last change. It falls only if a backup was restored or a failover lost commits.
+pub(crate) async fn version(conn: &mut PgConnection) -> sqlx::Result<i64> {
+    sql!("select version from hookgate.endpoint_changes").value(conn).await
+}
+
+/// Up to `limit` endpoints that changed after the version `after`, deleted ones too, in the order of their versions.
+pub(crate) async fn changes(conn: &mut PgConnection, after: i64, limit: i64) -> sqlx::Result<Vec<EndpointRow>> {
+    let query = select_rows!(
+        "(select * from hookgate.endpoints where version > $1 order by version limit $2)",
+        "order by e.version"
+    );
+    sql!(query, after, limit).all(conn).await
+}
+
+/// The endpoint with this name, also if it is deleted.
+pub(crate) async fn by_name(conn: &mut PgConnection, name: &str) -> sqlx::Result<Option<EndpointRow>> {
+    sql!(select_rows!("hookgate.endpoints", "where s.name = $1"), name).optional(conn).await
+}
+
+/// Makes other changes of endpoints wait until this transaction ends. Returns the database's time.
+pub(crate) async fn lock(conn: &mut PgConnection) -> sqlx::Result<DateTime<Utc>> {
+    let query = "select clock_timestamp() from (select from hookgate.endpoint_changes for no key update) locked";
+    sql!(query).value(conn).await
+}
+
+/// The state in which [`write`] leaves an endpoint.
+#[derive(Debug)]
+pub(crate) struct Written {
+    pub(crate) name: String,
+    /// The id of the template's row in `sources`.
+    pub(crate) template: i32,
+    /// Used only for a new endpoint.
+    pub(crate) tenant: String,
+    pub(crate) state: EndpointState,
+    pub(crate) metadata: Value,
+    /// `None` for a deleted endpoint.
+    pub(crate) sealed: Option<Sealed>,
+    /// What may be shown of the secrets.
+    pub(crate) secrets: Value,
+    pub(crate) has_repair: bool,
+}
+
+/// Creates or replaces endpoints, whose names must differ. The caller holds the [`lock`].
+///
+/// Rows are inserted only where they are missing, because a conflict would use up an id. `repaired_since` follows the
+/// rule of [`super::registry::upsert_source`].
+pub(crate) async fn write(conn: &mut PgConnection, endpoints: &[Written]) -> sqlx::Result<()> {
+    let query = "\
+         insert into hookgate.sources (name, template, tenant, provider, retention, on_conflict, weight, release,
+                                       repaired_since)
+         select w.name, t.id, w.tenant, t.provider, t.retention, t.on_conflict, t.weight, t.release,
+                case when w.has_repair then timestamptz 'epoch' end
+           from unnest($1::text[], $2::int[], $3::text[], $4::bool[]) as w(name, template, tenant, has_repair)
+           join hookgate.sources t on t.id = w.template
+          where (select id from hookgate.sources where name = w.name) is null";
+    sql!(query)
+        .bind_column(endpoints, |one| one.name.as_str())
+        .bind_column(endpoints, |one| one.template)
+        .bind_column(endpoints, |one| one.tenant.as_str())
+        .bind_column(endpoints, |one| one.has_repair)
+        .run(&mut *conn)
+        .await?;
+    let query = "\
+         with w as materialized (
+             select w.*, (select id from hookgate.sources where name = w.name) as source
+               from unnest($1::text[], $2::int[], $3::text[], $4::jsonb[], $5::bytea[], $6::bytea[], $7::jsonb[],
+                           $8::bool[])
+                    with ordinality as w(name, template, state, metadata, key_id, sealed, secrets, has_repair, n)
+         ), raised as (
+             update hookgate.endpoint_changes set version = version + cardinality($1)
+             returning version - cardinality($1) as before
+         ), repaired as (
+             update hookgate.sources set repaired_since = date_trunc('second', clock_timestamp())
+              where id = any(array(select source from w where has_repair)) and repaired_since is null
+         ), subscribed as (
+             insert into hookgate.subscriptions (source, handler, parent, patterns, ordering, active)
+             select w.source, p.handler, p.id, '{}', 'none', false
+               from w join hookgate.subscriptions p on p.source = w.template and p.parent is null and p.active
+               join hookgate.handlers h on h.id = p.handler and h.retired_at is null
+              where w.state <> 'deleted'
+                and (select id from hookgate.subscriptions where source = w.source and handler = p.handler) is null
+              order by w.source, p.handler
+                 on conflict (source, handler) do nothing
+         )
+         insert into hookgate.endpoints as e (source, version, state, metadata, key_id, sealed, secrets, has_repair)
+         select source, before + n, state, metadata, key_id, sealed, secrets, has_repair from w, raised
+             on conflict (source) do update
+            set version = excluded.version, state = excluded.state, metadata = excluded.metadata,
+                key_id = excluded.key_id, sealed = excluded.sealed, secrets = excluded.secrets,
+                has_repair = excluded.has_repair, changed_at = excluded.changed_at,
+                created_at = case when e.state = 'deleted' then excluded.created_at else e.created_at end";
+    sql!(query)
+        .bind_column(endpoints, |one| one.name.as_str())
+        .bind_column(endpoints, |one| one.template)
+        .bind_column(endpoints, |one| one.state.as_str())
+        .bind_column(endpoints, |one| &one.metadata)
+        .bind_column(endpoints, |one| one.sealed.as_ref().map(|sealed| sealed.key.as_slice()))
+        .bind_column(endpoints, |one| one.sealed.as_ref().map(|sealed| sealed.bytes.as_slice()))
+        .bind_column(endpoints, |one| &one.secrets)
+        .bind_column(endpoints, |one| one.has_repair)
+        .run(conn)
+        .await
+}
