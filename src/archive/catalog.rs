@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use super::{Contents, Manifest, Place, Replacement};
 use crate::sealing::DataKey;
-use crate::store::scope::may_cover;
+use crate::store::scope::may_be_held;
 use crate::store::statement::{Statement, sql};
 
 /// The columns of an [`Object`].
@@ -198,9 +198,9 @@ pub(crate) async fn expire(conn: &mut PgConnection, end: NaiveDate, limit: i64) 
           where id = any(array(
                 select id from hookgate.archive_objects o
                  where day < $1 and state = 'stored'
-                   and not exists (select from hookgate.legal_holds h where h.released_at is null and {})
+                   and not {}
                  limit $2))",
-        may_cover("h")
+        may_be_held()
     );
     sql!(AssertSqlSafe(query), end, limit).affected(conn).await
 }

@@ -17,8 +17,7 @@ use crate::config::parse_duration;
 use crate::receive::arrival::{NO_KEY, storable_key};
 use crate::receive::stored_keys;
 use crate::store::partitions::{first_id_at, now};
-use crate::store::registry;
-use crate::store::scope::Scope;
+use crate::store::scope::{self, Scope};
 use crate::store::search::like;
 use crate::store::search::scan::Range;
 use crate::terminal::format::ago;
@@ -31,7 +30,12 @@ const MOST_IDS: usize = 1_000;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub(super) struct DeliveryFilter {
+    /// The name of a source or an endpoint, or of a template for all of its endpoints.
     pub(super) source: Option<String>,
+    /// Selects the deliveries of this tenant's endpoints and sources.
+    // Left out if unset, because the previous release refuses a stored filter that has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) tenant: Option<String>,
     /// An event type; `*` matches any characters.
     pub(super) event: Option<String>,
     /// Selects deliveries that this handler received. If `state` is set too, it applies to this handler's jobs.
@@ -63,12 +67,24 @@ impl DeliveryFilter {
         Ok(())
     }
 
+    /// Resolves the name in `source`. With `tenant`, another tenant's source is refused like an unknown one.
+    pub(super) async fn source_id(&self, conn: &mut PgConnection) -> Result<Option<i32>, ApiError> {
+        let Some(name) = &self.source else { return Ok(None) };
+        let whose = if self.tenant.is_some() { " of this tenant" } else { "" };
+        let unknown = || format!("filter.source: no source{whose} has this name: '{}'", name.escape_debug());
+        scope::source_id(conn, name, self.tenant.as_deref())
+            .await?
+            .map(Some)
+            .ok_or_else(|| ApiError::Invalid(unknown()))
+    }
+
     /// Converts the time range to a range of delivery ids. Only ids below `end` are included.
     ///
     /// Every filter passes through here, so this also refuses empty values.
     pub(super) fn range(&self, end: Uuid) -> Result<Range, ApiError> {
         let values = [
             ("source", &self.source),
+            ("tenant", &self.tenant),
             ("event", &self.event),
             ("handler", &self.handler),
             ("after", &self.after),
@@ -89,16 +105,13 @@ impl DeliveryFilter {
     pub(super) async fn scope(&self, conn: &mut PgConnection, end: Uuid) -> Result<Scope, ApiError> {
         let invalid = |text: &str| Err(ApiError::invalid(text));
         if *self == Self::default() {
-            return invalid("filter: select deliveries by source, event, after, before, ordering_key or ids");
+            return invalid("filter: select deliveries by source, tenant, event, after, before, ordering_key or ids");
         }
         if self.handler.is_some() || self.state.is_some() {
             return invalid("filter: handler and state select jobs, not deliveries: leave them out");
         }
         self.check_ids()?;
-        let source = match &self.source {
-            None => None,
-            Some(name) => Some(source_id(&registry::snapshot(conn).await?, name)?),
-        };
+        let source = self.source_id(conn).await?;
         let mut range = self.range(end)?;
         if let Some(ids) = &self.ids {
             // Narrow the search to the range between the smallest and the largest given id.
@@ -112,6 +125,7 @@ impl DeliveryFilter {
             ids: self.ids.clone(),
             after: range.after,
             last: range.last,
+            tenant: self.tenant.clone(),
         })
     }
 }
@@ -123,12 +137,6 @@ fn just_before(id: Uuid) -> Uuid {
 /// Returns an id above those of all deliveries that have arrived by now.
 pub(super) async fn end_of_arrived(conn: &mut PgConnection) -> sqlx::Result<Uuid> {
     Ok(first_id_at(now(conn).await?.checked_add_signed(TimeDelta::milliseconds(1)).unwrap_or_default()))
-}
-
-/// Resolves the name in `filter.source`.
-pub(super) fn source_id(registry: &registry::Snapshot, name: &str) -> Result<i32, ApiError> {
-    let found = registry.sources.iter().find(|(known, ..)| known == name).map(|(_, source, ..)| *source);
-    found.ok_or_else(|| ApiError::Invalid(format!("filter.source: no source has this name: '{}'", name.escape_debug())))
 }
 
 /// Converts the ordering key of a filter to its stored form.
@@ -154,9 +162,12 @@ pub(super) async fn read_keys(operator: &Operator, range: Range) -> Result<(), A
 /// The options that every command with a [`DeliveryFilter`] has.
 #[derive(Debug, clap::Args)]
 pub(super) struct FilterArgs {
-    /// Deliveries of this source
+    /// Deliveries of this source or endpoint, or of all endpoints of this template
     #[arg(long)]
     source: Option<String>,
+    /// Deliveries of this tenant
+    #[arg(long)]
+    tenant: Option<String>,
     /// Event types that match this pattern, such as "invoice.*"
     #[arg(long)]
     event: Option<String>,
@@ -179,6 +190,7 @@ impl FilterArgs {
     pub(super) fn filter(&self, start: impl FnOnce(Duration) -> Option<String>) -> DeliveryFilter {
         DeliveryFilter {
             source: self.source.clone(),
+            tenant: self.tenant.clone(),
             event: self.event.clone(),
             after: self.since.and_then(start).or_else(|| self.after.clone()),
             before: self.before.clone(),
@@ -194,7 +206,7 @@ impl FilterArgs {
     clap::ArgGroup::new("which")
         .required(true)
         .multiple(true)
-        .args(["source", "event", "since", "after", "before", "key", "ids"])
+        .args(["source", "tenant", "event", "since", "after", "before", "key", "ids"])
 ))]
 pub(super) struct ScopeArgs {
     #[command(flatten)]

@@ -47,7 +47,7 @@ pub(crate) async fn describe(
                 d.source, array(select k.key from {KEYS} where k.key is not null) as keys,
                 -- A scalar subquery makes one index lookup per row, and the range leaves one day's partitions.
                 (select x.id from hookgate.deliveries x
-                  where (x.id, x.retention) = (d.id, d.retention) and x.id between $8 and $9) is not null as is_stored
+                  where (x.id, x.retention) = (d.id, d.retention) and x.id between $9 and $10) is not null as is_stored
            from {GIVEN} cross join {} f",
         covers("f"),
         is_held(),

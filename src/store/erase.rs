@@ -48,7 +48,7 @@ pub(crate) async fn next(
     limit: i64,
 ) -> sqlx::Result<Vec<Uuid>> {
     let query = format!(
-        "select d.id from ({}) d, {} f where d.erased_at is null and {} order by d.id limit $10",
+        "select d.id from ({}) d, {} f where d.erased_at is null and {} order by d.id limit $11",
         oldest_first(COLUMNS),
         given(4),
         covers("f")
@@ -188,7 +188,7 @@ pub(crate) async fn idle_lanes(conn: &mut PgConnection, lanes: &[LaneKey]) -> sq
     sql!(query, lanes).values(conn).await
 }
 
-/// Returns a query for the refused requests that match the scope in $1 to $6, with the columns `id` and `held`.
+/// Returns a query for the refused requests that match the scope in $1 to $7, with the columns `id` and `held`.
 fn refused() -> String {
     let (held, matches) = (RequestKind::Refusal.is_held(), RequestKind::Refusal.covers("f"));
     format!("select d.id, {held} as held from {AS_DELIVERIES} d, {} f where {matches}", given(1))
@@ -207,12 +207,12 @@ pub(crate) async fn refusals(
     after: Uuid,
     limit: i64,
 ) -> sqlx::Result<Vec<Uuid>> {
-    let query = format!("select id from ({}) r where id > $7 and not held order by id limit $8", refused());
+    let query = format!("select id from ({}) r where id > $8 and not held order by id limit $9", refused());
     sql!(AssertSqlSafe(query), scope, after, limit).values(conn).await
 }
 
-/// Returns the SQL `from` and `where` clauses for the outbox messages that match the scope in $1 to $6, and that no
-/// legal hold protects. $7 is the name of the source that their deliveries would belong to.
+/// Returns the SQL `from` and `where` clauses for the outbox messages that match the scope in $1 to $7, and that no
+/// legal hold protects. $8 is the name of the source that their deliveries would belong to.
 fn waiting() -> String {
     format!(
         "from hookgate.outbox w
@@ -223,7 +223,7 @@ fn waiting() -> String {
                                       -- The filter's time range is a range of delivery ids, but a message has no such
                                       -- id yet. Use the smallest UUIDv7 with the message's timestamp.
                                       (lpad(to_hex((extract(epoch from o.at) * 1000)::bigint), 12, '0') || repeat('0', 20))::uuid as id
-                                 from hookgate.outbox o, hookgate.sources s where s.name = $7) d, {} f
+                                 from hookgate.outbox o, hookgate.sources s where s.name = $8) d, {} f
                         where {} and not {held})
             and not exists (select from {MESSAGES} m join hookgate.deliveries d on d.id = m.delivery
                              where m.message = w.id and {held})",
@@ -253,7 +253,8 @@ pub(crate) async fn covers_time(conn: &mut PgConnection, source: &str, first: Uu
         "select exists (select from (select id as source, $2::uuid as id, null::text as event_type, null::text as ordering_key,
                                             null::jsonb as batch, null::jsonb as handler_keys, now() as received_at,
                                             null::timestamptz as erased_at from hookgate.sources where name = $1) d,
-                                    hookgate.erasures f
+                                    (select state, nullif(source, 0) as source, event, ordering_key, ids, after, last,
+                                            tenant from hookgate.erasures) f
                          where f.state <> 'cancelled' and {} and not {})",
         covers("f"),
         RequestKind::Opaque.is_held()

@@ -13,9 +13,10 @@ use super::statement::sql;
 /// of skipped deliveries are reset. A partial scan could count a skipped delivery twice, because the counters do not
 /// record which deliveries were skipped.
 fn rewind(to: &str) -> String {
+    let cursor = format!("case when left_unfinished + left_held > 0 then after else greatest(after, {to}) end");
     format!(
-        "state = 'running', ended_at = null, left_unfinished = 0, left_held = 0,
-         cursor = case when left_unfinished + left_held > 0 then after else greatest(after, {to}) end"
+        "state = 'running', ended_at = null, left_unfinished = 0, left_held = 0, cursor = {cursor},
+         reach = case when reach is not null then {cursor} end"
     )
 }
 

@@ -74,9 +74,10 @@ pub(crate) async fn unread_in(
     source: Option<i32>,
 ) -> sqlx::Result<Vec<Unread>> {
     let query = format!(
-        "select d.id, d.retention, {} from ({}) d where ($4::int is null or d.source = $4) and {} order by d.id",
+        "select d.id, d.retention, {} from ({}) d where {} and {} order by d.id",
         places(),
         oldest_first(COLUMNS),
+        super::scope::selects("d.source", "$4::int", "null::text"),
         is_unread()
     );
     sql!(AssertSqlSafe(query), range.after, range.last, examined, source).all(conn).await

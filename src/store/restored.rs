@@ -79,11 +79,12 @@ pub(crate) async fn erasure_in_the_way(
     (first, last): (Uuid, Uuid),
 ) -> sqlx::Result<Option<i64>> {
     sql!("select pg_advisory_xact_lock_shared(hashtext('hookgate.restoring'))").run(tx).await?;
-    let query = "\
-         select min(id) from hookgate.erasures
-          where state = 'running' and after < $3
-            and ($1::text is null or last >= $2 and (source is null or source = (select id from hookgate.sources where name = $1)))";
-    sql!(query, source, first, last).value(tx).await
+    let query = format!(
+        "select min(e.id) from hookgate.erasures e
+          where e.state = 'running' and e.after < $3 and ($1::text is null or e.last >= $2 and {})",
+        super::scope::selects("(select id from hookgate.sources where name = $1)", "nullif(e.source, 0)", "e.tenant")
+    );
+    sql!(sqlx::AssertSqlSafe(query), source, first, last).value(tx).await
 }
 
 /// Waits for the transactions that called [`erasure_in_the_way`]. A transaction that starts an erasure must call this

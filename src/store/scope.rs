@@ -1,15 +1,17 @@
 //! Builds the SQL filter that selects deliveries for an erasure or a legal hold. The tables `erasures` and
 //! `legal_holds` store the filter in the same columns.
 
-use sqlx::FromRow;
+use sqlx::{FromRow, PgConnection};
 use uuid::Uuid;
 
 use super::ordering_keys::{has_key, hashed, is_unread};
 use super::search::scan::{Range, takes};
+use super::statement::sql;
 
 /// A filter on deliveries, with the source's name resolved to its id. A field that is `None` matches any value.
 #[derive(Debug, Clone, PartialEq, Eq, FromRow)]
 pub(crate) struct Scope {
+    /// A source, or a template for all of its endpoints.
     pub(crate) source: Option<i32>,
     /// A LIKE pattern for the event type.
     pub(crate) event: Option<String>,
@@ -18,6 +20,7 @@ pub(crate) struct Scope {
     pub(crate) ids: Option<Vec<Uuid>>,
     pub(crate) after: Uuid,
     pub(crate) last: Uuid,
+    pub(crate) tenant: Option<String>,
 }
 
 impl Scope {
@@ -26,14 +29,50 @@ impl Scope {
     }
 }
 
+/// SQL condition: a filter selects the source whose id is `of`. `source` is the id of a source, or of a template for all
+/// of its endpoints, and `tenant` is a name. Either may be null, to select any. All three are SQL expressions, in which
+/// every column needs its table's alias, and that must not be `z`.
+///
+/// This costs an index lookup for each row, however many endpoints there are.
+pub(crate) fn selects(of: &str, source: &str, tenant: &str) -> String {
+    format!(
+        "(({source} is null or {of} = {source}
+           or (select z.template = {source} from hookgate.sources z where z.id = {of}) is true)
+          and ({tenant} is null or (select z.tenant = {tenant} from hookgate.sources z where z.id = {of}) is true))"
+    )
+}
+
+/// Like [`selects`], with the name of the source or template in `name`.
+pub(crate) fn selects_by_name(of: &str, name: &str, tenant: &str) -> String {
+    // No source has the id 0, so an unknown name selects nothing.
+    let id = format!(
+        "(case when {name} is not null then coalesce((select y.id from hookgate.sources y where y.name = {name}), 0) end)"
+    );
+    selects(of, &id, tenant)
+}
+
+/// The id of the source, template or endpoint with this name. With `tenant`, only a template or a source of that tenant
+/// is found.
+pub(crate) async fn source_id(conn: &mut PgConnection, name: &str, tenant: Option<&str>) -> sqlx::Result<Option<i32>> {
+    let query = "select id from hookgate.sources where name = $1 and ($2::text is null or is_template or tenant = $2)";
+    sql!(query, name, tenant).optional_value(conn).await
+}
+
 /// The columns of `deliveries` that [`covers`] and [`is_held`] read.
 pub(super) const COLUMNS: &str = "id, source, received_at, event_type, ordering_key, batch, handler_keys, erased_at";
 
-/// Returns a subquery that turns six parameters, numbered from `first`, into a row with the columns of a [`Scope`]. A
+/// Returns a subquery that turns seven parameters, numbered from `first`, into a row with the columns of a [`Scope`]. A
 /// [`Scope`] among the arguments of `sql!` fills the parameters.
 pub(crate) fn given(first: usize) -> String {
-    let columns =
-        ["int as source", "text as event", "text as ordering_key", "uuid[] as ids", "uuid as after", "uuid as last"];
+    let columns = [
+        "int as source",
+        "text as event",
+        "text as ordering_key",
+        "uuid[] as ids",
+        "uuid as after",
+        "uuid as last",
+        "text as tenant",
+    ];
     let columns: Vec<String> = (first..).zip(columns).map(|(n, column)| format!("${n}::{column}")).collect();
     format!("(select {})", columns.join(", "))
 }
@@ -61,10 +100,11 @@ impl RequestKind {
         let key = format!("{scope}.ordering_key");
         format!(
             "d.id > {scope}.after and d.id <= {scope}.last
-             and ({scope}.source is null or d.source = {scope}.source)
+             and {}
              and ({scope}.ids is null or d.id = any({scope}.ids))
              and ({scope}.event is null or {} or {any_type})
              and ({key} is null or {} or {any_key})",
+            selects("d.source", &format!("{scope}.source"), &format!("{scope}.tenant")),
             takes(&format!("{scope}.event")),
             has_key(&if self == Self::Refusal { hashed(&key) } else { key.clone() })
         )
@@ -102,12 +142,26 @@ pub(super) fn is_held() -> String {
 pub(crate) fn may_cover(scope: &str) -> String {
     format!(
         "{scope}.after < o.last_id and {scope}.last >= o.first_id
-         and ({scope}.source is null or o.source = (select name from hookgate.sources where id = {scope}.source))
+         and {}
          and ({scope}.ids is null
-              or exists (select from unnest({scope}.ids) as n(id) where n.id between o.first_id and o.last_id))"
+              or exists (select from unnest({scope}.ids) as n(id) where n.id between o.first_id and o.last_id))",
+        selects_object(&format!("{scope}.source"), &format!("{scope}.tenant"))
     )
 }
 
+/// Like [`selects`], for the source of the archived object `o`.
+pub(crate) fn selects_object(source: &str, tenant: &str) -> String {
+    selects("(select id from hookgate.sources where name = o.source)", source, tenant)
+}
+
+/// SQL condition: an active legal hold may cover a delivery of the archived object `o`.
+pub(crate) fn may_be_held() -> String {
+    under_a_hold(&may_cover("h"))
+}
+
 fn under_a_hold(covers: &str) -> String {
-    format!("exists (select from hookgate.legal_holds h where h.released_at is null and {covers})")
+    format!(
+        "exists (select from (select coalesce(source, template) as source, event, ordering_key, ids, after, last, tenant
+                                from hookgate.legal_holds where released_at is null) h where {covers})"
+    )
 }

@@ -23,7 +23,7 @@ use super::JobKey;
 use super::scope::Scope;
 
 /// Makes a [`Statement`] from its text and the arguments for `$1`, `$2` and so on. A [`JobKey`] fills four
-/// parameters, and a [`Scope`] six.
+/// parameters, and a [`Scope`] seven.
 ///
 /// The text must be a `&'static str`. Wrap any other text in [`sqlx::AssertSqlSafe`], once you have checked that it
 /// contains no input.
@@ -57,11 +57,11 @@ impl Argument<'_> for JobKey {
     }
 }
 
-/// Fills the six parameters of [`super::scope::given`].
+/// Fills the seven parameters of [`super::scope::given`].
 impl Argument<'_> for &Scope {
     fn bind_to(self, statement: Statement) -> Statement {
-        let Scope { source, event, ordering_key, ids, after, last } = self;
-        statement.bind(source).bind(event).bind(ordering_key).bind(ids).bind(after).bind(last)
+        let Scope { source, event, ordering_key, ids, after, last, tenant } = self;
+        statement.bind(source).bind(event).bind(ordering_key).bind(ids).bind(after).bind(last).bind(tenant)
     }
 }
 

@@ -14,7 +14,7 @@ use crate::sealing::DataKey;
 use crate::store::expired::Day;
 use crate::store::partitions::{CLASSES, stamped_at};
 use crate::store::restored::KEEPS;
-use crate::store::scope::may_cover;
+use crate::store::scope::may_be_held;
 use crate::store::statement::sql;
 
 const COLUMNS: &str = r#"id, state, asked_at, asked_by, reason, source, first_day as "from", last_day as "to", expected,
@@ -256,8 +256,8 @@ pub(super) async fn discard(tx: &mut PgConnection, object: &Object, unless_held:
     let query = format!(
         "update hookgate.archive_objects o set state = 'discarded'
           where name = $1 and state in ('copied', 'stored')
-            and not ($2 and exists (select from hookgate.legal_holds h where h.released_at is null and {}))",
-        may_cover("h")
+            and not ($2 and {})",
+        may_be_held()
     );
     Ok(sql!(AssertSqlSafe(query), &object.name, unless_held).affected(tx).await? == 1)
 }

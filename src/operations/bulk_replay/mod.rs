@@ -19,7 +19,7 @@ use uuid::Uuid;
 
 use super::batch::{self, BulkOperation, BulkState, EXAMINED};
 use super::deliveries::api::DeliveryState;
-use super::filter::{DeliveryFilter, source_id};
+use super::filter::DeliveryFilter;
 use super::replay::api::{Only, ReplayRequest};
 use super::replay::{ReplayError, replay_in_transaction, states_to_run};
 use super::{Command, Feature};
@@ -29,7 +29,7 @@ use crate::sealing::DataKeys;
 use crate::store::audit::audit;
 use crate::store::search::like;
 use crate::store::search::scan::{self, Range};
-use crate::store::{registry, session};
+use crate::store::{registry, scope, session};
 use crate::wake::Wake;
 use api::BulkReplay;
 use sql::{Criteria, NewBulkReplay, RunningReplay};
@@ -77,9 +77,7 @@ impl ReplaySelection {
         let unknown = |field: &str, name: &str| {
             ApiError::Invalid(format!("{field}: no handler of this name takes events: '{}'", name.escape_debug()))
         };
-        if let Some(name) = &self.filter.source {
-            source_id(&snapshot, name)?;
-        }
+        self.filter.source_id(conn).await?;
         if let Some(name) = &self.filter.handler
             && registry::places(conn, Some(name), None).await?.is_empty()
         {
@@ -113,8 +111,13 @@ impl ReplaySelection {
         // A conflict (same event id, different body) may be forged or a duplicate. Replay conflicts only if the filter
         // asks for the state `conflict` or lists delivery ids.
         let runs_conflicts = filter.state == Some(DeliveryState::Conflict) || filter.ids.is_some();
+        let source = match &filter.source {
+            Some(name) => Some(scope::source_id(conn, name, None).await?.unwrap_or(0)),
+            None => None,
+        };
         Ok(Criteria {
-            source: filter.source.as_ref().map(|name| source_id(&snapshot, name).unwrap_or(0)),
+            source,
+            tenant: filter.tenant.clone(),
             event: filter.event.as_deref().map(like),
             ordering_key: filter.ordering_key.clone(),
             ids: filter.ids.clone(),

@@ -14,6 +14,7 @@ use crate::store::attempts::SKIPPED;
 use crate::store::ordering_keys::has_key;
 use crate::store::replays::ORPHANED_CALL;
 use crate::store::restored::{UNGUARDED, all_dead};
+use crate::store::scope::selects;
 use crate::store::search::scan::{Range, oldest_first, takes};
 use crate::store::statement::{Statement, sql};
 
@@ -105,7 +106,9 @@ pub(super) async fn tally(conn: &mut PgConnection, id: i64, deliveries: usize, d
 /// The criteria by which a bulk replay selects deliveries and jobs, with names resolved to ids.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Criteria {
+    /// A source, or a template for all of its endpoints.
     pub(super) source: Option<i32>,
+    pub(super) tenant: Option<String>,
     /// A LIKE pattern for the event type.
     pub(super) event: Option<String>,
     pub(super) ordering_key: Option<String>,
@@ -123,13 +126,15 @@ pub(super) struct Criteria {
 }
 
 /// Returns SQL that filters the deliveries in `rows` (alias `d`). Each delivery is joined with one row (alias `w`) per
-/// subscribed handler, which holds the state of that handler's job.
+/// subscribed handler, which holds the state of that handler's job. The criteria and `w` name subscriptions of the file,
+/// which for an endpoint's delivery are its template's.
 fn matching(rows: &str) -> String {
     let dead = all_dead();
+    let of = "array(select u.id from hookgate.subscriptions u where u.source = d.source and coalesce(u.parent, u.id) = any($9))";
     format!(
         "from ({rows}) d
          cross join lateral (
-               select t.subscription,
+               select t.declared as subscription,
                       case when exists (select from {dead} x
                                          where x.delivery = d.id and x.subscription = t.subscription
                                            and x.redriven_to is null) then 'dead'
@@ -161,31 +166,38 @@ fn matching(rows: &str) -> String {
                                              where x.retention = d.retention and x.delivery = d.id)) then 'taken'
                            when {ORPHANED_CALL} then 'taken'
                            else 'unhandled' end as state
-                 from unnest($10::int[], $11::int[], $12::text[]) as t(subscription, source, pattern)
-                where t.source = d.source and {}
-                group by t.subscription) w
+                 -- An endpoint has no subscription to a handler that came later, until the first job needs one.
+                 from (select n.declared, n.pattern,
+                              coalesce((select u.id from hookgate.subscriptions u
+                                         where u.source = d.source and coalesce(u.parent, u.id) = n.declared), 0) as subscription
+                         from unnest($10::int[], $11::int[], $12::text[]) as n(declared, source, pattern)
+                        where n.source = (select coalesce(s.template, s.id) from hookgate.sources s where s.id = d.source)
+                       offset 0) t
+                where {}
+                group by t.declared, t.subscription) w
          where d.erased_at is null
            -- A handler that has left a source keeps only the deliveries that it got.
            and (w.state in ('dead', 'waiting', 'queued', 'skipped', 'done')
-                or w.subscription in (select id from hookgate.subscriptions where active))
-           and ($4::int is null or d.source = $4)
+                or w.subscription in (select id from hookgate.subscriptions where active and parent is null))
+           and {}
            and ($5::text is null or {})
            and ($6::text is null or {})
            and ($7::uuid[] is null or d.id = any($7))
            and ($8::text[] is null or
                 case when exists (select from {dead} x
                                    where x.delivery = d.id and x.redriven_to is null
-                                     and ($9::int[] is null or x.subscription = any($9))) then 'dead'
+                                     and ($9::int[] is null or x.subscription = any({of}))) then 'dead'
                      when exists (select from hookgate.jobs x
                                    where x.delivery = d.id
-                                     and ($9::int[] is null or x.subscription = any($9))) then 'pending'
+                                     and ($9::int[] is null or x.subscription = any({of}))) then 'pending'
                      when exists (select from hookgate.attempts x
                                    where x.retention = d.retention and x.delivery = d.id
-                                     and ($9::int[] is null or x.subscription = any($9))) then 'done'
+                                     and ($9::int[] is null or x.subscription = any({of}))) then 'done'
                      when d.conflict_with is not null then 'conflict'
-                     when d.filtered is not null and ($9::int[] is null or d.filtered && $9) then 'filtered'
+                     when d.filtered is not null and ($9::int[] is null or d.filtered && {of}) then 'filtered'
                      else 'unhandled' end = any($8))",
         takes("t.pattern"),
+        selects("d.source", "$4::int", "$15::text"),
         takes("$5"),
         has_key("$6")
     )
@@ -194,13 +206,14 @@ fn matching(rows: &str) -> String {
 /// Binds the parameters of [`matching`] in their order.
 fn search(query: String, range: Range, examined: i64, criteria: &Criteria) -> Statement {
     let (subscriptions, sources, patterns): (Vec<_>, Vec<_>, Vec<_>) = criteria.takes.iter().cloned().collect();
-    let Criteria { source, event, ordering_key, ids, states, of, replayed, force, .. } = criteria;
+    let Criteria { source, tenant, event, ordering_key, ids, states, of, replayed, force, .. } = criteria;
     sql!(AssertSqlSafe(query), range.after, range.last, examined, source, event, ordering_key, ids, states, of)
         .bind(subscriptions)
         .bind(sources)
         .bind(patterns)
         .bind(replayed)
         .bind(force)
+        .bind(tenant)
 }
 
 /// Scans the first `examined` deliveries of the range. Returns up to `limit` deliveries that need a replay, oldest
@@ -214,7 +227,7 @@ pub(super) async fn next(
 ) -> sqlx::Result<Vec<(Uuid, i32)>> {
     let query = format!(
         "select distinct on (d.id) d.id, d.events {} and w.state = any($13::text[]) and ($14 or not {UNGUARDED})
-          order by d.id limit $15",
+          order by d.id limit $16",
         matching(&oldest_first(SEARCHED))
     );
     search(query, range, examined, criteria).bind(limit).all(conn).await

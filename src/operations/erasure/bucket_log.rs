@@ -163,8 +163,9 @@ async fn judge(
         }
         // All that is known is that its requests were received before it was written.
         (Content::Unreadable(_), Some(name)) => {
-            let Scope { source, event, ordering_key, ids, after, last } = scope;
-            let is_by_age = source.is_none() && event.is_none() && ordering_key.is_none() && ids.is_none();
+            let Scope { source, event, ordering_key, ids, after, last, tenant } = scope;
+            let is_by_age =
+                source.is_none() && tenant.is_none() && event.is_none() && ordering_key.is_none() && ids.is_none();
             if is_by_age
                 && after.is_nil()
                 && first_id_at(name.time) < *last

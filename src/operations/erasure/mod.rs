@@ -34,7 +34,7 @@ use crate::sealing::DataKeys;
 use crate::store::audit::audit;
 use crate::store::scope::Scope;
 use crate::store::search::scan::{self, Range};
-use crate::store::{LaneKey, deliveries, erase as content, ordering_keys, refusals, registry, restored};
+use crate::store::{LaneKey, deliveries, erase as content, ordering_keys, refusals, restored};
 use api::Erasure;
 pub(crate) use buckets::Buckets;
 use buckets::Cleaning;
@@ -189,6 +189,7 @@ async fn erase_batch(pool: &PgPool, running: &RunningErasure, found: &Matches) -
     ordering_keys::without_jit(&mut tx).await?;
     legal_hold::keep_out(&mut tx).await?;
     let end = found.end.unwrap_or(running.scope.last);
+    sql::extend_reach(&mut tx, running.id, running.cursor, Some(end)).await?;
     if !batch::move_cursor::<Erasure>(&mut tx, running.id, running.cursor, Some(end)).await? {
         return Ok(());
     }
@@ -218,19 +219,20 @@ async fn erase_locked(
         for (source, key) in ordering_keys::of(tx, &free).await? {
             keys.entry(source).or_default().push(key);
         }
-        let lanes = lanes(tx, |source| keys.get(&source).map_or(&[][..], Vec::as_slice)).await?;
+        let lanes = lanes(tx, &keys).await?;
         content::erase(tx, &free, &lanes).await?;
         archive::owe(tx, running.id, &free, &families.messages_of(&verdict)).await?;
     }
     Ok(verdict)
 }
 
-/// Returns the lanes that any handler may have for these keys, which `keys_of` gives for each source. A lane's label
+/// Returns the lanes that any handler may have for these keys, which are given for each source. A lane's label
 /// shows the ordering key, so the label must be erased too.
-async fn lanes<'k>(conn: &mut PgConnection, keys_of: impl Fn(i32) -> &'k [String]) -> sqlx::Result<Vec<LaneKey>> {
+async fn lanes(conn: &mut PgConnection, keys: &BTreeMap<i32, Vec<String>>) -> sqlx::Result<Vec<LaneKey>> {
     let mut lanes = Vec::new();
-    for subscription in registry::subscriptions(conn, true).await? {
-        lanes.extend(keys_of(subscription.source).iter().map(|key| lane(subscription.id, Some(key)).0));
+    let sources: Vec<i32> = keys.keys().copied().collect();
+    for (subscription, source) in sql::subscriptions_of(conn, &sources).await? {
+        lanes.extend(keys.get(&source).into_iter().flatten().map(|key| lane(subscription, Some(key)).0));
     }
     Ok(lanes)
 }
@@ -241,9 +243,8 @@ async fn idle_lanes(conn: &mut PgConnection, scope: &Scope) -> sqlx::Result<Vec<
     if scope.ordering_key.is_none() || scope.event.is_some() || scope.ids.is_some() || !scope.after.is_nil() {
         return Ok(Vec::new());
     }
-    let key = scope.ordering_key.as_slice();
-    let of = |source| if scope.source.is_none_or(|only| only == source) { key } else { &[][..] };
-    let lanes = lanes(&mut *conn, of).await?;
+    let subscriptions = sql::subscriptions_in(conn, scope).await?;
+    let lanes: Vec<LaneKey> = subscriptions.into_iter().map(|id| lane(id, scope.ordering_key.as_deref()).0).collect();
     content::idle_lanes(conn, &lanes).await
 }
 
@@ -268,6 +269,7 @@ async fn finish(pool: &PgPool, keys: &DataKeys, running: &RunningErasure) -> sql
         let messages = if running.unfinished { content::messages(&mut tx, &running.scope, OUTBOX).await? } else { 0 };
         let (_, held) = content::count_refusals(&mut tx, &running.scope).await?;
         sql::tally_rest(&mut tx, running.id, 0, messages, Some(held)).await?;
+        sql::extend_reach(&mut tx, running.id, running.cursor, None).await?;
         batch::move_cursor::<Erasure>(&mut tx, running.id, running.cursor, None).await?;
         return tx.commit().await;
     }

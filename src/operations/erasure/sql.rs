@@ -39,7 +39,7 @@ pub(super) struct NewErasure<'a> {
     pub(super) expected: i64,
 }
 
-/// Stores an erasure that has cleared the labels of this many `lanes`.
+/// Stores an erasure that has cleared the labels of this many `lanes`. Migration 0049 explains `reach` and the source 0.
 pub(super) async fn insert(
     conn: &mut PgConnection,
     scope: &Scope,
@@ -48,8 +48,12 @@ pub(super) async fn insert(
 ) -> sqlx::Result<Erasure> {
     let query = format!(
         "insert into hookgate.erasures
-                (source, event, ordering_key, ids, after, last, asked_by, reason, request, unfinished, expected, cursor, lanes)
-         values ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $5, $12) returning {COLUMNS}"
+                (source, event, ordering_key, ids, after, last, tenant, asked_by, reason, request, unfinished, expected,
+                 cursor, lanes, reach)
+         values (coalesce($1::int, case when $7::text is not null then 0 end), $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12,
+                 $5, $13,
+                 case when $7 is not null or (select is_template from hookgate.sources where id = $1) then $5::uuid end)
+         returning {COLUMNS}"
     );
     let NewErasure { asked_by, reason, request, unfinished, expected } = new;
     sql!(AssertSqlSafe(query), scope, asked_by, reason, request, unfinished, expected, lanes as i64).one(conn).await
@@ -75,8 +79,30 @@ pub(super) struct RunningErasure {
 
 /// Selects each [`RunningErasure`].
 pub(super) const RUNNING: &str = "
-    select id, asked_by, unfinished, cursor, source, event, ordering_key, ids, after, last
+    select id, asked_by, unfinished, cursor, nullif(source, 0) as source, event, ordering_key, ids, after, last, tenant
       from hookgate.erasures where state = 'running' order by id";
+
+/// Lets the cursor of a tenant's or template's erasure move from `from` to `to`, or with `None` lets the erasure end.
+/// Call it in the transaction that moves the cursor.
+pub(super) async fn extend_reach(tx: &mut PgConnection, id: i64, from: Uuid, to: Option<Uuid>) -> sqlx::Result<()> {
+    let query = "\
+         update hookgate.erasures set reach = $3
+          where id = $1 and cursor = $2 and state = 'running' and reach is not null";
+    sql!(query, id, from, to.unwrap_or(Uuid::max())).run(tx).await
+}
+
+/// Returns the id and the source of each subscription of these sources.
+pub(super) async fn subscriptions_of(conn: &mut PgConnection, sources: &[i32]) -> sqlx::Result<Vec<(i32, i32)>> {
+    sql!("select id, source from hookgate.subscriptions where source = any($1)", sources).all(conn).await
+}
+
+/// Returns the ids of the subscriptions of the scope's sources.
+pub(super) async fn subscriptions_in(conn: &mut PgConnection, scope: &Scope) -> sqlx::Result<Vec<i32>> {
+    let query = "\
+         select u.id from hookgate.sources s join hookgate.subscriptions u on u.source = s.id
+          where ($1::int is null or s.id = $1 or s.template = $1) and ($2::text is null or s.tenant = $2)";
+    sql!(query, scope.source, &scope.tenant).values(conn).await
+}
 
 /// Stores what the erasure waits for, if that has changed.
 pub(super) async fn wait_for(conn: &mut PgConnection, id: i64, what: Option<&str>) -> sqlx::Result<()> {

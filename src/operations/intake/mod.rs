@@ -119,6 +119,7 @@ async fn discard(
                 ids: None,
                 after: Uuid::nil(),
                 last: Uuid::max(),
+                tenant: None,
             };
             for request in inspector.describe(&requests, Some(table)) {
                 is_held |= set_aside::standing(&mut tx, &request, &all).await?.held;

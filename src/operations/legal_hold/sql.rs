@@ -47,8 +47,10 @@ pub(super) async fn insert(
     sql!("select pg_advisory_xact_lock(hashtext('hookgate.legal_holds'))").run(conn).await?;
     let query = format!(
         "insert into hookgate.legal_holds
-                (source, event, ordering_key, ids, after, last, made_by, reason, filter)
-         values ($1, $2, $3, $4, $5, $6, $7, $8, $9) returning {COLUMNS}"
+                (source, template, event, ordering_key, ids, after, last, tenant, made_by, reason, filter)
+         select nullif($1::int, t.id), t.id, $2, $3, $4, $5, $6, $7, $8, $9, $10
+           from (select (select id from hookgate.sources where id = $1 and is_template) as id) t
+         returning {COLUMNS}"
     );
     sql!(AssertSqlSafe(query), scope, made_by, reason, filter).one(conn).await
 }

@@ -9,10 +9,10 @@ use crate::archive::{Object, catalog};
 use crate::config::OUTBOX;
 use crate::operations::erasure::shelf::Roots;
 use crate::store::partitions::stamped_at;
-use crate::store::scope::{Scope, given, may_cover};
+use crate::store::scope::{Scope, given, may_cover, selects_object};
 use crate::store::statement::sql;
 
-/// SQL `from` and `where` clauses: the objects `o` that may have deliveries with content in the scope $1 to $6.
+/// SQL `from` and `where` clauses: the objects `o` that may have deliveries with content in the scope $1 to $7.
 fn in_scope() -> String {
     format!(
         "from hookgate.archive_objects o
@@ -54,19 +54,20 @@ pub(in crate::operations::erasure) async fn owe(
 pub(super) async fn has_work(conn: &mut PgConnection, id: i64, scope: &Scope) -> sqlx::Result<bool> {
     let query = format!(
         "with work as (
-             select exists (select {} and id > (select archive_cursor from hookgate.erasures where id = $7))
+             select exists (select {} and id > (select archive_cursor from hookgate.erasures where id = $8))
                     or exists (select from hookgate.erasure_debts e join hookgate.archive_objects o on {HAS_DEBT}
-                                where e.erasure = $7)
+                                where e.erasure = $8)
                     -- An upload has no ids yet. Former versions of messages' objects may have what was erased here.
                     or exists (select from hookgate.archive_objects o
                                 where state in ('writing', 'discarded')
-                                  and (o.source = $8 or $1 is null or o.source = (select name from hookgate.sources where id = $1)))
+                                  and (o.source = $9 or {}))
                     as is_left
          ), paid as (
-             delete from hookgate.erasure_debts where erasure = $7 and not (select is_left from work)
+             delete from hookgate.erasure_debts where erasure = $8 and not (select is_left from work)
          )
          select is_left from work",
-        in_scope()
+        in_scope(),
+        selects_object("$1", "$7")
     );
     sql!(AssertSqlSafe(query), scope, id, OUTBOX).value(conn).await
 }
@@ -91,13 +92,13 @@ pub(super) async fn is_quiet_since(conn: &mut PgConnection, id: i64, since: Date
 
 /// The first object in the scope with an id above `after`.
 pub(super) async fn next_object(conn: &mut PgConnection, scope: &Scope, after: i64) -> sqlx::Result<Option<Object>> {
-    let query = format!("select {} {} and id > $7 order by id limit 1", catalog::COLUMNS, in_scope());
+    let query = format!("select {} {} and id > $8 order by id limit 1", catalog::COLUMNS, in_scope());
     sql!(AssertSqlSafe(query), scope, after).optional(conn).await
 }
 
 /// The number of deliveries with content in the scope's objects with ids above `after`.
 pub(super) async fn deliveries_after(conn: &mut PgConnection, scope: &Scope, after: i64) -> sqlx::Result<i64> {
-    let query = format!("select coalesce(sum(deliveries - erased), 0) {} and id > $7", in_scope());
+    let query = format!("select coalesce(sum(deliveries - erased), 0) {} and id > $8", in_scope());
     sql!(AssertSqlSafe(query), scope, after).value(conn).await
 }
 
