@@ -1,14 +1,13 @@
 //! An endpoint's credentials: the keys of its URL, its secrets, and its access to the provider's API. They are sealed
 //! together as JSON, and open only under the endpoint's own name.
 
-use std::collections::BTreeMap;
 use std::fmt;
 
 use chrono::{DateTime, Utc};
 use schemars::JsonSchema;
 use secrecy::zeroize::{Zeroize, Zeroizing};
 use serde::{Deserialize, Deserializer, Serialize};
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use crate::sealing::{Sealed, SealingKeys, Unopened};
 
@@ -53,7 +52,27 @@ impl Drop for Hidden {
 }
 
 /// An endpoint's own values for options of `[source.NAME.repair]`, by the option's name.
-pub(crate) type RepairOptions = BTreeMap<String, Hidden>;
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub(crate) struct RepairOptions(Map<String, Value>);
+
+impl RepairOptions {
+    pub(crate) fn expose(&self) -> &Map<String, Value> {
+        &self.0
+    }
+}
+
+impl From<Map<String, Value>> for RepairOptions {
+    fn from(options: Map<String, Value>) -> Self {
+        Self(options)
+    }
+}
+
+impl fmt::Debug for RepairOptions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("RepairOptions")
+    }
+}
 
 /// The last segment of an endpoint's URL.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
