@@ -10,6 +10,7 @@ mod of_intake;
 mod of_process;
 mod of_repair;
 mod of_sources;
+mod problem;
 
 use sqlx::{Connection, PgConnection};
 
@@ -18,6 +19,7 @@ use crate::sqlstate::ErrorClass;
 pub(crate) use finding::Finding;
 pub(crate) use of_intake::backlog;
 pub(crate) use of_process::no_worker;
+pub(crate) use problem::{Problem, problems};
 
 /// Returns all findings. `conn` must be in a transaction, which may be read-only. `receiving` is what this
 /// process knows apart from the database.

@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::attention::Finding;
+use crate::attention::{Finding, Problem};
 
 /// What needs an operator.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -12,4 +12,7 @@ pub(crate) struct Attention {
     pub(crate) ok: bool,
     /// The findings, the most severe first.
     pub(crate) findings: Vec<Finding>,
+    /// The findings grouped by their cause, the most severe first. Each finding is in exactly one problem.
+    #[serde(default)]
+    pub(crate) problems: Vec<Problem>,
 }

@@ -12,7 +12,8 @@ pub(super) fn table(routes: Routes) -> Routes {
 pub(crate) async fn show(operator: OperatorState) -> JsonResult<Attention> {
     operator.receiving.logs.refresh().await;
     let findings = findings(&operator).await?;
-    Ok(Json(Attention { ok: !findings.iter().any(Finding::needs_attention), findings }))
+    let problems = attention::problems(&findings);
+    Ok(Json(Attention { ok: !findings.iter().any(Finding::needs_attention), findings, problems }))
 }
 
 /// Returns all findings, and adds those that only the operator listener looks for. They are no alert events: a process
