@@ -9,6 +9,7 @@
 
 mod provisional;
 mod routing;
+mod subscribing;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -20,16 +21,17 @@ use crate::condition::Filter;
 use crate::config::{OUTBOX, Pattern, builtin_source};
 use crate::database::{begin, single};
 use crate::store::pauses;
-use crate::store::registry::{self as store, HandlerRow, Pair, Routing, SourceRow};
+use crate::store::registry::{self as store, HandlerRow, Routing, SourceRow};
 pub(crate) use routing::{Placement, RequestParts};
 
 /// A copy of the registry at one generation. The recording transaction uses the copy to decide which jobs to
-/// create.
+/// create. It has no endpoints: their templates stand for them.
 #[derive(Debug, Clone)]
 pub(crate) struct RoutingTable {
     pub(crate) generation: i64,
     sources: HashMap<String, RoutedSource>,
     subscriptions: HashMap<i32, Vec<Arc<Subscription>>>,
+    by_handler: HashMap<String, Vec<Arc<Subscription>>>,
 }
 
 /// A source's settings, as stored in the database's registry.
@@ -89,10 +91,14 @@ impl RoutingTable {
                 patterns: row.patterns.iter().filter_map(|p| p.parse().ok()).collect(),
             }));
         }
+        let mut by_handler: HashMap<String, Vec<Arc<Subscription>>> = HashMap::new();
+        for subscription in subscriptions.values().flatten() {
+            by_handler.entry(subscription.handler.clone()).or_default().push(Arc::clone(subscription));
+        }
         let sources = snapshot.sources.into_iter().map(|(name, id, retention, on_conflict, repaired_since)| {
             (name, RoutedSource { id, retention, parks_conflicts: on_conflict == "park", repaired_since })
         });
-        Self { generation: snapshot.generation, sources: sources.collect(), subscriptions }
+        Self { generation: snapshot.generation, sources: sources.collect(), subscriptions, by_handler }
     }
 
     pub(crate) fn source(&self, name: &str) -> Option<&RoutedSource> {
@@ -117,7 +123,7 @@ impl RoutingTable {
 
     /// All subscriptions of a handler. Inactive subscriptions are included, because they may still have queued jobs.
     pub(crate) fn of_handler<'a>(&'a self, handler: &'a str) -> impl Iterator<Item = &'a Arc<Subscription>> {
-        self.subscriptions.values().flatten().filter(move |s| s.handler == handler)
+        self.by_handler.get(handler).into_iter().flatten()
     }
 }
 
@@ -152,61 +158,18 @@ pub(crate) async fn declare_on(
     in_file: &[SourceRow],
 ) -> sqlx::Result<()> {
     store::lock(&mut *tx).await?;
-    let mut changed = false;
     let own = handlers
         .iter()
         .any(|handler| handler.from == builtin_source::SOURCE)
         .then(|| internal_source(builtin_source::SOURCE));
-    for source in sources.iter().chain(&own) {
-        changed |= store::upsert_source(&mut *tx, source, release).await?;
-    }
-    for handler in handlers {
-        changed |= store::upsert_handler(&mut *tx, handler, release).await?;
-    }
-    // A handler keeps the old name of a renamed source, because events can still be recorded under it: by a process with
-    // the old file, from the intake log or from the quarantine. Only a file that declares the handler decides this.
-    let keeps = |pair: &Pair| {
-        let is_declared = pair.release == release && handlers.iter().any(|handler| handler.name == pair.handler_name);
-        !is_declared || !renamed_to(pair, in_file).is_empty()
-    };
-    let pairs = store::pairs(&mut *tx).await?;
-    let (matched_sources, matched_handlers): (Vec<i32>, Vec<i32>) = pairs
-        .iter()
-        .filter(|pair| takes(&pair.sources, &pair.source_name) || pair.is_subscribed && keeps(pair))
-        .map(|pair| (pair.source, pair.handler))
-        .unzip();
-    changed |= store::subscribe(&mut *tx, &matched_sources, &matched_handlers).await?;
-    inherit_pauses(&mut *tx, &pairs, in_file).await?;
+    let sources: Vec<&SourceRow> = sources.iter().chain(&own).collect();
+    let mut changed = store::upsert_sources(&mut *tx, &sources, release).await?;
+    changed |= store::upsert_handlers(&mut *tx, handlers, release).await?;
+    changed |= subscribing::subscribe(&mut *tx, handlers, release, in_file).await?;
     // Apply existing pauses to new subscriptions. A pause can cover a source, a handler, or all jobs.
     pauses::resolve(&mut *tx).await?;
     if changed {
         store::raise(tx).await?;
-    }
-    Ok(())
-}
-
-/// The names that the pair's source may have been given in a file: if the file lacks it, the sources with the same
-/// provider and tenant that the handler takes instead.
-fn renamed_to<'f>(pair: &Pair, in_file: &'f [SourceRow]) -> Vec<&'f str> {
-    if is_internal(&pair.source_name) || in_file.iter().any(|source| source.name == pair.source_name) {
-        return Vec::new();
-    }
-    let alike = in_file.iter().filter(|source| source.provider == pair.provider && source.tenant == pair.tenant);
-    alike.map(|source| source.name.as_str()).filter(|name| takes(&pair.sources, name)).collect()
-}
-
-/// Copies the pauses of a renamed source to its new name. `pairs` were read before the new subscriptions were made. Only
-/// these inherit, so a pause that the operator has lifted since does not come back.
-async fn inherit_pauses(tx: &mut PgConnection, pairs: &[Pair], in_file: &[SourceRow]) -> sqlx::Result<()> {
-    for old in pairs.iter().filter(|pair| pair.is_subscribed && pair.is_paused) {
-        let names = renamed_to(old, in_file);
-        let is_heir =
-            |new: &&Pair| new.handler == old.handler && !new.is_subscribed && names.contains(&new.source_name.as_str());
-        for new in pairs.iter().filter(is_heir) {
-            // A source that has handlers already is not new, and they must keep running.
-            let is_new_source = !pairs.iter().any(|pair| pair.source == new.source && pair.is_subscribed);
-            pauses::inherit(&mut *tx, old.source, new.source, new.handler, is_new_source).await?;
-        }
     }
     Ok(())
 }
@@ -232,16 +195,19 @@ pub(crate) fn internal_source(name: &str) -> SourceRow {
         on_conflict: "park".to_owned(),
         weight: 1,
         has_repair: false,
+        is_template: false,
     }
+}
+
+/// Whether a handler's `from`, as it is stored, matches a source.
+fn takes(from: &str, source: &str) -> bool {
+    from.parse().is_ok_and(|from| matches(&from, source))
 }
 
 /// Whether a handler's `from` pattern matches a source. Wildcards never match internal sources. Otherwise a wildcard
 /// handler would receive events that it does not expect, including its own published messages.
-fn takes(from: &str, source: &str) -> bool {
-    if is_internal(source) {
-        return from == source;
-    }
-    from.parse::<Pattern>().is_ok_and(|glob| glob.matches(source))
+fn matches(from: &Pattern, source: &str) -> bool {
+    if is_internal(source) { from.as_str() == source } else { from.matches(source) }
 }
 
 #[cfg(test)]

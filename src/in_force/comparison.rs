@@ -100,6 +100,7 @@ pub(super) async fn compare(conn: &mut PgConnection, file: &FileSettings) -> sql
 fn of_source(own: &SourceRow, stored: &StoredSource) -> Vec<&'static str> {
     named([
         ("provider", own.provider != stored.provider),
+        ("template", own.is_template != stored.is_template),
         ("tenant", own.tenant != stored.tenant),
         ("on_conflict", own.on_conflict != stored.on_conflict),
         ("weight", own.weight != stored.weight),

@@ -41,6 +41,7 @@ impl FileSettings {
             .to_owned(),
             weight: i16::try_from(source.weight).unwrap_or(i16::MAX),
             has_repair: source.repair.is_some(),
+            is_template: source.template,
         });
         let ms = |time: Duration| i64::try_from(time.as_millis()).unwrap_or(i64::MAX);
         let limits = [

@@ -163,14 +163,16 @@ pub(crate) struct StoredSource {
     pub(crate) retention: String,
     pub(crate) on_conflict: String,
     pub(crate) weight: i16,
+    pub(crate) is_template: bool,
     pub(crate) release: i64,
     pub(crate) digest: Option<String>,
 }
 
 pub(crate) async fn sources(conn: &mut PgConnection) -> sqlx::Result<BTreeMap<String, StoredSource>> {
     let query = "\
-         select s.name, s.provider, s.tenant, s.retention, s.on_conflict, s.weight, s.release, d.digest
-           from hookgate.sources s left join hookgate.setting_digests d on d.kind = 'source' and d.name = s.name";
+         select s.name, s.provider, s.tenant, s.retention, s.on_conflict, s.weight, s.is_template, s.release,
+                (select digest from hookgate.setting_digests d where d.kind = 'source' and d.name = s.name)
+           from hookgate.sources s where s.template is null";
     let rows: Vec<StoredSource> = sql!(query).all(conn).await?;
     Ok(rows.into_iter().map(|row| (row.name.clone(), row)).collect())
 }
@@ -190,8 +192,9 @@ pub(crate) struct StoredHandler {
 
 pub(crate) async fn handlers(conn: &mut PgConnection) -> sqlx::Result<BTreeMap<String, StoredHandler>> {
     let query = "\
-         select h.name, h.kind, h.sources, h.patterns, h.ordering, h.routing, h.release, d.digest
-           from hookgate.handlers h left join hookgate.setting_digests d on d.kind = 'handler' and d.name = h.name";
+         select h.name, h.kind, h.sources, h.patterns, h.ordering, h.routing, h.release,
+                (select digest from hookgate.setting_digests d where d.kind = 'handler' and d.name = h.name)
+           from hookgate.handlers h";
     let rows: Vec<StoredHandler> = sql!(query).all(conn).await?;
     Ok(rows.into_iter().map(|row| (row.name.clone(), row)).collect())
 }
@@ -208,8 +211,8 @@ pub(crate) async fn set_digests(
     let query = "\
          insert into hookgate.setting_digests as d (kind, name, digest)
          select $1, w.name, w.digest from unnest($2::text[], $3::text[]) as w(name, digest)
-          where w.name in (select name from hookgate.sources where $1 = 'source' and release = $4
-                           union all select name from hookgate.handlers where $1 = 'handler' and release = $4)
+          where $4 = case $1 when 'source' then (select release from hookgate.sources where name = w.name)
+                             else (select release from hookgate.handlers where name = w.name) end
              on conflict (kind, name) do update set digest = excluded.digest where d.digest <> excluded.digest";
     Ok(sql!(query, kind, names, digests, release).affected(conn).await? > 0)
 }
@@ -220,12 +223,15 @@ pub(crate) async fn give_up(conn: &mut PgConnection, sources: &[String]) -> sqlx
     sql!(query, sources).run(conn).await
 }
 
-/// Those of these sources that have received an event which is still remembered.
+/// Those of these sources that have received an event which is still remembered, or are templates with endpoints.
 pub(crate) async fn used(conn: &mut PgConnection, sources: &[String]) -> sqlx::Result<Vec<String>> {
     let query = "\
          select s.name from hookgate.sources s
-          cross join lateral (select from hookgate.receipts r where r.source = s.id order by r.key limit 1) r
-          where s.name = any($1) order by s.name";
+          where s.name = any($1)
+            and ((select true from hookgate.receipts r where r.source = s.id order by r.key limit 1)
+                 or (select true from hookgate.sources e join hookgate.endpoints n on n.source = e.id
+                      where e.template = s.id and n.state <> 'deleted' order by e.name limit 1))
+          order by s.name";
     sql!(query, sources).values(conn).await
 }
 
@@ -240,7 +246,8 @@ pub(crate) async fn has_payloads_before(
     let query = "\
          select exists (select from hookgate.deliveries where retention = $1 and id < $2)
              or exists (select from hookgate.refusals r join hookgate.sources s on s.id = r.source
-                         where s.retention = $1 and r.received_at + interval '1 day' < $3)";
+                          join hookgate.sources t on t.id = coalesce(s.template, s.id)
+                         where t.retention = $1 and r.received_at + interval '1 day' < $3)";
     sql!(query, class, end, refused_end).value(conn).await
 }
 

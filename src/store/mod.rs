@@ -72,6 +72,7 @@ pub(crate) mod search;
 pub(crate) mod secret_uses;
 pub(crate) mod session;
 pub(crate) mod set_aside;
+pub(crate) mod sources;
 pub(crate) mod statement;
 pub(crate) mod unserved;
 pub(crate) mod waiting;

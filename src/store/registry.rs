@@ -1,11 +1,14 @@
 //! Queries for the registry: the configuration stored in the tables `sources`, `handlers` and `subscriptions`. The
 //! table `registry` holds a version number, the generation, which increases with each change.
+//!
+//! The rows of endpoints are in the same tables, and are no part of the registry: see [`super::sources`].
 
 use chrono::{DateTime, Utc};
 use serde::{Deserialize, Serialize};
 use sqlx::types::Json;
-use sqlx::{FromRow, PgConnection};
+use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
+use super::sources::is_among;
 use super::statement::sql;
 
 /// The settings of a source that a gateway writes to the table `sources`.
@@ -18,6 +21,7 @@ pub(crate) struct SourceRow {
     pub(crate) on_conflict: String,
     pub(crate) weight: i16,
     pub(crate) has_repair: bool,
+    pub(crate) is_template: bool,
 }
 
 /// The settings of a handler that a worker writes to the table `handlers`.
@@ -97,34 +101,74 @@ pub(crate) async fn raise(conn: &mut PgConnection) -> sqlx::Result<()> {
     sql!("update hookgate.registry set generation = generation + 1").run(conn).await
 }
 
-/// Inserts or updates a source, unless a newer release wrote the existing row. Returns whether anything changed.
+/// Inserts or updates sources, except where a newer release wrote the existing row. Their names must differ. Returns
+/// whether anything changed.
 ///
 /// `repaired_since` outlasts `repair`, so that a rollback of the file changes no downstream key. It is a whole second,
 /// as are the times that it is compared with.
-pub(crate) async fn upsert_source(conn: &mut PgConnection, source: &SourceRow, release: i64) -> sqlx::Result<bool> {
+pub(crate) async fn upsert_sources(
+    conn: &mut PgConnection,
+    sources: &[&SourceRow],
+    release: i64,
+) -> sqlx::Result<bool> {
     let query = "\
-         insert into hookgate.sources as s (name, provider, tenant, retention, on_conflict, release, weight, repaired_since)
-         values ($1, $2, $3, $4, $5, $6, $7, case when $8 then timestamptz 'epoch' end)
-             on conflict (name) do update
-            set provider = excluded.provider, tenant = excluded.tenant, retention = excluded.retention,
-                on_conflict = excluded.on_conflict, release = excluded.release, weight = excluded.weight,
-                repaired_since = coalesce(case when s.provider = excluded.provider then s.repaired_since end,
-                                          case when $8 then date_trunc('second', clock_timestamp()) end)
-          where s.release <= excluded.release
-            and ((s.provider, s.tenant, s.retention, s.on_conflict, s.release, s.weight)
-                 is distinct from (excluded.provider, excluded.tenant, excluded.retention, excluded.on_conflict,
-                                   excluded.release, excluded.weight)
-                 or $8 and s.repaired_since is null)";
-    let SourceRow { name, provider, tenant, retention, on_conflict, weight, has_repair } = source;
-    Ok(sql!(query, name, provider, tenant, retention, on_conflict, release, weight, has_repair).affected(conn).await?
-        == 1)
+         with written as (
+             insert into hookgate.sources as s
+                    (name, provider, tenant, retention, on_conflict, weight, is_template, repaired_since, release)
+             select name, provider, tenant, retention, on_conflict, weight, is_template,
+                    case when has_repair then timestamptz 'epoch' end, $1
+               from unnest($2::text[], $3::text[], $4::text[], $5::text[], $6::text[], $7::smallint[], $8::bool[], $9::bool[])
+                    as w(name, provider, tenant, retention, on_conflict, weight, is_template, has_repair)
+                 on conflict (name) do update
+                set provider = excluded.provider, tenant = excluded.tenant, retention = excluded.retention,
+                    on_conflict = excluded.on_conflict, release = excluded.release, weight = excluded.weight,
+                    is_template = excluded.is_template,
+                    repaired_since = coalesce(case when s.provider = excluded.provider then s.repaired_since end,
+                                              case when excluded.repaired_since is not null
+                                                   then date_trunc('second', clock_timestamp()) end)
+              where s.release <= excluded.release
+                and ((s.provider, s.tenant, s.retention, s.on_conflict, s.release, s.weight, s.is_template)
+                     is distinct from (excluded.provider, excluded.tenant, excluded.retention, excluded.on_conflict,
+                                       excluded.release, excluded.weight, excluded.is_template)
+                     or excluded.repaired_since is not null and s.repaired_since is null)
+             returning id, provider, is_template)
+         -- The subquery sees the row as it was before.
+         select case when w.is_template and w.provider <> (select provider from hookgate.sources where id = w.id)
+                     then w.id end
+           from written w";
+    let written: Vec<Option<i32>> = sql!(query, release)
+        .bind_column(sources, |source| source.name.as_str())
+        .bind_column(sources, |source| source.provider.as_str())
+        .bind_column(sources, |source| source.tenant.as_deref())
+        .bind_column(sources, |source| source.retention.as_str())
+        .bind_column(sources, |source| source.on_conflict.as_str())
+        .bind_column(sources, |source| source.weight)
+        .bind_column(sources, |source| source.is_template)
+        .bind_column(sources, |source| source.has_repair)
+        .values(&mut *conn)
+        .await?;
+    // The provider is the one setting of which endpoints' rows have a copy that is read.
+    for &template in written.iter().flatten() {
+        let query = "\
+             update hookgate.sources set provider = (select provider from hookgate.sources where id = $1)
+              where template = $1";
+        sql!(query, template).run(&mut *conn).await?;
+    }
+    Ok(!written.is_empty())
 }
 
-/// Inserts or updates a handler, unless a newer release wrote the existing row. Returns whether anything changed.
-pub(crate) async fn upsert_handler(conn: &mut PgConnection, handler: &HandlerRow, release: i64) -> sqlx::Result<bool> {
+/// Inserts or updates handlers, except where a newer release wrote the existing row. Their names must differ. Returns
+/// whether anything changed.
+pub(crate) async fn upsert_handlers(
+    conn: &mut PgConnection,
+    handlers: &[HandlerRow],
+    release: i64,
+) -> sqlx::Result<bool> {
     let query = "\
          insert into hookgate.handlers as h (name, kind, sources, patterns, ordering, release, routing)
-         values ($1, $2, $3, $4, $5, $6, $7)
+         select name, kind, sources, array(select jsonb_array_elements_text(patterns)), ordering, $1, routing
+           from unnest($2::text[], $3::text[], $4::text[], $5::jsonb[], $6::text[], $7::jsonb[])
+                as w(name, kind, sources, patterns, ordering, routing)
              on conflict (name) do update
             set kind = excluded.kind, sources = excluded.sources, patterns = excluded.patterns,
                 ordering = excluded.ordering, release = excluded.release, routing = excluded.routing,
@@ -134,38 +178,68 @@ pub(crate) async fn upsert_handler(conn: &mut PgConnection, handler: &HandlerRow
                  is distinct from (excluded.kind, excluded.sources, excluded.patterns, excluded.ordering,
                                    excluded.release, excluded.routing)
                  or h.retired_at is not null)";
-    let HandlerRow { name, kind, from, patterns, ordering, routing } = handler;
-    Ok(sql!(query, name, kind, from, patterns, ordering, release, Json(routing)).affected(conn).await? == 1)
+    let statement = sql!(query, release)
+        .bind_column(handlers, |handler| handler.name.as_str())
+        .bind_column(handlers, |handler| handler.kind)
+        .bind_column(handlers, |handler| handler.from.as_str())
+        .bind_column(handlers, |handler| Json(&handler.patterns))
+        .bind_column(handlers, |handler| handler.ordering)
+        .bind_column(handlers, |handler| Json(&handler.routing));
+    Ok(statement.affected(conn).await? > 0)
 }
 
-/// A candidate subscription. The caller checks whether `source_name` matches the handler's glob pattern `sources`.
-#[derive(Debug, Clone, FromRow)]
-pub(crate) struct Pair {
-    pub(crate) source: i32,
-    pub(crate) source_name: String,
+/// What decides the subscriptions, whichever gateway declared it.
+#[derive(Debug)]
+pub(crate) struct Candidates {
+    pub(crate) sources: Vec<CandidateSource>,
+    /// The handlers that are not retired.
+    pub(crate) handlers: Vec<CandidateHandler>,
+    /// The active subscriptions.
+    pub(crate) links: Vec<Link>,
+}
+
+#[derive(Debug, FromRow)]
+pub(crate) struct CandidateSource {
+    pub(crate) id: i32,
+    pub(crate) name: String,
     pub(crate) provider: String,
     pub(crate) tenant: Option<String>,
-    pub(crate) handler: i32,
-    pub(crate) handler_name: String,
+    pub(crate) is_template: bool,
+}
+
+#[derive(Debug, FromRow)]
+pub(crate) struct CandidateHandler {
+    pub(crate) id: i32,
+    pub(crate) name: String,
+    /// The handler's `from`.
     pub(crate) sources: String,
     /// The release that declared the handler.
     pub(crate) release: i64,
-    pub(crate) is_subscribed: bool,
+}
+
+/// An active subscription.
+#[derive(Debug, FromRow)]
+pub(crate) struct Link {
+    pub(crate) id: i32,
+    pub(crate) source: i32,
+    pub(crate) handler: i32,
     /// Whether the source or the subscription has a pause of its own.
     pub(crate) is_paused: bool,
 }
 
-/// Every combination of a source and a handler that is not retired, whichever gateway declared them.
-pub(crate) async fn pairs(conn: &mut PgConnection) -> sqlx::Result<Vec<Pair>> {
-    let query = "\
-         select s.id as source, s.name as source_name, s.provider, s.tenant, h.id as handler, h.name as handler_name,
-                h.sources, h.release, coalesce(u.active, false) as is_subscribed,
-                coalesce(s.paused_at, u.paused_at) is not null as is_paused
-           from hookgate.sources s cross join hookgate.handlers h
-           left join hookgate.subscriptions u on u.source = s.id and u.handler = h.id
-          where h.retired_at is null
-          order by s.id, h.id";
-    sql!(query).all(conn).await
+pub(crate) async fn candidates(conn: &mut PgConnection) -> sqlx::Result<Candidates> {
+    let sources = "select id, name, provider, tenant, is_template from hookgate.sources where template is null";
+    let handlers = "select id, name, sources, release from hookgate.handlers where retired_at is null";
+    let links = "\
+         select u.id, u.source, u.handler,
+                coalesce(u.paused_at, (select paused_at from hookgate.sources where id = u.source)) is not null as is_paused
+           from hookgate.subscriptions u where u.parent is null and u.active
+          order by u.source, u.handler";
+    Ok(Candidates {
+        sources: sql!(sources).all(&mut *conn).await?,
+        handlers: sql!(handlers).all(&mut *conn).await?,
+        links: sql!(links).all(conn).await?,
+    })
 }
 
 /// The `from` patterns of the handlers that get a source's events.
@@ -178,17 +252,23 @@ pub(crate) async fn patterns_on(conn: &mut PgConnection, source: &str) -> sqlx::
     sql!(query, source).values(conn).await
 }
 
-/// Creates or updates a subscription for each pair of `sources[i]` and `handlers[i]`, and deactivates all other
-/// subscriptions. Deactivated rows are kept, because jobs and history refer to them. Returns whether anything changed.
+/// Creates or updates a subscription for each pair of `sources[i]` and `handlers[i]`, and deactivates the subscriptions
+/// `dropped`. Deactivated rows are kept, because jobs and history refer to them. Returns whether anything changed.
 ///
 /// When a handler's own ordering key is replaced, the subscription's `routing` keeps the old locations and the time in
 /// `former_keys`. Requests whose keys have not been read yet can then still be selected by the old key.
-pub(crate) async fn subscribe(conn: &mut PgConnection, sources: &[i32], handlers: &[i32]) -> sqlx::Result<bool> {
+pub(crate) async fn subscribe(
+    conn: &mut PgConnection,
+    sources: &[i32],
+    handlers: &[i32],
+    dropped: &[i32],
+) -> sqlx::Result<bool> {
     keep_queued_order(&mut *conn).await?;
     let query = "\
          insert into hookgate.subscriptions as u (source, handler, patterns, ordering, routing)
          select w.source, w.handler, h.patterns, h.ordering, h.routing
-           from unnest($1::int[], $2::int[]) as w(source, handler) join hookgate.handlers h on h.id = w.handler
+           from unnest($1::int[], $2::int[]) as w(source, handler)
+          cross join lateral (select patterns, ordering, routing from hookgate.handlers where id = w.handler offset 0) h
              on conflict (source, handler) do update
             set patterns = excluded.patterns, ordering = excluded.ordering, active = true,
                 routing = excluded.routing || jsonb_strip_nulls(jsonb_build_object('former_keys',
@@ -200,12 +280,8 @@ pub(crate) async fn subscribe(conn: &mut PgConnection, sources: &[i32], handlers
           where (u.patterns, u.ordering, u.routing - 'former_keys', u.active)
                 is distinct from (excluded.patterns, excluded.ordering, excluded.routing, true)";
     let upserted = sql!(query, sources, handlers).affected(conn).await?;
-    let query = "\
-         update hookgate.subscriptions u set active = false
-          where u.active and not exists (
-                select from unnest($1::int[], $2::int[]) as w(source, handler)
-                 where w.source = u.source and w.handler = u.handler)";
-    let switched_off = sql!(query, sources, handlers).affected(conn).await?;
+    let query = "update hookgate.subscriptions set active = false where id = any($1)";
+    let switched_off = sql!(query, dropped).affected(conn).await?;
     Ok(upserted + switched_off > 0)
 }
 
@@ -225,15 +301,21 @@ pub(crate) async fn subscribe_inactive(conn: &mut PgConnection, sources: &[i32],
 /// is queued meanwhile.
 async fn keep_queued_order(conn: &mut PgConnection) -> sqlx::Result<()> {
     let query = "\
-         update hookgate.lanes l set in_order_to = l.next_seq - 1
-           from (select c.lane
-                   from hookgate.subscriptions u
-                   join hookgate.handlers h on h.id = u.handler
-                   join hookgate.lanes c on c.subscription = u.id
-                  where u.ordering = 'lane' and h.ordering = 'latest' and c.pending > 0
+         select u.id from hookgate.subscriptions u
+          where u.parent is null and u.ordering = 'lane'
+            and (select ordering from hookgate.handlers where id = u.handler) = 'latest'";
+    let changing: Vec<i32> = sql!(query).values(&mut *conn).await?;
+    if changing.is_empty() {
+        return Ok(());
+    }
+    let query = format!(
+        "update hookgate.lanes l set in_order_to = l.next_seq - 1
+           from (select c.lane from hookgate.lanes c where c.pending > 0 and {}
                   order by c.lane for no key update of c) w
-          where l.lane = w.lane";
-    sql!(query).run(conn).await
+          where l.lane = w.lane",
+        is_among("c.subscription", "$1")
+    );
+    sql!(AssertSqlSafe(query), changing).run(conn).await
 }
 
 /// A source's name, id, retention class and conflict policy, and since when it has had `repair`.
@@ -251,7 +333,9 @@ pub(crate) struct Snapshot {
 pub(crate) async fn snapshot(conn: &mut PgConnection) -> sqlx::Result<Snapshot> {
     loop {
         let generation = generation(conn).await?;
-        let query = "select name, id, retention, on_conflict, repaired_since from hookgate.sources order by id";
+        let query = "\
+             select name, id, retention, on_conflict, repaired_since from hookgate.sources
+              where template is null order by id";
         let sources = sql!(query).all(conn).await?;
         let subscriptions = subscriptions(&mut *conn, false).await?;
         if self::generation(conn).await? == generation {
@@ -260,14 +344,15 @@ pub(crate) async fn snapshot(conn: &mut PgConnection) -> sqlx::Result<Snapshot> 
     }
 }
 
-/// Returns the subscriptions. Includes those of retired handlers only if `retired` is true.
+/// Returns the subscriptions, without those of endpoints. Includes those of retired handlers only if `retired` is true.
 pub(crate) async fn subscriptions(conn: &mut PgConnection, retired: bool) -> sqlx::Result<Vec<SubscriptionRow>> {
     let query = "\
-         select u.id, u.source, h.name as handler, u.patterns, u.ordering, u.routing, u.active, s.weight,
+         select u.id, u.source, h.name as handler, u.patterns, u.ordering, u.routing, u.active,
+                (select weight from hookgate.sources where id = u.source),
                 h.kind = 'forward' and not (u.routing ? 'per_event') as whole
-           from hookgate.subscriptions u join hookgate.handlers h on h.id = u.handler
-           join hookgate.sources s on s.id = u.source
-          where $1 or h.retired_at is null
+           from hookgate.subscriptions u
+          cross join lateral (select name, kind, retired_at from hookgate.handlers where id = u.handler offset 0) h
+          where u.parent is null and ($1 or h.retired_at is null)
           order by u.id";
     sql!(query, retired).all(conn).await
 }
@@ -305,18 +390,24 @@ pub(crate) struct SubscriptionIds {
 }
 
 /// The subscriptions of a handler, of a source, or of one handler on one source. Inactive ones are included.
+///
+/// A template's subscription stands for those of all its endpoints, so select jobs with [`is_among`]. Only if `source` names
+/// an endpoint are its own subscriptions returned, as far as it has them yet.
 pub(crate) async fn places(
     conn: &mut PgConnection,
     handler: Option<&str>,
     source: Option<&str>,
 ) -> sqlx::Result<Vec<SubscriptionIds>> {
-    let query = "\
-         select u.id as subscription, u.source, s.name as source_name
+    let of_source = match source {
+        Some(_) => "u.source = (select id from hookgate.sources where name = $2)",
+        None => "u.parent is null and $2::text is null",
+    };
+    let query = AssertSqlSafe(format!(
+        "select u.id as subscription, u.source, (select name from hookgate.sources where id = u.source) as source_name
            from hookgate.subscriptions u
-           join hookgate.handlers h on h.id = u.handler
-           join hookgate.sources s on s.id = u.source
-          where ($1::text is null or h.name = $1) and ($2::text is null or s.name = $2)
-          order by u.id";
+          where ($1::text is null or u.handler = (select id from hookgate.handlers where name = $1)) and {of_source}
+          order by u.id"
+    ));
     sql!(query, handler, source).all(conn).await
 }
 
@@ -339,5 +430,8 @@ pub(crate) async fn names(conn: &mut PgConnection) -> sqlx::Result<Vec<String>> 
     if !there {
         return Ok(Vec::new());
     }
-    sql!("select name from hookgate.sources union all select name from hookgate.handlers").values(conn).await
+    // Only an endpoint's name has a dot. The column `template` may not exist yet.
+    let query =
+        "select name from hookgate.sources where name not like '%.%' union all select name from hookgate.handlers";
+    sql!(query).values(conn).await
 }

@@ -178,6 +178,7 @@ async fn stage(pool: &PgPool) {
         retention: "standard".to_owned(),
         on_conflict: "park".to_owned(),
         has_repair: false,
+        is_template: false,
         weight: 1,
     };
     registry::declare(pool, &[source], &[handler(&Turnstile::open(), Duration::ZERO).row()], 1)

@@ -148,6 +148,7 @@ impl Stage {
             retention: "standard".to_owned(),
             on_conflict: "park".to_owned(),
             has_repair: false,
+            is_template: false,
             weight: 1,
         };
         observer.execute("update hookgate.handlers set paused_at = null").await?;
