@@ -30,6 +30,15 @@ pub(super) fn open() -> Routes {
             health::ready,
         )
         .beside("GET", "/openapi.json", None, "Describes this API as OpenAPI 3.1", openapi::show)
+        .beside("GET", "/login", None, "Lists the ways to log in", login::ways)
+        .beside("POST", "/oidc-start", None, "Begins a sign-in with OpenID Connect", login::oidc::routes::start)
+        .beside(
+            "POST",
+            "/oidc-finish",
+            None,
+            "Exchanges the provider's code for a session cookie",
+            login::oidc::routes::finish,
+        )
         .beside("POST", "/login", None, "Exchanges a token for a 12-hour session cookie", login::login)
         .beside("POST", "/logout", None, "Ends the login, also for copies of its cookie", login::logout)
 }

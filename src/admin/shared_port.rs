@@ -1,7 +1,8 @@
 //! Puts the operator API on the port that receives webhooks, for `server.platform`.
 //!
-//! Promise: a caller without a token gets only the dashboard's files and its login. While no token is configured, it
-//! gets not even those. Neither the caller's address nor its `Host` matters, because a router may be on loopback.
+//! Promise: a caller without a token gets only the dashboard's files and its login. While neither a token nor a
+//! sign-in is configured, it gets not even those.
+//! Neither the caller's address nor its `Host` matters, because a router may be on loopback.
 
 use std::future::ready;
 use std::io;
@@ -26,7 +27,7 @@ pub(crate) fn guarded(router: Router, operator: Arc<Operator>, server: &config::
     router
         .route_layer(from_fn_with_state(Arc::clone(&operator), require_token))
         .layer(map_request(move |request: Request| ready(request.map(|body| timed(body, whole, pause)))))
-        .layer(from_fn_with_state(operator, hide_without_tokens))
+        .layer(from_fn_with_state(operator, hide_without_logins))
 }
 
 /// Gives `operator` the paths that `public` does not have.
@@ -35,13 +36,13 @@ pub(crate) fn together(public: Router, operator: Router) -> Router {
     public.layer(map_response(add_security_headers)).fallback_service(operator)
 }
 
-async fn hide_without_tokens(State(operator): State<Arc<Operator>>, request: Request, next: Next) -> Response {
-    if operator.settings().has_tokens() { next.run(request).await } else { receive::unknown_path().await }
+async fn hide_without_logins(State(operator): State<Arc<Operator>>, request: Request, next: Next) -> Response {
+    if operator.settings().has_logins() { next.run(request).await } else { receive::unknown_path().await }
 }
 
 async fn require_token(operator: State<Arc<Operator>>, request: Request, next: Next) -> Response {
     let passes = match request.uri().path() {
-        "/login" | "/logout" => true,
+        "/login" | "/logout" | "/oidc-start" | "/oidc-finish" => true,
         "/" => dashboard::page(request.headers()).is_some(),
         // The routes of the API identify their callers themselves.
         path => path.starts_with("/dashboard/") || path.starts_with(routes::API),

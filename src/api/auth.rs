@@ -14,7 +14,7 @@ use subtle::{Choice, ConstantTimeEq};
 use super::Operator;
 use super::error::ApiError;
 use super::login::{self, Logouts};
-use crate::config::TokenHash;
+use crate::config::{TokenHash, TokenRole};
 
 /// The role of a token's holder. Each role includes the ones before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -30,6 +30,15 @@ pub enum Role {
 }
 
 impl Role {
+    pub(crate) fn of(role: TokenRole) -> Self {
+        match role {
+            TokenRole::Read => Self::Read,
+            TokenRole::Work => Self::Work,
+            TokenRole::Operate => Self::Operate,
+            TokenRole::Admin => Self::Admin,
+        }
+    }
+
     /// The role's name in the configuration.
     pub(crate) fn as_str(self) -> &'static str {
         match self {
@@ -67,7 +76,11 @@ pub(crate) struct Caller {
 
 impl Caller {
     pub(crate) fn of(token: &OperatorToken) -> Self {
-        Self { name: token.name.as_str().into(), role: token.role, csrf: None, tenant: None }
+        Self::named(&token.name, token.role)
+    }
+
+    pub(crate) fn named(name: &str, role: Role) -> Self {
+        Self { name: name.into(), role, csrf: None, tenant: None }
     }
 
     /// The tenant that a request selects. For a confined caller that is their own, and naming another is refused,
@@ -93,8 +106,8 @@ impl<S: Sync> FromRequestParts<S> for Caller {
     }
 }
 
-/// Middleware that identifies the caller by bearer token or session cookie, and refuses unknown callers. If no tokens
-/// are configured, every caller is an admin named `local`. Roles are checked later, for each route.
+/// Middleware that identifies the caller by bearer token, by a proxy's headers or by session cookie, and refuses unknown
+/// callers. Without tokens and sign-in, every caller is an admin named `local`. Roles are checked later, for each route.
 ///
 /// An `Authorization` header without a known token does not rule out the cookie, because it may be meant for a proxy.
 pub(crate) async fn identify(
@@ -105,9 +118,11 @@ pub(crate) async fn identify(
     let (mut parts, body) = request.into_parts();
     let settings = operator.settings();
     let caller = if settings.tokens.is_empty() {
-        Caller { name: "local".into(), role: Role::Admin, csrf: None, tenant: None }
+        Caller::named("local", Role::Admin)
     } else if let Some(token) = bearer(&parts.headers).and_then(|given| holder(&settings.tokens, given)) {
         Caller::of(token)
+    } else if let Some(person) = settings.configured.sign_in.by_proxy(&parts)? {
+        person
     } else {
         // A layer around the router has no memory of logins, and so relies on the database alone.
         let logouts = parts.extensions.get::<Arc<Logouts>>().cloned().unwrap_or_default();

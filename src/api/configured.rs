@@ -8,6 +8,7 @@ use reqwest::Url;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::login::SignIn;
 use crate::archive::Archive;
 use crate::config::{self, ForwardSettings, Settings};
 use crate::destination::forward;
@@ -22,6 +23,7 @@ pub struct Configured {
     pub(crate) sealing: SealingKeys,
     /// The keys for the credentials of endpoints.
     pub(crate) endpoint_keys: SealingKeys,
+    pub(crate) sign_in: SignIn,
     pub(crate) archive: Option<Archive>,
     /// The names of the circuit breakers that the configured forwards use.
     pub(crate) breakers: BTreeSet<String>,
@@ -117,6 +119,7 @@ impl Configured {
             sources: sources.collect(),
             sealing,
             endpoint_keys: config.secrets.endpoint_keys.clone(),
+            sign_in: SignIn::of(config),
             archive,
             breakers,
             destinations: destinations.collect(),

@@ -29,6 +29,14 @@ pub(crate) enum ApiError {
     Confined(&'static str),
     #[error("refused as cross-site: {0}")]
     OtherSite(&'static str),
+    /// A proxy vouches for the request, but another site may have caused it.
+    #[error("refused as cross-site: {0}")]
+    OtherPage(&'static str),
+    #[error("{0}")]
+    NotSignedIn(String),
+    /// A person has signed in, but is in no group that has a role.
+    #[error("{0}")]
+    NoRole(String),
     #[error("the session's CSRF token is missing or wrong")]
     NoCsrfToken,
     #[error("not found: {0}")]
@@ -69,7 +77,13 @@ enum ProblemType {
     /// The request needs a higher role.
     #[serde(rename = "urn:hookgate:problem:role-too-low")]
     RoleTooLow,
-    /// The gateway has no tokens, so it accepts only local clients, and this client is not local.
+    /// The sign-in failed; `detail` says why.
+    #[serde(rename = "urn:hookgate:problem:sign-in-failed")]
+    SignInFailed,
+    /// None of the person's groups has a role.
+    #[serde(rename = "urn:hookgate:problem:no-role")]
+    NoRole,
+    /// The request may come from another site, and the gateway has no tokens, or a proxy has signed the caller in.
     #[serde(rename = "urn:hookgate:problem:other-site")]
     OtherSite,
     /// A state-changing request has a session cookie, but no valid `hookgate-csrf` header.
@@ -211,6 +225,25 @@ impl ApiError {
                 detail: format!("Without tokens the API answers local clients only; {what}."),
                 action: "Call it as http://127.0.0.1 or http://localhost, and send changes with \
                          'Content-Type: application/json'; or configure an [[operator.token]].",
+            },
+            Self::OtherPage(what) => Problem {
+                detail: sentence(what),
+                action: "Use the dashboard at its own address, or send a token.",
+                ..Self::OtherSite(what).problem()
+            },
+            Self::NotSignedIn(why) => Problem {
+                kind: ProblemType::SignInFailed,
+                title: "The sign-in failed",
+                status: StatusCode::FORBIDDEN,
+                detail: sentence(why),
+                action: "Sign in again. If that fails too, show this to whoever runs the gateway.",
+            },
+            Self::NoRole(why) => Problem {
+                kind: ProblemType::NoRole,
+                title: "You have no role here",
+                status: StatusCode::FORBIDDEN,
+                detail: sentence(why),
+                action: "Ask whoever runs the gateway to add you to a group, or your group to [operator.groups].",
             },
             Self::NoCsrfToken => Problem {
                 kind: ProblemType::CsrfTokenMissing,

@@ -1,9 +1,13 @@
-//! Manages browser sessions. `POST /login` exchanges a token for a cookie that scripts can't read.
+//! Manages browser sessions. `POST /login` exchanges a token for a cookie that scripts can't read. People get such a
+//! cookie with OpenID Connect (`oidc/`), or need none behind a proxy that names them (`proxy.rs`).
 //!
 //! A login is not stored: its cookie is signed (`cookie.rs`). Only its end by a logout is (`logouts.rs`).
 
 mod cookie;
 mod logouts;
+pub(crate) mod oidc;
+mod people;
+mod proxy;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,6 +29,7 @@ use super::openapi::{Answers, Description, Reads};
 use super::routes::{JsonResult, OperatorState};
 use cookie::Signed;
 pub(crate) use logouts::Logouts;
+pub(crate) use people::SignIn;
 
 /// How long a session lasts.
 const LENGTH: Duration = Duration::from_secs(12 * 3600);
@@ -49,17 +54,46 @@ pub(crate) struct Session {
     csrf: Option<String>,
     /// The tenant that the caller is confined to, if any.
     tenant: Option<String>,
+    /// Where a person who has signed in can log out at the provider or the proxy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    logout_url: Option<String>,
 }
 
-impl From<Caller> for Session {
-    fn from(caller: Caller) -> Self {
+impl Session {
+    fn of(caller: Caller, logout_url: Option<String>) -> Self {
         let tenant = caller.tenant.as_deref().map(str::to_owned);
-        Self { name: caller.name.to_string(), role: caller.role.as_str(), csrf: caller.csrf, tenant }
+        Self { name: caller.name.to_string(), role: caller.role.as_str(), csrf: caller.csrf, tenant, logout_url }
     }
 }
 
-pub(crate) async fn show(caller: Caller) -> JsonResult<Session> {
-    Ok(Json(caller.into()))
+pub(crate) async fn show(operator: OperatorState, caller: Caller, headers: HeaderMap) -> JsonResult<Session> {
+    let settings = operator.settings();
+    let logout_url = if caller.csrf.is_some() {
+        let given = cookie::given(&settings, &headers, Utc::now().timestamp());
+        given.into_iter().find(|signed| signed.caller.csrf == caller.csrf).and_then(|signed| signed.logout_url)
+    } else {
+        let proxy = settings.configured.sign_in.proxy.as_ref().map(|proxy| &proxy.settings);
+        proxy
+            .filter(|proxy| headers.contains_key(proxy.user_header.as_str()))
+            .and_then(|proxy| proxy.logout_url.clone())
+    };
+    Ok(Json(Session::of(caller, logout_url)))
+}
+
+/// The ways to log in that the gateway is configured with.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct LoginWays {
+    token: bool,
+    /// The dashboard's address at which people sign in with OpenID Connect, if they can.
+    oidc: Option<String>,
+    proxy: bool,
+}
+
+pub(crate) async fn ways(operator: OperatorState) -> Json<LoginWays> {
+    let settings = operator.settings();
+    let SignIn { oidc, proxy, .. } = &settings.configured.sign_in;
+    let oidc = oidc.as_ref().map(|oidc| oidc.settings().url.clone());
+    Json(LoginWays { token: settings.has_tokens(), oidc, proxy: proxy.is_some() })
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -97,7 +131,7 @@ pub(crate) async fn login(
     let token = auth::holder(&settings.tokens, asked.token.trim().as_bytes()).ok_or_else(|| auth::unknown(&headers))?;
     let (signed, value) = cookie::issue(&settings, token, Utc::now().timestamp() + LENGTH.as_secs() as i64);
     logouts.opened(&signed.login);
-    Ok(([(header::SET_COOKIE, cookie::set(&value, LENGTH, &headers)?)], Json(signed.caller.into())))
+    Ok(([(header::SET_COOKIE, cookie::set(COOKIE, &value, LENGTH, &headers)?)], Json(Session::of(signed.caller, None))))
 }
 
 /// Ends the logins of the request's cookies, and removes the cookie. It is removed even if the database does not
@@ -110,7 +144,7 @@ pub(crate) async fn logout(
     let given = cookie::given(&operator.settings(), &headers, Utc::now().timestamp());
     let ending = given.into_iter().map(|signed| logouts.add(&operator.pool, signed.login));
     let stored: sqlx::Result<()> = futures_util::future::join_all(ending).await.into_iter().collect();
-    let removed = [(header::SET_COOKIE, cookie::set("", Duration::ZERO, &headers)?)];
+    let removed = [(header::SET_COOKIE, cookie::set(COOKIE, "", Duration::ZERO, &headers)?)];
     Ok((removed, stored.map(|()| LoggedOut).map_err(ApiError::LogoutNotStored)))
 }
 
@@ -139,7 +173,7 @@ pub(crate) async fn caller(operator: &Operator, logouts: &Logouts, request: &Par
     let mut given = cookie::given(&operator.settings(), &request.headers, Utc::now().timestamp());
     // Of several logins, the page uses the one whose CSRF token it has.
     given.sort_by_key(|signed| !is_own(&signed.caller));
-    for Signed { login, caller } in given {
+    for Signed { login, caller, .. } in given {
         match logouts.has(operator, &login).await {
             Ok(true) => continue,
             Ok(false) => {}

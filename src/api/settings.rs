@@ -4,7 +4,7 @@ use secrecy::SecretString;
 
 use super::auth::{OperatorToken, Role};
 use super::configured::Configured;
-use crate::config::{self, TokenRole};
+use crate::config;
 
 /// The tokens that are accepted, and the sources and forwards that this process is configured with.
 #[derive(Debug, Default)]
@@ -19,22 +19,22 @@ impl Settings {
     pub(crate) fn of(config: &config::Settings) -> Self {
         let tokens = config.operator.tokens.iter().map(|token| OperatorToken {
             name: token.name.to_string(),
-            role: match token.role {
-                TokenRole::Read => Role::Read,
-                TokenRole::Work => Role::Work,
-                TokenRole::Operate => Role::Operate,
-                TokenRole::Admin => Role::Admin,
-            },
+            role: Role::of(token.role),
             secret: SecretString::from(token.secret.expose()),
         });
         let mut tokens: Vec<_> = tokens.collect();
-        if tokens.is_empty() && config.server.platform {
-            // On the public port, an empty list must never make a caller admin, not even one whose request is under way
-            // when a reload removes the last token. So the list keeps a token that nobody has.
+        if tokens.is_empty() && (config.server.platform || config.operator.has_sign_in()) {
+            // Where people sign in, an empty list must never make a caller admin. Nor must it on the public port, even for
+            // a request that is under way when a reload removes the last token. So the list keeps a token that nobody has.
             let secret = hex::encode(rand::random::<[u8; 32]>()).into();
             tokens.push(OperatorToken { name: String::new(), role: Role::Read, secret });
         }
         Self { tokens, configured: Configured::of(config) }
+    }
+
+    /// Whether anybody can log in.
+    pub(crate) fn has_logins(&self) -> bool {
+        self.has_tokens() || self.configured.sign_in.is_configured()
     }
 
     /// Whether the configuration has a token.

@@ -74,7 +74,7 @@ pub(super) async fn run_until_signal(
     // needs one of them. Pick one that is written in plain text, because a token can't be recovered from its hash.
     let tokens = || config.operator.tokens.iter().map(|token| token.secret.expose());
     let token = tokens().find(|token| TokenHash::parse(token).is_none()).map(str::to_owned);
-    let may_ask = token.is_some() || tokens().next().is_none();
+    let may_ask = token.is_some() || !config.operator.is_guarded();
     // Only deliveries received after `begun` are printed. A delivery's arrival time comes from an estimate of the
     // database's clock, and can be slightly early. So set `begun` before startup. Otherwise the first deliveries could
     // seem older than `begun`, and would not be printed.

@@ -10,6 +10,7 @@ mod destinations;
 mod handlers;
 mod providers;
 mod repair;
+mod sign_in;
 mod tables;
 mod templates;
 mod times;
@@ -82,6 +83,7 @@ impl Settings {
         times::check(self, &mut found);
         capacity::check(self, &mut found);
         wiring::check(self, &mut found);
+        sign_in::check(self, &mut found);
         buckets::check(self, &mut found);
         destinations::check(self, &mut found);
         credentials::check(self, &mut found);

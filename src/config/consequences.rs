@@ -39,13 +39,14 @@ impl Settings {
             }));
             found.extend(next.sources.get(name).and_then(|after| of_longer_class(next, before, after)));
         }
-        if runs(ProcessRole::Operator) && !self.operator.tokens.is_empty() && next.operator.tokens.is_empty() {
+        if runs(ProcessRole::Operator) && self.operator.is_guarded() && !next.operator.is_guarded() {
             let effect = if next.server.platform {
                 "turned off, and so is the dashboard".to_owned()
             } else {
                 format!("open: everyone who reaches {} is admin without a token", next.server.operator)
             };
-            let sentence = format!("the last `[[operator.token]]` is removed, so the operator API is {effect}");
+            let last = if self.operator.has_sign_in() { "the sign-in" } else { "the last `[[operator.token]]`" };
+            let sentence = format!("{last} is removed, so the operator API is {effect}");
             found.push(Consequence { source: None, sentence, needs_yes: true });
         }
         found

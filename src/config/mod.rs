@@ -108,6 +108,7 @@ pub use sections::secrets::Secrets;
 pub(crate) use sections::server::ServerSettings;
 pub use sections::server::{ProcessRole, Server};
 pub use sections::server_tls::{PemFile, ServerTls};
+pub(crate) use sections::sign_in::{OidcSettings, ProxySettings};
 pub use sections::traces::Traces;
 pub use sections::worker::{Shares, Worker};
 pub use settings::Settings;

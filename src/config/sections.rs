@@ -15,5 +15,6 @@ pub(super) mod s3;
 pub(super) mod secrets;
 pub(super) mod server;
 pub(super) mod server_tls;
+pub(super) mod sign_in;
 pub(super) mod traces;
 pub(super) mod worker;

@@ -47,7 +47,7 @@ pub(super) fn start(
     let router = router.merge(probes::router(vitals, stop.clone()));
     let router = match operator {
         Some(operator) => {
-            running.operator_addr = address.filter(|_| process.api_settings.load().has_tokens());
+            running.operator_addr = address.filter(|_| process.api_settings.load().has_logins());
             shared_port::together(router, operator)
         }
         None => router.fallback(receive::unknown_path),

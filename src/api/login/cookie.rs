@@ -32,6 +32,8 @@ const MOST: usize = 16;
 pub(super) struct Signed {
     pub(super) login: Login,
     pub(super) caller: Caller,
+    /// Where a person can log out at their provider too.
+    pub(super) logout_url: Option<String>,
 }
 
 impl Signed {
@@ -39,7 +41,7 @@ impl Signed {
     fn new(settings: &Settings, token: &OperatorToken, terms: &str, end: i64) -> Self {
         let id = Sha256::digest(mac(settings, token, "session", terms)).into();
         let caller = Caller { csrf: Some(mac(settings, token, "csrf", terms)), ..Caller::of(token) };
-        Self { login: Login { id, token: token.name.clone(), end }, caller }
+        Self { login: Login { id, token: token.name.clone(), end }, caller, logout_url: None }
     }
 }
 
@@ -54,21 +56,28 @@ pub(super) fn issue(settings: &Settings, token: &OperatorToken, end: i64) -> (Si
 ///
 /// There is no `Path`, so the browser takes the folder of the URL that it called (RFC 6265 section 5.1.4). Under a
 /// proxy's prefix, which hookgate never sees, the host's other applications then don't get the cookie.
-pub(super) fn set(value: &str, age: Duration, headers: &HeaderMap) -> Result<HeaderValue, ApiError> {
+pub(super) fn set(name: &str, value: &str, age: Duration, headers: &HeaderMap) -> Result<HeaderValue, ApiError> {
     let over_tls = headers.get(header::ORIGIN).is_some_and(|origin| origin.as_bytes().starts_with(b"https://"));
     let secure = if over_tls { "; Secure" } else { "" };
-    let text = format!("{COOKIE}={value}; Max-Age={}; HttpOnly; SameSite=Strict{secure}", age.as_secs());
+    let text = format!("{name}={value}; Max-Age={}; HttpOnly; SameSite=Strict{secure}", age.as_secs());
     HeaderValue::try_from(text).map_err(|_| ApiError::Unauthorized)
 }
 
-/// The request's session cookies that have a valid MAC and have not expired. Other applications' cookies may hold any
-/// bytes, and another gateway on the host may have set one of our name.
+/// The request's session cookies, of tokens and of people, that are genuine and have not expired.
 pub(super) fn given(settings: &Settings, headers: &HeaderMap, now: i64) -> Vec<Signed> {
+    let sign_in = &settings.configured.sign_in;
+    let of_person = |value: &str| sign_in.oidc.as_ref()?.session(sign_in, value, now);
+    values(headers, COOKIE).filter_map(|value| read(settings, value, now).or_else(|| of_person(value))).collect()
+}
+
+/// The values of the request's cookies with this name. Other applications' cookies may hold any bytes, and another
+/// gateway on the host may have set one of our name.
+pub(super) fn values<'h>(headers: &'h HeaderMap, name: &'static str) -> impl Iterator<Item = &'h str> {
     let pairs =
         headers.get_all(header::COOKIE).into_iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
     let values =
-        pairs.filter_map(|pair| std::str::from_utf8(pair).ok()?.trim().strip_prefix(COOKIE)?.strip_prefix('='));
-    values.take(MOST).filter_map(|value| read(settings, value, now)).collect()
+        pairs.filter_map(move |pair| std::str::from_utf8(pair).ok()?.trim().strip_prefix(name)?.strip_prefix('='));
+    values.take(MOST)
 }
 
 fn read(settings: &Settings, cookie: &str, now: i64) -> Option<Signed> {

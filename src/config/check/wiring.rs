@@ -63,7 +63,7 @@ fn listeners(config: &Settings, found: &mut Findings) {
             token.name
         ));
     }
-    if config.operator.tokens.is_empty() && !server.platform {
+    if !config.operator.is_guarded() && !server.platform {
         if operator.ip().is_loopback() {
             found.note(format!(
                 "`operator.token` is empty, so everyone on this machine who reaches `server.operator` ({operator}) \
@@ -102,7 +102,7 @@ fn platform(config: &Settings, found: &mut Findings) {
         );
     }
     if server.roles.contains(&ProcessRole::Operator) {
-        found.note(if config.operator.tokens.is_empty() {
+        found.note(if !config.operator.is_guarded() {
             "`server.platform` is on and `operator.token` is empty, so there is no dashboard, operator API or \
              /metrics: add an [[operator.token]] to get them"
         } else {

@@ -1,4 +1,4 @@
-//! `[operator]`: the tokens for the operator listener.
+//! `[operator]`: who may use the operator listener.
 
 use std::fmt;
 
@@ -6,6 +6,7 @@ use secrecy::ExposeSecret;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
+use super::sign_in::{GroupsSettings, OidcSettings, ProxySettings};
 use crate::config::Name;
 use crate::config::declare::{Declared, Group, Read, declare, settings};
 use crate::config::reader::{Entry, Reader, Stop, Table};
@@ -13,9 +14,32 @@ use crate::config::secret::{Secret, SecretLocation, WrittenSecret};
 use crate::config::value::{Value, values};
 
 settings! {
-    /// Access to the operator listener. Without a token, everyone who can reach it is admin. That suits a developer's
-    /// machine. If there is no token and other machines can reach the listener, hookgate refuses to start.
-    struct OperatorSettings extends Operator {}
+    /// Access to the operator listener. Without a token or a sign-in, everyone who can reach it is admin. That suits a
+    /// developer's machine. If other machines can reach such a listener, hookgate refuses to start.
+    struct OperatorSettings extends Operator {
+        /// Lets people sign in to the dashboard with OpenID Connect. It needs `secrets.sealing_key`.
+        #[option(reload)]
+        oidc: Option<OidcSettings>,
+        /// Lets a proxy that authenticates people name them in headers. It must replace both headers in every request,
+        /// or a client could write its own.
+        #[option(reload)]
+        proxy: Option<ProxySettings>,
+        /// The groups whose members get each role when they sign in. A person gets the highest role that matches, and
+        /// is refused if none does. Names are compared exactly.
+        #[option(reload)]
+        groups: Option<GroupsSettings>,
+    }
+}
+
+impl OperatorSettings {
+    pub(crate) fn has_sign_in(&self) -> bool {
+        self.oidc.is_some() || self.proxy.is_some()
+    }
+
+    /// Whether callers must say who they are.
+    pub(crate) fn is_guarded(&self) -> bool {
+        !self.tokens.is_empty() || self.has_sign_in()
+    }
 }
 
 declare! {

@@ -1,0 +1,121 @@
+//! The two routes of a sign-in. They are beside `/login`, because a cookie's path is the folder of the route that sets it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::response::{AppendHeaders, IntoResponse, Response};
+use axum::{Extension, Json};
+use chrono::Utc;
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use subtle::ConstantTimeEq;
+
+use super::{Begun, Oidc, TO_SIGN_IN, refused};
+use crate::api::auth;
+use crate::api::body::{Body, RequestBody};
+use crate::api::error::ApiError;
+use crate::api::login::{COOKIE, Logouts, Session, SignIn, cookie};
+use crate::api::openapi::{Answers, Description};
+use crate::api::routes::OperatorState;
+use crate::database::{query, with_timeout};
+use crate::store::audit::audit;
+
+/// The cookie of a sign-in that has begun.
+const BEGUN: &str = "hookgate_sign_in";
+/// How long a sign-in waits for the database.
+const WAIT: Duration = Duration::from_secs(5);
+
+/// Where the browser signs in.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct SignInPage {
+    url: String,
+}
+
+/// The parameters with which the provider sent the browser back.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct SignInReturn {
+    code: String,
+    state: String,
+    iss: Option<String>,
+}
+
+impl RequestBody for SignInReturn {
+    const EXAMPLE: &'static str = r#"{"code": "…", "state": "…"}"#;
+}
+
+/// Requires JSON, which another site's form can't send.
+fn oidc<'s>(sign_in: &'s SignIn, headers: &HeaderMap) -> Result<&'s Oidc, ApiError> {
+    let oidc = sign_in.oidc.as_ref().ok_or(ApiError::NotFound("this gateway has no [operator.oidc]"))?;
+    auth::is_json(headers)
+        .then_some(oidc)
+        .ok_or_else(|| ApiError::invalid("a sign-in must be sent as application/json"))
+}
+
+pub(crate) async fn start(
+    operator: OperatorState,
+    headers: HeaderMap,
+) -> Result<([(HeaderName, HeaderValue); 1], Json<SignInPage>), ApiError> {
+    let settings = operator.settings();
+    let (url, begun) = oidc(&settings.configured.sign_in, &headers)?.begin().await?;
+    Ok((
+        [(header::SET_COOKIE, cookie::set(BEGUN, &begun, TO_SIGN_IN, &headers)?)],
+        Json(SignInPage { url: url.into() }),
+    ))
+}
+
+/// No session begins without its line in the audit trail, which ties the name to the provider's lasting `sub`.
+pub(crate) async fn finish(
+    operator: OperatorState,
+    Extension(logouts): Extension<Arc<Logouts>>,
+    headers: HeaderMap,
+    Body(back): Body<SignInReturn>,
+) -> Result<SignedIn, ApiError> {
+    let (settings, now) = (operator.settings(), Utc::now().timestamp());
+    let sign_in = &settings.configured.sign_in;
+    let oidc = oidc(sign_in, &headers)?;
+    let is_meant = |begun: &Begun| begun.end > now && bool::from(begun.state.as_bytes().ct_eq(back.state.as_bytes()));
+    let begun = cookie::values(&headers, BEGUN).filter_map(|value| oidc.open("sign-in", value)).find(is_meant);
+    let begun = begun.ok_or_else(|| {
+        refused(
+            "this browser did not begin this sign-in in the last 15 minutes, or the gateways differ in \
+             `secrets.sealing_key` or `operator.oidc`",
+        )
+    })?;
+    let session = oidc.finish(sign_in, &begun, &back.code, back.iss.as_deref()).await.inspect_err(|error| {
+        tracing::warn!(%error, "sign_in.refused");
+    })?;
+    let value = oidc.seal("session", &session)?;
+    let signed = oidc
+        .session(sign_in, &value, session.start)
+        .ok_or_else(|| refused("your name and group do not fit a cookie"))?;
+
+    let detail = json!({ "issuer": oidc.settings().issuer, "role": signed.caller.role.as_str() });
+    let (name, subject) = (session.name.as_str(), session.subject.as_str());
+    let noted = query(&operator.pool, async |conn| audit(conn, name, "session.start", subject, &detail).await);
+    with_timeout(WAIT, noted).await?;
+    logouts.opened(&signed.login);
+    let cookies = [
+        cookie::set(COOKIE, &value, oidc.settings().session, &headers)?,
+        cookie::set(BEGUN, "", Duration::ZERO, &headers)?,
+    ];
+    Ok(SignedIn(cookies, Session::of(signed.caller, signed.logout_url)))
+}
+
+/// The response to a finished sign-in, with its cookies.
+#[derive(Debug)]
+pub(crate) struct SignedIn([HeaderValue; 2], Session);
+
+impl IntoResponse for SignedIn {
+    fn into_response(self) -> Response {
+        (AppendHeaders(self.0.map(|cookie| (header::SET_COOKIE, cookie))), Json(self.1)).into_response()
+    }
+}
+
+impl Answers for SignedIn {
+    fn describe(route: &mut Description<'_>) {
+        route.answers_json::<Session>(StatusCode::OK);
+    }
+}
